@@ -14,8 +14,8 @@ type RegistryHostRef struct {
 	Host string `json:"host"`
 }
 
-// RegistryMirrorIn sets the registry that is tried before Host, as HOST[:PORT][/PREFIX]. An
-// empty Mirror removes it.
+// RegistryMirrorIn sets a mirror, written HOST[:PORT][/PREFIX], that image pulls try before the external
+// registry named by Host. An empty Mirror removes the mirror.
 type RegistryMirrorIn struct {
 	Host   string `json:"host"`
 	Mirror string `json:"mirror"`
@@ -28,7 +28,7 @@ type RegistryHost struct {
 	Mirror string `json:"mirror,omitempty"`
 }
 
-// RegistryHostsOut lists outside registries by host.
+// RegistryHostsOut lists external image registries, sorted by hostname.
 type RegistryHostsOut struct {
 	Hosts []RegistryHost `json:"hosts"`
 }

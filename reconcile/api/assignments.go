@@ -40,7 +40,7 @@ type Assignment struct {
 	Node     string            `json:"node"`
 	Settings map[string]string `json:"settings,omitempty"`
 	Bindings map[string]string `json:"bindings,omitempty"`
-	Origin   string            `json:"origin"`       // "hand" (manual), "placer", "genesis" or "brought" (added as a dependency)
+	Origin   string            `json:"origin"`       // what created the assignment: "hand" (an operator), "placer" (the scheduler), "genesis" or "brought"
 	At       string            `json:"at,omitempty"` // digest of the pinned manifest; empty follows the newest
 	// RolledBack is the digest of the manifest that a rollback replaced. If set, the pin in At ends when a
 	// newer manifest is built.

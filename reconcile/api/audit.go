@@ -35,7 +35,7 @@ type AuditVerifyOut struct {
 	Chained     int            `json:"chained"`     // number of checked records that are in the hash chain
 	Checkpoints int            `json:"checkpoints"` // number of checkpoints checked
 	Problems    []AuditProblem `json:"problems"`
-	Next        int64          `json:"next,omitempty"` // After value for the next page; 0 at the end of the log
+	Next        int64          `json:"next,omitempty"` // pass as [AuditVerifyIn.After] to verify the next page; 0 at the end of the log
 }
 
 // AuditProblem describes an audit record that failed verification.

@@ -19,7 +19,8 @@ type BuildRequestIn struct {
 	NoCache    bool     `json:"noCache,omitempty"` // build even if unchanged, without layer and mount caches
 }
 
-// BuildRequestOut lists the requested builds. Consumers is the number of connected builders.
+// BuildRequestOut lists the requested builds. Consumers is the number of builders connected to the build
+// queue.
 type BuildRequestOut struct {
 	Builds    []Build `json:"builds"`
 	Consumers int     `json:"consumers"`
@@ -48,7 +49,7 @@ type Build struct {
 	Joined bool `json:"joined,omitempty"`
 	// Reproducible holds the result of building each artifact twice, if Verify was requested.
 	Reproducible map[string]schema.Reproduction `json:"reproducible,omitempty"`
-	Provenance   string                         `json:"provenance,omitempty"` // digest of the signed statement
+	Provenance   string                         `json:"provenance,omitempty"` // digest of the builder's signed provenance statement
 }
 
 // BuildCancelIn selects a build by ID, unique ID prefix or module name. A module name selects the module's

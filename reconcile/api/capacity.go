@@ -22,12 +22,14 @@ type Wanted struct {
 	// all of them.
 	Gang     int    `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
-	// Apart is a label to spread replicas over: each goes to the label value that has the fewest replicas.
+	// Apart names a node label, such as zone, to spread replicas over. Each new replica goes to a node whose
+	// value of that label has the fewest replicas so far.
 	Apart string `json:"apart,omitempty"`
 	// WholeNode reserves otherwise unused nodes exclusively, with all their resources.
 	WholeNode bool `json:"wholeNode,omitempty"`
 	Priority  int  `json:"priority,omitempty"`
-	// Spot allows preemption by a higher-priority reservation that fits nowhere else.
+	// Spot lets the scheduler preempt this reservation to make room for a higher-priority one that fits
+	// nowhere else.
 	Spot bool      `json:"spot,omitempty"`
 	From time.Time `json:"from,omitzero"` // zero means now
 	To   time.Time `json:"to,omitzero"`   // zero means until released
@@ -46,9 +48,9 @@ type PlaceIn struct {
 	Pool     string            `json:"pool,omitempty"`     // empty means "default"
 	Tenant   string            `json:"tenant,omitempty"`   // owner of the replicas; cannot be changed later
 	Replicas *int              `json:"replicas,omitempty"` // nil keeps the current count (1 if new); 0 removes all replicas
-	Wanted   *Wanted           `json:"wanted,omitempty"`   // nil keeps the current requirements; its Pool and Tenant are ignored
+	Wanted   *Wanted           `json:"wanted,omitempty"`   // node requirements; nil keeps the current ones; Wanted.Pool and Wanted.Tenant are ignored
 	Settings map[string]string `json:"settings,omitempty"`
-	Bindings map[string]string `json:"bindings,omitempty"` // provision to module@node
+	Bindings map[string]string `json:"bindings,omitempty"` // chosen provider ("module@node"), keyed by provision name
 	Unset    []string          `json:"unset,omitempty"`    // settings and bindings to reset to their defaults
 	At       string            `json:"at,omitempty"`       // manifest digest, or unique prefix, to pin the module to
 	Latest   bool              `json:"latest,omitempty"`   // remove the pin and follow the newest manifest
@@ -124,8 +126,8 @@ type ReservationListOut struct {
 
 // ExplainOut reports how well each node in the pool fits a request. No capacity is reserved.
 type ExplainOut struct {
-	Nodes   []NodeFit          `json:"nodes"`             // eligible nodes first, best first
-	Weights map[string]float64 `json:"weights"`           // by scorer
+	Nodes   []NodeFit          `json:"nodes"`             // nodes that fit, in rank order, followed by rejected nodes
+	Weights map[string]float64 `json:"weights"`           // weight of each scoring function, keyed by its ID
 	TopN    int                `json:"topN"`              // the scheduler picks at random among this many top nodes
 	Message string             `json:"message,omitempty"` // why no node fits
 }
@@ -134,8 +136,8 @@ type ExplainOut struct {
 type NodeFit struct {
 	Node    string             `json:"node"`
 	Total   float64            `json:"total,omitempty"`
-	Scores  map[string]float64 `json:"scores,omitempty"` // by scorer, unweighted
-	Peers   int                `json:"peers,omitempty"`  // replicas with the same [Wanted.Apart] value; fewer peers outrank any score
+	Scores  map[string]float64 `json:"scores,omitempty"` // unweighted result of each scoring function, keyed by its ID
+	Peers   int                `json:"peers,omitempty"`  // replicas that share this node's [Wanted.Apart] label value; ranking prefers fewer, then score
 	Devices []Booked           `json:"devices,omitempty"`
 	Filter  string             `json:"filter,omitempty"` // filter that rejected the node
 	Reason  string             `json:"reason,omitempty"`
@@ -154,7 +156,7 @@ type Pool struct {
 	// Policy holds settings for extensions. Mesh itself reads only [PolicyPrewarmImages].
 	Policy   map[string]json.RawMessage `json:"policy,omitempty"`
 	Archived time.Time                  `json:"archived,omitzero"` // when the pool stopped accepting reservations
-	Nodes    []string                   `json:"nodes,omitempty"`   // output only
+	Nodes    []string                   `json:"nodes,omitempty"`   // member nodes; set in responses, ignored in requests
 }
 
 // PolicyPrewarmImages is the pool policy key that lists the modules and image references that the pool's
@@ -176,7 +178,7 @@ type CapacityIn struct {
 	Pool string `json:"pool,omitempty"`
 }
 
-// CapacityOut reports each node's total and used capacity, and its holders.
+// CapacityOut reports each node's total and used capacity, and who has reserved it.
 type CapacityOut struct {
 	Nodes []NodeCapacity `json:"nodes"`
 }
@@ -212,7 +214,7 @@ type ClaimHeld struct {
 type Quota struct {
 	Tenant string           `json:"tenant"`
 	Limits map[string]int64 `json:"limits"`
-	Used   map[string]int64 `json:"used,omitempty"` // output only
+	Used   map[string]int64 `json:"used,omitempty"` // amounts currently reserved; set in responses, ignored in requests
 }
 
 // QuotaListOut lists quotas by tenant.
@@ -227,7 +229,8 @@ type UsageIn struct {
 	To     time.Time `json:"to,omitzero"`   // zero means now
 }
 
-// UsageOut reports reserved amounts multiplied by hours. Used has the same keys as a [Quota].
+// UsageOut reports a tenant's usage in resource-hours (amount reserved times hours). Used has the same keys
+// as a [Quota].
 type UsageOut struct {
 	Tenant string             `json:"tenant"`
 	From   time.Time          `json:"from"`

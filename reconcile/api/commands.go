@@ -29,7 +29,7 @@ type NodeResources struct {
 
 // RunningResource is a container or a service.
 type RunningResource struct {
-	ID   string `json:"id"` // module/id
+	ID   string `json:"id"` // resource ID in the form "<module>/<id>"
 	Type string `json:"type"`
 }
 
@@ -54,7 +54,7 @@ type ResourceExecIn struct {
 // NodeCommandIn requests a command that applies to a whole node.
 type NodeCommandIn struct {
 	Node   string `json:"node"`
-	Within int    `json:"within,omitempty"` // as in [Target]
+	Within int    `json:"within,omitempty"` // seconds within which the host must start the command; see [Target.Within]
 }
 
 // Command is a one-off operation sent to a node's host, with its state and result.
@@ -70,15 +70,15 @@ type Command struct {
 	Result  json.RawMessage `json:"result,omitempty"`  // format depends on Kind; retained for ten minutes
 }
 
-// CommandsOut lists commands by node. Known summarises their state; pass it to [CommandWatch] to wait for a
-// change.
+// CommandsOut lists host commands by node. Known is an opaque summary of their states; pass it to
+// [CommandWatch] to wait for a change.
 type CommandsOut struct {
 	Commands []Command `json:"commands"`
 	Known    string    `json:"known,omitempty"`
 }
 
-// CommandWatchIn waits up to 10 s for the state of the given commands to differ from Known. Callers can only
-// watch their own commands.
+// CommandWatchIn waits up to 10 s for any of the given commands to change state. Known is the state summary
+// from the previous [CommandsOut]. Callers can only watch their own commands.
 type CommandWatchIn struct {
 	IDs   []string `json:"ids"`
 	Known string   `json:"known,omitempty"`

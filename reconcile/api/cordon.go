@@ -8,8 +8,8 @@ type NodeCordonIn struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// NodeDrainIn removes modules from a node. Modules must equal [DrainPlan.Off]; the drain is rejected if that
-// set has changed since it was planned.
+// NodeDrainIn removes modules from a node. Modules must list exactly the modules that the previewed drain
+// removes ([DrainPlan.Off]); the drain is rejected if that set has changed since the preview.
 type NodeDrainIn struct {
 	Node    string   `json:"node"`
 	Reason  string   `json:"reason,omitempty"`
@@ -35,10 +35,11 @@ func (p DrainPlan) Off() []string {
 	return removed
 }
 
-// Instead is the replacement node for a drained module or, in Waits, the reason none is available.
+// Instead describes where a drained module moves. Node is the replacement node; if there is none, Waits holds
+// the reason.
 type Instead struct{ Node, Waits string }
 
-// Moved records the replacement nodes in the plan. The map is keyed by module name.
+// Moved updates each module in the drain plan with its replacement node. The map is keyed by module name.
 func (p DrainPlan) Moved(to map[string]Instead) {
 	for i, m := range p.Modules {
 		if replacement, ok := to[m.Module]; ok && m.Stays == "" {
@@ -66,7 +67,7 @@ type DrainedModule struct {
 	To        string   `json:"to,omitempty"`        // replacement node, for a module placed by the scheduler
 	Waits     string   `json:"waits,omitempty"`     // why the scheduler found no replacement node
 	Data      []string `json:"data,omitempty"`      // data volumes and paths that remain on the machine
-	Secrets   []string `json:"secrets,omitempty"`   // operator-supplied secrets, retained for the module's return
+	Secrets   []string `json:"secrets,omitempty"`   // given secrets, which are retained in case the module is assigned to the node again
 }
 
 // NodeUncordonOut lists the drained modules that were reassigned to the node, with notes on side effects.

@@ -42,7 +42,7 @@ type Change struct {
 	Resource string `json:"resource"`
 	Type     string `json:"type"`
 	Action   string `json:"action"`
-	Detail   string `json:"detail,omitempty"` // secrets masked
+	Detail   string `json:"detail,omitempty"` // description of the change, with secret values masked
 	// Interrupts is set if the change stops an existing container or service.
 	Interrupts bool `json:"interrupts,omitempty"`
 }
@@ -91,7 +91,7 @@ type NodePush struct {
 const (
 	PushWaiting    = "waiting"    // the node has not reported a result yet
 	PushConflict   = "conflict"   // the desired state changed after the plan was made
-	PushLeft       = "not-pushed" // the push stopped before this node's wave
+	PushLeft       = "not-pushed" // the push was sent in waves and stopped before reaching this node
 	PushSuperseded = "superseded" // a newer generation replaced it before the node reported a result
 )
 

@@ -6,17 +6,17 @@
 // Requests and responses are JSON. Errors are problem+json; see [Error].
 package api
 
-// The kinds of method.
+// Values of [Call.Kind]: whether an API method only reads or also changes state.
 const (
 	Query    = "query"
 	Mutation = "mutation"
 )
 
-// Call declares one method. In and Out are its body types.
+// Call declares one API method. In and Out are its request and response body types.
 type Call[In, Out any] struct {
 	Group  string
 	Method string
-	Action string // mesh:<area>:<verb>
+	Action string // permission that the caller needs, in the form mesh:<area>:<verb>
 	Kind   string // Query or Mutation
 }
 

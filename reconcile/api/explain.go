@@ -27,7 +27,7 @@ type WhyOut struct {
 // Fact is one recorded step of a module's deployment. If OK is false, Reason holds a code from
 // docs/reference/reasons.md.
 type Fact struct {
-	Fact    string    `json:"fact"` // seen, built, published, behind, declared, pushed, applied
+	Fact    string    `json:"fact"` // the deployment step: seen, built, published, behind, declared, pushed or applied
 	Reason  string    `json:"reason,omitempty"`
 	Message string    `json:"message"`
 	At      time.Time `json:"at,omitzero"`
@@ -42,7 +42,8 @@ type TraceIn struct {
 	SBOM bool `json:"sbom,omitempty"`
 }
 
-// TraceOut holds one chain for each module that the subject affects.
+// TraceOut is the result of `mesh trace`. It holds one [TraceChain] for each module related to the traced
+// commit, digest, module or node.
 type TraceOut struct {
 	Subject string       `json:"subject"`
 	Kind    string       `json:"kind"` // commit, digest, build, module, node
@@ -66,9 +67,9 @@ const (
 type ProvenanceCheck struct {
 	State    string    `json:"state"`
 	Message  string    `json:"message,omitempty"`
-	Digest   string    `json:"digest,omitempty"`  // digest of the OCI referrer in modules/<module>
+	Digest   string    `json:"digest,omitempty"`  // digest of the provenance artifact, an OCI referrer in the registry repository modules/<module>
 	Builder  string    `json:"builder,omitempty"` // owner of the signing key
-	Key      string    `json:"key,omitempty"`     // PEM, ed25519
+	Key      string    `json:"key,omitempty"`     // the builder's ed25519 public key, PEM-encoded
 	Build    string    `json:"build,omitempty"`
 	Commit   string    `json:"commit,omitempty"`
 	Started  time.Time `json:"started,omitzero"`
@@ -104,7 +105,7 @@ type TraceChain struct {
 	Seen       time.Time `json:"seen,omitzero"` // when the catalogue first saw the commit for this module
 	Builds     []Build   `json:"builds,omitempty"`
 	Digest     string    `json:"digest,omitempty"`     // manifest digest
-	Current    bool      `json:"current"`              // Digest is the module's current manifest
+	Current    bool      `json:"current"`              // whether Digest identifies the module's current manifest
 	Provenance string    `json:"provenance,omitempty"` // provenance digest from the build record
 
 	Check  *ProvenanceCheck `json:"check,omitempty"`

@@ -21,8 +21,8 @@ type Generation struct {
 	Hash       string    `json:"hash"`
 	PushedAt   time.Time `json:"pushedAt"`
 	PushedBy   string    `json:"pushedBy"`
-	// Changes lists the manifest changes since the previous retained generation. It does not cover settings,
-	// secrets or sections.
+	// Changes lists the modules whose manifest differs from the previous stored generation. Changes to
+	// settings, secrets and other parts of the declaration are not listed.
 	Changes      []ModuleChange `json:"changes"`
 	State        string         `json:"state"`
 	Cause        string         `json:"cause,omitempty"`
@@ -50,7 +50,7 @@ func (c ModuleChange) String() string {
 }
 
 // RollbackIn restores a node's assignments from generation To. Zero selects the last applied generation whose
-// assignments differ. Hash must match the reviewed plan.
+// assignments differ from the current ones. Hash is the hash of the rollback plan that the operator reviewed.
 type RollbackIn struct {
 	Node string `json:"node"`
 	To   int64  `json:"to,omitempty"`

@@ -38,7 +38,7 @@ type NodeJoinIn struct {
 	Address    string `json:"address"`  // IP address at which other machines reach it
 	Identity   []byte `json:"identity"` // ed25519 public key
 	SealingKey []byte `json:"sealingKey"`
-	Proof      []byte `json:"proof"` // see Sign
+	Proof      []byte `json:"proof"` // signature that proves possession of the identity key; see [NodeJoinIn.Sign]
 }
 
 // NodeJoinOut is the configuration for a joining host. Joining is idempotent: the same machine gets the same
@@ -47,7 +47,7 @@ type NodeJoinOut struct {
 	Mesh           string        `json:"mesh"`
 	DeclarationKey []byte        `json:"declarationKey"` // ed25519 public key
 	Epoch          int64         `json:"epoch"`
-	Broker         schema.Sealed `json:"broker"`         // a schema.Credential: the node's account
+	Broker         schema.Sealed `json:"broker"`         // the node's broker login, as a sealed schema.Credential
 	Heard          time.Time     `json:"heard,omitzero"` // when the node's host last reported
 }
 

@@ -11,24 +11,24 @@ type ImageMappingsOut struct {
 	Mappings []ImageMapping `json:"mappings"`
 }
 
-// ImageRef names a mapping.
+// ImageRef identifies an [ImageMapping] by its image name.
 type ImageRef struct {
 	Name string `json:"name"`
 }
 
-// ImageChunkSize is the size in bytes of a chunk that fits a request.
+// ImageChunkSize is the number of bytes of an image blob to upload per API request.
 const ImageChunkSize = 5 << 20
 
-// ImageChunkIn is the next chunk of a layer or config of the image that will be called Name.
+// ImageChunkIn uploads the next chunk of a layer or config blob of an image being imported under Name.
 type ImageChunkIn struct {
 	Name    string `json:"name"`
 	Digest  string `json:"digest"`            // digest of the whole blob
-	Session string `json:"session,omitempty"` // from the previous chunk's response
+	Session string `json:"session,omitempty"` // upload session returned in the previous chunk's response
 	Data    []byte `json:"data"`
 	Last    bool   `json:"last,omitempty"`
 }
 
-// ImageChunkOut continues an upload.
+// ImageChunkOut is the response to an uploaded image chunk. It holds the session to send with the next chunk.
 type ImageChunkOut struct {
 	Session  string `json:"session,omitempty"`
 	Complete bool   `json:"complete"` // the registry has the blob; send no more of it
@@ -37,6 +37,7 @@ type ImageChunkOut struct {
 // ImageMapIn maps a name to an image whose blobs were uploaded.
 type ImageMapIn struct {
 	Name string `json:"name"`
-	// Documents are the image's manifests and indexes, children first. The last one gets the name.
+	// Documents are the image's OCI manifests and indexes, each listed before any index that refers to it.
+	// Name is mapped to the last one.
 	Documents [][]byte `json:"documents"`
 }

@@ -83,9 +83,9 @@ type Machine struct {
 // NodeModule is the actual and desired state of a module on a node.
 type NodeModule struct {
 	Module   string `json:"module"`
-	Running  string `json:"running,omitempty"`  // manifest digest applied
-	Told     string `json:"told,omitempty"`     // manifest digest last pushed
-	Declared string `json:"declared,omitempty"` // manifest digest composed now
+	Running  string `json:"running,omitempty"`  // digest of the manifest that the node has applied
+	Told     string `json:"told,omitempty"`     // digest of the manifest last pushed to the node
+	Declared string `json:"declared,omitempty"` // digest of the manifest that the next push would send
 	State    string `json:"state"`              // running, failing, behind, blocked, pending
 	Cause    string `json:"cause,omitempty"`    // the host's message for the first failing resource
 	// Blocked explains why the newest manifest cannot be pushed.
@@ -94,7 +94,7 @@ type NodeModule struct {
 	// Outcome is pushed, failed, refused or rolled-back while the module's last pushed definition, including
 	// settings and secrets, is not applied. Otherwise it is empty.
 	Outcome string `json:"outcome,omitempty"`
-	// Partial lists the resources of a failed update that remain in place.
+	// Partial lists the resources that a failed update of the module left in place on the node.
 	Partial []string `json:"partial,omitempty"`
 }
 

@@ -4,7 +4,7 @@ import "time"
 
 // Registry is an OCI registry that can store build artifacts. A mesh uses one registry at a time.
 type Registry struct {
-	Name string `json:"name"`           // registry@n1, or foundation
+	Name string `json:"name"`           // "module@node", such as registry@n1, or "foundation"
 	Node string `json:"node,omitempty"` // empty for the foundation registry
 	URL  string `json:"url"`
 	// Fingerprint pins the registry's certificate. During rotation it holds several values separated by
@@ -20,7 +20,7 @@ type Registry struct {
 // done. A waiting copy is retried, and Message gives the cause.
 type RegistryCopy struct {
 	From      string    `json:"from"`
-	Use       bool      `json:"use"` // switch to the destination when done
+	Use       bool      `json:"use"` // whether the mesh switches to the destination registry after the copy
 	State     string    `json:"state"`
 	Done      int       `json:"done"` // manifests copied
 	Total     int       `json:"total"`
@@ -44,7 +44,8 @@ type RegistryListOut struct {
 	Registries []Registry `json:"registries"`
 }
 
-// RegistryCopyIn starts a copy. To is the destination registry's node, or "foundation".
+// RegistryCopyIn starts copying the current registry's contents to another registry. To is the destination
+// registry's node, or "foundation".
 type RegistryCopyIn struct {
 	To string `json:"to"`
 	// Use switches the mesh to the destination once the copy is complete.

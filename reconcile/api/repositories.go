@@ -12,7 +12,8 @@ type RepositoryAddIn struct {
 	URL   string `json:"url"`
 	Ref   string `json:"ref,omitempty"`
 	Watch string `json:"watch,omitempty"`
-	// Decides makes the repository's mesh.json the desired state of the mesh, as [RepositoryState] does.
+	// Decides makes the repository's mesh.json file the desired state of the whole mesh. It is equivalent to
+	// calling [RepositoryState] afterwards.
 	Decides bool `json:"decides,omitempty"`
 }
 
@@ -56,7 +57,7 @@ type Repository struct {
 // RepositorySuspended is the state shown for a suspended repository, in place of its last polled state.
 const RepositorySuspended = "suspended"
 
-// Kinds of credential.
+// Kinds of credential for a private Git repository.
 const (
 	CredentialToken  = "token"
 	CredentialSSHKey = "ssh-key"
@@ -134,8 +135,8 @@ const (
 	CatalogueAbsent = "absent" // has never polled
 )
 
-// Catalogue is the status of the service that polls repositories. Unless State is ok, source information is
-// only current as of Spoke, the last heartbeat.
+// Catalogue is the status of the program that polls repositories. Spoke is the time of its last heartbeat.
+// Unless State is ok, commits made after that time may be unknown to the mesh.
 type Catalogue struct {
 	State   string    `json:"state"`
 	Message string    `json:"message,omitempty"`

@@ -17,8 +17,8 @@ type RegistryPlanIn struct {
 	Carried bool   `json:"carried,omitempty"` // also delete imported images that are no longer tagged
 }
 
-// RegistryRetainIn starts the deletions in a plan and waits up to 10 s for progress. Repeating the call only
-// waits.
+// RegistryRetainIn starts the deletions of a planned registry cleanup and waits up to 10 s for progress. If
+// they have already started, the call only waits.
 type RegistryRetainIn struct {
 	ID string `json:"id"`
 }
@@ -26,11 +26,11 @@ type RegistryRetainIn struct {
 // States of a [Retention].
 const (
 	RetentionLooking    = "looking"    // scanning the registry
-	RetentionPlanned    = "planned"    // the plan is ready; nothing has been deleted
+	RetentionPlanned    = "planned"    // the list of deletions is ready; nothing has been deleted
 	RetentionDeleting   = "deleting"   // deleting the planned manifests
 	RetentionCollecting = "collecting" // the registry is garbage-collecting unreferenced blobs
 	RetentionDone       = "done"
-	RetentionFailed     = "failed" // see Trouble; completed deletions are not undone
+	RetentionFailed     = "failed" // [Retention.Trouble] holds the cause; completed deletions are not undone
 )
 
 // Retention is one registry cleanup run: its settings, plan and progress.
@@ -38,13 +38,13 @@ type Retention struct {
 	ID      string         `json:"id"`
 	State   string         `json:"state"`
 	Keep    int            `json:"keep"`
-	Grace   int64          `json:"grace"` // seconds
+	Grace   int64          `json:"grace"` // seconds to keep content after it becomes unreferenced
 	Carried bool           `json:"carried,omitempty"`
 	AskedBy string         `json:"askedBy,omitempty"` // empty if the controller started the run
 	AskedAt time.Time      `json:"askedAt"`
 	Plan    *RetentionPlan `json:"plan,omitempty"`
-	Deleted int            `json:"deleted"`           // planned items deleted
-	Left    int            `json:"left,omitempty"`    // planned items skipped because they are now referenced or their module was rebuilt
+	Deleted int            `json:"deleted"`           // number of OCI manifests deleted so far
+	Left    int            `json:"left,omitempty"`    // number of deletions skipped because the item is referenced again or its module was rebuilt
 	Failed  int            `json:"failed,omitempty"`  // planned items that the registry failed to delete
 	Trouble string         `json:"trouble,omitempty"` // cause of a delay or failure
 	Freed   *Freed         `json:"freed,omitempty"`   // set if the registry supports online garbage collection
@@ -54,7 +54,7 @@ type Retention struct {
 type Freed struct {
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
-	Young int   `json:"young,omitempty"` // blobs too recent to remove
+	Young int   `json:"young,omitempty"` // number of unreferenced blobs that are too recent to remove
 }
 
 // RetentionPlan divides the registry's manifests into those to keep (Kept), those still in the grace period
@@ -88,8 +88,8 @@ const (
 	StaysYoung    = "young"    // unreferenced, but still in the grace period
 )
 
-// RetentionRepository summarises the plan for one registry repository. Why counts the kept manifests by
-// reason.
+// RetentionRepository summarises a planned cleanup for one registry repository. The Why field counts the
+// retained OCI manifests by the reason for keeping them.
 type RetentionRepository struct {
 	Repository string         `json:"repository"`
 	Kept       int            `json:"kept"`

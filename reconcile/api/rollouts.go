@@ -10,7 +10,7 @@ import (
 // RolloutStartIn starts pushing previously reviewed plans in waves. Plans maps a node name to its plan hash.
 type RolloutStartIn struct {
 	Plans map[string]string `json:"plans"`
-	Wave  string            `json:"wave"`           // see [WaveSize]
+	Wave  string            `json:"wave"`           // nodes per wave, as a count or a percentage; see [WaveSize]
 	Soak  int               `json:"soak,omitempty"` // seconds that a wave must stay healthy before the next starts
 }
 

@@ -5,8 +5,9 @@ type StateExportOut struct {
 	Document []byte `json:"document"`
 }
 
-// StateIn supplies a mesh.json. File names Document in error messages. If Behind is set, the state
-// repository's mesh.json is used instead. Prune also removes entries that the document omits.
+// StateIn supplies a mesh.json to plan or apply. Document is its content, and File is the file name to show
+// in errors. If Behind is set, the mesh.json from the watched Git repository is used instead. Prune also
+// removes whatever the mesh.json does not list.
 type StateIn struct {
 	File     string `json:"file,omitempty"`
 	Document []byte `json:"document,omitempty"`
@@ -16,9 +17,10 @@ type StateIn struct {
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
-// StateWatched is the status of the state repository's mesh.json as last read. Commit is the first commit
-// seen with the current content. Differences counts the changes needed to apply it, and Error explains why it
-// cannot be applied. Unused lists other repositories whose mesh.json is ignored.
+// StateWatched is the status of the mesh.json in the Git repository that defines the mesh's desired state.
+// Commit is the first commit seen with the file's current content. Differences counts the changes needed to
+// apply it, and Error explains why it cannot be applied. Unused lists other repositories whose mesh.json is
+// ignored.
 type StateWatched struct {
 	Repository  string   `json:"repository"`
 	Commit      string   `json:"commit,omitempty"`
@@ -48,8 +50,9 @@ const (
 	StateRemove = "remove"
 )
 
-// StateChange is one difference between a document and the mesh. Kind is repository, node,
-// assignment or suspension; Name a URL, a node, module@node or a module.
+// StateChange is one difference between a mesh.json and the running mesh. Kind is the kind of object, such as
+// repository, node, assignment or suspension. Name identifies it by URL, node name, module@node or module
+// name, respectively.
 type StateChange struct {
 	Action string `json:"action"`
 	Kind   string `json:"kind"`

@@ -35,7 +35,7 @@ type VersionInfo struct {
 	Mesh    string `json:"mesh"`
 }
 
-// CLICommand is a command that an extension adds to `mesh`. It calls a method.
+// CLICommand is a subcommand that an extension adds to the `mesh` CLI. Running it calls one API method.
 type CLICommand struct {
 	Name    string `json:"name"`
 	Summary string `json:"summary"`

@@ -11,9 +11,11 @@ var (
 	VolumeList   = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
 	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}
 
-	// NodeDrainPreview is [NodeDrainPlan] with the options of a drain.
+	// NodeDrainPreview previews a drain like [NodeDrainPlan], but also takes the options in [NodeDrainIn]
+	// into account.
 	NodeDrainPreview = Call[NodeDrainIn, DrainPlan]{"nodes", "drainPreview", "mesh:nodes:read", Query}
-	// NodeAbandon is [NodeForget], and also lets the node's stateful modules start elsewhere without their data.
+	// NodeAbandon removes a node like [NodeForget], and also lets its stateful modules start on other nodes
+	// without their data.
 	NodeAbandon = Call[NodeRef, None]{"nodes", "abandon", "mesh:nodes:forget", Mutation}
 )
 
@@ -42,5 +44,5 @@ type VolumeRemoveIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
 	Node   string `json:"node"`
-	Within int    `json:"within,omitempty"` // as in [Target]
+	Within int    `json:"within,omitempty"` // seconds within which the host must start the deletion; see [Target.Within]
 }

@@ -34,20 +34,20 @@ func ReadContext(path string) (ContextFile, error) {
 	var file ContextFile
 	info, err := os.Stat(path)
 	if err != nil {
-		return file, fmt.Errorf("read context: %w", err)
+		return file, fmt.Errorf("read context file: %w", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return file, fmt.Errorf("read context %s: others can read it (mode %04o); run chmod 600 on it", path, info.Mode().Perm())
+		return file, fmt.Errorf("read context file %s: others can read it (mode %04o); run chmod 600 on it", path, info.Mode().Perm())
 	}
 	text, err := input.ReadFile(path, 1<<20)
 	if err != nil {
-		return file, fmt.Errorf("read context: %w", err)
+		return file, fmt.Errorf("read context file: %w", err)
 	}
 	if err := json.Unmarshal(text, &file); err != nil {
-		return file, fmt.Errorf("read context %s: %w", path, err)
+		return file, fmt.Errorf("read context file %s: %w", path, err)
 	}
 	if file.URL == "" || file.Token == "" || file.Fingerprint == "" {
-		return file, fmt.Errorf("read context %s: url, fingerprint and token are required", path)
+		return file, fmt.Errorf("read context file %s: url, fingerprint and token are required", path)
 	}
 	return file, nil
 }
@@ -55,7 +55,7 @@ func ReadContext(path string) (ContextFile, error) {
 // Client calls a controller.
 type Client struct {
 	url   string
-	route string // names the proxy in errors, if there is one
+	route string // suffix for error messages that names the HTTP proxy; empty without a proxy
 	token string
 	http  *http.Client
 
@@ -125,14 +125,14 @@ func (c *Client) postOnce(ctx context.Context, path string, body []byte) (respon
 	case errors.As(err, &problem):
 		started = !problem.Later
 	case err != nil:
-		started = sent || !isRestartError(err)
+		started = sent || !isControllerRestartError(err)
 	}
 	return response, started, err
 }
 
-// isRestartError reports whether err is typical of a controller that has just closed its port or not yet
+// isControllerRestartError reports whether err is typical of a controller that has just closed its port or not yet
 // opened it.
-func isRestartError(err error) bool {
+func isControllerRestartError(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
 }
 

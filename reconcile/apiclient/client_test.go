@@ -67,7 +67,7 @@ func TestPostRetriesUntilControllerIsReady(t *testing.T) {
 	}
 }
 
-// The request may already have taken effect.
+// A request that reached the controller must not be retried, because it may already have taken effect.
 func TestPostDoesNotRetrySentRequest(t *testing.T) {
 	t.Parallel()
 	address, certificate, client := newEndpoint(t)

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/net/http/httpproxy"
 )
 
-// WithProxy makes the client honour HTTPS_PROXY and NO_PROXY as getenv returns them, and returns
-// it. Call it before the first request. The controller's certificate stays pinned.
+// WithProxy configures c to honour HTTPS_PROXY and NO_PROXY, read with getenv, and returns c. Call it before
+// the first request. The controller's certificate stays pinned.
 func (c *Client) WithProxy(getenv func(string) string) *Client {
 	config := httpproxy.Config{
 		HTTPSProxy: cmp.Or(getenv("HTTPS_PROXY"), getenv("https_proxy")),
@@ -19,7 +19,7 @@ func (c *Client) WithProxy(getenv func(string) string) *Client {
 	}
 	controller, err := url.Parse(c.url)
 	if err != nil {
-		return c // the first request reports it
+		return c // the first request will report the invalid URL
 	}
 	proxy, err := config.ProxyFunc()(controller)
 	if err != nil || proxy == nil {
@@ -28,7 +28,8 @@ func (c *Client) WithProxy(getenv func(string) string) *Client {
 	transport := c.http.Transport.(*http.Transport)
 	transport.Proxy = http.ProxyURL(proxy)
 	if proxy.Scheme == "https" {
-		// Without this the proxy's certificate would be checked against the controller's pin.
+		// Dial an HTTPS proxy with default TLS verification. Otherwise its certificate would be checked
+		// against the controller's pinned fingerprint.
 		transport.DialTLSContext = (&tls.Dialer{NetDialer: &net.Dialer{Timeout: transport.TLSHandshakeTimeout}}).DialContext
 	}
 	c.route = " through the proxy " + proxy.Host + " (NO_PROXY=" + controller.Hostname() + " connects directly)"

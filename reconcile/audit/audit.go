@@ -31,10 +31,12 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// batchSize is the number of records chained per run and verified per call.
+// batchSize is the maximum number of audit records added to the hash chain in one reconciler run, or verified
+// in one API call.
 const batchSize = 1000
 
-// maxUnchainedAge is how long a record may remain outside the chain before it is reported.
+// maxUnchainedAge is how long an audit record may wait to be added to the hash chain before `mesh doctor`
+// warns about it.
 const maxUnchainedAge = 3 * time.Hour
 
 type audit struct{ key ed25519.PrivateKey }
@@ -55,7 +57,7 @@ func New(key ed25519.PrivateKey) extension.Extension {
 			Name: "audit.checkpoint", ShardBy: extension.ShardNone, Run: a.createCheckpoint, Periodic: []extension.Periodic{{Key: "checkpoint", Every: time.Hour}},
 		}},
 		Catalog:   extension.Catalog{Actions: []string{api.AuditList.Action}},
-		SelfCheck: selfCheck,
+		SelfCheck: checkUnchainedRecords,
 	}
 }
 
@@ -74,32 +76,32 @@ func listRecords(ctx context.Context, c *extension.MethodContext, in api.AuditLi
 	return out, err
 }
 
-// link is one entry of the hash chain.
-type link struct {
+// hashChainLink is one entry of the hash chain.
+type hashChainLink struct {
 	position int64
 	hash     []byte
 }
 
 // nextLink returns the link that follows l for a record with the given digest.
-func (l link) nextLink(digest []byte) link {
+func (l hashChainLink) nextLink(digest []byte) hashChainLink {
 	sum := sha256.Sum256(bytes.Join([][]byte{l.hash, digest}, nil))
-	return link{l.position + 1, sum[:]}
+	return hashChainLink{l.position + 1, sum[:]}
 }
 
 // signingPayload returns the bytes that a checkpoint signs. They have a domain separation prefix, because the
 // same key also signs declarations.
-func (l link) signingPayload() []byte {
+func (l hashChainLink) signingPayload() []byte {
 	return bytes.Join([][]byte{[]byte("mesh-audit/1"), binary.BigEndian.AppendUint64(nil, uint64(l.position)), l.hash}, []byte{0})
 }
 
-// cursorName identifies the stored cursor of the last chained record.
+// cursorName names the stored cursor that points at the last audit record added to the hash chain.
 const cursorName = "audit"
 
-// createCheckpoint appends new records to the chain and signs its last link.
+// createCheckpoint appends new audit records to the hash chain and signs the chain's last hash.
 func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	outcome := extension.Done
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
-		last := link{}
+		last := hashChainLink{}
 		err := tx.QueryRow(ctx, `SELECT position, hash FROM mesh.audit_chain ORDER BY position DESC LIMIT 1`).Scan(&last.position, &last.hash)
 		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 			return fmt.Errorf("read audit chain: %w", err)
@@ -118,11 +120,11 @@ func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ stri
 		before := last.position
 		for _, record := range records {
 			next := last.nextLink(record.Digest)
-			// A restore resets the cursor, so records that are already chained may be read again.
+			// Restoring a backup resets the read cursor, so the record may already be in the hash chain.
 			added, err := tx.Exec(ctx, `INSERT INTO mesh.audit_chain (position, record, hash) VALUES ($1, $2, $3) ON CONFLICT (record) DO NOTHING`,
 				next.position, record.Number, next.hash)
 			if err != nil {
-				return fmt.Errorf("chain record %d: %w", record.Number, err)
+				return fmt.Errorf("add audit record %d to the hash chain: %w", record.Number, err)
 			}
 			if added.RowsAffected() == 1 {
 				last = next
@@ -148,9 +150,9 @@ func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ stri
 	return outcome, err
 }
 
-// verifyChainHead returns an error unless the last link has a valid checkpoint. Extending an unsigned chain
-// would legitimise any tampering.
-func (a *audit) verifyChainHead(ctx context.Context, tx pgx.Tx, last link) error {
+// verifyChainHead returns an error unless the last link of the audit hash chain is validly signed. Extending
+// and signing an unverified chain would legitimise any tampering.
+func (a *audit) verifyChainHead(ctx context.Context, tx pgx.Tx, last hashChainLink) error {
 	if last.position == 0 {
 		return nil
 	}
@@ -165,7 +167,7 @@ func (a *audit) verifyChainHead(ctx context.Context, tx pgx.Tx, last link) error
 	return nil
 }
 
-func (a *audit) isValidSignature(l link, signature []byte) bool {
+func (a *audit) isValidSignature(l hashChainLink, signature []byte) bool {
 	return ed25519.Verify(a.key.Public().(ed25519.PublicKey), l.signingPayload(), signature)
 }
 
@@ -210,7 +212,7 @@ func (a *audit) verifyLogPage(ctx context.Context, c *extension.MethodContext, i
 		return out, nil
 	}
 	var record int64
-	last := link{}
+	last := hashChainLink{}
 	err = c.Tx.QueryRow(ctx, `SELECT record, position, hash FROM mesh.audit_chain ORDER BY position DESC LIMIT 1`).Scan(&record, &last.position, &last.hash)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return out, nil
@@ -226,12 +228,12 @@ func (a *audit) verifyLogPage(ctx context.Context, c *extension.MethodContext, i
 
 // chainEntry is a link and its predecessor.
 type chainEntry struct {
-	link
-	before link
+	hashChainLink
+	before hashChainLink
 }
 
-// readChainEntries returns the chain entries for a range of records. It adds gaps and invalid checkpoints to
-// out.
+// readChainEntries returns the hash chain entries for a range of audit records. It reports missing links and
+// invalid checkpoint signatures in out.Problems.
 func (a *audit) readChainEntries(ctx context.Context, tx pgx.Tx, after, through int64, out *api.AuditVerifyOut) (map[int64]chainEntry, error) {
 	rows, err := tx.Query(ctx, `
 SELECT l.record, l.position, l.hash, coalesce(b.position, 0), b.hash, s.seal, b.position IS NULL AND l.position > 1
@@ -246,14 +248,14 @@ WHERE l.record > $1 AND l.record <= $2 ORDER BY l.position`, after, through)
 	var signature []byte
 	var gap bool
 	_, err = pgx.ForEachRow(rows, []any{&record, &p.position, &p.hash, &p.before.position, &p.before.hash, &signature, &gap}, func() error {
-		links[record] = chainEntry{link{p.position, bytes.Clone(p.hash)}, link{p.before.position, bytes.Clone(p.before.hash)}}
+		links[record] = chainEntry{hashChainLink{p.position, bytes.Clone(p.hash)}, hashChainLink{p.before.position, bytes.Clone(p.before.hash)}}
 		if gap {
 			message := fmt.Sprintf("the previous chain entry, at position %d, was removed", p.position-1)
 			out.Problems = append(out.Problems, api.AuditProblem{Record: record, Message: message})
 		}
 		if signature != nil {
 			out.Checkpoints++
-			if !a.isValidSignature(p.link, signature) {
+			if !a.isValidSignature(p.hashChainLink, signature) {
 				out.Problems = append(out.Problems, api.AuditProblem{Record: record, Message: "its checkpoint was not signed by this mesh"})
 			}
 		}
@@ -266,8 +268,9 @@ WHERE l.record > $1 AND l.record <= $2 ORDER BY l.position`, after, through)
 	return links, nil
 }
 
-// selfCheck warns of records that should be in the chain by now.
-func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
+// checkUnchainedRecords warns about audit records that are older than maxUnchainedAge but not yet in the hash
+// chain.
+func checkUnchainedRecords(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		var unchained int
 		err := tx.QueryRow(ctx, `

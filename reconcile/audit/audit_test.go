@@ -21,7 +21,8 @@ type auditFixture struct {
 	t *testing.T
 }
 
-// newAuditFixture returns a control plane with five chained and two unchained audit records.
+// newAuditFixture returns a control plane with seven audit records, of which the first five are in the hash
+// chain.
 func newAuditFixture(t *testing.T) *auditFixture {
 	t.Helper()
 	t.Parallel()
@@ -93,7 +94,7 @@ func TestVerifyDetectsSingleBitChanges(t *testing.T) {
 			t.Errorf("%s: change to record %d (%q) was not detected; problems = %+v", table, value, column, out.Problems)
 		}
 	}
-	for _, record := range []int64{1, 3, 5, 6, 7} { // 6 and 7 are not chained yet
+	for _, record := range []int64{1, 3, 5, 6, 7} { // records 6 and 7 are not in the hash chain yet
 		for _, change := range []string{
 			`at = at + interval '1 microsecond'`, `caller = 'annb'`, `method = 'roles/puu'`, `action = 'mesh:iam:writd'`,
 			`resources = '{x}'`, `outcome = 'DOND'`, `request = set_bit(request, 200, 1 - get_bit(request, 200))`, `digest = set_bit(digest, 0, 1 - get_bit(digest, 0))`,
@@ -130,7 +131,7 @@ func TestVerifyDetectsRemovedAndForgedRecords(t *testing.T) {
 		t.Errorf("problems = %+v, want record 3 reported as removed", out.Problems)
 	}
 	l.execSQL(`INSERT INTO mesh.audit_records SELECT * FROM mesh.kept`)
-	// Replacing the digest along with the record must not hide the change.
+	// Tampering must be detected even if the record's stored digest is replaced too.
 	page, err := api.AuditList.Do(t.Context(), l, api.AuditListIn{})
 	if err != nil || len(page.Records) != 7 {
 		t.Fatalf("list = %+v, %v; want 7 records", page, err)

@@ -18,41 +18,41 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// gate is an admission plugin that records each call and returns err.
-type gate struct {
+// admissionRecorder is an admission plugin that records each call and returns err.
+type admissionRecorder struct {
 	admissions []placement.Admission
 	err        error
 }
 
-func (g *gate) schedulerPart() extension.Part {
+func (g *admissionRecorder) asSchedulerPlugin() extension.Part {
 	return extension.Scheduler(placement.Define(placement.Hooks{ID: "gate", Admit: func(_ context.Context, _ placement.Request, a placement.Admission) error {
 		g.admissions = append(g.admissions, a)
 		return g.err
 	}}))
 }
 
-func newMeshWithGate(t *testing.T, placer string, more ...extension.Extension) (*mesh, *gate) {
+func newMeshWithAdmissionRecorder(t *testing.T, placer string, more ...extension.Extension) (*mesh, *admissionRecorder) {
 	t.Helper()
-	g := &gate{}
+	g := &admissionRecorder{}
 	return newMesh(t, func(s *setup) {
-		s.capacity.Placer, s.parts, s.more = placer, []extension.Part{g.schedulerPart()}, more
+		s.capacity.Placer, s.parts, s.more = placer, []extension.Part{g.asSchedulerPlugin()}, more
 	}), g
 }
 
 func TestAdmissionRunsOnceAndRejectionWritesNothing(t *testing.T) {
 	t.Parallel()
-	m, g := newMeshWithGate(t, "")
+	m, g := newMeshWithAdmissionRecorder(t, "")
 	m.addNode("n1", 1, nil)
 	in := gpuRequest(1)
 	in.Wanted.Tenant = "acme"
 	m.reserve(in)
-	expect(t, "admissions", g.admissions, []placement.Admission{{
+	expectEqual(t, "admissions", g.admissions, []placement.Admission{{
 		Tenant: "acme", Identity: "anna", IdentityKind: placement.IdentityOperator, SessionKind: placement.SessionToken,
 		Action: "mesh:reservations:write", Resource: "pool/default",
 	}})
 	pending := m.reserve(in)
 	m.advanceWithReports(20 * time.Minute)
-	expect(t, "admission calls after 20 minutes of retries", len(g.admissions), 2)
+	expectEqual(t, "admission calls after 20 minutes of retries", len(g.admissions), 2)
 
 	rows := func() int {
 		return m.queryInt(`SELECT (SELECT count(*) FROM mesh.reservations) + (SELECT count(*) FROM mesh.outbox) + (SELECT count(*) FROM mesh.work)`)
@@ -65,36 +65,36 @@ func TestAdmissionRunsOnceAndRejectionWritesNothing(t *testing.T) {
 	g.err = nil
 	in.Wanted.Pool = "nowhere"
 	expectAPIError(m, api.ReservationCreate, in, api.CodeNotFound, "pool nowhere not found")
-	expect(t, "rows after rejected requests", rows(), before)
+	expectEqual(t, "rows after rejected requests", rows(), before)
 
 	g.err = errors.New("closed")
 	m.addNode("n2", 1, nil)
-	expect(t, "state of the previously admitted reservation", m.getReservation(pending.ID).State, api.ReservationBooked)
+	expectEqual(t, "state of the previously admitted reservation", m.getReservation(pending.ID).State, api.ReservationBooked)
 }
 
 func TestAdmissionRunsBeforeQueueing(t *testing.T) {
 	t.Parallel()
-	m, g := newMeshWithGate(t, capacity.PlacerPoolLease)
+	m, g := newMeshWithAdmissionRecorder(t, capacity.PlacerPoolLease)
 	m.addNode("n1", 1, nil)
 	g.err = errors.New("no")
 	expectAPIError(m, api.ReservationCreate, gpuRequest(1), api.CodeForbidden, "no")
-	expect(t, "reservations after rejection", m.queryInt(`SELECT count(*) FROM mesh.reservations`), 0)
+	expectEqual(t, "reservations after rejection", m.queryInt(`SELECT count(*) FROM mesh.reservations`), 0)
 	g.err = nil
-	expect(t, "state once admitted", m.reserve(gpuRequest(1)).State, api.ReservationQueued)
-	expect(t, "admission calls", len(g.admissions), 2)
+	expectEqual(t, "state once admitted", m.reserve(gpuRequest(1)).State, api.ReservationQueued)
+	expectEqual(t, "admission calls", len(g.admissions), 2)
 }
 
 func TestAdmissionCoversWholeNodesPlacementsAndAssignments(t *testing.T) {
 	t.Parallel()
-	m, g := newMeshWithGate(t, "")
+	m, g := newMeshWithAdmissionRecorder(t, "")
 	m.addNode("n1", 1, nil)
 	m.recordBuild("web", nil)
 	g.err = errors.New("no")
 	expectAPIError(m, api.ReservationCreate, api.ReservationIn{Wanted: api.Wanted{WholeNode: true}}, api.CodeForbidden)
 	expectAPIError(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1)}, api.CodeForbidden)
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1"}, api.CodeForbidden)
-	expect(t, "reservations and assignments", m.queryInt(`SELECT (SELECT count(*) FROM mesh.reservations) + (SELECT count(*) FROM mesh.assignments)`), 0)
-	expect(t, "admitted actions", g.admissions[1].Action+" "+g.admissions[2].Action, "mesh:reservations:write mesh:assignments:write")
+	expectEqual(t, "reservations and assignments", m.queryInt(`SELECT (SELECT count(*) FROM mesh.reservations) + (SELECT count(*) FROM mesh.assignments)`), 0)
+	expectEqual(t, "admitted actions", g.admissions[1].Action+" "+g.admissions[2].Action, "mesh:reservations:write mesh:assignments:write")
 }
 
 var (
@@ -102,13 +102,13 @@ var (
 	rentFor = api.Call[api.None, api.Reservation]{Group: "rooms", Method: "rentFor", Action: "mesh:rooms:write", Kind: api.Mutation}
 )
 
-// roomsExtension returns an extension that reserves a GPU, either directly for its caller or as the caller's
-// agent. It stores its Context in port.
-func roomsExtension(port **extension.Context) extension.Extension {
+// gpuReservingExtension returns a test extension that reserves a GPU, either with its caller's identity or as
+// an extension acting for the caller. It stores its Context in *captured.
+func gpuReservingExtension(captured **extension.Context) extension.Extension {
 	return extension.Extension{
 		Name: "rooms", Catalog: extension.Catalog{Actions: []string{rent.Action}},
 		API: func(c *extension.Context) []extension.Method {
-			*port = c
+			*captured = c
 			return []extension.Method{
 				extension.Handle(rent, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.Reservation, error) {
 					admission := c.Admission("", rent.Action, extension.Resource{Type: "room", ID: "7"})
@@ -125,24 +125,24 @@ func roomsExtension(port **extension.Context) extension.Extension {
 func TestCapacityPortReservesAndReleases(t *testing.T) {
 	t.Parallel()
 	var port *extension.Context
-	m, g := newMeshWithGate(t, "", roomsExtension(&port))
+	m, g := newMeshWithAdmissionRecorder(t, "", gpuReservingExtension(&port))
 	m.addNode("n1", 1, nil)
 	rented := mustCall(m, rent, api.None{})
-	expect(t, "admission calls", len(g.admissions), 1)
+	expectEqual(t, "admission calls", len(g.admissions), 1)
 	m.inTx(func(tx pgx.Tx) error { return port.Capacity.Release(t.Context(), tx, rented.Allocations[0].ID) })
-	expect(t, "state after release", m.getReservation(rented.ID).State, api.ReservationEnded)
+	expectEqual(t, "state after release", m.getReservation(rented.ID).State, api.ReservationEnded)
 
 	undone := errors.New("undone")
 	err := port.Transact(t.Context(), func(tx pgx.Tx) error {
 		again, err := port.Capacity.Reserve(t.Context(), tx, gpuRequest(1), nil)
-		expect(t, "state inside the transaction", fmt.Sprint(again.State, err), "booked<nil>")
+		expectEqual(t, "state inside the transaction", fmt.Sprint(again.State, err), "booked<nil>")
 		return undone
 	})
 	if !errors.Is(err, undone) {
 		t.Fatal(err)
 	}
-	expect(t, "admission calls after a nil admission", len(g.admissions), 1)
-	expect(t, "bookings after rollback", m.queryInt(`SELECT count(*) FROM mesh.bookings`), 0)
+	expectEqual(t, "admission calls after a nil admission", len(g.admissions), 1)
+	expectEqual(t, "bookings after rollback", m.queryInt(`SELECT count(*) FROM mesh.bookings`), 0)
 
 	mustCall(m, api.QuotaSet, api.Quota{Limits: map[string]int64{"gpu": 0}})
 	expectAPIError(m, rent, api.None{}, api.CodeConflict, "the quota of the mesh itself is 0 gpu")
@@ -151,25 +151,25 @@ func TestCapacityPortReservesAndReleases(t *testing.T) {
 func TestAdmissionIdentifiesOperatorAndAgent(t *testing.T) {
 	t.Parallel()
 	var port *extension.Context
-	m, g := newMeshWithGate(t, "", roomsExtension(&port))
+	m, g := newMeshWithAdmissionRecorder(t, "", gpuReservingExtension(&port))
 	m.addNode("n1", 2, nil)
 	mustCall(m, rent, api.None{})
 	mustCall(m, rentFor, api.None{})
 	for i, want := range [][]string{{"anna", placement.IdentityOperator, "", ""}, {"anna", placement.IdentityAgent, "rooms", "anna through rooms"}} {
 		a := g.admissions[i]
-		expect(t, "admission identity", []string{a.Identity, a.IdentityKind, a.Agent, a.Delegation}, want)
+		expectEqual(t, "admission identity", []string{a.Identity, a.IdentityKind, a.Agent, a.Delegation}, want)
 	}
 	m.inTx(func(tx pgx.Tx) error {
 		_, err := port.Capacity.Reserve(t.Context(), tx, gpuRequest(1), nil)
 		return err
 	})
-	expect(t, "admission calls after a nil admission", len(g.admissions), 2)
+	expectEqual(t, "admission calls after a nil admission", len(g.admissions), 2)
 }
 
 // An operator without permission for the pool is rejected before any plugin is called.
 func TestAuthorisationRunsBeforeAdmission(t *testing.T) {
 	t.Parallel()
-	m, g := newMeshWithGate(t, "", iam.Extension())
+	m, g := newMeshWithAdmissionRecorder(t, "", iam.Extension())
 	m.addNode("n1", 2, nil)
 	mustCall(m, api.PoolPut, api.Pool{Name: "theirs", Tenant: "acme"})
 	mustCall(m, api.RolePut, api.Role{Name: "placer", Actions: []string{"mesh:reservations:*"}})
@@ -180,13 +180,13 @@ func TestAuthorisationRunsBeforeAdmission(t *testing.T) {
 	if apiErr := (*api.Error)(nil); !errors.As(err, &apiErr) || apiErr.Code != api.CodeForbidden {
 		t.Errorf("reserve in another pool: error = %v, want FORBIDDEN", err)
 	}
-	expect(t, "admission calls", len(g.admissions), 0)
+	expectEqual(t, "admission calls", len(g.admissions), 0)
 	in.Wanted.Pool, in.Wanted.Tenant = "theirs", "acme"
 	created, err := api.ReservationCreate.Do(t.Context(), ben, in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	expect(t, "state in the tenant's pool", created.State, api.ReservationBooked)
+	expectEqual(t, "state in the tenant's pool", created.State, api.ReservationBooked)
 	if _, err := api.ReservationRelease.Do(t.Context(), ben, api.ReservationRef{ID: created.ID, Pool: "theirs"}); err != nil {
 		t.Error(err)
 	}
@@ -201,8 +201,8 @@ func TestReschedulingSkipsAdmission(t *testing.T) {
 		}
 		return ""
 	}}}}))
-	g := &gate{}
-	m := newMesh(t, func(s *setup) { s.parts = []extension.Part{g.schedulerPart(), filter} })
+	g := &admissionRecorder{}
+	m := newMesh(t, func(s *setup) { s.parts = []extension.Part{g.asSchedulerPlugin(), filter} })
 	for _, node := range []string{"n1", "n2"} {
 		m.addNode(node, 1, nil)
 	}
@@ -212,34 +212,34 @@ func TestReschedulingSkipsAdmission(t *testing.T) {
 	originalNode := repaired.Allocations[0].Node
 	m.setInventory(originalNode, schema.InventoryDevices, []schema.Device{})
 	m.sendReports(originalNode)
-	expect(t, "node right after the device disappears", m.getReservation(repaired.ID).Allocations[0].Node, originalNode) // the device may come back
+	expectEqual(t, "node right after the device disappears", m.getReservation(repaired.ID).Allocations[0].Node, originalNode) // the device may come back
 	m.advanceWithReports(7 * time.Minute)
 	now := m.getReservation(repaired.ID)
-	expect(t, "state after the grace period", now.State, api.ReservationBooked)
+	expectEqual(t, "state after the grace period", now.State, api.ReservationBooked)
 	if now.Allocations[0].Node == originalNode {
 		t.Errorf("reservation is still on %s, want it moved", originalNode)
 	}
-	expect(t, "admission calls after the move", len(g.admissions), 1)
+	expectEqual(t, "admission calls after the move", len(g.admissions), 1)
 
 	urgent := gpuRequest(1)
 	urgent.Wanted.Priority = 1
 	first := m.reserve(urgent)
-	expect(t, "state after preemption", m.getReservation(repaired.ID).State, api.ReservationPending)
+	expectEqual(t, "state after preemption", m.getReservation(repaired.ID).State, api.ReservationPending)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: first.ID})
 	closed = now.Allocations[0].Node
 	m.advanceWithReports(2 * time.Minute)
-	expect(t, "reason while the filter rejects the node", m.getReservation(repaired.ID).Reason,
+	expectEqual(t, "reason while the filter rejects the node", m.getReservation(repaired.ID).Reason,
 		"no node fits (2 nodes): 1 × capacity: no gpu, 1 × door: closed")
 	closed = ""
 	m.advanceWithReports(2 * time.Minute)
-	expect(t, "state after the filter accepts the node", m.getReservation(repaired.ID).State, api.ReservationBooked)
-	expect(t, "admission calls for both reservations", len(g.admissions), 2)
+	expectEqual(t, "state after the filter accepts the node", m.getReservation(repaired.ID).State, api.ReservationBooked)
+	expectEqual(t, "admission calls for both reservations", len(g.admissions), 2)
 }
 
 // A new build of another module claims the reserved port before the reservation starts.
 func TestBlockedReservationMovesAfterBindTimeout(t *testing.T) {
 	t.Parallel()
-	m, g := newMeshWithGate(t, "")
+	m, g := newMeshWithAdmissionRecorder(t, "")
 	m.addNode("n1", 0, nil)
 	m.addNode("n2", 0, nil)
 	m.recordBuild("night", withPortClaim(80))
@@ -250,15 +250,15 @@ func TestBlockedReservationMovesAfterBindTimeout(t *testing.T) {
 	m.recordBuild("web", withPortClaim(80)) // the new build adds the claim
 	callsBefore := len(g.admissions)
 	m.advanceWithReports(62 * time.Minute)
-	expect(t, "reason before the timeout", m.getReservation(r.ID).Reason,
+	expectEqual(t, "reason before the timeout", m.getReservation(r.ID).Reason,
 		fmt.Sprintf("reserved node %s is not free yet: port 80 is claimed by web on node %s, and night claims it too", node, node))
 	m.advanceWithReports(6 * time.Minute)
 	now := m.getReservation(r.ID)
-	expect(t, "state after the timeout", now.State, api.ReservationBound)
+	expectEqual(t, "state after the timeout", now.State, api.ReservationBound)
 	if len(now.Allocations) != 1 || now.Allocations[0].Node == node {
 		t.Errorf("nodes = %v, want only the other node", reservedNodes(now))
 	}
-	expect(t, "admission calls", len(g.admissions), callsBefore)
+	expectEqual(t, "admission calls", len(g.admissions), callsBefore)
 }
 
 func TestCustomPlacerIsRejected(t *testing.T) {
@@ -300,7 +300,7 @@ func TestExtensionSchedulerPartAffectsPlacement(t *testing.T) {
 		s.more = []extension.Extension{{Name: "strict", Parts: []extension.Part{extension.Scheduler(rejectAll)}}}
 	})
 	m.addNode("n1", 0, nil)
-	expect(t, "reason", m.reserve(coresRequest(1)).Reason, "no node fits (1 node): 1 × no: never")
+	expectEqual(t, "reason", m.reserve(coresRequest(1)).Reason, "no node fits (1 node): 1 × no: never")
 }
 
 func TestPluginUsesAllFourHookKinds(t *testing.T) {
@@ -335,25 +335,26 @@ func TestPluginUsesAllFourHookKinds(t *testing.T) {
 	}
 	expectAPIError(m, api.ReservationCreate, gpuRequest(2), api.CodeForbidden, "all: one is enough")
 	r := m.reserve(gpuRequest(1))
-	expect(t, "node and devices", fmt.Sprint(reservedNodes(r), r.Allocations[0].Devices), "[n3] [{gpu /dev/dri/renderD129}]")
+	expectEqual(t, "node and devices", fmt.Sprint(reservedNodes(r), r.Allocations[0].Devices), "[n3] [{gpu /dev/dri/renderD129}]")
 }
 
 func TestReplicasAreAdmittedTogether(t *testing.T) {
 	t.Parallel()
-	m, g := newMeshWithGate(t, "")
+	m, g := newMeshWithAdmissionRecorder(t, "")
 	for _, node := range []string{"n1", "n2", "n3"} {
 		m.addNode(node, 0, nil)
 	}
 	m.recordBuild("web", nil)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(3)})
-	expect(t, "admission calls for three replicas", len(g.admissions), 1)
+	expectEqual(t, "admission calls for three replicas", len(g.admissions), 1)
 	g.err = errors.New("no")
 	expectAPIError(m, api.PlacementPut, api.PlaceIn{Module: "web", Wanted: &api.Wanted{Priority: 9}}, api.CodeForbidden)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1)})
-	expect(t, "replicas after scaling down, which needs no admission", len(m.assignedNodes("web")), 1)
+	expectEqual(t, "replicas after scaling down, which needs no admission", len(m.assignedNodes("web")), 1)
 }
 
-// With two schedulers, each queued reservation is placed once. Repair and expiry do not wait for a scheduler.
+// With two scheduler processes, each queued reservation is placed exactly once. Expiring reservations and
+// moving them off failed nodes must work without a scheduler process.
 func TestPoolLeasePlacesEachReservationOnce(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, func(s *setup) { s.capacity.Placer = capacity.PlacerPoolLease })
@@ -376,8 +377,8 @@ func TestPoolLeasePlacesEachReservationOnce(t *testing.T) {
 		})
 	}
 	wait.Wait()
-	expect(t, "booked reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE state = 'booked'`), 10)
-	expect(t, "reservation.booked events", m.queryInt(`SELECT count(*) FROM mesh.outbox WHERE type = 'reservation.booked'`), 10)
+	expectEqual(t, "booked reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE state = 'booked'`), 10)
+	expectEqual(t, "reservation.booked events", m.queryInt(`SELECT count(*) FROM mesh.outbox WHERE type = 'reservation.booked'`), 10)
 
 	in := coresRequest(1)
 	in.Wanted.To = m.Now().Add(time.Hour)
@@ -392,7 +393,7 @@ func TestPoolLeasePlacesEachReservationOnce(t *testing.T) {
 		t.Errorf("reservation that lost its device is %s on %v, want it moved or pending", now.State, reservedNodes(now))
 	}
 	m.advanceWithReports(55 * time.Minute)
-	expect(t, "reason after the end time", m.getReservation(r.ID).Reason, "reservation expired")
+	expectEqual(t, "reason after the end time", m.getReservation(r.ID).Reason, "reservation expired")
 }
 
 func TestBothPlacersChooseSameNode(t *testing.T) {
@@ -405,15 +406,15 @@ func TestBothPlacersChooseSameNode(t *testing.T) {
 		}
 		gang := gpuRequest(1)
 		gang.Wanted.Gang = 2
-		expect(t, "state of a gang, which is never queued", m.reserve(gang).State, api.ReservationBooked)
+		expectEqual(t, "state of a gang, which is never queued", m.reserve(gang).State, api.ReservationBooked)
 		r := m.reserve(gpuRequest(1))
 		if placer == capacity.PlacerPoolLease {
-			expect(t, "initial state", r.State, api.ReservationQueued)
+			expectEqual(t, "initial state", r.State, api.ReservationQueued)
 			m.AddController()
 			m.Settle()
 			r = m.getReservation(r.ID)
 		}
 		placed[i] = fmt.Sprint(r.State, reservedNodes(r), r.Allocations[0].Devices)
 	}
-	expect(t, "pool-lease placement", placed[1], placed[0])
+	expectEqual(t, "pool-lease placement", placed[1], placed[0])
 }

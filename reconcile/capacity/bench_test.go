@@ -21,7 +21,8 @@ SELECT 'n' || i, '10.0.0.1', int4send(i), int4send(i), i, 'linux/amd64' FROM gen
 	m.exec(`INSERT INTO mesh.node_health (node, healthy, cause) SELECT name, true, '' FROM mesh.nodes`)
 	m.exec(`INSERT INTO mesh.node_capacity (node, cpu, memory, disk, reported) SELECT name, 64000, 256::bigint << 30, 0, '' FROM mesh.nodes`)
 	m.exec(`INSERT INTO mesh.atoms (node, class, name) SELECT name, 'gpu', '/dev/gpu' || i FROM mesh.nodes, generate_series(1, 8) i`)
-	// analysing the empty tables too would produce plans that assume they stay empty
+	// Analyse only the filled tables. Analysing the empty ones would produce query plans that assume they
+	// stay empty.
 	m.exec(`ANALYZE mesh.nodes, mesh.node_health, mesh.node_capacity, mesh.atoms`)
 }
 

@@ -11,15 +11,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// deviceBooking is a device that is held now.
+// deviceBooking is a device that a module or reservation currently holds.
 type deviceBooking struct {
 	Owner       string // allocation ID, or "assignment:MODULE"
-	Module      string // empty if the device is only reserved
+	Module      string // empty if the device belongs to a reservation without a module
 	Atom        int64
 	Class, Path string
 }
 
-// readDeviceBookings returns a node's bookings grouped by owner. The order affects the declaration's hash.
+// readDeviceBookings returns a node's booked devices, grouped by the reservation or assignment that holds
+// them. The order must be stable, because it affects the hash of the node's declaration.
 func readDeviceBookings(ctx context.Context, tx pgx.Tx, node string) ([]deviceBooking, error) {
 	rows, err := tx.Query(ctx, `
 SELECT coalesce(b.allocation, 'assignment:' || b.module), coalesce(b.module, r.module), d.id, d.class, d.name
@@ -58,19 +59,19 @@ func (c *Capacity) Booked(ctx context.Context, tx pgx.Tx, node string) (schema.D
 	return section, nil
 }
 
-// updateBookings releases and adds devices of a claimant. They belong to its reservation if it has one, and otherwise to its
-// assignment.
-func (m claimant) updateBookings(ctx context.Context, tx pgx.Tx, release, add []int64) error {
+// updateBookings releases and books devices, given by ID, for a module. New bookings belong to the module's
+// reservation if it has one, and otherwise to its assignment.
+func (m deviceClaimant) updateBookings(ctx context.Context, tx pgx.Tx, releaseIDs, bookIDs []int64) error {
 	allocation, module := "", m.module
 	if m.reservation != nil {
-		allocation, module = m.allocation().ID, ""
+		allocation, module = m.allocationOnNode().ID, ""
 	}
 	batch := &pgx.Batch{}
-	batch.Queue(`DELETE FROM mesh.bookings WHERE atom = ANY($1) AND holder = $2`, release, m.module)
+	batch.Queue(`DELETE FROM mesh.bookings WHERE atom = ANY($1) AND holder = $2`, releaseIDs, m.module)
 	batch.Queue(`
 INSERT INTO mesh.bookings (allocation, module, atom, node, holder, starts_at, ends_at)
 SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
-		allocation, module, add, m.node, m.module, m.period.From, nilIfZero(m.period.To))
+		allocation, module, bookIDs, m.node, m.module, m.period.From, nilIfZero(m.period.To))
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return fmt.Errorf("book devices for %s on node %s: %w", m.module, m.node, err)
 	}
@@ -100,9 +101,9 @@ WHERE l.reservation = $1 AND b.allocation = l.id AND d.id = b.atom AND b.starts_
 	return nil
 }
 
-// recomposeClaimants schedules composition, which books devices, for node if one of its modules claims any. An empty
-// name selects all such nodes.
-func recomposeClaimants(ctx context.Context, host *extension.Context, tx pgx.Tx, node string) error {
+// recomposeNodesWithDeviceClaims schedules node's declaration to be recomputed if one of its modules claims
+// devices, which retries booking them. If node is empty, it does so for all such nodes.
+func recomposeNodesWithDeviceClaims(ctx context.Context, ext *extension.Context, tx pgx.Tx, node string) error {
 	nodes, err := queryStrings(ctx, tx, `
 SELECT DISTINCT a.node FROM mesh.assignments a JOIN mesh.manifests m ON m.module = a.module
 JOIN mesh.manifest_documents d ON d.digest = coalesce(a.pinned, m.digest)
@@ -110,5 +111,5 @@ WHERE $1 IN ('', a.node) AND d.document @? '$.claims[*].device'`, node)
 	if err != nil {
 		return err
 	}
-	return host.Work.EnqueueMany(ctx, tx, extension.ComposeKind, nodes)
+	return ext.Work.EnqueueMany(ctx, tx, extension.ComposeKind, nodes)
 }

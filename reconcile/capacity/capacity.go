@@ -33,15 +33,15 @@ var migrations embed.FS
 const (
 	// PlacerInline places a reservation in the caller's transaction.
 	PlacerInline = "inline"
-	// PlacerPoolLease queues the reservation. A scheduler process then places each pool's reservations one at
-	// a time.
+	// PlacerPoolLease queues new reservations instead of placing them immediately. A scheduler process then
+	// places each pool's reservations one at a time.
 	PlacerPoolLease = "pool-lease"
 )
 
 // Config configures the capacity extension.
 type Config struct {
 	Placer  string             // defaults to [PlacerInline]
-	Weights map[string]float64 // by scorer; see [placement.Options]
+	Weights map[string]float64 // weight of each node scoring function, keyed by its ID; see [placement.Options]
 	TopN    int
 	Seed    func() uint64 // seeds the random choice among the best nodes; nil uses random seeds
 }
@@ -49,12 +49,13 @@ type Config struct {
 // Capacity implements [extension.Capacity] and [extension.Devices].
 type Capacity struct {
 	config  Config
-	host    *extension.Context
+	ext     *extension.Context
 	plugins []placement.Plugin
 	cache   nodeCache
 }
 
-// placerKind is the reconciler of the pool-lease placer. Its keys are pools.
+// placerKind names the reconciler that places queued reservations in [PlacerPoolLease] mode. Its work queue
+// keys are pool names.
 const placerKind = "capacity.placer"
 
 // New validates config and returns a Capacity.
@@ -85,25 +86,25 @@ func (c *Capacity) Extension() extension.Extension {
 		{Name: "capacity.rollup", ShardBy: extension.ShardNone, Run: rollUpUsage, Periodic: all(5 * time.Minute)},
 	}
 	if c.config.Placer == PlacerPoolLease {
-		reconcilers = append(reconcilers, extension.Reconciler{Name: placerKind, ShardBy: extension.ShardPool, Role: extension.RoleScheduler, Run: c.placeQueued})
+		reconcilers = append(reconcilers, extension.Reconciler{Name: placerKind, ShardBy: extension.ShardPool, Role: extension.RoleScheduler, Run: c.placeQueuedReservations})
 	}
 	return extension.Extension{
 		Name:           "capacity",
 		Requires:       []string{"inventory", "node-controllers", "tenancy"},
 		Migrations:     extension.Migrations(migrations, "capacity"),
-		References:     listReferences,
-		API:            c.methods,
+		References:     listRegistryReferences,
+		API:            c.apiMethods,
 		Reconcilers:    reconcilers,
-		StatusHandlers: []extension.StatusHandler{handleReport},
-		Section:        declarationSection,
+		StatusHandlers: []extension.StatusHandler{storeReportedCapacity},
+		Section:        prewarmImagesSection,
 		Pools:          poolNames,
-		Projected:      projectedPools,
+		Projected:      listPoolAuthzRows,
 		Gives:          extension.Ports{Capacity: c, Devices: c, Reservations: c},
-		TenantDeleted:  c.tenantDeleted,
+		TenantDeleted:  c.releaseDeletedTenantCapacity,
 		SelfCheck:      checkPendingReservations,
-		Start: func(ctx context.Context, host *extension.Context) error { // catch up on changes since the last shutdown
-			return host.Transact(ctx, func(tx pgx.Tx) error {
-				return errors.Join(recomposeClaimants(ctx, host, tx, ""), scheduleReconcile(ctx, host, tx, time.Time{}))
+		Start: func(ctx context.Context, ext *extension.Context) error { // catch up on changes since the last shutdown
+			return ext.Transact(ctx, func(tx pgx.Tx) error {
+				return errors.Join(recomposeNodesWithDeviceClaims(ctx, ext, tx, ""), scheduleReconcile(ctx, ext, tx, time.Time{}))
 			})
 		},
 		Catalog: extension.Catalog{
@@ -113,19 +114,20 @@ func (c *Capacity) Extension() extension.Extension {
 	}
 }
 
-// scheduleReconcile schedules a pass over the reservations at the given time, or immediately if it is zero.
-// Each future time has its own key, because enqueuing an existing key keeps only the earlier due time.
-func scheduleReconcile(ctx context.Context, host *extension.Context, tx pgx.Tx, at time.Time) error {
+// scheduleReconcile schedules reconcileReservations to run at the given time, or immediately if it is zero.
+// Each future time gets its own work queue key, because enqueuing an existing key keeps only the earlier due
+// time.
+func scheduleReconcile(ctx context.Context, ext *extension.Context, tx pgx.Tx, at time.Time) error {
 	key := extension.PlaceKey
 	if !at.IsZero() {
 		key = at.UTC().Format(time.RFC3339Nano)
 	}
-	return host.Work.Enqueue(ctx, tx, extension.PlaceKind, key, at)
+	return ext.Work.Enqueue(ctx, tx, extension.PlaceKind, key, at)
 }
 
-func (c *Capacity) methods(host *extension.Context) []extension.Method {
+func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 	type mc = extension.MethodContext
-	c.host, c.plugins = host, extension.Schedulers(host.Registry)
+	c.ext, c.plugins = ext, extension.Schedulers(ext.Registry)
 	place := extension.Options{
 		Resources: extension.OnAll(func(in api.PlaceIn) []extension.Resource {
 			return authzResources(in.Pool, in.Module, in.Tenant)
@@ -151,8 +153,8 @@ func (c *Capacity) methods(host *extension.Context) []extension.Method {
 			if err := requireNodes(ctx, m.Tx, in.Wanted.Exclude...); err != nil {
 				return api.Reservation{}, err
 			}
-			admission := m.Admission(in.Wanted.Tenant, api.ReservationCreate.Action, extension.Resource{Type: "pool", ID: poolOf(in.Wanted)})
-			return c.admitAndCreate(ctx, m.Context, m.Tx, in, &admission, m.Caller.Name)
+			admission := m.Admission(in.Wanted.Tenant, api.ReservationCreate.Action, extension.Resource{Type: "pool", ID: poolNameOrDefault(in.Wanted)})
+			return c.admitAndCreateReservation(ctx, m.Context, m.Tx, in, &admission, m.Caller.Name)
 		}),
 		extension.Handle(api.ReservationList, extension.Options{
 			Resources: extension.On("pool", func(in api.ReservationListIn) string { return in.Pool }), Validate: extension.Valid(validateListFilter),
@@ -172,7 +174,7 @@ func (c *Capacity) methods(host *extension.Context) []extension.Method {
 			pools, err := c.listPools(ctx, m.Tx)
 			return api.PoolListOut{Pools: pools}, err
 		}),
-		extension.Handle(api.PoolPut, extension.Options{Validate: extension.Valid(checkPool)}, c.putPool), // unscoped, because a pool can select any node
+		extension.Handle(api.PoolPut, extension.Options{Validate: extension.Valid(checkPool)}, c.putPool), // needs mesh-wide permission: a pool can select any node
 		extension.Handle(api.PoolArchive, extension.Options{Resources: extension.On("pool", func(in api.PoolRef) string { return in.Name })}, c.archivePool),
 		extension.Handle(api.CapacityShow, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.showCapacity),
 		extension.Handle(api.CapacityUsage, extension.Options{Resources: extension.On("tenant", func(in api.UsageIn) string { return in.Tenant })}, showUsage),
@@ -204,5 +206,5 @@ func (c *Capacity) Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn,
 	if admission != nil {
 		by = admission.Identity
 	}
-	return c.admitAndCreate(ctx, c.host, tx, in, admission, by)
+	return c.admitAndCreateReservation(ctx, c.ext, tx, in, admission, by)
 }

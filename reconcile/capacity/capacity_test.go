@@ -25,15 +25,15 @@ func TestReservationHoldsDeviceUntilReleased(t *testing.T) {
 	m := newMesh(t, nil)
 	m.addNode("n1", 1, nil)
 	first := m.reserve(gpuRequest(1))
-	expect(t, "first state", first.State, api.ReservationBooked)
+	expectEqual(t, "first state", first.State, api.ReservationBooked)
 	second := m.reserve(gpuRequest(1))
-	expect(t, "second state and reason",
+	expectEqual(t, "second state and reason",
 		second.State+": "+second.Reason, "pending: no node fits (1 node): 1 × capacity: gpu held by reservation "+first.ID)
-	expect(t, "stored reason", m.getReservation(second.ID).Reason, second.Reason)
+	expectEqual(t, "stored reason", m.getReservation(second.ID).Reason, second.Reason)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: first.ID})
 	m.Settle()
-	expect(t, "second, once the first is released", m.getReservation(second.ID).State, api.ReservationBooked)
-	expect(t, "first reason", m.getReservation(first.ID).Reason, "released by anna")
+	expectEqual(t, "second, once the first is released", m.getReservation(second.ID).State, api.ReservationBooked)
+	expectEqual(t, "first reason", m.getReservation(first.ID).Reason, "released by anna")
 }
 
 func TestPlacementScalesAndMovesReplicas(t *testing.T) {
@@ -45,30 +45,30 @@ func TestPlacementScalesAndMovesReplicas(t *testing.T) {
 	m.recordBuild("web", withPortClaim(80))
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(2)})
 	two := m.assignedNodes("web")
-	expect(t, "replicas", len(two), 2)
+	expectEqual(t, "replicas", len(two), 2)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(3)})
-	expect(t, "nodes", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
+	expectEqual(t, "nodes", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(4)})
 	waiting := mustCall(m, api.ReservationList, api.ReservationListIn{State: api.ReservationPending}).Reservations
-	expect(t, "reason of the fourth replica", waiting[0].Reason, "no node fits (3 nodes): 3 × excluded: already has the module")
+	expectEqual(t, "reason of the fourth replica", waiting[0].Reason, "no node fits (3 nodes): 3 × excluded: already has the module")
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1)})
 	one := m.assignedNodes("web")
-	expect(t, "replicas after scaling down", len(one), 1)
+	expectEqual(t, "replicas after scaling down", len(one), 1)
 	out := mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1), Settings: map[string]string{}, Wanted: &api.Wanted{Priority: 3}})
-	expect(t, "node after a priority change", reservedNodes(out.Reservations...), one)
+	expectEqual(t, "node after a priority change", reservedNodes(out.Reservations...), one)
 	other := "n1"
 	if one[0] == other {
 		other = "n2"
 	}
 	mustCall(m, api.NodeLabel, api.NodeLabelIn{Node: other, Labels: map[string]string{"zone": "a"}})
 	out = mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1), Wanted: &api.Wanted{Where: map[string]string{"zone": "a"}}})
-	expect(t, "node after adding a label selector", reservedNodes(out.Reservations...), []string{other})
-	expect(t, "assignments after the move", m.assignedNodes("web"), []string{other})
+	expectEqual(t, "node after adding a label selector", reservedNodes(out.Reservations...), []string{other})
+	expectEqual(t, "assignments after the move", m.assignedNodes("web"), []string{other})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(3), Wanted: &api.Wanted{}})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1), Wanted: &api.Wanted{Exclude: []string{"n1", "n3"}}})
-	expect(t, "node after scaling down with exclusions", m.assignedNodes("web"), []string{"n2"})
+	expectEqual(t, "node after scaling down with exclusions", m.assignedNodes("web"), []string{"n2"})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(0)})
-	expect(t, "replicas after scaling to zero", len(m.assignedNodes("web")), 0)
+	expectEqual(t, "replicas after scaling to zero", len(m.assignedNodes("web")), 0)
 	expectAPIError(m, api.PlacementPut, api.PlaceIn{Module: "webb", Replicas: new(1)}, api.CodeNotFound, "module webb not found")
 }
 
@@ -81,7 +81,7 @@ func TestPlacedModuleIsRemovedOnlyByScalingDown(t *testing.T) {
 	expectAPIError(m, api.AssignmentRemove, api.UnassignIn{Module: "web", Node: "n1"}, api.CodeConflict, "would be placed again")
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1"})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(0)})
-	expect(t, "assignments after editing and scaling to zero", len(m.assignedNodes("web")), 0)
+	expectEqual(t, "assignments after editing and scaling to zero", len(m.assignedNodes("web")), 0)
 }
 
 // A module's requirements are unknown until it is built.
@@ -89,16 +89,16 @@ func TestUnbuiltModuleStaysPending(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
 	m.addNode("n1", 0, nil)
-	// the API treats an unknown name as a typo
+	// The API rejects a module that is not in the catalogue, because the name is probably a typo.
 	expectAPIError(m, api.ReservationCreate, api.ReservationIn{Module: "web"}, api.CodeNotFound, "module web not found")
 	var r api.Reservation
 	m.inTx(func(tx pgx.Tx) (err error) {
 		r, err = m.Context().Capacity.Reserve(t.Context(), tx, api.ReservationIn{Module: "web"}, nil)
 		return err
 	})
-	expect(t, "reason", r.Reason, "web is not built yet: mesh build --behind")
+	expectEqual(t, "reason", r.Reason, "web is not built yet: mesh build --behind")
 	m.recordBuild("web", nil)
-	expect(t, "state after the build", m.getReservation(r.ID).State, api.ReservationBound)
+	expectEqual(t, "state after the build", m.getReservation(r.ID).State, api.ReservationBound)
 }
 
 func TestDisjointPeriodsShareDevice(t *testing.T) {
@@ -111,12 +111,12 @@ func TestDisjointPeriodsShareDevice(t *testing.T) {
 		return in
 	}
 	first, second := m.reserve(at(0, time.Hour)), m.reserve(at(time.Hour, 2*time.Hour))
-	expect(t, "states of the adjacent reservations", first.State+second.State, "bookedbooked")
+	expectEqual(t, "states of the adjacent reservations", first.State+second.State, "bookedbooked")
 	between := m.reserve(at(30*time.Minute, 90*time.Minute))
-	expect(t, "state of the overlapping reservation", between.State, api.ReservationPending)
+	expectEqual(t, "state of the overlapping reservation", between.State, api.ReservationPending)
 	expectAPIError(m, api.ReservationCreate, at(2*time.Hour, time.Hour), api.CodeInvalidInput, "must be after the start time")
 	m.advanceWithReports(61 * time.Minute)
-	expect(t, "reason after the end time", m.getReservation(first.ID).Reason, "reservation expired")
+	expectEqual(t, "reason after the end time", m.getReservation(first.ID).Reason, "reservation expired")
 }
 
 func TestModuleIsAssignedOnlyDuringReservation(t *testing.T) {
@@ -125,13 +125,13 @@ func TestModuleIsAssignedOnlyDuringReservation(t *testing.T) {
 	m.addNode("n1", 0, nil)
 	m.recordBuild("night", withPortClaim(80))
 	r := m.reserve(api.ReservationIn{Module: "night", Wanted: api.Wanted{From: m.Now().Add(time.Hour), To: m.Now().Add(2 * time.Hour)}})
-	expect(t, "before the start", r.State+fmt.Sprint(m.assignedNodes("night")), "booked[]")
+	expectEqual(t, "before the start", r.State+fmt.Sprint(m.assignedNodes("night")), "booked[]")
 	m.recordBuild("web", withPortClaim(80))
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1"}, api.CodeConflict, "port 80 on node n1 is reserved for night")
 	m.advanceWithReports(61 * time.Minute)
-	expect(t, "during the reservation", m.getReservation(r.ID).State+fmt.Sprint(m.assignedNodes("night")), "bound[n1]")
+	expectEqual(t, "during the reservation", m.getReservation(r.ID).State+fmt.Sprint(m.assignedNodes("night")), "bound[n1]")
 	m.advanceWithReports(60 * time.Minute)
-	expect(t, "after the end", m.getReservation(r.ID).State+fmt.Sprint(m.assignedNodes("night")), "ended[]")
+	expectEqual(t, "after the end", m.getReservation(r.ID).State+fmt.Sprint(m.assignedNodes("night")), "ended[]")
 }
 
 func TestRetriesDoNotRewriteUnchangedReason(t *testing.T) {
@@ -143,8 +143,8 @@ func TestRetriesDoNotRewriteUnchangedReason(t *testing.T) {
 	r := m.reserve(gpuRequest(3))
 	before := m.queryInt(`SELECT xmin::text::int FROM mesh.reservations WHERE id = $1`, r.ID)
 	m.advanceWithReports(100 * time.Minute)
-	expect(t, "reason", m.getReservation(r.ID).Reason, r.Reason)
-	expect(t, "version of the row", m.queryInt(`SELECT xmin::text::int FROM mesh.reservations WHERE id = $1`, r.ID), before)
+	expectEqual(t, "reason", m.getReservation(r.ID).Reason, r.Reason)
+	expectEqual(t, "version of the row", m.queryInt(`SELECT xmin::text::int FROM mesh.reservations WHERE id = $1`, r.ID), before)
 }
 
 func TestCachedImagesRaiseScore(t *testing.T) {
@@ -160,18 +160,18 @@ func TestCachedImagesRaiseScore(t *testing.T) {
 		}
 		return out
 	}
-	expect(t, "scores with no cached image", scores(), []float64{0, 0})
+	expectEqual(t, "scores with no cached image", scores(), []float64{0, 0})
 	m.setInventory("n2", schema.InventoryImages, []string{image})
 	m.sendReports("n2")
-	expect(t, "scores with the image on n2", scores(), []float64{1, 0})
+	expectEqual(t, "scores with the image on n2", scores(), []float64{1, 0})
 	m.exec(`UPDATE mesh.node_image_cache SET ready = false`)
-	expect(t, "scores while the image is not ready", scores(), []float64{0, 0})
+	expectEqual(t, "scores while the image is not ready", scores(), []float64{0, 0})
 	m.exec(`DROP TABLE mesh.node_image_cache`)
 	m.setInventory("n1", schema.InventoryImages, []string{image})
 	m.sendReports("n1")
-	expect(t, "scores without the cache table", scores(), []float64{0, 0})
+	expectEqual(t, "scores without the cache table", scores(), []float64{0, 0})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1)})
-	expect(t, "replicas", len(m.assignedNodes("web")), 1)
+	expectEqual(t, "replicas", len(m.assignedNodes("web")), 1)
 }
 
 func TestLabelAndDeviceChangesUnblockReservations(t *testing.T) {
@@ -182,11 +182,11 @@ func TestLabelAndDeviceChangesUnblockReservations(t *testing.T) {
 	byLabel.Wanted.Where = map[string]string{"zone": "a"}
 	byAttribute.Wanted.Devices[0].Selector = map[string]string{"model": "a100"}
 	first, second := m.reserve(byLabel), m.reserve(byAttribute)
-	expect(t, "initial reason", first.Reason, "no node fits (1 node): 1 × labels: not zone=a")
+	expectEqual(t, "initial reason", first.Reason, "no node fits (1 node): 1 × labels: not zone=a")
 	mustCall(m, api.NodeLabel, api.NodeLabelIn{Node: "n1", Labels: map[string]string{"zone": "a"}})
 	m.setInventory("n1", schema.InventoryDevices, []schema.Device{{Class: "gpu", Path: "/dev/dri/renderD128", Attributes: map[string]string{"model": "a100"}}})
 	m.sendReports("n1")
-	expect(t, "states after the changes", m.getReservation(first.ID).State+m.getReservation(second.ID).State, "bookedbooked")
+	expectEqual(t, "states after the changes", m.getReservation(first.ID).State+m.getReservation(second.ID).State, "bookedbooked")
 }
 
 func TestGangIsBookedAtomically(t *testing.T) {
@@ -198,10 +198,10 @@ func TestGangIsBookedAtomically(t *testing.T) {
 	in := gpuRequest(2)
 	in.Wanted.Gang = 2
 	first, second := m.reserve(in), m.reserve(in)
-	expect(t, "allocations of the first gang", len(first.Allocations), 2)
-	expect(t, "state of the second gang",
+	expectEqual(t, "allocations of the first gang", len(first.Allocations), 2)
+	expectEqual(t, "state of the second gang",
 		second.State+": "+second.Reason, "pending: only 1 of 2 nodes fit (3 nodes): 2 × capacity: gpu held by reservation "+first.ID)
-	expect(t, "bookings", m.queryInt(`SELECT count(*) FROM mesh.bookings`), 4)
+	expectEqual(t, "bookings", m.queryInt(`SELECT count(*) FROM mesh.bookings`), 4)
 }
 
 func TestLowestPrioritySpotIsPreempted(t *testing.T) {
@@ -217,16 +217,16 @@ func TestLowestPrioritySpotIsPreempted(t *testing.T) {
 	}
 	spots := []api.Reservation{spot(3), spot(1), spot(2)}
 	in := gpuRequest(1)
-	expect(t, "state at priority 0", m.reserve(in).State, api.ReservationPending)
+	expectEqual(t, "state at priority 0", m.reserve(in).State, api.ReservationPending)
 	in.Wanted.Priority = 5
 	urgent := m.reserve(in)
-	expect(t, "node at priority 5", reservedNodes(urgent), reservedNodes(spots[1]))
+	expectEqual(t, "node at priority 5", reservedNodes(urgent), reservedNodes(spots[1]))
 	for i, state := range []string{api.ReservationBooked, api.ReservationPending, api.ReservationBooked} {
-		expect(t, fmt.Sprintf("spot %d", i), m.getReservation(spots[i].ID).State, state)
+		expectEqual(t, fmt.Sprintf("spot %d", i), m.getReservation(spots[i].ID).State, state)
 	}
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: urgent.ID})
 	m.Settle()
-	expect(t, "state of the preempted reservation after the release", m.getReservation(spots[1].ID).State, api.ReservationBooked)
+	expectEqual(t, "state of the preempted reservation after the release", m.getReservation(spots[1].ID).State, api.ReservationBooked)
 }
 
 func TestWholeNodeReservationIsExclusive(t *testing.T) {
@@ -236,9 +236,9 @@ func TestWholeNodeReservationIsExclusive(t *testing.T) {
 	m.addNode("n2", 1, nil)
 	small := m.reserve(coresRequest(1))
 	whole := m.reserve(api.ReservationIn{Wanted: api.Wanted{WholeNode: true}})
-	expect(t, "distinct nodes", len(slices.Compact(reservedNodes(small, whole))), 2)
-	expect(t, "booked devices", len(whole.Allocations[0].Devices), 1)
-	expect(t, "state of a second whole-node reservation", m.reserve(api.ReservationIn{Wanted: api.Wanted{WholeNode: true}}).State, api.ReservationPending)
+	expectEqual(t, "distinct nodes", len(slices.Compact(reservedNodes(small, whole))), 2)
+	expectEqual(t, "booked devices", len(whole.Allocations[0].Devices), 1)
+	expectEqual(t, "state of a second whole-node reservation", m.reserve(api.ReservationIn{Wanted: api.Wanted{WholeNode: true}}).State, api.ReservationPending)
 	m.recordBuild("web", nil)
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: whole.Allocations[0].Node}, api.CodeConflict, "is reserved for reservation "+whole.ID)
 }
@@ -263,18 +263,18 @@ func TestConcurrentReservationsFillCapacity(t *testing.T) {
 		}
 		wait.Wait()
 		pending := slices.DeleteFunc(created, func(r api.Reservation) bool { return r.State == api.ReservationBooked })
-		expect(t, fmt.Sprintf("pending out of %d", c.placers), len(pending), c.pending)
+		expectEqual(t, fmt.Sprintf("pending out of %d", c.placers), len(pending), c.pending)
 		for _, r := range pending {
 			if !strings.HasPrefix(r.Reason, "no node fits (10 nodes): ") || !strings.Contains(r.Reason, "gpu held by reservation ") {
 				t.Errorf("reason = %s, want that all GPUs are held", r.Reason)
 			}
 		}
 	}
-	expect(t, "bookings", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 50)
+	expectEqual(t, "bookings", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 50)
 }
 
-// The picker always chooses the first free device. Database constraints reject overlapping bookings
-// regardless of the planner.
+// The test's plugin always picks the first free device, so requests compete for it. Database constraints must
+// also reject overlapping bookings that bypass the scheduler.
 func TestDeviceCannotBeDoubleBooked(t *testing.T) {
 	t.Parallel()
 	same := placement.Define(placement.Hooks{ID: "first", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
@@ -310,10 +310,10 @@ func TestCapacityShowListsUsageAndHolders(t *testing.T) {
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1), Wanted: &api.Wanted{Resources: placement.Amounts{CPU: 2000}}})
 	r := m.reserve(gpuRequest(1))
 	n := mustCall(m, api.CapacityShow, api.CapacityIn{}).Nodes[0]
-	expect(t, "total", n.Total.CPU, 8000)
-	expect(t, "used", n.Used.CPU, 2000)
-	expect(t, "claims", n.Claims, []api.ClaimHeld{{Claim: "port 80", By: "web"}})
-	expect(t, "devices", n.Devices[0].By+n.Devices[1].By, "reservation "+r.ID)
+	expectEqual(t, "total", n.Total.CPU, 8000)
+	expectEqual(t, "used", n.Used.CPU, 2000)
+	expectEqual(t, "claims", n.Claims, []api.ClaimHeld{{Claim: "port 80", By: "web"}})
+	expectEqual(t, "devices", n.Devices[0].By+n.Devices[1].By, "reservation "+r.ID)
 }
 
 func TestRebalanceOnlySuggestsMoves(t *testing.T) {
@@ -324,12 +324,12 @@ func TestRebalanceOnlySuggestsMoves(t *testing.T) {
 		m.recordBuild(module, nil)
 		mustCall(m, api.PlacementPut, api.PlaceIn{Module: module, Replicas: new(1), Wanted: &api.Wanted{Resources: placement.Amounts{CPU: 3000, Memory: 4 * gib}}})
 	}
-	expect(t, "moves with one node", len(mustCall(m, api.PlacementRebalance, api.CapacityIn{}).Moves), 0)
+	expectEqual(t, "moves with one node", len(mustCall(m, api.PlacementRebalance, api.CapacityIn{}).Moves), 0)
 	m.addNode("n2", 0, nil)
 	moves := mustCall(m, api.PlacementRebalance, api.CapacityIn{}).Moves
-	expect(t, "moves with two nodes", len(moves), 2)
-	expect(t, "source and destination", moves[0].From+moves[0].To, "n1n2")
-	expect(t, "nodes after rebalance", m.assignedNodes("web"), []string{"n1"})
+	expectEqual(t, "moves with two nodes", len(moves), 2)
+	expectEqual(t, "source and destination", moves[0].From+moves[0].To, "n1n2")
+	expectEqual(t, "nodes after rebalance", m.assignedNodes("web"), []string{"n1"})
 }
 
 func TestPoolPolicyPrewarmsImages(t *testing.T) {
@@ -348,7 +348,7 @@ func TestPoolPolicyPrewarmsImages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		expect(t, node, section.Site.CacheImages, want)
+		expectEqual(t, node, section.Site.CacheImages, want)
 	}
 }
 
@@ -375,7 +375,7 @@ func TestReserveSnapshotsAndValidatesInput(t *testing.T) {
 	})
 	for _, r := range created {
 		now := m.getReservation(r.ID)
-		expect(t, "stored zone", now.Wanted.Where["zone"], reservedNodes(now)[0])
+		expectEqual(t, "stored zone", now.Wanted.Where["zone"], reservedNodes(now)[0])
 	}
 	in.Wanted = api.Wanted{Resources: placement.Amounts{CPU: 1000}, From: simulator.Start.Add(time.Hour), To: simulator.Start.Add(time.Hour + 100*time.Nanosecond)}
 	if _, err := api.ReservationCreate.Do(t.Context(), m, in); err == nil || !strings.Contains(err.Error(), "end time must be after the start time") {

@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// claimant is an assigned module that claims or holds devices.
-type claimant struct {
+// deviceClaimant is an assigned module that claims or holds devices.
+type deviceClaimant struct {
 	module, node string
 	manifest     schema.Manifest
 	requests     []placement.DeviceRequest
@@ -30,7 +30,7 @@ type claimant struct {
 
 // Book implements [extension.Devices].
 func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]api.Blocked, error) {
-	claimants, err := c.findClaimants(ctx, tx, node, manifests)
+	claimants, err := c.findDeviceClaimants(ctx, tx, node, manifests)
 	if err != nil || len(claimants) == 0 {
 		return nil, err
 	}
@@ -38,12 +38,12 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 		return nil, err
 	}
 	var overQuota []api.Blocked
-	var admitted []claimant
-	for _, m := range claimants { // quotas are locked before nodes
+	var admitted []deviceClaimant
+	for _, m := range claimants { // check quotas first: the lock order is quota rows, then nodes
 		var refusal *api.Error
 		switch err := m.checkQuota(ctx, tx); {
 		case errors.As(err, &refusal):
-			overQuota = append(overQuota, m.blocked(refusal.Message, refusal.Remedy))
+			overQuota = append(overQuota, m.deviceUnavailableReason(refusal.Message, refusal.Remedy))
 		case err != nil:
 			return nil, err
 		default:
@@ -53,60 +53,61 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 	if _, err := tx.Exec(ctx, lockNodesSQL, []string{node}); err != nil {
 		return nil, fmt.Errorf("lock node %s: %w", node, err)
 	}
-	unmet, err := c.bookClaimants(ctx, tx, admitted)
+	unmet, err := c.bookClaimedDevices(ctx, tx, admitted)
 	return append(overQuota, unmet...), err
 }
 
 // bookingsAreCurrent reports whether every claimant holds the devices that it requests. It takes no lock: composition has
 // already locked the node's rows, which a holder of the booking lock may be waiting for.
-func bookingsAreCurrent(ctx context.Context, tx pgx.Tx, node string, claimants []claimant) (bool, error) {
+func bookingsAreCurrent(ctx context.Context, tx pgx.Tx, node string, claimants []deviceClaimant) (bool, error) {
 	nodes, err := readNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
 		return false, err
 	}
-	return !slices.ContainsFunc(claimants, func(m claimant) bool {
-		release, add, shortage := m.planChanges(nodes[0].Atoms, m.held)
+	return !slices.ContainsFunc(claimants, func(m deviceClaimant) bool {
+		release, add, shortage := m.computeBookingChanges(nodes[0].Atoms, m.held)
 		return shortage != "" || len(release)+len(add) > 0
 	}), nil
 }
 
-// findClaimants returns the modules whose bookings may have to change, sorted by name.
-func (c *Capacity) findClaimants(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]claimant, error) {
+// findDeviceClaimants returns the modules on node whose device bookings may have to change, sorted by name.
+func (c *Capacity) findDeviceClaimants(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]deviceClaimant, error) {
 	bookings, err := readDeviceBookings(ctx, tx, node)
 	if err != nil {
 		return nil, err
 	}
-	var claimants []claimant
+	var claimants []deviceClaimant
 	for _, module := range slices.Sorted(maps.Keys(manifests)) {
-		claims, held := claimedDevices(manifests[module]), atomsHeldBy(bookings, module)
+		claims, held := claimedDevices(manifests[module]), deviceIDsHeldBy(bookings, module)
 		if len(claims)+len(held) == 0 {
 			continue
 		}
-		m := claimant{module: module, node: node, manifest: manifests[module], requests: claims, held: held}
-		m.period.From = c.host.Clock.Now()
+		m := deviceClaimant{module: module, node: node, manifest: manifests[module], requests: claims, held: held}
+		m.period.From = c.ext.Clock.Now()
 		if err := m.loadReservation(ctx, tx); err != nil {
 			return nil, err
 		}
 		expired := !m.period.To.IsZero() && !m.period.To.After(m.period.From)
 		onlyReserved := len(claims) == 0 && len(held) == countDevices(m.requests)
-		if !expired && !onlyReserved { // the reservation reconciler handles both
+		if !expired && !onlyReserved { // reconcileReservations handles expired reservations and reserved devices that the manifest does not claim
 			claimants = append(claimants, m)
 		}
 	}
 	return claimants, nil
 }
 
-func atomsHeldBy(bookings []deviceBooking, module string) (atoms []int64) {
+func deviceIDsHeldBy(bookings []deviceBooking, module string) (ids []int64) {
 	for _, b := range bookings {
 		if b.Module == module {
-			atoms = append(atoms, b.Atom)
+			ids = append(ids, b.Atom)
 		}
 	}
-	return atoms
+	return ids
 }
 
-// loadReservation applies the devices and end time of the module's active reservation on the node, if there is one.
-func (m *claimant) loadReservation(ctx context.Context, tx pgx.Tx) error {
+// loadReservation looks up the module's active reservation on the node. If there is one, it updates m with
+// that reservation's device requests and end time.
+func (m *deviceClaimant) loadReservation(ctx context.Context, tx pgx.Tx) error {
 	found, err := readReservations(ctx, tx, `
 WHERE r.module = $1 AND r.ended_at IS NULL AND (r.state = 'bound' OR r.starts_at <= mesh.mesh_now())
   AND EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $2)`, m.module, m.node)
@@ -117,8 +118,8 @@ WHERE r.module = $1 AND r.ended_at IS NULL AND (r.state = 'bound' OR r.starts_at
 	return err
 }
 
-// allocation returns the part of the reservation that is on the claimant's node.
-func (m claimant) allocation() api.Allocation {
+// allocationOnNode returns the part of the module's reservation that is on m.node.
+func (m deviceClaimant) allocationOnNode() api.Allocation {
 	for _, a := range m.reservation.Allocations {
 		if a.Node == m.node {
 			return a
@@ -128,7 +129,7 @@ func (m claimant) allocation() api.Allocation {
 }
 
 // checkQuota fails if a placed module needs more devices than it holds and its tenant's quota does not cover them.
-func (m claimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
+func (m deviceClaimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
 	r := m.reservation
 	if r == nil {
 		return nil
@@ -137,24 +138,25 @@ func (m claimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
 	for _, d := range m.requests {
 		wanted[d.Class] += int64(d.Count)
 	}
-	for _, d := range m.allocation().Devices {
+	for _, d := range m.allocationOnNode().Devices {
 		held[d.Class]++
 	}
 	for class := range demandIncrease(wanted, held) {
-		increase[class] = wanted[class]*int64(r.nodeCount()) - r.demand[class] // zero if the stored demand is already up to date
+		increase[class] = wanted[class]*int64(r.nodeCount()) - r.demand[class] // zero if the quota already counts these devices
 	}
 	if len(increase) == 0 {
 		return nil
 	}
-	return checkDemand(ctx, tx, r.Wanted.Tenant, increase)
+	return checkDemandWithinQuota(ctx, tx, r.Wanted.Tenant, increase)
 }
 
-// bookClaimants rebooks the claimants of one locked node. It retries those that do not fit while others succeed, because
-// a smaller claim releases devices.
-func (c *Capacity) bookClaimants(ctx context.Context, tx pgx.Tx, claimants []claimant) ([]api.Blocked, error) {
+// bookClaimedDevices updates the device bookings of modules on one node, which the caller has locked. It
+// retries modules that lack devices as long as others succeed, because a module whose claim shrank releases
+// devices.
+func (c *Capacity) bookClaimedDevices(ctx context.Context, tx pgx.Tx, claimants []deviceClaimant) ([]api.Blocked, error) {
 	const remedy = "free a device (mesh capacity lists the holders), use another node, or lower the claim in module.json"
 	for {
-		var waiting []claimant
+		var waiting []deviceClaimant
 		var unmet []api.Blocked
 		for _, m := range claimants {
 			shortage, err := c.rebookDevices(ctx, tx, m)
@@ -162,7 +164,7 @@ func (c *Capacity) bookClaimants(ctx context.Context, tx pgx.Tx, claimants []cla
 				return nil, err
 			}
 			if shortage != "" {
-				waiting, unmet = append(waiting, m), append(unmet, m.blocked(shortage, remedy))
+				waiting, unmet = append(waiting, m), append(unmet, m.deviceUnavailableReason(shortage, remedy))
 			}
 		}
 		if len(waiting) == len(claimants) {
@@ -172,8 +174,9 @@ func (c *Capacity) bookClaimants(ctx context.Context, tx pgx.Tx, claimants []cla
 	}
 }
 
-// rebookDevices gives a claimant exactly the devices that it requests, or changes nothing and describes the shortage.
-func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m claimant) (shortage string, err error) {
+// rebookDevices books exactly the devices that a module requests. If too few are free, it changes nothing and
+// describes the shortage.
+func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m deviceClaimant) (shortage string, err error) {
 	nodes, err := readNodes(ctx, tx, []string{m.node})
 	if err != nil || len(nodes) == 0 {
 		return "", err
@@ -182,18 +185,18 @@ func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m claimant) (sh
 	if err != nil {
 		return "", err
 	}
-	release, add, shortage := m.planChanges(nodes[0].Atoms, atomsHeldBy(bookings, m.module))
+	release, add, shortage := m.computeBookingChanges(nodes[0].Atoms, deviceIDsHeldBy(bookings, m.module))
 	if shortage != "" || len(release)+len(add) == 0 {
 		return shortage, nil
 	}
 	if err := m.updateBookings(ctx, tx, release, add); err != nil || len(release) == 0 {
 		return "", err
 	}
-	return "", scheduleReconcile(ctx, c.host, tx, time.Time{}) // a pending reservation may fit now
+	return "", scheduleReconcile(ctx, c.ext, tx, time.Time{}) // a pending reservation may fit now
 }
 
-// planChanges returns the devices that the claimant must release and add, or describes the shortage.
-func (m claimant) planChanges(devices []placement.Atom, held []int64) (release, add []int64, shortage string) {
+// computeBookingChanges returns the devices that the claimant must release and add, or describes the shortage.
+func (m deviceClaimant) computeBookingChanges(devices []placement.Atom, held []int64) (release, add []int64, shortage string) {
 	picked, shortage := m.pickDevices(devices, held)
 	if m.reservation == nil || !m.reservation.Wanted.WholeNode {
 		release = difference(held, picked)
@@ -203,12 +206,12 @@ func (m claimant) planChanges(devices []placement.Atom, held []int64) (release, 
 
 // pickDevices chooses among a node's devices. It prefers those that the module holds, because a change recreates its
 // containers, and then those that its containers list by path.
-func (m claimant) pickDevices(devices []placement.Atom, held []int64) (picked []int64, shortage string) {
+func (m deviceClaimant) pickDevices(devices []placement.Atom, held []int64) (picked []int64, shortage string) {
 	rank := func(a placement.Atom) int {
 		switch {
 		case slices.Contains(held, a.ID):
 			return 0
-		case listsDevice(m.manifest, a.Name):
+		case manifestUsesDevicePath(m.manifest, a.Name):
 			return 1
 		}
 		return 2
@@ -222,7 +225,7 @@ func (m claimant) pickDevices(devices []placement.Atom, held []int64) (picked []
 		a.Held = slices.DeleteFunc(slices.Clone(a.Held), func(h placement.Held) bool {
 			return h.By == m.module && !h.During.From.After(m.period.From) // it holds the card through its other device file
 		})
-		a.ID = int64(i) // the planner takes the lowest IDs first
+		a.ID = int64(i) // renumber by preference, because placement.Plan picks the lowest IDs first
 		node.Atoms = append(node.Atoms, a)
 	}
 	result := placement.Plan(placement.Request{Devices: m.requests, During: m.period}, []*placement.Node{node}, placement.Options{})
@@ -235,7 +238,7 @@ func (m claimant) pickDevices(devices []placement.Atom, held []int64) (picked []
 	return picked, ""
 }
 
-func listsDevice(manifest schema.Manifest, path string) bool {
+func manifestUsesDevicePath(manifest schema.Manifest, path string) bool {
 	for _, resource := range manifest.Resources {
 		for _, device := range resource.Devices {
 			if hostPath, _, _ := strings.Cut(device, ":"); hostPath == path {
@@ -251,7 +254,7 @@ func difference(a, b []int64) []int64 {
 	return slices.DeleteFunc(slices.Clone(a), func(id int64) bool { return slices.Contains(b, id) })
 }
 
-func (m claimant) blocked(cause, remedy string) api.Blocked {
+func (m deviceClaimant) deviceUnavailableReason(cause, remedy string) api.Blocked {
 	counts := make([]string, len(m.requests))
 	for i, d := range m.requests {
 		counts[i] = fmt.Sprintf("%d %s", d.Count, d.Class)

@@ -36,11 +36,11 @@ func TestPlaceBooksClaimedDevices(t *testing.T) {
 	m.addNode("n2", 3, nil)
 	m.recordBuild("train", withGPUClaim(2))
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
-	expect(t, "holders", m.deviceHolders(), ",train,train,")
+	expectEqual(t, "holders", m.deviceHolders(), ",train,train,")
 	for requested, want := range map[int]string{1: ",train,train,", 3: ",train,train,train"} {
 		wanted := api.Wanted{Devices: []placement.DeviceRequest{{Class: "gpu", Count: requested}}}
 		mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train", Wanted: &wanted})
-		expect(t, "holders with --device", m.deviceHolders(), want)
+		expectEqual(t, "holders with --device", m.deviceHolders(), want)
 	}
 }
 
@@ -55,14 +55,14 @@ func TestAssignmentHoldsDevicesUntilRemoved(t *testing.T) {
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "train", Node: "n1"}, api.CodeConflict,
 		"cannot book 2 gpu for train on node n1: gpu held by video")
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
-	expect(t, "holders", m.deviceHolders(), "video,")
+	expectEqual(t, "holders", m.deviceHolders(), "video,")
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"video"}})
-	expect(t, "holders after drain", m.deviceHolders(), ",")
+	expectEqual(t, "holders after drain", m.deviceHolders(), ",")
 	mustCall(m, api.NodeUncordon, api.NodeRef{Node: "n1"})
-	expect(t, "holders after uncordon", m.deviceHolders(), "video,")
+	expectEqual(t, "holders after uncordon", m.deviceHolders(), "video,")
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "video", Node: "n1"})
 	m.Settle()
-	expect(t, "holders after unassign", m.deviceHolders(), "train,train")
+	expectEqual(t, "holders after unassign", m.deviceHolders(), "train,train")
 }
 
 func TestAssignPrefersListedDeviceAndChecksTopology(t *testing.T) {
@@ -74,10 +74,10 @@ func TestAssignPrefersListedDeviceAndChecksTopology(t *testing.T) {
 	})
 	m.recordBuild("train", func(d *schema.Manifest) { d.Claims = []schema.Claim{{Device: "gpu", Count: 2, Topology: "nvlink-all"}} })
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
-	expect(t, "holders", m.deviceHolders(), ",video,")
+	expectEqual(t, "holders", m.deviceHolders(), ",video,")
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "train", Node: "n1"}, api.CodeConflict, "linked by nvlink")
 	m.exec(`DELETE FROM mesh.nodes`)
-	expect(t, "bookings of a removed node", m.queryInt(`SELECT count(*) FROM mesh.bookings`), 0)
+	expectEqual(t, "bookings of a removed node", m.queryInt(`SELECT count(*) FROM mesh.bookings`), 0)
 }
 
 func TestDependenciesBookDevices(t *testing.T) {
@@ -102,10 +102,10 @@ func TestDependenciesBookDevices(t *testing.T) {
 	if err := apply("n1"); err == nil || !strings.Contains(err.Error(), refusal) {
 		t.Errorf("apply on n1: error = %v, want %q", err, refusal)
 	}
-	expect(t, "apply on n2", apply("n2"), nil)
+	expectEqual(t, "apply on n2", apply("n2"), nil)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "chat", Replicas: new(2)})
-	expect(t, "nodes", m.assignedNodes("chat"), []string{"n2", "n3"})
-	expect(t, "holders", m.deviceHolders(), "model,model")
+	expectEqual(t, "nodes", m.assignedNodes("chat"), []string{"n2", "n3"})
+	expectEqual(t, "holders", m.deviceHolders(), "model,model")
 }
 
 func TestConcurrentAssignmentsNeverShareDevice(t *testing.T) {
@@ -126,8 +126,8 @@ func TestConcurrentAssignmentsNeverShareDevice(t *testing.T) {
 		})
 	}
 	calls.Wait()
-	expect(t, "assignments", m.queryInt(`SELECT count(*) FROM mesh.assignments`), 2)
-	expect(t, "booked devices", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 2)
+	expectEqual(t, "assignments", m.queryInt(`SELECT count(*) FROM mesh.assignments`), 2)
+	expectEqual(t, "booked devices", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 2)
 }
 
 // addNVIDIANode adds n1 with two cards at the given PCI addresses. The two classes list them in opposite order.
@@ -151,7 +151,7 @@ func (m *mesh) book(module string, claims ...schema.Claim) {
 			return err
 		}
 		unmet, err := m.Context().Devices.Book(m.t.Context(), tx, "n1", map[string]schema.Manifest{module: {Claims: claims}})
-		expect(m.t, "unmet claims", api.Messages(unmet), "")
+		expectEqual(m.t, "unmet claims", api.Messages(unmet), "")
 		return err
 	})
 }
@@ -171,7 +171,7 @@ func TestNVIDIACardHasOneHolderAcrossClasses(t *testing.T) {
 			}
 			mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
 			mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
-			expect(t, "holders", m.deviceHolders(), c.want)
+			expectEqual(t, "holders", m.deviceHolders(), c.want)
 			expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "infer", Node: "n1"}, api.CodeConflict, "nvidia held by")
 			m.book("video", schema.Claim{Device: "gpu"}, schema.Claim{Device: "nvidia"})
 		})
@@ -205,6 +205,6 @@ func TestAssigningPlacedModuleKeepsItsDevices(t *testing.T) {
 		return err
 	})
 	m.Settle()
-	expect(t, "ended reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NOT NULL`), 1)
-	expect(t, "holders", m.deviceHolders(), "running")
+	expectEqual(t, "ended reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NOT NULL`), 1)
+	expectEqual(t, "holders", m.deviceHolders(), "running")
 }

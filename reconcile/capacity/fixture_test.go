@@ -93,7 +93,7 @@ func (m *mesh) addNode(name string, gpus int, change func(*schema.Report)) {
 	m.sendReports(name)
 }
 
-// setInventory sets an inventory entry for the node's future reports.
+// setInventory sets one entry of Report.Inventory, such as the device list, in the node's future reports.
 func (m *mesh) setInventory(node, key string, value any) {
 	m.t.Helper()
 	text, err := json.Marshal(value)
@@ -243,7 +243,7 @@ func (m *mesh) assignedNodes(module string) []string {
 	return names
 }
 
-func expect[T any](t testing.TB, label string, got, want T) {
+func expectEqual[T any](t testing.TB, label string, got, want T) {
 	t.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
 		t.Errorf("%s: got %s, want %s", label, g, w)

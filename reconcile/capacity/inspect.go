@@ -25,13 +25,14 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 		return out, err
 	}
 	r := newReplica(existing, replicaSpec{PlaceIn: in})
-	// New requirements without a replica count describe a change to the existing replicas.
+	// If the request changes the node requirements but not the replica count, evaluate an existing replica
+	// instead of an additional one.
 	changes := in.Wanted != nil && in.Replicas == nil && len(existing) > 0
 	if changes {
 		r.ID, r.Allocations = existing[0].ID, existing[0].Allocations
 	}
 	r.setStartTime(m.Clock.Now())
-	s, pendingReason, err := c.newSearch(ctx, m.Tx, &r)
+	s, pendingReason, err := c.newPlacementAttempt(ctx, m.Tx, &r)
 	if err != nil || pendingReason != "" {
 		out.Message = pendingReason
 		return out, err
@@ -44,7 +45,7 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 		nodes = s.withoutOwnAllocations(nodes)
 	}
 	s.options.Full = true
-	result := s.planInPool(nodes)
+	result := s.chooseNodesInPool(nodes)
 	out.Weights, out.Message = result.Weights, result.Unschedulable()
 	for _, fits := range result.Ranked {
 		fit := api.NodeFit{Node: fits.Node, Total: fits.Total, Scores: fits.Scores, Peers: fits.Peers}
@@ -59,7 +60,7 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 	return out, nil
 }
 
-// minRebalanceGain is the score improvement above which a move is suggested.
+// minRebalanceGain is how much higher another node must score before moving a reservation to it is suggested.
 const minRebalanceGain = 0.1
 
 // suggestMoves lists reservations that would score better on another node.
@@ -80,9 +81,9 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 	for i := range placed {
 		r := &placed[i]
 		if len(r.Allocations) != 1 {
-			continue // the members of a gang cannot move individually
+			continue // a multi-node reservation cannot move one node at a time
 		}
-		s, pendingReason, err := c.newSearch(ctx, m.Tx, r)
+		s, pendingReason, err := c.newPlacementAttempt(ctx, m.Tx, r)
 		if err != nil {
 			return out, err
 		}
@@ -90,7 +91,7 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 			continue
 		}
 		s.options.Full = true
-		ranked, from := s.planInPool(s.withoutOwnAllocations(all)).Ranked, r.Allocations[0].Node
+		ranked, from := s.chooseNodesInPool(s.withoutOwnAllocations(all)).Ranked, r.Allocations[0].Node
 		here := slices.IndexFunc(ranked, func(fits placement.Ranked) bool { return fits.Node == from })
 		if here <= 0 {
 			continue
@@ -143,7 +144,7 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 	if err != nil {
 		return err
 	}
-	r := reservation{Reservation: api.Reservation{Module: module}, starts: c.host.Clock.Now()}
+	r := reservation{Reservation: api.Reservation{Module: module}, starts: c.ext.Clock.Now()}
 	request := r.placementRequest(needs, nil)
 	request.Node = node
 	if admission != nil {
@@ -156,7 +157,7 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 	}
 	nodes, err := lockNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
-		return err // the caller reports an unknown node
+		return err // nil if the node does not exist; the caller reports that
 	}
 	reservedError := func(resource, by string) error {
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is reserved for %s", resource, by), Remedy: "mesh reservation ls --node " + node}
@@ -167,7 +168,7 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 		}
 	}
 	for _, claim := range nodes[0].Claims {
-		booked := !claim.During.From.IsZero() // claims that come from a plain assignment have no start time
+		booked := !claim.During.From.IsZero() // only claims made by a reservation have a start time
 		if booked && claim.By != module && slices.Contains(needs.claims, claim.Name) && claim.During.Overlaps(request.During) {
 			return reservedError(claim.Name+" on node "+node, claim.By)
 		}

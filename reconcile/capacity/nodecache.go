@@ -28,26 +28,27 @@ const (
 	// alwaysReloadLimit is the node count up to which every placement reloads the cache. At that size,
 	// loading takes no longer than the rest of the placement.
 	alwaysReloadLimit = 100
-	// cacheTTLFactor sets the lifetime of a larger cache, as a multiple of the time it took to load.
+	// cacheTTLFactor sets the cache's lifetime, as a multiple of the time it took to load, when there are
+	// more than alwaysReloadLimit nodes.
 	cacheTTLFactor = 20
 )
 
-// getNodes returns all nodes. It reloads a small or expired cache, and exact reports whether it did. The
-// caller must call release after using the slice.
-func (c *nodeCache) getNodes(ctx context.Context, tx pgx.Tx) (nodes []*placement.Node, exact bool, err error) {
+// getNodes returns all nodes. It first reloads the cache if it has expired or holds few nodes. The caller
+// must call releaseNodes after using the slice.
+func (c *nodeCache) getNodes(ctx context.Context, tx pgx.Tx) (nodes []*placement.Node, reloaded bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock() // held while loading, so that concurrent callers share one load
 	if len(c.nodes) > alwaysReloadLimit && time.Since(c.loadedAt) < cacheTTLFactor*c.loadDuration {
-		return c.acquireLocked(), false, nil
+		return c.borrowNodesLocked(), false, nil
 	}
 	if err = c.loadLocked(ctx, tx); err != nil {
 		return nil, false, err
 	}
-	return c.acquireLocked(), true, nil
+	return c.borrowNodesLocked(), true, nil
 }
 
-// getNodesSince is like getNodes, but reloads only if the last load started before notBefore.
-func (c *nodeCache) getNodesSince(ctx context.Context, tx pgx.Tx, notBefore time.Time) ([]*placement.Node, error) {
+// getNodesLoadedSince is like getNodes, but reloads only if the last load started before notBefore.
+func (c *nodeCache) getNodesLoadedSince(ctx context.Context, tx pgx.Tx, notBefore time.Time) ([]*placement.Node, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.loadedAt.Before(notBefore) {
@@ -55,7 +56,7 @@ func (c *nodeCache) getNodesSince(ctx context.Context, tx pgx.Tx, notBefore time
 			return nil, err
 		}
 	}
-	return c.acquireLocked(), nil
+	return c.borrowNodesLocked(), nil
 }
 
 // reloadNodes is like getNodes, but always reads the nodes in tx.
@@ -65,15 +66,15 @@ func (c *nodeCache) reloadNodes(ctx context.Context, tx pgx.Tx) ([]*placement.No
 	if err := c.loadLocked(ctx, tx); err != nil {
 		return nil, err
 	}
-	return c.acquireLocked(), nil
+	return c.borrowNodesLocked(), nil
 }
 
-func (c *nodeCache) acquireLocked() []*placement.Node {
+func (c *nodeCache) borrowNodesLocked() []*placement.Node {
 	c.readers++
 	return c.nodes
 }
 
-func (c *nodeCache) release() {
+func (c *nodeCache) releaseNodes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.readers--

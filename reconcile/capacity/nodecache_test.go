@@ -17,7 +17,7 @@ func TestNodeCacheReusesFreshNodes(t *testing.T) {
 	if nodes, exact, err := s.getNodes(t.Context(), nil); len(nodes) != len(s.nodes) || exact || err != nil {
 		t.Errorf("getNodes() = %d nodes, %v, %v; want all cached nodes, false, nil", len(nodes), exact, err)
 	}
-	if nodes, err := s.getNodesSince(t.Context(), nil, s.loadedAt); len(nodes) != len(s.nodes) || err != nil {
+	if nodes, err := s.getNodesLoadedSince(t.Context(), nil, s.loadedAt); len(nodes) != len(s.nodes) || err != nil {
 		t.Errorf("getNodesSince() = %d nodes, %v; want all cached nodes", len(nodes), err)
 	}
 }
@@ -31,7 +31,7 @@ func TestNodeCacheRemovesDeletedNodes(t *testing.T) {
 		t.Errorf("nodes = %+v, want the updated b and c", s.nodes)
 	}
 	s.loadedAt = time.Now()
-	seen, err := s.getNodesSince(t.Context(), nil, s.loadedAt)
+	seen, err := s.getNodesLoadedSince(t.Context(), nil, s.loadedAt)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestNodeCacheRemovesDeletedNodes(t *testing.T) {
 	if len(s.nodes) != 0 || seen[0].ID != "b" || seen[1].ID != "c" {
 		t.Errorf("cache = %+v, reader's slice = %+v; want empty and [b c]", s.nodes, seen)
 	}
-	s.release()
+	s.releaseNodes()
 	if s.readers != 0 {
 		t.Errorf("readers = %d, want 0", s.readers)
 	}

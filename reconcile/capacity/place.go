@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-// search holds the state of one attempt to place a reservation.
-type search struct {
+// placementAttempt holds the state of one attempt to place a reservation.
+type placementAttempt struct {
 	*reservation
 	needs   requirements
 	pool    pool
@@ -29,18 +29,19 @@ type search struct {
 	inPlace bool              // the reservation is being rebooked on its current nodes
 }
 
-// newSearch prepares a search for r. A non-empty pendingReason means that r cannot be placed yet.
-func (c *Capacity) newSearch(ctx context.Context, tx pgx.Tx, r *reservation) (s search, pendingReason string, err error) {
-	s = search{reservation: r, refused: map[string]string{}}
+// newPlacementAttempt loads the data needed to choose nodes for r. A non-empty pendingReason explains why r
+// cannot be placed yet.
+func (c *Capacity) newPlacementAttempt(ctx context.Context, tx pgx.Tx, r *reservation) (s placementAttempt, pendingReason string, err error) {
+	s = placementAttempt{reservation: r, refused: map[string]string{}}
 	if s.needs, pendingReason, err = loadRequirements(ctx, tx, r.Module, r.assignment.At); err != nil || pendingReason != "" {
 		return s, pendingReason, err
 	}
 	if r.loadedPool != nil {
 		s.pool = *r.loadedPool
-	} else if s.pool, err = readPool(ctx, tx, poolOf(r.Wanted)); err != nil {
+	} else if s.pool, err = readPool(ctx, tx, poolNameOrDefault(r.Wanted)); err != nil {
 		return s, "", err
 	}
-	peers, err := peerNodes(ctx, tx, r)
+	peers, err := nodesWithSameModule(ctx, tx, r)
 	if err != nil {
 		return s, "", err
 	}
@@ -52,20 +53,20 @@ func (c *Capacity) newSearch(ctx context.Context, tx pgx.Tx, r *reservation) (s 
 	return s, "", err
 }
 
-// planInPool runs the planner on the nodes that belong to the reservation's pool.
-func (s *search) planInPool(all []*placement.Node) placement.Result {
+// chooseNodesInPool runs [placement.Plan] on the nodes that belong to the reservation's pool.
+func (s *placementAttempt) chooseNodesInPool(all []*placement.Node) placement.Result {
 	return placement.Plan(s.request, s.pool.filterNodes(all), s.options)
 }
 
-// allowCurrentNodes removes the reservation's own nodes from its peers, so that the planner can choose them
-// again.
-func (s *search) allowCurrentNodes() {
+// allowCurrentNodes lets the reservation's current nodes be chosen again. They are normally excluded because
+// they already have the module.
+func (s *placementAttempt) allowCurrentNodes() {
 	here := s.nodeNames()
 	s.request.Peers = slices.DeleteFunc(s.request.Peers, func(node string) bool { return slices.Contains(here, node) })
 }
 
 // withoutOwnAllocations returns the nodes as they would be if the reservation were released.
-func (s *search) withoutOwnAllocations(all []*placement.Node) []*placement.Node {
+func (s *placementAttempt) withoutOwnAllocations(all []*placement.Node) []*placement.Node {
 	s.allowCurrentNodes()
 	left := slices.Clone(all)
 	for i, n := range left {
@@ -78,8 +79,8 @@ func (s *search) withoutOwnAllocations(all []*placement.Node) []*placement.Node 
 	return left
 }
 
-// peerNodes returns the nodes where the reservation's module is assigned or has another reservation.
-func peerNodes(ctx context.Context, tx pgx.Tx, r *reservation) ([]string, error) {
+// nodesWithSameModule returns the nodes where the reservation's module is assigned or has another reservation.
+func nodesWithSameModule(ctx context.Context, tx pgx.Tx, r *reservation) ([]string, error) {
 	if r.Module == "" {
 		return nil, nil
 	}
@@ -117,28 +118,28 @@ func queryStrings(ctx context.Context, tx pgx.Tx, sql string, args ...any) ([]st
 
 // placeReservation books nodes for r, or marks it pending with a reason. avoid maps excluded nodes to the
 // reason for excluding them. If r has a module, the caller must hold the assignments lock.
-func (c *Capacity) placeReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, avoid map[string]string) error {
-	s, pendingReason, err := c.newSearch(ctx, tx, r)
+func (c *Capacity) placeReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, avoid map[string]string) error {
+	s, pendingReason, err := c.newPlacementAttempt(ctx, tx, r)
 	if err == nil && pendingReason == "" {
 		maps.Copy(s.refused, avoid)
-		if pendingReason, err = s.recheckQuota(ctx, tx); err == nil && pendingReason == "" {
-			pendingReason, err = c.bookBestNodes(ctx, host, tx, &s)
+		if pendingReason, err = s.describeQuotaExcess(ctx, tx); err == nil && pendingReason == "" {
+			pendingReason, err = c.bookBestNodes(ctx, ext, tx, &s)
 		}
 	}
 	if err == nil && pendingReason != "" {
-		err = r.transitionTo(ctx, host, tx, api.ReservationPending, pendingReason)
+		err = r.transitionTo(ctx, ext, tx, api.ReservationPending, pendingReason)
 	}
-	return errors.Join(err, r.scheduleTimers(ctx, host, tx))
+	return errors.Join(err, r.scheduleTimers(ctx, ext, tx))
 }
 
-// recheckQuota returns a pending reason if a new build has raised the module's requirements beyond the
-// tenant's quota.
-func (s *search) recheckQuota(ctx context.Context, tx pgx.Tx) (string, error) {
-	now := s.quotaDemand(s.needs)
-	if maps.Equal(now, s.demand) {
+// recheckQuota returns the reason why the reservation must stay pending if a new build has raised its
+// module's requirements beyond the tenant's quota. Otherwise it returns "".
+func (s *placementAttempt) describeQuotaExcess(ctx context.Context, tx pgx.Tx) (string, error) {
+	current := s.quotaDemand(s.needs)
+	if maps.Equal(current, s.demand) {
 		return "", nil
 	}
-	err := checkDemand(ctx, tx, s.Wanted.Tenant, demandIncrease(now, s.demand))
+	err := checkDemandWithinQuota(ctx, tx, s.Wanted.Tenant, demandIncrease(current, s.demand))
 	if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) {
 		return apiErr.Message, nil
 	}
@@ -146,36 +147,36 @@ func (s *search) recheckQuota(ctx context.Context, tx pgx.Tx) (string, error) {
 }
 
 // bookBestNodes books the best available nodes, or returns the reason why none fits.
-func (c *Capacity) bookBestNodes(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search) (pendingReason string, err error) {
+func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt) (pendingReason string, err error) {
 	for exact := false; ; {
 		var nodes []*placement.Node
 		switch {
 		case !exact:
 			nodes, exact, err = c.cache.getNodes(ctx, tx)
 		case s.background:
-			nodes, err = c.cache.getNodesSince(ctx, tx, s.searchStarted)
-		default: // nodes loaded by another transaction may include bookings that it later rolls back
+			nodes, err = c.cache.getNodesLoadedSince(ctx, tx, s.searchStarted)
+		default: // reload in tx: a cache loaded by another transaction may include bookings that it later rolls back
 			nodes, err = c.cache.reloadNodes(ctx, tx)
 		}
 		if err != nil {
 			return "", err
 		}
-		result := s.planInPool(nodes)
+		result := s.chooseNodesInPool(nodes)
 		if len(result.Chosen) > 0 {
-			c.cache.release()
-			if placed, err := c.tryBook(ctx, host, tx, s, nodeIDs(result.Chosen)); err != nil || placed {
+			c.cache.releaseNodes()
+			if placed, err := c.tryBookNodes(ctx, ext, tx, s, nodeIDs(result.Chosen)); err != nil || placed {
 				return "", err
 			}
 			exact = false
 			continue
 		}
 		if !exact {
-			c.cache.release()
+			c.cache.releaseNodes()
 			exact = true
 			continue
 		}
-		placed, err := c.preemptSpots(ctx, host, tx, s, nodes)
-		c.cache.release()
+		placed, err := c.preemptSpotReservations(ctx, ext, tx, s, nodes)
+		c.cache.releaseNodes()
 		if err != nil || placed {
 			return "", err
 		}
@@ -183,9 +184,9 @@ func (c *Capacity) bookBestNodes(ctx context.Context, host *extension.Context, t
 	}
 }
 
-// tryBook locks and re-reads the chosen nodes. If they still fit, it books them and assigns the module if its
+// tryBookNodes locks and re-reads the chosen nodes. If they still fit, it books them and assigns the module if its
 // start time has passed. It reports whether it succeeded.
-func (c *Capacity) tryBook(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, chosen []string) (bool, error) {
+func (c *Capacity) tryBookNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, chosen []string) (bool, error) {
 	nodes, err := lockNodes(ctx, tx, chosen)
 	if err != nil {
 		return false, err
@@ -196,7 +197,7 @@ func (c *Capacity) tryBook(ctx context.Context, host *extension.Context, tx pgx.
 		return rollbackNodeLocks(ctx, tx)
 	}
 	if s.inPlace {
-		for i, node := range nodes { // staying is allowed even on a node that is closed to new modules
+		for i, node := range nodes { // a reservation may stay on its current node even if that node is cordoned or silent
 			nodes[i] = node.Without(s.holderName(), placement.Amounts{})
 			nodes[i].Closed = ""
 		}
@@ -206,9 +207,9 @@ func (c *Capacity) tryBook(ctx context.Context, host *extension.Context, tx pgx.
 		return false, abort()
 	}
 	unsaved := s.unsaved
-	err = c.writeAllocations(ctx, host, tx, s, result.Chosen)
-	if err == nil && s.shouldBind(host) {
-		err = c.bindModule(ctx, host, tx, s.reservation)
+	err = c.writeAllocations(ctx, ext, tx, s, result.Chosen)
+	if err == nil && s.shouldAssignModuleNow(ext) {
+		err = c.assignModuleToBookedNodes(ctx, ext, tx, s.reservation)
 	}
 	if rejection := asNodeRejection(err); rejection != nil {
 		s.refused[rejection.node] = rejection.reason
@@ -219,15 +220,15 @@ func (c *Capacity) tryBook(ctx context.Context, host *extension.Context, tx pgx.
 		return false, err
 	}
 	for i, node := range nodes {
-		nodes[i] = s.nodeWithBooking(node, result.Chosen, host.Clock.Now())
+		nodes[i] = s.nodeWithBooking(node, result.Chosen, ext.Clock.Now())
 	}
 	c.cache.updateNodes(chosen, nodes)
 	return true, nil
 }
 
-// shouldBind reports whether the reservation has a module and its start time has passed.
-func (r *reservation) shouldBind(host *extension.Context) bool {
-	return r.Module != "" && !r.starts.After(host.Clock.Now())
+// shouldAssignModuleNow reports whether the reservation has a module and its start time has passed.
+func (r *reservation) shouldAssignModuleNow(ext *extension.Context) bool {
+	return r.Module != "" && !r.starts.After(ext.Clock.Now())
 }
 
 func nodeIDs(chosen []placement.Ranked) []string {
@@ -238,7 +239,8 @@ func nodeIDs(chosen []placement.Ranked) []string {
 	return out
 }
 
-// nodeRejection reports that a chosen node cannot be used, for a reason unknown to the planner.
+// nodeRejection reports that a node chosen by [placement.Plan] turned out to be unusable, for example because
+// a concurrent request booked its device.
 type nodeRejection struct{ node, reason string }
 
 func (r *nodeRejection) Error() string { return r.node + ": " + r.reason }
@@ -251,10 +253,10 @@ func asNodeRejection(err error) *nodeRejection {
 
 // writeAllocations stores the reservation's allocations and bookings. It uses one batch, because other
 // transactions may be waiting for the node locks.
-func (c *Capacity) writeAllocations(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, chosen []placement.Ranked) error {
+func (c *Capacity) writeAllocations(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, chosen []placement.Ranked) error {
 	batch := &pgx.Batch{}
-	if !s.shouldBind(host) {
-		s.setState(host.Clock.Now(), api.ReservationBooked, "")
+	if !s.shouldAssignModuleNow(ext) {
+		s.setState(ext.Clock.Now(), api.ReservationBooked, "")
 		s.queueSave(batch)
 	}
 	ends := nilIfZero(s.Wanted.To)
@@ -284,7 +286,7 @@ SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5
 		batch.Queue(`UPDATE mesh.reservations SET manifest = $2, demand = $3 WHERE id = $1`, s.ID, s.needs.manifest, s.demand)
 	}
 	operation := "book reservation " + s.ID
-	if len(s.request.Devices)+len(s.request.Claims) == 0 { // amounts were checked under the lock and cannot conflict, so queue the writes
+	if len(s.request.Devices)+len(s.request.Claims) == 0 { // without devices or claims no constraint can fail, so send the writes with the next statement
 		for _, q := range batch.QueuedQueries {
 			if err := work.QueueExec(ctx, tx, operation, q.SQL, q.Arguments...); err != nil {
 				return err
@@ -299,14 +301,14 @@ SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5
 			return fmt.Errorf("%s: %w", operation, err)
 		}
 	}
-	if s.shouldBind(host) {
+	if s.shouldAssignModuleNow(ext) {
 		return nil
 	}
-	return errors.Join(invalidateDeviceNodes(ctx, host, tx, s.reservation), s.publishState(ctx, host, tx))
+	return errors.Join(recomposeNodesWithReservedDevices(ctx, ext, tx, s.reservation), s.publishState(ctx, ext, tx))
 }
 
 // nodeWithBooking returns a copy of node with the reservation booked on it.
-func (s *search) nodeWithBooking(node *placement.Node, chosen []placement.Ranked, at time.Time) *placement.Node {
+func (s *placementAttempt) nodeWithBooking(node *placement.Node, chosen []placement.Ranked, at time.Time) *placement.Node {
 	updated := *node
 	updated.Holds = slices.Clone(node.Holds)
 	held := placement.Held{By: s.holderName(), During: s.period()}
@@ -326,12 +328,12 @@ func (s *search) nodeWithBooking(node *placement.Node, chosen []placement.Ranked
 	return &updated
 }
 
-// bindModule assigns the reservation's module to the booked nodes and marks the reservation as bound.
-func (c *Capacity) bindModule(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// assignModuleToBookedNodes assigns the reservation's module to the booked nodes and marks the reservation as bound.
+func (c *Capacity) assignModuleToBookedNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	for _, a := range r.Allocations {
 		as := r.assignment
 		as.Module, as.Node = r.Module, a.Node
-		err := inventory.Place(ctx, host, tx, as)
+		err := inventory.Place(ctx, ext, tx, as)
 		if conflict := (*api.Error)(nil); errors.As(err, &conflict) && conflict.Code == api.CodeConflict {
 			return &nodeRejection{a.Node, conflict.Message}
 		}
@@ -339,28 +341,28 @@ func (c *Capacity) bindModule(ctx context.Context, host *extension.Context, tx p
 			return err
 		}
 	}
-	return r.transitionTo(ctx, host, tx, api.ReservationBound, "")
+	return r.transitionTo(ctx, ext, tx, api.ReservationBound, "")
 }
 
-// invalidateDeviceNodes schedules new declarations for the nodes on which r has devices.
-func invalidateDeviceNodes(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// recomposeNodesWithReservedDevices schedules new declarations for the nodes on which r has devices.
+func recomposeNodesWithReservedDevices(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	var nodes []string
 	for _, a := range r.Allocations {
 		if len(a.Devices) > 0 {
 			nodes = append(nodes, a.Node)
 		}
 	}
-	return host.Work.EnqueueMany(ctx, tx, extension.ComposeKind, nodes)
+	return ext.Work.EnqueueMany(ctx, tx, extension.ComposeKind, nodes)
 }
 
 // vacateNodes unassigns the reservation's module and frees its allocations. It saves the assignment's
 // settings for the next node.
-func (c *Capacity) vacateNodes(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+func (c *Capacity) vacateNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if r.Module == "" {
-		return c.freeAllocations(ctx, host, tx, r)
+		return c.freeAllocations(ctx, ext, tx, r)
 	}
 	for _, node := range r.nodeNames() {
-		previous, err := inventory.Displace(ctx, host, tx, r.Module, node)
+		previous, err := inventory.Displace(ctx, ext, tx, r.Module, node)
 		if err != nil {
 			return err
 		}
@@ -371,11 +373,11 @@ func (c *Capacity) vacateNodes(ctx context.Context, host *extension.Context, tx 
 	if _, err := tx.Exec(ctx, `UPDATE mesh.reservations SET assignment = $2 WHERE id = $1`, r.ID, r.assignment); err != nil {
 		return fmt.Errorf("save assignment of %s: %w", r.Module, err)
 	}
-	return c.freeAllocations(ctx, host, tx, r)
+	return c.freeAllocations(ctx, ext, tx, r)
 }
 
-// freeAllocations releases the reservation's amounts, devices and claims.
-func (c *Capacity) freeAllocations(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// freeAllocations releases the CPU, memory, disk, devices and claims that the reservation holds.
+func (c *Capacity) freeAllocations(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if err := recordUsage(ctx, tx, r.ID); err != nil {
 		return err
 	}
@@ -386,15 +388,16 @@ func (c *Capacity) freeAllocations(ctx context.Context, host *extension.Context,
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.allocations WHERE id = ANY($1)`, allocationIDs); err != nil {
 		return fmt.Errorf("free allocations of reservation %s: %w", r.ID, err)
 	}
-	err := invalidateDeviceNodes(ctx, host, tx, r)
+	err := recomposeNodesWithReservedDevices(ctx, ext, tx, r)
 	r.Allocations = nil
 	return err
 }
 
-// demandIncrease returns, per resource, the amount by which now exceeds before.
-func demandIncrease(now, before map[string]int64) map[string]int64 {
+// demandIncrease returns how much each reserved amount, such as CPU, grew from before to after. It omits
+// amounts that did not grow.
+func demandIncrease(after, before map[string]int64) map[string]int64 {
 	more := map[string]int64{}
-	for resource, amount := range now {
+	for resource, amount := range after {
 		if amount > before[resource] {
 			more[resource] = amount - before[resource]
 		}

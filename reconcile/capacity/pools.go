@@ -28,10 +28,11 @@ type pool struct {
 
 const poolColumns = `name, tenant, labels, class, sharing, policy, archived_at`
 
-// scanPool scans poolColumns, and any further columns into more.
-func scanPool(row pgx.CollectableRow, more ...any) (p pool, err error) {
+// scanPool scans a row that starts with poolColumns. Any further columns are scanned into the destinations in
+// extra.
+func scanPool(row pgx.CollectableRow, extra ...any) (p pool, err error) {
 	var archived *time.Time
-	err = row.Scan(append([]any{&p.Name, &p.Tenant, &p.Where, &p.Class, &p.Sharing, &p.Policy, &archived}, more...)...)
+	err = row.Scan(append([]any{&p.Name, &p.Tenant, &p.Where, &p.Class, &p.Sharing, &p.Policy, &archived}, extra...)...)
 	p.Archived = zeroIfNil(archived)
 	return p, err
 }
@@ -104,24 +105,24 @@ func (c *Capacity) listPools(ctx context.Context, tx pgx.Tx) ([]api.Pool, error)
 	return out, err
 }
 
-func poolNames(ctx context.Context, host *extension.Context) (all []string, err error) {
-	err = host.Transact(ctx, func(tx pgx.Tx) (err error) {
+func poolNames(ctx context.Context, ext *extension.Context) (all []string, err error) {
+	err = ext.Transact(ctx, func(tx pgx.Tx) (err error) {
 		all, err = queryStrings(ctx, tx, `SELECT name FROM mesh.pools WHERE archived_at IS NULL ORDER BY name`)
 		return err
 	})
-	return all, err // a separate statement, because Go might otherwise evaluate all before the call
+	return all, err // keep separate from the Transact call, or Go might read the result before the call sets it
 }
 
-func projectedPools(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
+func listPoolAuthzRows(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 	pools, err := readPools(ctx, tx, `ORDER BY name`)
 	rows := make([]extension.Projected, len(pools))
 	for i, p := range pools {
-		rows[i] = p.projectionRow()
+		rows[i] = p.authzRow()
 	}
 	return rows, err
 }
 
-func (p pool) projectionRow() extension.Projected {
+func (p pool) authzRow() extension.Projected {
 	return extension.Projected{Resource: extension.Resource{Type: "pool", ID: p.Name}, Tenant: p.Tenant, Labels: p.Where}
 }
 
@@ -185,21 +186,21 @@ func samePolicy(a, b map[string]json.RawMessage) bool {
 	return reflect.DeepEqual(normalise(a), normalise(b))
 }
 
-// propagatePoolChange updates the authorisation projection, node declarations and reservations after a pool
-// has changed.
+// propagatePoolChange updates what depends on a changed pool: its tenant and labels for permission checks,
+// node declarations and pending reservations.
 func (c *Capacity) propagatePoolChange(ctx context.Context, m *extension.MethodContext, name string) (api.Pool, error) {
 	updated, err := readPool(ctx, m.Tx, name)
 	if err != nil {
 		return updated.Pool, err
 	}
-	if err := m.Authz.Upsert(ctx, m.Tx, updated.projectionRow()); err != nil {
+	if err := m.Authz.Upsert(ctx, m.Tx, updated.authzRow()); err != nil {
 		return updated.Pool, err
 	}
 	all, err := c.readPoolNodes(ctx, m.Tx, "")
 	if err != nil {
 		return updated.Pool, err
 	}
-	if err := inventory.InvalidateAll(ctx, m.Context, m.Tx); err != nil { // includes nodes that have left the pool
+	if err := inventory.InvalidateAll(ctx, m.Context, m.Tx); err != nil { // recompose all nodes, since some may have left the pool
 		return updated.Pool, err
 	}
 	return updated.toAPI(all), scheduleReconcile(ctx, m.Context, m.Tx, time.Time{})
@@ -222,17 +223,17 @@ func poolForReservation(ctx context.Context, tx pgx.Tx, w api.Wanted) (pool, err
 	rows, err := tx.Query(ctx, `
 SELECT `+poolColumns+`, EXISTS (SELECT FROM mesh.quotas q WHERE q.tenant = $2),
   EXISTS (SELECT FROM mesh.mesh_tenant_states s WHERE s.tenant = $2 AND s.state = 'deleted')
-FROM mesh.pools WHERE name = $1`, poolOf(w), w.Tenant)
+FROM mesh.pools WHERE name = $1`, poolNameOrDefault(w), w.Tenant)
 	if err != nil {
-		return pool{}, fmt.Errorf("read pool %s: %w", poolOf(w), err)
+		return pool{}, fmt.Errorf("read pool %s: %w", poolNameOrDefault(w), err)
 	}
 	p, err := pgx.CollectExactlyOneRow(rows, func(row pgx.CollectableRow) (pool, error) { return scanPool(row, &hasQuota, &deleted) })
 	p.hasQuota = hasQuota
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return p, poolNotFound(poolOf(w))
+		return p, poolNotFound(poolNameOrDefault(w))
 	case err != nil:
-		return p, fmt.Errorf("read pool %s: %w", poolOf(w), err)
+		return p, fmt.Errorf("read pool %s: %w", poolNameOrDefault(w), err)
 	case !p.Archived.IsZero():
 		return p, &api.Error{Code: api.CodeConflict, Message: "the pool " + p.Name + " is archived and does not accept reservations", Remedy: "mesh pool ls"}
 	case p.Tenant != "" && p.Tenant != w.Tenant:

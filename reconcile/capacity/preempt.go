@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// preemptSpots places a reservation by evicting spot reservations of lower priority, which become pending and
+// preemptSpotReservations places a reservation by evicting spot reservations of lower priority, which become pending and
 // are placed again later. Stateful modules are never evicted.
-func (c *Capacity) preemptSpots(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, nodes []*placement.Node) (bool, error) {
+func (c *Capacity) preemptSpotReservations(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, nodes []*placement.Node) (bool, error) {
 	spots, err := readReservations(ctx, tx, `
 WHERE r.ended_at IS NULL AND r.spot AND r.priority < $1 AND r.state IN ('booked', 'bound') ORDER BY r.priority, r.created_at DESC, r.id`,
 		s.Wanted.Priority)
@@ -28,12 +28,12 @@ WHERE r.ended_at IS NULL AND r.spot AND r.priority < $1 AND r.state IN ('booked'
 		return false, err
 	}
 	for {
-		victims, chosen := s.chooseVictims(spots, nodes)
+		victims, chosen := s.chooseReservationsToEvict(spots, nodes)
 		if len(victims) == 0 {
 			return false, nil
 		}
 		refusedBefore := len(s.refused)
-		if placed, err := c.evictAndBook(ctx, host, tx, s, victims, chosen); err != nil || placed {
+		if placed, err := c.evictAndBook(ctx, ext, tx, s, victims, chosen); err != nil || placed {
 			return placed, err
 		}
 		if len(s.refused) == refusedBefore { // no node was ruled out, so a retry would fail in the same way
@@ -42,10 +42,10 @@ WHERE r.ended_at IS NULL AND r.spot AND r.priority < $1 AND r.state IN ('booked'
 	}
 }
 
-// evictAndBook evicts the victims and books the chosen nodes. If booking fails, the evictions are rolled
-// back.
+// evictAndBook preempts the reservations in victims and books the chosen nodes. If booking fails, the
+// evictions are rolled back.
 func (c *Capacity) evictAndBook(
-	ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, victims []reservation, chosen []string,
+	ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, victims []reservation, chosen []string,
 ) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
@@ -54,24 +54,24 @@ func (c *Capacity) evictAndBook(
 	for _, spot := range victims {
 		r, err := lockReservation(ctx, savepoint, api.ReservationRef{ID: spot.ID})
 		if err == nil {
-			err = c.vacateNodes(ctx, host, savepoint, &r)
+			err = c.vacateNodes(ctx, ext, savepoint, &r)
 		}
 		if err == nil && r.State != api.ReservationEnded {
-			err = r.transitionTo(ctx, host, savepoint, api.ReservationPending, "preempted by "+s.holderName())
+			err = r.transitionTo(ctx, ext, savepoint, api.ReservationPending, "preempted by "+s.holderName())
 		}
 		if err != nil {
 			return false, err
 		}
 	}
-	if placed, err := c.tryBook(ctx, host, savepoint, s, chosen); err != nil || !placed {
+	if placed, err := c.tryBookNodes(ctx, ext, savepoint, s, chosen); err != nil || !placed {
 		return false, errors.Join(err, savepoint.Rollback(ctx))
 	}
-	return true, errors.Join(scheduleReconcile(ctx, host, savepoint, time.Time{}), savepoint.Commit(ctx))
+	return true, errors.Join(scheduleReconcile(ctx, ext, savepoint, time.Time{}), savepoint.Commit(ctx))
 }
 
-// chooseVictims chooses nodes and a minimal set of reservations to evict from them. spots must be sorted in
+// chooseReservationsToEvict chooses nodes and a minimal set of reservations to evict from them. spots must be sorted in
 // eviction order, lowest priority first.
-func (s *search) chooseVictims(spots []reservation, nodes []*placement.Node) (victims []reservation, chosen []string) {
+func (s *placementAttempt) chooseReservationsToEvict(spots []reservation, nodes []*placement.Node) (victims []reservation, chosen []string) {
 	planWithout := func(victims []reservation) []string {
 		byNode := map[string][]reservation{}
 		for _, spot := range victims {
@@ -82,10 +82,10 @@ func (s *search) chooseVictims(spots []reservation, nodes []*placement.Node) (vi
 		left := slices.Clone(nodes)
 		for i, node := range left {
 			for _, spot := range byNode[node.ID] {
-				left[i] = left[i].Without(spot.holderName(), spot.Allocations[0].Resources) // all its allocations have the same amounts
+				left[i] = left[i].Without(spot.holderName(), spot.Allocations[0].Resources) // a reservation holds the same amounts on each of its nodes
 			}
 		}
-		return nodeIDs(s.planInPool(left).Chosen)
+		return nodeIDs(s.chooseNodesInPool(left).Chosen)
 	}
 	count := sort.Search(len(spots), func(n int) bool { return len(planWithout(spots[:n+1])) > 0 }) + 1
 	if count > len(spots) {

@@ -14,7 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// reservedTotals sums the demand of a tenant's active reservations, including pending ones.
+// reservedTotals sums the amounts that a tenant's reservations count against its quota. It includes pending
+// reservations but not ended ones.
 func reservedTotals(ctx context.Context, tx pgx.Tx, tenant string) (map[string]int64, error) {
 	rows, err := tx.Query(ctx, `
 SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.reservations, jsonb_each_text(demand) WHERE tenant = $1 AND ended_at IS NULL GROUP BY key`,
@@ -29,9 +30,9 @@ SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.re
 	return sums, err
 }
 
-// checkDemand returns an error if demand would exceed the tenant's quota. It locks the quota row, which
+// checkDemandWithinQuota returns an error if demand would exceed the tenant's quota. It locks the quota row, which
 // serialises the tenant's reservations.
-func checkDemand(ctx context.Context, tx pgx.Tx, tenant string, demand map[string]int64) error {
+func checkDemandWithinQuota(ctx context.Context, tx pgx.Tx, tenant string, demand map[string]int64) error {
 	limits := map[string]int64{}
 	err := tx.QueryRow(ctx, `SELECT limits FROM mesh.quotas WHERE tenant = $1 FOR UPDATE`, tenant).Scan(&limits)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -67,13 +68,14 @@ func (r *reservation) demandsDevices() bool {
 	return false
 }
 
-// recomposeOverQuota retries device claims if the tenant has a quota.
-func recomposeOverQuota(ctx context.Context, host *extension.Context, tx pgx.Tx, tenant string) error {
+// retryDeviceClaimsIfTenantHasQuota schedules another attempt to book the devices that modules claim, because
+// the tenant's quota may now allow them.
+func retryDeviceClaimsIfTenantHasQuota(ctx context.Context, ext *extension.Context, tx pgx.Tx, tenant string) error {
 	limited, err := queryStrings(ctx, tx, `SELECT tenant FROM mesh.quotas WHERE tenant = $1`, tenant)
 	if err != nil || len(limited) == 0 {
 		return err
 	}
-	return recomposeClaimants(ctx, host, tx, "")
+	return recomposeNodesWithDeviceClaims(ctx, ext, tx, "")
 }
 
 func describeTenant(tenant string) string {
@@ -91,7 +93,7 @@ var resourceCorrections = map[string]string{
 
 func checkQuota(in api.Quota) error {
 	for resource, limit := range in.Limits {
-		if correct := resourceCorrections[resource]; correct != "" { // any other name could be a device class
+		if correct := resourceCorrections[resource]; correct != "" { // reject only known mistakes: any other name could be a device class
 			return fmt.Errorf("limits: unknown resource %s; use %s", resource, correct)
 		}
 		if limit < 0 {
@@ -127,7 +129,7 @@ func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (ap
 	}
 	_, err := c.Tx.Exec(ctx, sql, args...)
 	if err == nil {
-		err = recomposeClaimants(ctx, c.Context, c.Tx, "") // the old limit may have held back a larger claim
+		err = recomposeNodesWithDeviceClaims(ctx, c.Context, c.Tx, "") // retry device claims that the old limit blocked
 	}
 	if err == nil {
 		in.Used, err = reservedTotals(ctx, c.Tx, in.Tenant)
@@ -157,7 +159,8 @@ func recordUsage(ctx context.Context, tx pgx.Tx, id string) error {
 	return nil
 }
 
-// recordAllUsage implements the capacity.usage reconciler.
+// recordAllUsage is the reconciler that periodically adds every active reservation's usage to its tenant's
+// hourly total.
 func recordAllUsage(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, fmt.Sprintf(recordUsageSQL, `true`))

@@ -38,11 +38,11 @@ func readNodes(ctx context.Context, tx pgx.Tx, names []string) ([]*placement.Nod
 // readNodesInBatch is like readNodes, but first runs the statements already in batch.
 func readNodesInBatch(ctx context.Context, tx pgx.Tx, batch *pgx.Batch, names []string) ([]*placement.Node, error) {
 	r := nodeReader{batch: batch, names: names, byName: map[string]*placement.Node{}, bookings: map[int64][]placement.Held{}}
-	r.queueNodes()
-	r.queueAssignments()
-	r.queueAllocations()
-	r.queueBookings()
-	r.queueAtoms()
+	r.queueNodesQuery()
+	r.queueAssignmentsQuery()
+	r.queueAllocationsQuery()
+	r.queueBookingsQuery()
+	r.queueDevicesAndClaimsQuery()
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return nil, fmt.Errorf("read node capacity: %w", err)
 	}
@@ -61,14 +61,14 @@ type nodeReader struct {
 	nodes    []*placement.Node
 	byName   map[string]*placement.Node
 	modules  []assignedModule
-	bookings map[int64][]placement.Held // by atom
+	bookings map[int64][]placement.Held // keyed by the ID of the booked device, port or role
 }
 
 type assignedModule struct{ node, module, digest, origin string }
 
-// condition restricts column to the requested nodes. The SQL differs for one, several and all nodes, because a
-// cached query plan for one case is slow for the others.
-func (r *nodeReader) condition(column string) string {
+// nodeFilterSQL returns a SQL condition that restricts column to the requested nodes. The SQL differs for
+// one, several and all nodes, because a cached query plan for one case is slow for the others.
+func (r *nodeReader) nodeFilterSQL(column string) string {
 	switch len(r.names) {
 	case 0:
 		return "$1::text[] IS NULL"
@@ -78,8 +78,8 @@ func (r *nodeReader) condition(column string) string {
 	return column + " = ANY($1)"
 }
 
-// queue adds a query that uses condition, and calls scan for each of its rows.
-func (r *nodeReader) queue(sql string, scan func(pgx.Row) error) {
+// queueQuery adds a query that filters with nodeFilterSQL to the batch. scan is called for each result row.
+func (r *nodeReader) queueQuery(sql string, scan func(pgx.Row) error) {
 	var arg any = r.names
 	if len(r.names) == 1 {
 		arg = r.names[0]
@@ -94,14 +94,14 @@ func (r *nodeReader) queue(sql string, scan func(pgx.Row) error) {
 	})
 }
 
-func (r *nodeReader) queueNodes() {
-	r.queue(`
+func (r *nodeReader) queueNodesQuery() {
+	r.queueQuery(`
 SELECT n.name, n.labels, n.capabilities, n.platform,
   CASE WHEN c.node IS NOT NULL THEN 'cordoned' WHEN h.node IS NULL THEN 'never heard of' WHEN h.silent THEN 'silent' ELSE '' END,
   coalesce(t.cpu, 0), coalesce(t.memory, 0), coalesce(t.disk, 0)
 FROM mesh.nodes n LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name LEFT JOIN mesh.node_health h ON h.node = n.name
 LEFT JOIN mesh.node_capacity t ON t.node = n.name
-WHERE `+r.condition("n.name")+` ORDER BY n.name COLLATE "C"`, func(row pgx.Row) error {
+WHERE `+r.nodeFilterSQL("n.name")+` ORDER BY n.name COLLATE "C"`, func(row pgx.Row) error {
 		n := &placement.Node{}
 		err := row.Scan(&n.ID, &n.Labels, &n.Capabilities, &n.Platform, &n.Closed, &n.Total.CPU, &n.Total.Memory, &n.Total.Disk)
 		r.nodes, r.byName[n.ID] = append(r.nodes, n), n
@@ -109,11 +109,11 @@ WHERE `+r.condition("n.name")+` ORDER BY n.name COLLATE "C"`, func(row pgx.Row) 
 	})
 }
 
-func (r *nodeReader) queueAssignments() {
-	r.queue(`
+func (r *nodeReader) queueAssignmentsQuery() {
+	r.queueQuery(`
 SELECT a.node, a.module, coalesce(a.pinned, m.digest, ''), a.origin
 FROM mesh.assignments a LEFT JOIN mesh.manifests m ON m.module = a.module
-WHERE `+r.condition("a.node")+` ORDER BY a.node, a.module`, func(row pgx.Row) error {
+WHERE `+r.nodeFilterSQL("a.node")+` ORDER BY a.node, a.module`, func(row pgx.Row) error {
 		var m assignedModule
 		err := row.Scan(&m.node, &m.module, &m.digest, &m.origin)
 		r.modules = append(r.modules, m)
@@ -121,16 +121,17 @@ WHERE `+r.condition("a.node")+` ORDER BY a.node, a.module`, func(row pgx.Row) er
 	})
 }
 
-// queueAllocations sums the active, open-ended allocations in SQL, because a node may have a thousand of them.
-// It caps the sums so that later additions cannot overflow int64.
-func (r *nodeReader) queueAllocations() {
+// queueAllocationsQuery adds the query for each node's reserved capacity to the batch. Allocations that have
+// started and have no end are summed in SQL, because a node may have a thousand of them. The sums are capped
+// so that later additions cannot overflow int64.
+func (r *nodeReader) queueAllocationsQuery() {
 	const openEnded = `NOT whole AND ends_at IS NULL AND starts_at <= mesh.mesh_now()`
-	r.queue(`
+	r.queueQuery(`
 SELECT node, '' AS reservation, '' AS holder, least(sum(cpu), 1::bigint << 60)::bigint, least(sum(memory), 1::bigint << 60)::bigint,
   least(sum(disk), 1::bigint << 60)::bigint, false, min(starts_at), NULL, true
-FROM mesh.allocations WHERE `+r.condition("node")+` AND `+openEnded+` GROUP BY node
+FROM mesh.allocations WHERE `+r.nodeFilterSQL("node")+` AND `+openEnded+` GROUP BY node
 UNION ALL SELECT node, reservation, holder, cpu, memory, disk, whole, starts_at, ends_at, starts_at <= mesh.mesh_now()
-FROM mesh.allocations WHERE `+r.condition("node")+` AND NOT (`+openEnded+`) ORDER BY node, reservation`, func(row pgx.Row) error {
+FROM mesh.allocations WHERE `+r.nodeFilterSQL("node")+` AND NOT (`+openEnded+`) ORDER BY node, reservation`, func(row pgx.Row) error {
 		var node string
 		var h placement.Hold
 		var ends *time.Time
@@ -144,10 +145,10 @@ FROM mesh.allocations WHERE `+r.condition("node")+` AND NOT (`+openEnded+`) ORDE
 	})
 }
 
-func (r *nodeReader) queueBookings() {
-	r.queue(`
+func (r *nodeReader) queueBookingsQuery() {
+	r.queueQuery(`
 SELECT atom, holder, starts_at, ends_at FROM mesh.bookings
-WHERE `+r.condition("node")+` ORDER BY atom, starts_at`, func(row pgx.Row) error {
+WHERE `+r.nodeFilterSQL("node")+` ORDER BY atom, starts_at`, func(row pgx.Row) error {
 		var atom int64
 		var h placement.Held
 		var ends *time.Time
@@ -158,10 +159,10 @@ WHERE `+r.condition("node")+` ORDER BY atom, starts_at`, func(row pgx.Row) error
 	})
 }
 
-func (r *nodeReader) queueAtoms() {
-	r.queue(`
+func (r *nodeReader) queueDevicesAndClaimsQuery() {
+	r.queueQuery(`
 SELECT node, id, class, name, nullif(attributes, '{}'), nullif(links, '{}'), sharing FROM mesh.atoms
-WHERE gone_at IS NULL AND `+r.condition("node")+` ORDER BY node, id`, func(row pgx.Row) error {
+WHERE gone_at IS NULL AND `+r.nodeFilterSQL("node")+` ORDER BY node, id`, func(row pgx.Row) error {
 		var node string
 		var a placement.Atom
 		err := row.Scan(&node, &a.ID, &a.Class, &a.Name, &a.Attributes, &a.Links, &a.Sharing)
@@ -174,14 +175,14 @@ WHERE gone_at IS NULL AND `+r.condition("node")+` ORDER BY node, id`, func(row p
 			n.Atoms = append(n.Atoms, a)
 			return nil
 		}
-		for _, h := range a.Held { // an atom without a class is a port or a role
+		for _, h := range a.Held { // a row without a device class is a claimed port or role
 			n.Claims = append(n.Claims, placement.Claim{Name: a.Name, Held: h})
 		}
 		return nil
 	})
 }
 
-// addAssignedModules adds the amounts and claims of each assigned module to its node.
+// addAssignedModules adds each assigned module's CPU, memory and claims to its node's usage.
 func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 	digests := make([]string, len(r.modules))
 	for i, m := range r.modules {
@@ -204,7 +205,7 @@ func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 		if m.origin != inventory.OriginPlacer { // placed modules are already counted through their reservations
 			n.Used = n.Used.Plus(needs.amounts)
 		}
-		for _, claim := range append([]string{""}, needs.claims...) { // the unnamed claim records that the module is on the node
+		for _, claim := range append([]string{""}, needs.claims...) { // the extra "" claim marks the node as occupied, for whole-node requests
 			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: m.module}})
 		}
 	}

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// bindTimeout is how long a module waits for its reserved node before it is placed elsewhere.
+	// bindTimeout is how long to retry assigning a module to its reserved node after a conflict, such as a
+	// port in use, before choosing another node.
 	bindTimeout = 5 * time.Minute
 	// rescheduleAfter is how long a node must be unreachable, or a device missing, before its reservations
 	// are moved.
@@ -36,12 +37,13 @@ SELECT r.id FROM mesh.reservations r WHERE r.ended_at IS NULL AND r.state IN ('b
 const pinnedDigestSQL = `(
   SELECT max(a.pinned) FROM mesh.allocations l JOIN mesh.assignments a ON a.node = l.node WHERE l.reservation = r.id AND a.module = r.module)`
 
-// reconcileReservations implements [extension.PlaceKind]. It ends expired reservations, binds those that have
-// started, repairs those that lost a node, updates requirements after a build, and retries pending ones.
+// reconcileReservations is the [extension.PlaceKind] reconciler. It ends expired reservations, assigns the
+// modules of those that have started, moves those that lost a node, updates requirements after a build, and
+// retries pending ones.
 func (c *Capacity) reconcileReservations(ctx context.Context, run *extension.Run, key string) (string, error) {
 	waiting := `('pending')`
 	if c.config.Placer == PlacerInline {
-		waiting = `('pending', 'queued')` // queued ones are left over from the pool-lease placer
+		waiting = `('pending', 'queued')` // reservations may still be queued from when the controller used PlacerPoolLease
 	}
 	began := time.Now()
 	var failed []error
@@ -55,7 +57,7 @@ func (c *Capacity) reconcileReservations(ctx context.Context, run *extension.Run
 		{`
 SELECT DISTINCT r.id FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id
 JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module AND a.origin <> 'placer'
-WHERE r.ended_at IS NULL AND r.state = 'bound' ORDER BY r.id`, nil, c.endSuperseded},
+WHERE r.ended_at IS NULL AND r.state = 'bound' ORDER BY r.id`, nil, c.endReplacedByManualAssignment},
 		{needsRepairSQL + ` ORDER BY r.priority DESC, r.created_at, r.id`, []any{rescheduleAfter}, c.repairReservation},
 		{`
 SELECT r.id FROM mesh.reservations r JOIN mesh.manifests m ON m.module = r.module
@@ -63,12 +65,12 @@ WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pi
 		{`SELECT id FROM mesh.reservations WHERE state IN ` + waiting + ` ORDER BY priority DESC, created_at, id`, nil, c.retryPlacement},
 	}
 	if strings.Contains(key, timerKeyMarker) {
-		steps = steps[:3] // ending a reservation schedules a full pass anyway
+		steps = steps[:3] // timers only start and end reservations; ending one schedules a run of all steps anyway
 	}
 	for _, step := range steps {
 		failed = append(failed, c.forEachReservation(ctx, run, began, step.do, step.query, step.args...))
 	}
-	failed = append(failed, run.Tx(ctx, func(tx pgx.Tx) error { return scheduleNextPass(ctx, run.Context, tx) }))
+	failed = append(failed, run.Tx(ctx, func(tx pgx.Tx) error { return scheduleNextReconcile(ctx, run.Context, tx) }))
 	return extension.Done, errors.Join(failed...)
 }
 
@@ -80,7 +82,7 @@ func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, b
 		return err
 	})}
 	for _, id := range ids {
-		failed = append(failed, c.runStep(ctx, run, id, began, do))
+		failed = append(failed, c.runStepOnLockedReservation(ctx, run, id, began, do))
 	}
 	return errors.Join(failed...)
 }
@@ -88,9 +90,9 @@ func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, b
 // reservationStep is an operation on one locked reservation.
 type reservationStep func(context.Context, *extension.Context, pgx.Tx, *reservation) error
 
-// runStep locks a reservation and calls do in a separate transaction, so that a failure does not affect other
+// runStepOnLockedReservation locks a reservation and calls do in a separate transaction, so that a failure does not affect other
 // reservations. An api.Error is stored as the reservation's reason instead of being returned.
-func (c *Capacity) runStep(ctx context.Context, run *extension.Run, id string, began time.Time, do reservationStep) error {
+func (c *Capacity) runStepOnLockedReservation(ctx context.Context, run *extension.Run, id string, began time.Time, do reservationStep) error {
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
 		r, err := lockReservation(ctx, tx, api.ReservationRef{ID: id})
 		if err != nil || r.State == api.ReservationEnded {
@@ -109,31 +111,31 @@ func (c *Capacity) runStep(ctx context.Context, run *extension.Run, id string, b
 	})
 }
 
-func (c *Capacity) endIfExpired(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
-	if r.Wanted.To.IsZero() || r.Wanted.To.After(host.Clock.Now()) {
-		return nil // extended since the query ran
+func (c *Capacity) endIfExpired(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
+	if r.Wanted.To.IsZero() || r.Wanted.To.After(ext.Clock.Now()) {
+		return nil // the reservation was extended after it was selected as expired
 	}
-	return c.endReservation(ctx, host, tx, r, "reservation expired")
+	return c.endReservation(ctx, ext, tx, r, "reservation expired")
 }
 
-// endSuperseded ends a reservation whose module has been manually assigned to the same node.
-func (c *Capacity) endSuperseded(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// endReplacedByManualAssignment ends a reservation whose module has been manually assigned to the same node.
+func (c *Capacity) endReplacedByManualAssignment(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if err := transferDevicesToAssignment(ctx, tx, r); err != nil {
 		return err
 	}
-	return c.endReservation(ctx, host, tx, r, r.Module+" was manually assigned to the reserved node")
+	return c.endReservation(ctx, ext, tx, r, r.Module+" was manually assigned to the reserved node")
 }
 
-func (c *Capacity) retryPlacement(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+func (c *Capacity) retryPlacement(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if r.State != api.ReservationPending && r.State != api.ReservationQueued {
-		return nil // placed since the query ran
+		return nil // the reservation was placed after it was selected for a retry
 	}
-	return c.placeReservation(ctx, host, tx, r, nil)
+	return c.placeReservation(ctx, ext, tx, r, nil)
 }
 
 // startReservation assigns the module to its reserved node. On a conflict, it waits up to bindTimeout and
 // then places the module elsewhere.
-func (c *Capacity) startReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+func (c *Capacity) startReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if r.State != api.ReservationBooked {
 		return nil
 	}
@@ -141,7 +143,7 @@ func (c *Capacity) startReservation(ctx context.Context, host *extension.Context
 	if err != nil {
 		return fmt.Errorf("start reservation %s: %w", r.ID, err)
 	}
-	err = c.bindModule(ctx, host, savepoint, r)
+	err = c.assignModuleToBookedNodes(ctx, ext, savepoint, r)
 	if err == nil {
 		return savepoint.Commit(ctx)
 	}
@@ -152,18 +154,18 @@ func (c *Capacity) startReservation(ctx context.Context, host *extension.Context
 	if err := savepoint.Rollback(ctx); err != nil {
 		return err
 	}
-	if host.Clock.Now().Sub(r.starts) < bindTimeout {
-		return r.transitionTo(ctx, host, tx, r.State, "reserved node "+rejection.node+" is not free yet: "+rejection.reason)
+	if ext.Clock.Now().Sub(r.starts) < bindTimeout {
+		return r.transitionTo(ctx, ext, tx, r.State, "reserved node "+rejection.node+" is not free yet: "+rejection.reason)
 	}
-	if err := c.vacateNodes(ctx, host, tx, r); err != nil {
+	if err := c.vacateNodes(ctx, ext, tx, r); err != nil {
 		return err
 	}
-	return c.placeReservation(ctx, host, tx, r, map[string]string{rejection.node: rejection.reason})
+	return c.placeReservation(ctx, ext, tx, r, map[string]string{rejection.node: rejection.reason})
 }
 
 // refreshRequirements updates a reservation after its module's manifest has changed. The module stays on its
-// node even if it no longer fits. New ports and roles need no booking, because the assignment already holds them,
-// and composition rebooks the devices.
+// node even if it no longer fits. Newly claimed ports and roles need no booking, because the assignment
+// already holds them. Devices are rebooked when the node's declaration is next composed.
 func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
 	var at string
 	if err := tx.QueryRow(ctx, `SELECT coalesce(`+pinnedDigestSQL+`, '') FROM mesh.reservations r WHERE r.id = $1`, r.ID).Scan(&at); err != nil {
@@ -186,9 +188,10 @@ WHERE l.id = b.allocation AND d.id = b.atom AND l.reservation = $1 AND d.class =
 	return nil
 }
 
-// repairReservation moves a reservation that lost its node, device or assignment. A module that may still be
-// running stays unless another node fits. A stateful module always stays.
-func (c *Capacity) repairReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// repairReservation places a reservation again after it lost its node, a device or its assignment. A module
+// that may still be running is removed from its node only if another node fits. A stateful module is never
+// moved.
+func (c *Capacity) repairReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	still, err := queryStrings(ctx, tx, needsRepairSQL+` AND r.id = $2`, rescheduleAfter, r.ID)
 	if err != nil || len(still) == 0 {
 		return err // already repaired, or the node has recovered
@@ -207,44 +210,45 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 		return err
 	}
 	if stateful {
-		return c.keepWithData(ctx, host, tx, r, node, problem)
+		return c.keepStatefulModuleOnNode(ctx, ext, tx, r, node, problem)
 	}
 	before := *r
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
 		return fmt.Errorf("repair reservation %s: %w", r.ID, err)
 	}
-	if err := c.vacateNodes(ctx, host, savepoint, r); err != nil {
+	if err := c.vacateNodes(ctx, ext, savepoint, r); err != nil {
 		return err
 	}
-	if err := c.placeReservation(ctx, host, savepoint, r, nil); err != nil {
+	if err := c.placeReservation(ctx, ext, savepoint, r, nil); err != nil {
 		return err
 	}
 	if r.State == api.ReservationPending && problem != "" && r.Module != "" {
 		if err := savepoint.Rollback(ctx); err != nil {
 			return err
 		}
-		return before.transitionTo(ctx, host, tx, before.State, node+" "+problem+", and "+r.Reason)
+		return before.transitionTo(ctx, ext, tx, before.State, node+" "+problem+", and "+r.Reason)
 	}
 	return savepoint.Commit(ctx)
 }
 
-// keepWithData leaves a stateful module on its node. If only its assignment is missing, as after a rollback, it is
+// keepStatefulModuleOnNode leaves a stateful module on its node. If only its assignment is missing, as after a rollback, it is
 // assigned there again.
-func (c *Capacity) keepWithData(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
+func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
 	if problem == "" {
-		if stayed, err := c.rebookInPlace(ctx, host, tx, r); err != nil || stayed {
+		if stayed, err := c.rebookInPlace(ctx, ext, tx, r); err != nil || stayed {
 			return err
 		}
 		problem = "cannot run it"
 	}
 	reason := fmt.Sprintf("%s %s, and has the data of %s: to move the module, release the reservation and place it again", node, problem, r.Module)
-	return r.transitionTo(ctx, host, tx, r.State, reason)
+	return r.transitionTo(ctx, ext, tx, r.State, reason)
 }
 
-// scheduleNextPass schedules a pass for the next start or end of a reservation, or for the next minute while
-// a problem remains. It also clears the reason of bound reservations that have recovered.
-func scheduleNextPass(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
+// scheduleNextReconcile schedules reconcileReservations for the next start or end of a reservation, or within
+// a minute while a reservation is waiting, a node is silent or a device is missing. It also clears the
+// problem message of running reservations that have recovered.
+func scheduleNextReconcile(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
 	if err != nil {
@@ -265,16 +269,18 @@ SELECT least(
 	if next == nil {
 		return nil
 	}
-	return scheduleReconcile(ctx, host, tx, *next)
+	return scheduleReconcile(ctx, ext, tx, *next)
 }
 
-// placeQueued implements the capacity.placer reconciler.
-func (c *Capacity) placeQueued(ctx context.Context, run *extension.Run, pool string) (string, error) {
+// placeQueuedReservations is the reconciler that chooses nodes for a pool's queued reservations, highest
+// priority first.
+func (c *Capacity) placeQueuedReservations(ctx context.Context, run *extension.Run, pool string) (string, error) {
 	return extension.Done, c.forEachReservation(ctx, run, time.Now(), c.retryPlacement,
 		`SELECT id FROM mesh.reservations WHERE state = 'queued' AND pool = $1 ORDER BY priority DESC, created_at, id`, pool)
 }
 
-// PendingReason explains why some of a module's reservations are not bound yet. It returns "" if all are bound.
+// PendingReason explains why some of a module's reservations have not yet led to an assignment on a node. It
+// returns "" if all have.
 func PendingReason(ctx context.Context, q extension.Queryer, module string) (string, error) {
 	var unbound, all int
 	var reason string
@@ -297,8 +303,8 @@ FROM mesh.reservations WHERE module = $1 AND ended_at IS NULL`, module).Scan(&un
 
 // checkPendingReservations is the extension's self-check. It reports pending reservations that are over a
 // minute old.
-func checkPendingReservations(ctx context.Context, host *extension.Context) (findings []api.Finding, err error) {
-	err = host.Transact(ctx, func(tx pgx.Tx) error {
+func checkPendingReservations(ctx context.Context, ext *extension.Context) (findings []api.Finding, err error) {
+	err = ext.Transact(ctx, func(tx pgx.Tx) error {
 		pending, err := readReservations(ctx, tx,
 			`WHERE r.state = 'pending' AND r.created_at < mesh.mesh_now() - interval '1 minute' ORDER BY r.priority DESC, r.created_at LIMIT 20`)
 		for _, r := range pending {
@@ -315,7 +321,7 @@ func checkPendingReservations(ctx context.Context, host *extension.Context) (fin
 	return findings, err
 }
 
-// reservationsBoundTo returns the reservations whose module the placer assigned to node.
+// reservationsBoundTo returns the reservations whose module the scheduler assigned to node.
 func reservationsBoundTo(ctx context.Context, tx pgx.Tx, node string) ([]reservation, error) {
 	return readReservations(ctx, tx, `
 WHERE r.ended_at IS NULL AND r.state = 'bound' AND EXISTS (
@@ -337,7 +343,7 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 	nodes, destinations := slices.Clone(all), map[string]api.Instead{}
 	for i := range bound {
 		r := &bound[i]
-		s, pendingReason, searchErr := c.newSearch(ctx, tx, r)
+		s, pendingReason, searchErr := c.newPlacementAttempt(ctx, tx, r)
 		if err = errors.Join(err, searchErr); err != nil {
 			return nil, err
 		}
@@ -345,15 +351,15 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 		for _, current := range r.nodeNames() {
 			s.refused[current] = reasonLeaving
 		}
-		result := s.planInPool(nodes)
+		result := s.chooseNodesInPool(nodes)
 		if pendingReason = cmp.Or(pendingReason, result.Unschedulable()); pendingReason != "" {
 			destinations[r.Module] = api.Instead{Waits: pendingReason}
 			continue
 		}
 		destinations[r.Module] = api.Instead{Node: result.Chosen[0].Node}
-		for i, n := range nodes { // account for this module when planning the next one
+		for i, n := range nodes { // count this module's usage when choosing a node for the next module
 			if n.ID == result.Chosen[0].Node {
-				nodes[i] = s.nodeWithBooking(n, result.Chosen, c.host.Clock.Now())
+				nodes[i] = s.nodeWithBooking(n, result.Chosen, c.ext.Clock.Now())
 			}
 		}
 	}
@@ -375,10 +381,10 @@ func (c *Capacity) Leave(ctx context.Context, tx pgx.Tx, node string, modules []
 		before := r.nodeNames()
 		if err == nil {
 			r.searchStarted = time.Now()
-			err = c.vacateNodes(ctx, c.host, tx, &r)
+			err = c.vacateNodes(ctx, c.ext, tx, &r)
 		}
 		if err == nil {
-			err = c.placeReservation(ctx, c.host, tx, &r, map[string]string{node: reasonLeaving})
+			err = c.placeReservation(ctx, c.ext, tx, &r, map[string]string{node: reasonLeaving})
 		}
 		if err != nil {
 			return nil, err

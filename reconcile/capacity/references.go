@@ -9,8 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// referencesSQL selects the pins and settings of reservations, which have no assignment while they wait.
-// It skips a pin whose manifest was deleted, because placement drops such a pin.
+// referencesSQL selects the registry digests in reservations' pins and settings, so that registry cleanup
+// keeps them even while a reservation has no assignment. It skips a pin whose manifest was deleted, because
+// the scheduler ignores such a pin.
 const referencesSQL = `
 WITH pinned AS (
   SELECT module, digest, document FROM mesh.manifest_documents
@@ -20,8 +21,8 @@ SELECT 'modules/' || module, digest, 'declared', 'pinned by a reservation' FROM 
 UNION ALL SELECT '', document::text, 'declared', '' FROM pinned
 UNION ALL SELECT '', assignment ->> 'settings', 'declared', '' FROM mesh.reservations WHERE ended_at IS NULL`
 
-// listReferences implements [extension.Extension.References].
-func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+// listRegistryReferences implements [extension.Extension.References].
+func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL)
 }
 

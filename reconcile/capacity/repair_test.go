@@ -41,44 +41,44 @@ func TestReplicasMoveOffUnreachableAndDrainedNodes(t *testing.T) {
 	}
 	lost, spare := m.assignedNodes("web")[0], free()
 	m.advanceWithReports(6*time.Minute, lost)
-	expect(t, "on the unreachable node within the grace period", slices.Contains(m.assignedNodes("web"), lost), true)
+	expectEqual(t, "on the unreachable node within the grace period", slices.Contains(m.assignedNodes("web"), lost), true)
 	m.advanceWithReports(2*time.Minute, lost)
-	expect(t, "on the unreachable node after the grace period", slices.Contains(m.assignedNodes("web"), lost), false)
-	expect(t, "on the spare node", slices.Contains(m.assignedNodes("web"), spare), true)
+	expectEqual(t, "on the unreachable node after the grace period", slices.Contains(m.assignedNodes("web"), lost), false)
+	expectEqual(t, "on the spare node", slices.Contains(m.assignedNodes("web"), spare), true)
 
 	other := m.assignedNodes("web")[0]
 	plan := mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: other})
-	expect(t, "drain plan while a node is unreachable", plan.Modules[0].Waits,
+	expectEqual(t, "drain plan while a node is unreachable", plan.Modules[0].Waits,
 		"no node fits (3 nodes): 1 × cordoned: silent, 1 × excluded: already has the module, 1 × excluded: the module is leaving this node")
 	m.sendReports(lost)
 	plan = mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: other})
-	expect(t, "planned destination", plan.Modules[0].To, lost)
+	expectEqual(t, "planned destination", plan.Modules[0].To, lost)
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: other, Modules: []string{"web"}})
 	m.Settle()
-	expect(t, "on the drained node", slices.Contains(m.assignedNodes("web"), other), false)
-	expect(t, "replicas", len(m.assignedNodes("web")), 2)
+	expectEqual(t, "on the drained node", slices.Contains(m.assignedNodes("web"), other), false)
+	expectEqual(t, "replicas", len(m.assignedNodes("web")), 2)
 	mustCall(m, api.NodeUncordon, api.NodeRef{Node: other})
 	m.Settle()
-	expect(t, "replicas after uncordon", len(m.assignedNodes("web")), 2)
+	expectEqual(t, "replicas after uncordon", len(m.assignedNodes("web")), 2)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(3)})
-	expect(t, "nodes with three replicas", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
+	expectEqual(t, "nodes with three replicas", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
 	m.advanceWithReports(10*time.Minute, "n2")
-	expect(t, "nodes when no other node fits", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
+	expectEqual(t, "nodes when no other node fits", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
 	silent := mustCall(m, api.ReservationList, api.ReservationListIn{Node: "n2"}).Reservations[0]
-	expect(t, "reason", silent.Reason, "n2 is silent, and no node fits (3 nodes): 2 × excluded: already has the module, 1 × cordoned: silent")
+	expectEqual(t, "reason", silent.Reason, "n2 is silent, and no node fits (3 nodes): 2 × excluded: already has the module, 1 × cordoned: silent")
 	m.sendReports("n2")
 	m.advanceWithReports(time.Minute)
-	expect(t, "reason after the node recovers", m.getReservation(silent.ID).Reason, "")
+	expectEqual(t, "reason after the node recovers", m.getReservation(silent.ID).Reason, "")
 
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(0)})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "store", Replicas: new(1)})
 	data := m.assignedNodes("store")
 	m.advanceWithReports(20*time.Minute, data...)
-	expect(t, "node of the stateful module", m.assignedNodes("store"), data)
+	expectEqual(t, "node of the stateful module", m.assignedNodes("store"), data)
 	delete(m.machines, data[0])
 	m.exec(`DELETE FROM mesh.nodes WHERE name = $1`, data[0])
 	m.advanceWithReports(2 * time.Minute)
-	expect(t, "stateful replicas after the node is removed", len(m.assignedNodes("store")), 1)
+	expectEqual(t, "stateful replicas after the node is removed", len(m.assignedNodes("store")), 1)
 }
 
 // If all nodes go silent, the likely cause is an outage of the broker or the database.
@@ -98,9 +98,9 @@ func TestMeshWideOutageMovesNothing(t *testing.T) {
 		}
 	}
 	m.advanceWithReports(2*time.Minute, before...)
-	expect(t, "nodes", m.assignedNodes("web"), before)
+	expectEqual(t, "nodes", m.assignedNodes("web"), before)
 	m.advanceWithReports(5*time.Minute, before...)
-	expect(t, "still on the node that stays unreachable", slices.Equal(m.assignedNodes("web"), before), false)
+	expectEqual(t, "still on the node that stays unreachable", slices.Equal(m.assignedNodes("web"), before), false)
 }
 
 // A provider that was added as a dependency moves with its consumer.
@@ -113,15 +113,16 @@ func TestDrainMovesDependencies(t *testing.T) {
 	m.recordBuild("web", func(document *schema.Manifest) { document.Requires = []schema.Requirement{{Name: "sql"}} })
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web"})
 	original := m.assignedNodes("web")
-	expect(t, "node of the dependency", m.assignedNodes("db"), original)
+	expectEqual(t, "node of the dependency", m.assignedNodes("db"), original)
 	done := mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: original[0], Modules: mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: original[0]}).Off()})
-	expect(t, "node of the dependency after the drain", m.assignedNodes("db"), m.assignedNodes("web"))
+	expectEqual(t, "node of the dependency after the drain", m.assignedNodes("db"), m.assignedNodes("web"))
 	if nodes := m.assignedNodes("web"); len(nodes) != 1 || nodes[0] == original[0] {
 		t.Errorf("nodes after the drain = %v, want the other node; drain result: %+v", nodes, done)
 	}
 }
 
-// A manual assignment to the same node replaces the placer's, so a drain no longer moves the module.
+// Manually assigning a module to its reserved node replaces the scheduler's assignment, so a drain no longer
+// moves the module.
 func TestManualAssignmentEndsReservation(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -135,10 +136,10 @@ func TestManualAssignmentEndsReservation(t *testing.T) {
 		return err
 	})
 	m.Settle()
-	expect(t, "reservations", len(mustCall(m, api.ReservationList, api.ReservationListIn{}).Reservations), 0)
+	expectEqual(t, "reservations", len(mustCall(m, api.ReservationList, api.ReservationListIn{}).Reservations), 0)
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: original, Modules: []string{"web"}})
 	m.Settle()
-	expect(t, "assignments after the drain", len(m.assignedNodes("web")), 0)
+	expectEqual(t, "assignments after the drain", len(m.assignedNodes("web")), 0)
 }
 
 func TestMovedReplicaKeepsSettingsAndPin(t *testing.T) {
@@ -161,19 +162,19 @@ func TestMovedReplicaKeepsSettingsAndPin(t *testing.T) {
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: original, At: old, Settings: map[string]string{"text": "b"}})
 	plan := mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: original})
 	done := mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: original, Modules: plan.Off()})
-	expect(t, "destination compared with the plan", done.Modules[0].To, plan.Modules[0].To)
-	expect(t, "nodes right after the drain", m.assignedNodes("web"), []string{done.Modules[0].To})
+	expectEqual(t, "destination compared with the plan", done.Modules[0].To, plan.Modules[0].To)
+	expectEqual(t, "nodes right after the drain", m.assignedNodes("web"), []string{done.Modules[0].To})
 	expectSetting := func(text string) {
 		t.Helper()
 		for _, a := range mustCall(m, api.AssignmentList, api.None{}).Assignments {
-			expect(t, "pin, setting and origin", a.At+a.Settings["text"]+a.Origin, old+text+"placer")
+			expectEqual(t, "pin, setting and origin", a.At+a.Settings["text"]+a.Origin, old+text+"placer")
 		}
 	}
 	expectSetting("b")
 	mustCall(m, api.NodeLabel, api.NodeLabelIn{Node: "n3", Labels: map[string]string{"zone": "c"}})
 	mustCall(m, api.NodeUncordon, api.NodeRef{Node: original})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Wanted: &api.Wanted{Where: map[string]string{"zone": "c"}}})
-	expect(t, "node after adding a label selector", m.assignedNodes("web"), []string{"n3"})
+	expectEqual(t, "node after adding a label selector", m.assignedNodes("web"), []string{"n3"})
 	expectSetting("b")
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Settings: map[string]string{"text": "a"}})
 	expectSetting("a")
@@ -184,7 +185,7 @@ func TestMovedReplicaKeepsSettingsAndPin(t *testing.T) {
 		return err
 	})
 	m.exec(`DELETE FROM mesh.nodes WHERE name = 'n3'`)
-	expect(t, "replicas after the node is removed", len(m.assignedNodes("web")), 1)
+	expectEqual(t, "replicas after the node is removed", len(m.assignedNodes("web")), 1)
 	expectSetting("a")
 }
 
@@ -202,10 +203,10 @@ func TestUnschedulableReplicaChangeIsRejected(t *testing.T) {
 	mustCall(m, api.QuotaSet, api.Quota{})
 	expectAPIError(m, api.PlacementPut, want(3), api.CodeConflict,
 		"web would no longer fit on its node or any other: no node fits (1 node): 1 × capacity: only 2 gpu")
-	expect(t, "nodes after the rejected change", m.assignedNodes("web"), []string{"n1"})
+	expectEqual(t, "nodes after the rejected change", m.assignedNodes("web"), []string{"n1"})
 	mustCall(m, api.NodeCordon, api.NodeCordonIn{Node: "n1"})
 	out := mustCall(m, api.PlacementPut, want(2))
-	expect(t, "node after an update while cordoned", reservedNodes(out.Reservations...), []string{"n1"})
+	expectEqual(t, "node after an update while cordoned", reservedNodes(out.Reservations...), []string{"n1"})
 }
 
 // A manual assignment survives the start and end of a reservation for the same module.
@@ -217,7 +218,7 @@ func TestReservationEndKeepsManualAssignment(t *testing.T) {
 	m.reserve(api.ReservationIn{Module: "night", Wanted: api.Wanted{From: m.Now().Add(time.Hour), To: m.Now().Add(2 * time.Hour)}})
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "night", Node: "n1"})
 	m.advanceWithReports(3 * time.Hour)
-	expect(t, "nodes after the reservation ends", m.assignedNodes("night"), []string{"n1"})
+	expectEqual(t, "nodes after the reservation ends", m.assignedNodes("night"), []string{"n1"})
 }
 
 func TestDeviceBookingUpdatesDeclaration(t *testing.T) {
@@ -231,16 +232,16 @@ func TestDeviceBookingUpdatesDeclaration(t *testing.T) {
 	}
 	composed()
 	r := m.reserve(gpuRequest(1))
-	expect(t, "compose requests after booking", composed(), 1)
+	expectEqual(t, "compose requests after booking", composed(), 1)
 	var section schema.DeviceSection
 	m.inTx(func(tx pgx.Tx) (err error) {
 		section, err = m.Context().Devices.Booked(t.Context(), tx, "n1")
 		return err
 	})
 	want := fmt.Sprintf(`{"allocationId":"%s","devices":[{"class":"gpu","path":"/dev/dri/renderD128"}]}`, r.Allocations[0].ID)
-	expect(t, "device assignment", string(section.Assignments[0]), want)
+	expectEqual(t, "device assignment", string(section.Assignments[0]), want)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: r.ID})
-	expect(t, "compose requests after release", composed(), 1)
+	expectEqual(t, "compose requests after release", composed(), 1)
 }
 
 func TestTenantDeletionEndsReservations(t *testing.T) {
@@ -255,13 +256,13 @@ func TestTenantDeletionEndsReservations(t *testing.T) {
 		m.reserve(in)
 	}
 	in.Wanted.Resources.CPU = 100_000
-	expect(t, "state of an oversized reservation", m.reserve(in).State, api.ReservationPending)
+	expectEqual(t, "state of an oversized reservation", m.reserve(in).State, api.ReservationPending)
 	mustCall(m, api.TenantDelete, api.TenantRef{Name: "acme"})
 	m.Advance(10 * time.Minute)
-	expect(t, "remaining reservations and allocations",
+	expectEqual(t, "remaining reservations and allocations",
 		m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NULL`)+m.queryInt(`SELECT count(*) FROM mesh.allocations`), 0)
 	pools := mustCall(m, api.PoolList, api.None{}).Pools
-	expect(t, "name and active flag of the tenant's pool", pools[1].Name+fmt.Sprint(pools[1].Archived.IsZero()), "theirsfalse")
+	expectEqual(t, "name and active flag of the tenant's pool", pools[1].Name+fmt.Sprint(pools[1].Archived.IsZero()), "theirsfalse")
 	expectAPIError(m, api.ReservationCreate, in, api.CodeConflict, "was deleted")
 }
 
@@ -276,17 +277,17 @@ func TestUsageIsRecordedAndRolledUp(t *testing.T) {
 	used := func() map[string]float64 {
 		return mustCall(m, api.CapacityUsage, api.UsageIn{Tenant: "acme", To: m.Now().Add(time.Hour)}).Used
 	}
-	expect(t, "usage after half an hour", used(), map[string]float64{"cpu": 250, "gpu": 0.5, "reservations": 0.5})
+	expectEqual(t, "usage after half an hour", used(), map[string]float64{"cpu": 250, "gpu": 0.5, "reservations": 0.5})
 	m.advanceWithReports(2 * time.Minute)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: r.ID})
 	m.advanceWithReports(10 * time.Minute)
-	expect(t, "GPU minutes after release", used()["gpu"]*60, 32)
+	expectEqual(t, "GPU minutes after release", used()["gpu"]*60, 32)
 	m.exec(`UPDATE mesh.capacity_usage SET at = at - interval '9 days'`)
 	m.exec(`UPDATE mesh.reservations SET ended_at = ended_at - interval '31 days'`)
 	m.Advance(5 * time.Minute)
-	expect(t, "daily usage rows after the rollup",
+	expectEqual(t, "daily usage rows after the rollup",
 		m.queryInt(`SELECT count(*) FROM mesh.capacity_usage WHERE what = 'gpu' AND at = date_trunc('day', at)`), 1)
-	expect(t, "ended reservations after a month", m.queryInt(`SELECT count(*) FROM mesh.reservations`), 0)
+	expectEqual(t, "ended reservations after a month", m.queryInt(`SELECT count(*) FROM mesh.reservations`), 0)
 }
 
 func TestQuotaLimitsTenantReservations(t *testing.T) {
@@ -300,9 +301,9 @@ func TestQuotaLimitsTenantReservations(t *testing.T) {
 	r := m.reserve(in)
 	in.Wanted.Devices[0].Count = 1
 	expectAPIError(m, api.ReservationCreate, in, api.CodeConflict, "the quota of acme is 2 gpu: 2 already reserved, 1 more requested")
-	expect(t, "used", mustCall(m, api.QuotaList, api.None{}).Quotas[0].Used["gpu"], 2)
+	expectEqual(t, "used", mustCall(m, api.QuotaList, api.None{}).Quotas[0].Used["gpu"], 2)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: r.ID})
-	expect(t, "state after a release", m.reserve(in).State, api.ReservationBooked)
+	expectEqual(t, "state after a release", m.reserve(in).State, api.ReservationBooked)
 	expectAPIError(m, api.QuotaSet, api.Quota{Tenant: "acme", Limits: map[string]int64{"gpu": -1}}, api.CodeInvalidInput)
 }
 
@@ -320,17 +321,17 @@ func TestPoolPolicyPartsValidateChanges(t *testing.T) {
 	expectAPIError(m, api.PoolPut, pool, api.CodeUnsupported, "passed through")
 	result = errors.New("burst: too much")
 	expectAPIError(m, api.PoolPut, pool, api.CodeInvalidInput, "policy: burst: too much")
-	expect(t, "pools after rejected policies", len(mustCall(m, api.PoolList, api.None{}).Pools), 1)
+	expectEqual(t, "pools after rejected policies", len(mustCall(m, api.PoolList, api.None{}).Pools), 1)
 	result = nil
 	mustCall(m, api.PoolPut, pool)
-	expect(t, "validator input", calls[2], extension.PoolDevices{Class: "gpu", Sharing: "mig"})
+	expectEqual(t, "validator input", calls[2], extension.PoolDevices{Class: "gpu", Sharing: "mig"})
 	result = errors.New("no")
 	pool.Where = map[string]string{"zone": "a"}
 	mustCall(m, api.PoolPut, pool)
-	expect(t, "validator calls after a label-only change", len(calls), 3)
+	expectEqual(t, "validator calls after a label-only change", len(calls), 3)
 	pool.Policy["burst"] = json.RawMessage(`{"a": [2]}`)
 	expectAPIError(m, api.PoolPut, pool, api.CodeInvalidInput)
-	expect(t, "policy after a rejected change",
+	expectEqual(t, "policy after a rejected change",
 		strings.ReplaceAll(string(mustCall(m, api.PoolList, api.None{}).Pools[1].Policy["burst"]), " ", ""), `{"a":[1]}`)
 
 	without := newMesh(t, nil)
@@ -347,7 +348,7 @@ func TestPoolRestrictsNodesAndTenants(t *testing.T) {
 	in.Wanted.Pool = "gpus"
 	expectAPIError(m, api.ReservationCreate, in, api.CodeForbidden, "belongs to the tenant acme")
 	in.Wanted.Tenant = "acme"
-	expect(t, "nodes", reservedNodes(m.reserve(in)), []string{"n2"})
+	expectEqual(t, "nodes", reservedNodes(m.reserve(in)), []string{"n2"})
 	c, err := capacity.New(capacity.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -356,7 +357,7 @@ func TestPoolRestrictsNodesAndTenants(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expect(t, "pools to resync", all, []string{"default", "gpus"})
+	expectEqual(t, "pools to resync", all, []string{"default", "gpus"})
 	mustCall(m, api.PoolArchive, api.PoolRef{Name: "gpus"})
 	expectAPIError(m, api.ReservationCreate, in, api.CodeConflict, "archived")
 	expectAPIError(m, api.PoolArchive, api.PoolRef{Name: "default"}, api.CodeConflict)
@@ -379,7 +380,7 @@ func TestReconcilersDependOnPlacer(t *testing.T) {
 				t.Error("capacity.reservations has a period")
 			}
 		}
-		expect(t, placer, got, want)
+		expectEqual(t, placer, got, want)
 	}
 }
 
@@ -410,32 +411,32 @@ func TestPlaceReplacesAndPutMerges(t *testing.T) {
 		t.Helper()
 		gotJSON, _ := json.Marshal(got)
 		wantJSON, _ := json.Marshal(in)
-		expect(t, label, string(gotJSON), string(wantJSON))
+		expectEqual(t, label, string(gotJSON), string(wantJSON))
 	}
 	expectMatchesInput("initial placement", place(in))
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Settings: map[string]string{"b": "2"}})
-	expect(t, "settings after a merge", m.onlyPlacement().Settings, map[string]string{"a": "1", "b": "2"})
+	expectEqual(t, "settings after a merge", m.onlyPlacement().Settings, map[string]string{"a": "1", "b": "2"})
 	m.recordBuild("web", func(document *schema.Manifest) { document.Settings = map[string]schema.Setting{"b": {Type: "string"}} })
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", At: old[len("sha256:"):][:12], Unset: []string{"a"}})
-	expect(t, "pin", m.onlyPlacement().At, old)
-	expect(t, "settings after unset", m.onlyPlacement().Settings, map[string]string{"b": "2"})
+	expectEqual(t, "pin", m.onlyPlacement().At, old)
+	expectEqual(t, "settings after unset", m.onlyPlacement().Settings, map[string]string{"b": "2"})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(3)})
-	expect(t, "pin after scaling", m.onlyPlacement().At, old)
+	expectEqual(t, "pin after scaling", m.onlyPlacement().At, old)
 	expectAPIError(m, api.PlacementPut, api.PlaceIn{Module: "web", At: "ffff"}, api.CodeNotFound)
 	in.Settings, in.Wanted = map[string]string{"b": "3"}, &api.Wanted{Exclude: []string{"gone"}}
 	expectMatchesInput("replaced placement", place(in))
-	expect(t, "nodes", m.assignedNodes("web"), []string{"n1", "n2"})
+	expectEqual(t, "nodes", m.assignedNodes("web"), []string{"n1", "n2"})
 	m.exec(`UPDATE mesh.assignments SET rolled_back = $1, pinned = $2`, m.recordBuild("web", nil), old)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", At: old})
-	expect(t, "assignments pinned explicitly after a rollback",
+	expectEqual(t, "assignments pinned explicitly after a rollback",
 		m.queryInt(`SELECT count(*) FROM mesh.assignments WHERE pinned = $1 AND rolled_back IS NULL`, old), 2)
 	in.At = old
 	m.exec(`UPDATE mesh.assignments SET origin = 'hand' WHERE node = 'n1'`) // as if mesh.json assigned the module to n1
 	in.Replicas = new(1)
 	expectMatchesInput("placement alongside a manual assignment", place(in))
-	expect(t, "nodes including the manual assignment", m.assignedNodes("web"), []string{"n1", "n2"})
+	expectEqual(t, "nodes including the manual assignment", m.assignedNodes("web"), []string{"n1", "n2"})
 	in.Replicas = new(0)
-	expect(t, "placement after scaling to zero", place(in), api.PlaceIn{})
+	expectEqual(t, "placement after scaling to zero", place(in), api.PlaceIn{})
 }
 
 // onlyPlacement returns the mesh's single placement, or the zero value if there is none.
@@ -456,9 +457,9 @@ func TestPinnedReplicaUsesPinnedRequirements(t *testing.T) {
 	old := m.recordBuild("web", nil)
 	m.recordBuild("web", func(document *schema.Manifest) { document.Capabilities = []string{"warp-drive"} })
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", At: old})
-	expect(t, "nodes", m.assignedNodes("web"), []string{"n1"})
+	expectEqual(t, "nodes", m.assignedNodes("web"), []string{"n1"})
 	m.advanceWithReports(2 * time.Minute)
-	expect(t, "pin after reconciling", m.onlyPlacement().At, old)
+	expectEqual(t, "pin after reconciling", m.onlyPlacement().At, old)
 }
 
 // The module is manually assigned to the reserved node before the reservation starts.
@@ -471,6 +472,6 @@ func TestReservationStartKeepsManualSettings(t *testing.T) {
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Settings: map[string]string{"a": "placed"}, Wanted: &wanted})
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", Settings: map[string]string{"a": "mine"}})
 	m.advanceWithReports(2 * time.Hour)
-	expect(t, "unchanged manual assignments", m.queryInt(`SELECT count(*) FROM mesh.assignments WHERE origin = 'hand' AND settings = '{"a": "mine"}'`), 1)
-	expect(t, "reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NULL`), 0)
+	expectEqual(t, "unchanged manual assignments", m.queryInt(`SELECT count(*) FROM mesh.assignments WHERE origin = 'hand' AND settings = '{"a": "mine"}'`), 1)
+	expectEqual(t, "reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NULL`), 0)
 }

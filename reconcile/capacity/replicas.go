@@ -34,7 +34,7 @@ func validatePlacement(in api.PlaceIn) error {
 	if in.Wanted.Gang > 0 {
 		return errors.New("gang: not supported for replicas; use mesh reservation create to book several nodes together")
 	}
-	return checkWanted(*in.Wanted)
+	return validateRequirements(*in.Wanted)
 }
 
 func requireModule(ctx context.Context, tx pgx.Tx, module string) error {
@@ -70,7 +70,7 @@ func requireModuleAndNodes(ctx context.Context, tx pgx.Tx, in api.PlaceIn) error
 func readReplicas(ctx context.Context, tx pgx.Tx, in api.PlaceIn, suffix string) ([]reservation, error) {
 	return readReservations(ctx, tx, `
 WHERE r.module = $1 AND r.replica AND r.pool = $2 AND r.ended_at IS NULL ORDER BY r.state IN ('booked', 'bound') DESC, r.created_at, r.id`+suffix,
-		in.Module, poolOf(api.Wanted{Pool: in.Pool}))
+		in.Module, poolNameOrDefault(api.Wanted{Pool: in.Pool}))
 }
 
 // newReplica returns a replica modelled on the first existing one, with the changes from in applied.
@@ -82,7 +82,7 @@ func newReplica(existing []reservation, in replicaSpec) reservation {
 	if in.Wanted != nil {
 		r.Wanted = *in.Wanted
 	}
-	r.Wanted.Pool, r.Wanted.Tenant = poolOf(api.Wanted{Pool: in.Pool}), in.Tenant
+	r.Wanted.Pool, r.Wanted.Tenant = poolNameOrDefault(api.Wanted{Pool: in.Pool}), in.Tenant
 	r.assignment = in.applyTo(r.assignment)
 	return r
 }
@@ -103,7 +103,7 @@ func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return api.PlaceOut{}, err
 	}
-	return c.syncReplicas(ctx, &extension.MethodContext{Context: c.host, Tx: tx, Caller: by}, replicaSpec{in, true})
+	return c.syncReplicas(ctx, &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{in, true})
 }
 
 // Placements implements [extension.Capacity].
@@ -163,7 +163,7 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 		return out, err
 	}
 	next := newReplica(existing, in)
-	if existing, err = c.dropSuperseded(ctx, m, existing, out.ByHand); err != nil {
+	if existing, err = c.endReplicasOnManualNodes(ctx, m, existing, out.ByHand); err != nil {
 		return out, err
 	}
 	if err := checkReplicaTenant(existing, in); err != nil {
@@ -181,7 +181,7 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 			return out, err
 		}
 	}
-	// Removing replicas first makes room for the rest.
+	// Scale down first, to free capacity for the remaining replicas' new requirements.
 	if existing, err = c.scaleDown(ctx, m, existing, next, wanted); err != nil {
 		return out, err
 	}
@@ -202,15 +202,15 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	return out, nil
 }
 
-// dropSuperseded ends the replicas on nodes where the module is assigned manually, and returns the others.
-func (c *Capacity) dropSuperseded(
+// endReplicasOnManualNodes ends the replicas on nodes where the module is assigned manually, and returns the others.
+func (c *Capacity) endReplicasOnManualNodes(
 	ctx context.Context, m *extension.MethodContext, existing []reservation, manual []string,
 ) ([]reservation, error) {
 	for i := len(existing) - 1; i >= 0; i-- {
 		if len(existing[i].Allocations) == 0 || !slices.Contains(manual, existing[i].Allocations[0].Node) {
 			continue
 		}
-		if err := c.endSuperseded(ctx, m.Context, m.Tx, &existing[i]); err != nil {
+		if err := c.endReplacedByManualAssignment(ctx, m.Context, m.Tx, &existing[i]); err != nil {
 			return nil, err
 		}
 		existing = slices.Delete(existing, i, i+1)
@@ -230,15 +230,16 @@ func checkReplicaTenant(existing []reservation, in replicaSpec) error {
 	return nil
 }
 
-// scaleDown ends replicas until at most wanted remain, starting with those on nodes that next excludes.
+// scaleDown removes replicas until at most replicaCount remain. It first removes those on nodes that the new
+// requirements, next.Wanted, exclude.
 func (c *Capacity) scaleDown(
-	ctx context.Context, m *extension.MethodContext, existing []reservation, next reservation, wanted int,
+	ctx context.Context, m *extension.MethodContext, existing []reservation, next reservation, replicaCount int,
 ) ([]reservation, error) {
-	reason := fmt.Sprintf("%s scaled %s to %d", m.Caller.Name, next.Module, wanted)
+	reason := fmt.Sprintf("%s scaled %s to %d", m.Caller.Name, next.Module, replicaCount)
 	slices.SortStableFunc(existing, func(a, b reservation) int {
 		return cmp.Compare(countExcludedNodes(a, next.Wanted), countExcludedNodes(b, next.Wanted))
 	})
-	for len(existing) > wanted {
+	for len(existing) > replicaCount {
 		last := len(existing) - 1
 		if err := c.endReservation(ctx, m.Context, m.Tx, &existing[last], reason); err != nil {
 			return nil, err
@@ -258,13 +259,13 @@ func countExcludedNodes(r reservation, wanted api.Wanted) (n int) {
 	return n
 }
 
-// refreshAssignments copies each replica's current assignment into existing, because it may have been edited
-// directly. It returns the nodes where the module is assigned by something other than the placer.
-func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing []reservation) (others []string, err error) {
+// refreshAssignments reloads the assignment of each replica in existing, because an operator may have edited
+// it. It returns the nodes on which the module has an assignment that the scheduler did not create.
+func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing []reservation) (unscheduledNodes []string, err error) {
 	all, err := inventory.AssignmentsTo(ctx, tx, module)
 	for _, a := range all {
 		if a.Origin != inventory.OriginPlacer {
-			others = append(others, a.Node)
+			unscheduledNodes = append(unscheduledNodes, a.Node)
 			continue
 		}
 		for i := range existing {
@@ -273,7 +274,7 @@ func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing 
 			}
 		}
 	}
-	return others, err
+	return unscheduledNodes, err
 }
 
 // applyTo returns a with the spec's settings, bindings and pin applied.
@@ -292,7 +293,7 @@ func (in replicaSpec) applyTo(a api.Assignment) api.Assignment {
 	switch {
 	case in.At != "":
 		a.At, a.RolledBack = in.At, ""
-	case in.Latest, in.replace && a.RolledBack == "": // replacing the spec keeps a pin set by a rollback
+	case in.Latest, in.replace && a.RolledBack == "": // a pin set by a rollback is removed only by Latest, not by replacing the spec
 		a.At, a.RolledBack = "", ""
 	}
 	a.Settings, a.Bindings = merge(a.Settings, in.Settings), merge(a.Bindings, in.Bindings)
@@ -308,7 +309,7 @@ func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext
 		next.setStartTime(now)
 		starts = next.starts
 	}
-	if sameWanted(r.Wanted, wanted) && starts.Equal(r.starts) && assignment.At == r.assignment.At && assignment.RolledBack == r.assignment.RolledBack &&
+	if sameRequirementsIgnoringStart(r.Wanted, wanted) && starts.Equal(r.starts) && assignment.At == r.assignment.At && assignment.RolledBack == r.assignment.RolledBack &&
 		maps.Equal(assignment.Settings, r.assignment.Settings) && maps.Equal(assignment.Bindings, r.assignment.Bindings) {
 		return nil
 	}
@@ -325,10 +326,10 @@ func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext
 	before := r.demand
 	r.Wanted, r.assignment, r.starts = wanted, assignment, starts
 	r.demand = r.quotaDemand(needs)
-	if err := checkDemand(ctx, m.Tx, wanted.Tenant, demandIncrease(r.demand, before)); err != nil {
+	if err := checkDemandWithinQuota(ctx, m.Tx, wanted.Tenant, demandIncrease(r.demand, before)); err != nil {
 		return err
 	}
-	if err := recordUsage(ctx, m.Tx, r.ID); err != nil { // record usage at the old demand
+	if err := recordUsage(ctx, m.Tx, r.ID); err != nil { // record usage so far before the reserved amounts change
 		return err
 	}
 	_, err = m.Tx.Exec(ctx, `
@@ -369,30 +370,30 @@ func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, 
 
 // rebookInPlace tries to rebook r on its current nodes with its new requirements, and reports whether it
 // succeeded.
-func (c *Capacity) rebookInPlace(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) (bool, error) {
+func (c *Capacity) rebookInPlace(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
 		return false, fmt.Errorf("change reservation %s: %w", r.ID, err)
 	}
-	s, pendingReason, err := c.newSearch(ctx, savepoint, r)
+	s, pendingReason, err := c.newPlacementAttempt(ctx, savepoint, r)
 	if err != nil || pendingReason != "" {
 		return false, errors.Join(err, savepoint.Rollback(ctx))
 	}
 	s.inPlace = true
 	s.allowCurrentNodes()
 	allocations, nodes := r.Allocations, r.nodeNames()
-	if err := c.freeAllocations(ctx, host, savepoint, r); err != nil {
+	if err := c.freeAllocations(ctx, ext, savepoint, r); err != nil {
 		return false, err
 	}
-	if stayed, err := c.tryBook(ctx, host, savepoint, &s, nodes); err != nil || !stayed {
+	if stayed, err := c.tryBookNodes(ctx, ext, savepoint, &s, nodes); err != nil || !stayed {
 		r.Allocations = allocations
 		return false, errors.Join(err, savepoint.Rollback(ctx))
 	}
 	return true, savepoint.Commit(ctx)
 }
 
-// sameWanted reports whether a and b are equal, ignoring the start time.
-func sameWanted(a, b api.Wanted) bool {
+// sameRequirementsIgnoringStart reports whether a and b are equal, ignoring the start time.
+func sameRequirementsIgnoringStart(a, b api.Wanted) bool {
 	same := a.To.Equal(b.To)
 	a.From, a.To, b.From, b.To = time.Time{}, time.Time{}, time.Time{}, time.Time{}
 	before, _ := json.Marshal(a)

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// handleReport stores the amounts, devices and images that a node reports.
-func handleReport(ctx context.Context, host *extension.Context, tx pgx.Tx, report schema.Report) error {
+// storeReportedCapacity stores the CPU, memory, disk, devices and cached images that a node reports.
+func storeReportedCapacity(ctx context.Context, ext *extension.Context, tx pgx.Tx, report schema.Report) error {
 	reported := report.Inventory
 	sum, length := sha256.New(), 0
 	for _, key := range []string{schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages} {
@@ -45,7 +45,7 @@ func handleReport(ctx context.Context, host *extension.Context, tx pgx.Tx, repor
 			continue
 		}
 		if err := json.Unmarshal(reported[key], into); err != nil {
-			return fmt.Errorf("inventory of %s: %s: %w", report.Node, key, err)
+			return fmt.Errorf("decode report of node %s: inventory entry %s: %w", report.Node, key, err)
 		}
 	}
 	batch := &pgx.Batch{}
@@ -53,18 +53,18 @@ func handleReport(ctx context.Context, host *extension.Context, tx pgx.Tx, repor
 INSERT INTO mesh.node_capacity (node, cpu, memory, disk, reported) VALUES ($1, $2, $3, $4, $5)
 ON CONFLICT (node) DO UPDATE SET cpu = excluded.cpu, memory = excluded.memory, disk = excluded.disk, reported = excluded.reported`,
 		report.Node, total.CPU, total.Memory, total.Disk, sum.Sum(nil))
-	queueDevices(batch, report.Node, devices)
+	queueDeviceUpdates(batch, report.Node, devices)
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return fmt.Errorf("store capacity of node %s: %w", report.Node, err)
 	}
 	if err := storeCachedImages(ctx, tx, report.Node, images); err != nil {
 		return err
 	}
-	return errors.Join(recomposeClaimants(ctx, host, tx, report.Node), scheduleReconcile(ctx, host, tx, time.Time{}))
+	return errors.Join(recomposeNodesWithDeviceClaims(ctx, ext, tx, report.Node), scheduleReconcile(ctx, ext, tx, time.Time{}))
 }
 
-// queueDevices adds statements that store a node's devices and mark those that it no longer reports.
-func queueDevices(batch *pgx.Batch, node string, devices []schema.Device) {
+// queueDeviceUpdates adds statements that store a node's devices and mark those that it no longer reports.
+func queueDeviceUpdates(batch *pgx.Batch, node string, devices []schema.Device) {
 	classes, paths := []string{}, []string{}
 	for _, d := range devices {
 		if d.Class == "" || d.Path == "" {
@@ -88,7 +88,8 @@ WHERE node = $1 AND class <> '' AND gone_at IS NULL AND (class, name) NOT IN (SE
 		node, classes, paths)
 }
 
-// storeCachedImages records the images cached on a node. The table is optional: placement works without it.
+// storeCachedImages records the images cached on a node. It does nothing if the optional table
+// mesh.node_image_cache does not exist; placement works without it.
 func storeCachedImages(ctx context.Context, tx pgx.Tx, node string, images []string) error {
 	exists, err := hasImageCacheTable(ctx, tx)
 	if err != nil || !exists {
@@ -111,9 +112,9 @@ func hasImageCacheTable(ctx context.Context, tx pgx.Tx) (exists bool, err error)
 	return exists, err
 }
 
-// declarationSection returns the images that a node should pull in advance.
-func declarationSection(ctx context.Context, host *extension.Context, node extension.Node) (s extension.Section, err error) {
-	err = host.Transact(ctx, func(tx pgx.Tx) error {
+// prewarmImagesSection returns the images that a node should pull in advance.
+func prewarmImagesSection(ctx context.Context, ext *extension.Context, node extension.Node) (s extension.Section, err error) {
+	err = ext.Transact(ctx, func(tx pgx.Tx) error {
 		s.Site.CacheImages, err = imagesToPrewarm(ctx, tx, node)
 		return err
 	})

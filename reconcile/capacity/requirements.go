@@ -20,7 +20,7 @@ import (
 
 // requirements describes the resources and features that a module needs from a node.
 type requirements struct {
-	manifest     string // digest of the manifest they were derived from
+	manifest     string // digest of the manifest that these requirements come from
 	amounts      placement.Amounts
 	claims       []string
 	devices      []placement.DeviceRequest
@@ -30,8 +30,9 @@ type requirements struct {
 	images       []string
 }
 
-// defaultAmounts is charged for a container or service without limits. It is small, so that several fit on a
-// small machine, but not zero, so that they do not all land on one node.
+// defaultAmounts is the CPU and memory that the scheduler assumes for a container or service without limits.
+// It is small, so that several fit on a small machine, but not zero, so that they do not all land on one
+// node.
 var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
 // manifestRequirements derives a module's requirements from its manifest.
@@ -94,16 +95,17 @@ func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoi
 	return slices.Compact(common), false
 }
 
-// loadRequirements returns the requirements of the module's manifest with digest at, or of its newest
-// manifest. If the module has not been built or can run nowhere, the string result explains why it cannot be placed.
-func loadRequirements(ctx context.Context, tx pgx.Tx, module, at string) (requirements, string, error) {
+// loadRequirements returns the requirements of the module's pinned manifest, or of its newest if pinnedDigest
+// is empty. If the module has not been built or can run nowhere, the string result explains why it cannot be
+// placed.
+func loadRequirements(ctx context.Context, tx pgx.Tx, module, pinnedDigest string) (requirements, string, error) {
 	if module == "" {
 		return requirements{}, "", nil
 	}
 	var digest string
 	err := tx.QueryRow(ctx, `
 SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AND digest = $2), digest) FROM mesh.manifests WHERE module = $1`,
-		module, at).Scan(&digest)
+		module, pinnedDigest).Scan(&digest)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return requirements{}, module + " is not built yet: mesh build --behind", nil
 	}
@@ -118,11 +120,12 @@ SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AN
 	return needs, "", err
 }
 
-// placementRequest builds the planner's input. peers lists the nodes that already have the module.
+// placementRequest builds the input of [placement.Plan] for r. peers lists the nodes that already have the
+// module.
 func (r *reservation) placementRequest(n requirements, peers []string) placement.Request {
 	w := r.Wanted
 	request := placement.Request{
-		Tenant: w.Tenant, Pool: poolOf(w), Project: w.Project, Reservation: r.ID, Module: r.Module,
+		Tenant: w.Tenant, Pool: poolNameOrDefault(w), Project: w.Project, Reservation: r.ID, Module: r.Module,
 		Devices: r.effectiveDevices(n.devices), Resources: r.effectiveAmounts(n), WholeNode: w.WholeNode,
 		Claims: n.claims, Platforms: n.platforms, Images: n.images,
 		Capabilities: slices.Concat(n.capabilities, w.Capabilities), Topology: w.Topology, Apart: w.Apart, Peers: peers,
@@ -155,8 +158,9 @@ func (r *reservation) effectiveAmounts(n requirements) placement.Amounts {
 	return placement.Amounts{CPU: cmp.Or(a.CPU, n.amounts.CPU), Memory: cmp.Or(a.Memory, n.amounts.Memory), Disk: cmp.Or(a.Disk, n.amounts.Disk)}
 }
 
-// effectiveDevices combines the requested devices with the module's claims. A request for a claimed class can narrow
-// the choice or raise the count, but not lower it.
+// effectiveDevices merges the reservation's device requests with the device claims in its module's manifest.
+// For a class that appears in both, the reservation can add constraints or ask for more devices, but never
+// gets fewer than the manifest claims.
 func (r *reservation) effectiveDevices(claims []placement.DeviceRequest) []placement.DeviceRequest {
 	requests := slices.Clone(r.Wanted.Devices)
 	for _, claim := range claims {
@@ -197,7 +201,8 @@ func (r *reservation) isStateful(ctx context.Context, tx pgx.Tx) (bool, error) {
 	return false, nil
 }
 
-// withoutStateful returns the reservations that the scheduler may move by itself.
+// withoutStateful omits the reservations whose module stores data on its node, because the scheduler must not
+// move those automatically.
 func withoutStateful(ctx context.Context, tx pgx.Tx, all []reservation) ([]reservation, error) {
 	var movable []reservation
 	for _, r := range all {

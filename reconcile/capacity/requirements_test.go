@@ -19,7 +19,7 @@ func TestPlacementNeedsPlatformCommonToAllArtifacts(t *testing.T) {
 	}
 	build("linux/amd64")
 	r := mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web"}).Reservations[0]
-	expect(t, "reason", r.Reason, "the artifacts of web have no platform in common: build them for the same platform")
+	expectEqual(t, "reason", r.Reason, "the artifacts of web have no platform in common: build them for the same platform")
 	build("linux/amd64", "linux/arm64/v8")
-	expect(t, "nodes", m.assignedNodes("web"), []string{"arm"})
+	expectEqual(t, "nodes", m.assignedNodes("web"), []string{"arm"})
 }

@@ -23,7 +23,7 @@ import (
 // defaultPool is used by reservations that do not specify a pool.
 const defaultPool = schema.DefaultPool
 
-func poolOf(w api.Wanted) string { return cmp.Or(w.Pool, defaultPool) }
+func poolNameOrDefault(w api.Wanted) string { return cmp.Or(w.Pool, defaultPool) }
 
 // reservation extends api.Reservation with the controller's internal state.
 type reservation struct {
@@ -33,11 +33,11 @@ type reservation struct {
 	demand     map[string]int64
 	seed       int64 // seeds the random choice among the best nodes
 	starts     time.Time
-	// searchStarted is when this process started to place the reservation. It is never reported as
-	// unschedulable based on older node data.
+	// searchStarted is when this process started looking for nodes for the reservation. Node data cached
+	// before that time is reloaded before concluding that no node fits.
 	searchStarted time.Time
-	// background is set when a reconciler places the reservation. It may then use nodes loaded by another
-	// transaction.
+	// background is set when a reconciler, rather than an API call, places the reservation. Placement may
+	// then rely on node data that another transaction cached.
 	background bool
 	loadedPool *pool // nil if the pool has not been read yet
 	unsaved    bool  // the row has not been inserted yet
@@ -57,7 +57,7 @@ func holderName(id, module string) string { return cmp.Or(module, "reservation "
 func (r *reservation) nodeCount() int { return max(1, r.Wanted.Gang) }
 
 const (
-	maxCount  = 10_000  // limit on gang size, replicas and devices
+	maxCount  = 10_000  // limit on the nodes, replicas or devices in one request
 	maxAmount = 1 << 50 // 1 PiB, small enough that sums do not overflow
 )
 
@@ -66,10 +66,10 @@ func checkReservation(in api.ReservationIn) error {
 	if in.Module == "" && w.Resources == (placement.Amounts{}) && len(w.Devices) == 0 && !w.WholeNode {
 		return errors.New("reservation is empty: specify a module, resources, devices or whole nodes")
 	}
-	return checkWanted(w)
+	return validateRequirements(w)
 }
 
-func checkWanted(w api.Wanted) error {
+func validateRequirements(w api.Wanted) error {
 	switch {
 	case w.Gang < 0 || w.Gang > maxCount:
 		return fmt.Errorf("gang: %d is not between 1 and %d nodes", w.Gang, maxCount)
@@ -118,9 +118,9 @@ WHERE $1 IN ('', r.module) AND $2 IN ('', r.tenant) AND $3 IN ('', r.pool) AND $
 	return out, err
 }
 
-// admitAndCreate runs the admission plugins and then creates the reservation.
-func (c *Capacity) admitAndCreate(
-	ctx context.Context, host *extension.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission, by string,
+// admitAndCreateReservation runs the admission plugins and then creates the reservation.
+func (c *Capacity) admitAndCreateReservation(
+	ctx context.Context, ext *extension.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission, by string,
 ) (api.Reservation, error) {
 	r := reservation{Reservation: api.Reservation{Module: in.Module, Wanted: in.Wanted, By: by}}
 	if r.Module != "" {
@@ -128,15 +128,15 @@ func (c *Capacity) admitAndCreate(
 			return r.Reservation, err
 		}
 	}
-	r.setStartTime(host.Clock.Now())
+	r.setStartTime(ext.Clock.Now())
 	if err := c.admitReservation(ctx, tx, &r, admission); err != nil {
 		return r.Reservation, err
 	}
-	err := c.createReservation(ctx, host, tx, &r)
+	err := c.createReservation(ctx, ext, tx, &r)
 	return r.Reservation, err
 }
 
-// setStartTime sets the start to the requested time, or to now if that is in the past.
+// setStartTime sets the reservation's start to the later of its requested start and now.
 func (r *reservation) setStartTime(now time.Time) {
 	if r.starts = r.Wanted.From; r.starts.Before(now) {
 		r.starts = now
@@ -171,10 +171,10 @@ func (c *Capacity) runAdmissionPlugins(ctx context.Context, request placement.Re
 func newID() string { return strings.ToLower(rand.Text()[:10]) }
 
 // createReservation stores an admitted reservation and places it, or queues it for the scheduler.
-func (c *Capacity) createReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
-	now := host.Clock.Now()
+func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
+	now := ext.Clock.Now()
 	r.ID, r.Created, r.searchStarted, r.seed = newID(), now, time.Now(), int64(c.config.Seed()>>1)
-	r.Wanted.Pool = poolOf(r.Wanted)
+	r.Wanted.Pool = poolNameOrDefault(r.Wanted)
 	r.setStartTime(now)
 	r.starts, r.Wanted.To = r.starts.Truncate(time.Microsecond), r.Wanted.To.Truncate(time.Microsecond) // PostgreSQL's precision
 	if !r.Wanted.To.IsZero() && !r.Wanted.To.After(r.starts) {
@@ -190,7 +190,7 @@ func (c *Capacity) createReservation(ctx context.Context, host *extension.Contex
 	}
 	r.loadedPool, r.demand = &pool, r.quotaDemand(needs)
 	if pool.hasQuota {
-		if err := checkDemand(ctx, tx, r.Wanted.Tenant, r.demand); err != nil {
+		if err := checkDemandWithinQuota(ctx, tx, r.Wanted.Tenant, r.demand); err != nil {
 			return err
 		}
 	}
@@ -205,24 +205,25 @@ func (c *Capacity) createReservation(ctx context.Context, host *extension.Contex
 		}
 	}
 	if r.State == api.ReservationQueued {
-		return errors.Join(host.Work.Enqueue(ctx, tx, placerKind, r.Wanted.Pool, time.Time{}), r.scheduleTimers(ctx, host, tx))
+		return errors.Join(ext.Work.Enqueue(ctx, tx, placerKind, r.Wanted.Pool, time.Time{}), r.scheduleTimers(ctx, ext, tx))
 	}
-	return c.placeReservation(ctx, host, tx, r, nil)
+	return c.placeReservation(ctx, ext, tx, r, nil)
 }
 
-// timerKeyMarker marks work keys whose pass only starts and ends reservations.
+// timerKeyMarker appears in the work queue keys of reservation start and end timers. For such a key,
+// reconcileReservations only starts and ends reservations.
 const timerKeyMarker = " for "
 
-// scheduleTimers schedules a pass at the reservation's start and end, and a retry if it is pending. A
-// reservation that has started and has no end needs none.
-func (r *reservation) scheduleTimers(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
-	now := host.Clock.Now()
+// scheduleTimers schedules reconcileReservations to run when r starts and ends and, if r is pending, within a
+// minute to retry it. A reservation that has started and has no end needs no timer.
+func (r *reservation) scheduleTimers(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
+	now := ext.Clock.Now()
 	times := []time.Time{r.Wanted.To}
 	if r.Module != "" && r.starts.After(now) {
 		times = append(times, r.starts)
 	}
 	if r.State == api.ReservationPending && !r.background {
-		if err := scheduleReconcile(ctx, host, tx, now.Truncate(time.Minute).Add(time.Minute)); err != nil {
+		if err := scheduleReconcile(ctx, ext, tx, now.Truncate(time.Minute).Add(time.Minute)); err != nil {
 			return err
 		}
 	}
@@ -230,9 +231,9 @@ func (r *reservation) scheduleTimers(ctx context.Context, host *extension.Contex
 		if at.IsZero() {
 			continue
 		}
-		// Add part of the ID to the key, so that reservations with the same end time do not all contend for
-		// one row.
-		if err := host.Work.Enqueue(ctx, tx, extension.PlaceKind, at.UTC().Format(time.RFC3339Nano)+timerKeyMarker+r.ID[:1], at); err != nil {
+		// Add the first character of the reservation ID to the work queue key, so that reservations with the
+		// same end time do not all contend for one queue row.
+		if err := ext.Work.Enqueue(ctx, tx, extension.PlaceKind, at.UTC().Format(time.RFC3339Nano)+timerKeyMarker+r.ID[:1], at); err != nil {
 			return err
 		}
 	}
@@ -240,16 +241,16 @@ func (r *reservation) scheduleTimers(ctx context.Context, host *extension.Contex
 }
 
 // transitionTo stores a new state and reason. It publishes an event unless only the reason changed.
-func (r *reservation) transitionTo(ctx context.Context, host *extension.Context, tx pgx.Tx, state, reason string) error {
+func (r *reservation) transitionTo(ctx context.Context, ext *extension.Context, tx pgx.Tx, state, reason string) error {
 	if r.State == state && r.Reason == reason && !r.unsaved {
 		return nil
 	}
 	changed := r.State != state || r.unsaved
-	r.setState(host.Clock.Now(), state, reason)
+	r.setState(ext.Clock.Now(), state, reason)
 	if err := r.save(ctx, tx); err != nil || !changed {
 		return err
 	}
-	return r.publishState(ctx, host, tx)
+	return r.publishState(ctx, ext, tx)
 }
 
 // setState changes the state in memory only.
@@ -265,8 +266,8 @@ func (r *reservation) setState(now time.Time, state, reason string) {
 	}
 }
 
-func (r *reservation) publishState(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
-	return host.Events.Publish(ctx, tx, extension.Event{
+func (r *reservation) publishState(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
+	return ext.Events.Publish(ctx, tx, extension.Event{
 		Type: "reservation." + r.State, Tenant: r.Wanted.Tenant, Subject: extension.Resource{Type: "reservation", ID: r.ID},
 		Data: map[string]any{"module": r.Module, "reason": r.Reason, "nodes": r.nodeNames()},
 	})
@@ -283,24 +284,24 @@ func (r *reservation) nodeNames() []string {
 }
 
 // endReservation frees the reservation's resources and ends it permanently.
-func (c *Capacity) endReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, reason string) error {
-	if err := c.vacateNodes(ctx, host, tx, r); err != nil {
+func (c *Capacity) endReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, reason string) error {
+	if err := c.vacateNodes(ctx, ext, tx, r); err != nil {
 		return err
 	}
-	if err := r.transitionTo(ctx, host, tx, api.ReservationEnded, reason); err != nil {
+	if err := r.transitionTo(ctx, ext, tx, api.ReservationEnded, reason); err != nil {
 		return err
 	}
-	if r.Module != "" { // its stateful providers were kept while the reservation lasted
-		if err := inventory.DropUnneeded(ctx, host, tx); err != nil {
+	if r.Module != "" { // remove the module's stateful dependencies, which were kept while the reservation lasted
+		if err := inventory.DropUnneeded(ctx, ext, tx); err != nil {
 			return err
 		}
 	}
-	if r.demandsDevices() { // its share of the quota may have held back a larger claim
-		if err := recomposeOverQuota(ctx, host, tx, r.Wanted.Tenant); err != nil {
+	if r.demandsDevices() { // the freed quota may unblock another module's device claim
+		if err := retryDeviceClaimsIfTenantHasQuota(ctx, ext, tx, r.Wanted.Tenant); err != nil {
 			return err
 		}
 	}
-	return scheduleReconcile(ctx, host, tx, time.Time{}) // a pending reservation may fit now
+	return scheduleReconcile(ctx, ext, tx, time.Time{}) // a pending reservation may fit now
 }
 
 // Release implements [extension.Capacity].
@@ -318,12 +319,12 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 		return err
 	}
 	if len(r.Allocations) <= 1 {
-		return c.endReservation(ctx, c.host, tx, &r, "last allocation released")
+		return c.endReservation(ctx, c.ext, tx, &r, "last allocation released")
 	}
-	// Shrink the gang by one node.
+	// The reservation has other nodes, so release only this one.
 	released := r
 	released.Allocations = slices.DeleteFunc(slices.Clone(r.Allocations), func(a api.Allocation) bool { return a.ID != allocation })
-	if err := c.vacateNodes(ctx, c.host, tx, &released); err != nil {
+	if err := c.vacateNodes(ctx, c.ext, tx, &released); err != nil {
 		return err
 	}
 	for resource, amount := range r.demand {
@@ -335,13 +336,13 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 	if _, err := tx.Exec(ctx, `UPDATE mesh.reservations SET wanted = $2, demand = $3 WHERE id = $1`, r.ID, r.Wanted, r.demand); err != nil {
 		return fmt.Errorf("release allocation %s: %w", allocation, err)
 	}
-	return scheduleReconcile(ctx, c.host, tx, time.Time{})
+	return scheduleReconcile(ctx, c.ext, tx, time.Time{})
 }
 
-func (c *Capacity) tenantDeleted(ctx context.Context, host *extension.Context, tenant string) (string, error) {
+func (c *Capacity) releaseDeletedTenantCapacity(ctx context.Context, ext *extension.Context, tenant string) (string, error) {
 	const batch = 100
 	outcome := extension.Done
-	err := host.Transact(ctx, func(tx pgx.Tx) error {
+	err := ext.Transact(ctx, func(tx pgx.Tx) error {
 		if err := inventory.LockAssignments(ctx, tx); err != nil {
 			return err
 		}
@@ -351,7 +352,7 @@ func (c *Capacity) tenantDeleted(ctx context.Context, host *extension.Context, t
 			return err
 		}
 		for i := range reservations {
-			if err := c.endReservation(ctx, host, tx, &reservations[i], "the tenant "+tenant+" was deleted"); err != nil {
+			if err := c.endReservation(ctx, ext, tx, &reservations[i], "the tenant "+tenant+" was deleted"); err != nil {
 				return err
 			}
 		}

@@ -37,20 +37,20 @@ func TestStatefulModuleMovesOnlyWithTheFlag(t *testing.T) {
 	}
 	m.addNode("n2", 0, nil)
 
-	expect(t, "drained without the flag", mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: "n1"}).Off(), []string{"cache", "reader"})
+	expectEqual(t, "drained without the flag", mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: "n1"}).Off(), []string{"cache", "reader"})
 	expectAPIError(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: modules}, api.CodeConflict)
 	expectAPIError(m, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "is stateful")
 	move := api.PlaceIn{Module: "volume", Wanted: &api.Wanted{Exclude: []string{"n1"}}}
 	expectAPIError(m, api.PlacementPut, move, api.CodeConflict, "is stateful", "volume data")
-	m.exec(`DELETE FROM mesh.assignments WHERE module = 'path'`) // as a rollback does
+	m.exec(`DELETE FROM mesh.assignments WHERE module = 'path'`) // simulate a rollback, which removes the assignment
 	m.advanceWithReports(8*time.Minute, "n1")
-	expect(t, "while n1 is unreachable", nodes(), []string{"n1", "n1", "n1", "n2", "n2"})
+	expectEqual(t, "while n1 is unreachable", nodes(), []string{"n1", "n1", "n1", "n2", "n2"})
 
 	m.sendReports()
 	move.RelocateStateful = true
 	mustCall(m, api.PlacementPut, move)
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"image", "path"}, RelocateStateful: true})
-	expect(t, "with the flag", nodes(), slices.Repeat([]string{"n2"}, 5))
+	expectEqual(t, "with the flag", nodes(), slices.Repeat([]string{"n2"}, 5))
 }
 
 func TestStatefulModuleIsNotPreempted(t *testing.T) {
@@ -61,8 +61,8 @@ func TestStatefulModuleIsNotPreempted(t *testing.T) {
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "wiki", Wanted: &api.Wanted{Spot: true, Resources: placement.Amounts{CPU: 6000}}})
 	urgent := coresRequest(6)
 	urgent.Wanted.Priority = 9
-	expect(t, "urgent reservation", m.reserve(urgent).State, api.ReservationPending)
-	expect(t, "wiki", m.assignedNodes("wiki"), []string{"n1"})
+	expectEqual(t, "urgent reservation", m.reserve(urgent).State, api.ReservationPending)
+	expectEqual(t, "wiki", m.assignedNodes("wiki"), []string{"n1"})
 }
 
 func TestStatefulProviderDoesNotFollowItsConsumer(t *testing.T) {
@@ -77,8 +77,8 @@ func TestStatefulProviderDoesNotFollowItsConsumer(t *testing.T) {
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web"})
 	m.addNode("n2", 0, nil)
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"web"}})
-	expect(t, "web and db", append(m.assignedNodes("web"), m.assignedNodes("db")...), []string{"n2", "n1"})
+	expectEqual(t, "web and db", append(m.assignedNodes("web"), m.assignedNodes("db")...), []string{"n2", "n1"})
 	expectAPIError(m, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "db is stateful")
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(0)})
-	expect(t, "db without consumers", m.assignedNodes("db"), nil)
+	expectEqual(t, "db without consumers", m.assignedNodes("db"), nil)
 }

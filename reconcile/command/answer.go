@@ -5,7 +5,7 @@ import "encoding/json"
 // Topic is the last segment of the routing key for command responses: report.<node>.command.
 const Topic = "command"
 
-// Command states. All but the first four are final.
+// Command states. Held, pending, sent and accepted are intermediate; the rest are final.
 const (
 	StateHeld      = "held"      // waiting for its batch to be approved
 	StatePending   = "pending"   // stored but not yet sent
@@ -14,7 +14,7 @@ const (
 	StateSucceeded = "succeeded" // completed without error
 	StateFailed    = "failed"    // failed or refused; see the reason code
 	StateExpired   = "expired"   // not accepted before its deadline; it will never start
-	StateTimedOut  = "timed-out" // accepted, but no result within the kind's timeout
+	StateTimedOut  = "timed-out" // accepted by the host, but no result arrived within [Kind.Timeout]
 	StateCancelled = "cancelled" // cancelled by the requester
 )
 

@@ -5,8 +5,8 @@ import (
 	"crypto/ed25519"
 )
 
-// SignatureHeader is the message header that carries the node's signature of an [Answer]. It is not a field
-// because older controllers reject unknown fields.
+// SignatureHeader is the broker message header that carries the node's signature of an [Answer]. The
+// signature is not a field of Answer because older controllers reject unknown fields.
 const SignatureHeader = "signature"
 
 // Attest signs an encoded [Answer] with the node's identity key.

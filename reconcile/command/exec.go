@@ -16,7 +16,7 @@ type ExecIn struct {
 	Resource string   `json:"resource"`
 	Command  []string `json:"command"`
 	Input    []byte   `json:"input,omitempty"`
-	Seconds  int      `json:"seconds"` // timeout
+	Seconds  int      `json:"seconds"` // timeout of the command, in seconds
 }
 
 // ExecOut holds a command's exit code and the tail of its output.

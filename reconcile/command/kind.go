@@ -17,13 +17,13 @@ const (
 	LaneBulk      = "bulk"      // large reads, such as logs
 )
 
-// Lanes lists every lane.
+// Lanes lists the names of all of a host's command queues.
 var Lanes = []string{LaneControl, LaneProvision, LaneBulk}
 
-// RoleNode is the role of a node's host, the only agent so far.
+// RoleNode is the agent role of mesh-host, currently the only kind of agent that runs commands.
 const RoleNode = "node"
 
-// Roles lists every role.
+// Roles lists the kinds of agent that can run commands.
 var Roles = []string{RoleNode}
 
 // Kind describes a type of command. Each extension registers the kinds that it sends.
@@ -42,7 +42,7 @@ type Kind struct {
 	Roles []string
 	// Timeout limits the run time, measured from when the host accepts the command.
 	Timeout time.Duration
-	// Payload is a value of the type that its payload is decoded into.
+	// Payload is a zero value of the Go type that this command's JSON payload is decoded into.
 	Payload any
 }
 
@@ -59,7 +59,7 @@ func (k Kind) Check(payload []byte) error {
 // Decode unmarshals a JSON payload, rejecting unknown fields, duplicate fields and trailing data.
 func Decode(payload []byte, into any) error {
 	if err := json.Unmarshal(payload, into, json.RejectUnknownMembers(true)); err != nil {
-		return fmt.Errorf("payload: %w", err)
+		return fmt.Errorf("decode command payload: %w", err)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ type LogsOut struct {
 // Log is the log of one resource.
 type Log struct {
 	Resource string `json:"resource"`
-	Text     string `json:"text"`             // whole lines
+	Text     string `json:"text"`             // log text, never split in the middle of a line
 	Cut      bool   `json:"cut,omitempty"`    // earlier lines were dropped to fit [MaxOutput]
 	Cursor   string `json:"cursor,omitempty"` // position for the next request
 	Note     string `json:"note,omitempty"`   // why the log is empty or incomplete

@@ -13,7 +13,7 @@ type NodeIn struct{}
 
 // PruneOut lists the removed items.
 type PruneOut struct {
-	Images   []string `json:"images"`   // references
+	Images   []string `json:"images"`   // references of the removed container images
 	Versions []string `json:"versions"` // directories with earlier versions of archives
 	Networks []string `json:"networks,omitempty"`
 	Freed    int64    `json:"freed"` // approximate bytes

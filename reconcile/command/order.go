@@ -64,7 +64,7 @@ func ReasonOf(err error) string {
 	return Failed
 }
 
-// Verifier authenticates the orders that a node receives.
+// Verifier authenticates the signed commands ([Order]) that a node receives.
 type Verifier struct {
 	Node  string
 	Key   ed25519.PublicKey

@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// ClaimLabel returns the name of an exclusive claim. It returns "" for a device claim, because devices are
-// allocated by count.
+// ClaimLabel returns the name of a port or role claim, such as "port 5432". It returns "" for a device claim,
+// which asks for a number of devices instead of a named one.
 func ClaimLabel(claim schema.Claim) string {
 	switch {
 	case claim.Role != "":
@@ -59,7 +59,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	if blocked = append(blocked, missing...); len(blocked) > 0 {
 		return nil, blocked
 	}
-	v := expander{module: name, document: manifest.Document, composer: c, settings: settings, bindings: placed.Bindings, sealedValues: sealedValues}
+	v := referenceExpander{module: name, document: manifest.Document, composer: c, settings: settings, bindings: placed.Bindings, sealedValues: sealedValues}
 	out := make([]schema.Resource, 0, len(manifest.Document.Resources)+len(files))
 	for _, resource := range manifest.Document.Resources {
 		v.resource = name + "/" + resource.ID

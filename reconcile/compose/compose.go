@@ -23,7 +23,7 @@ func Compose(input Input) (Output, error) {
 	input.Mesh = input.Mesh.Indexed()
 	resolution := Resolve(input.Mesh, input.Node)
 	c := newComposer(input)
-	for _, placed := range c.sortByPrecedence(resolution.Modules) {
+	for _, placed := range c.sortByConflictPrecedence(resolution.Modules) {
 		c.composeModule(placed)
 	}
 	declaration, err := c.buildDeclaration()
@@ -39,12 +39,12 @@ func Compose(input Input) (Output, error) {
 type composer struct {
 	input              Input
 	node               Node
-	secrets            map[[2]string]Secret // module, name
+	secrets            map[[2]string]Secret // keyed by {module, secret name}
 	credentials        map[[2]string]Credential
-	owners             ownership
+	owners             pathAndPortOwners
 	claims             map[string]string
-	groups             map[string][]schema.Resource // by module
-	depends            map[string][]string          // module to its providers on this node
+	groups             map[string][]schema.Resource // composed resources, keyed by module name
+	depends            map[string][]string          // for each module, the modules on this node that provide its requirements
 	digests            map[string]string
 	usesPrivateAddress map[string]bool // IDs of the resources that use ${node.private-address}
 	blocked            []api.Blocked
@@ -73,9 +73,10 @@ func newComposer(input Input) *composer {
 	return c
 }
 
-// sortByPrecedence orders modules so that the current holder of a claim, path or port wins a conflict: first
-// existing modules, then existing modules that publish a new port, then new modules.
-func (c *composer) sortByPrecedence(modules []Placed) []Placed {
+// sortByPrecedence orders modules so that the current holder of a claim, path or port wins a conflict.
+// Already pushed modules that publish no new port come first, then those that do, then modules new to the
+// node.
+func (c *composer) sortByConflictPrecedence(modules []Placed) []Placed {
 	portOwners := map[schema.Port]string{}
 	if c.input.Previous != nil {
 		for _, resource := range c.input.Previous.Resources {
@@ -146,10 +147,10 @@ func (c *composer) addModule(name, digest string, resources []schema.Resource) {
 	}
 }
 
-// keepPreviousResources carries a blocked module over from the previous declaration, because omitting it
-// would stop the running module. It cannot keep values sealed to a key that the node no longer has. Nor can
-// it keep fields unknown to a downgraded host, which would then refuse every declaration, including its own
-// upgrade.
+// keepPreviousResources copies a blocked module's resources from the previous declaration, because omitting
+// them would stop the running module. It cannot keep values sealed to a key that the node no longer has. Nor
+// can it keep fields that a downgraded host does not support: that host would refuse every declaration, even
+// one that upgrades it.
 func (c *composer) keepPreviousResources(name string, blocked []api.Blocked) {
 	if c.input.Previous == nil || c.input.Previous.Modules[name] == "" {
 		return

@@ -277,7 +277,8 @@ func TestBindings(t *testing.T) {
 	}
 }
 
-// The value is the manifest's commit, so unrelated newer commits do not change the declaration.
+// ${module.commit} expands to the commit that the manifest was built from, so unrelated newer commits do not
+// change the declaration.
 func TestModuleCommitReference(t *testing.T) {
 	t.Parallel()
 	app := newManifest("app", func(m *schema.Manifest) {
@@ -561,8 +562,8 @@ func TestDiffMasksSecrets(t *testing.T) {
 	}
 }
 
-// drawInput generates a random mesh that may contain conflicts, missing providers and cycles.
-func drawInput(t *rapid.T) Input {
+// drawRandomInput generates a random mesh that may contain conflicts, missing providers and cycles.
+func drawRandomInput(t *rapid.T) Input {
 	provisions := []string{"p", "q", "r"}
 	nodes := []Node{newNode("n1"), newNode("n2"), newNode("n3")}
 	in := Input{Node: "n1", Mesh: Mesh{Nodes: nodes, Manifests: map[string]Manifest{}}}
@@ -602,7 +603,7 @@ func drawInput(t *rapid.T) Input {
 func TestHashIsIndependentOfInputOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		in := drawInput(t)
+		in := drawRandomInput(t)
 		want, err := Compose(in)
 		if err != nil {
 			t.Fatal(err)
@@ -643,7 +644,7 @@ func TestHashIsIndependentOfInputOrder(t *testing.T) {
 func TestHashIsStableAfterPush(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		in := drawInput(t)
+		in := drawRandomInput(t)
 		first, err := Compose(in)
 		if err != nil {
 			t.Fatal(err)
@@ -661,7 +662,8 @@ func TestHashIsStableAfterPush(t *testing.T) {
 	})
 }
 
-// The only provider is already on the node, but pinned to a version that lacks the provision.
+// The only module that could satisfy a requirement is already on the node, but pinned to a version that lacks
+// the provision. Dependency resolution must not replace the pinned version.
 func TestPinnedModuleIsNotReplacedByDependency(t *testing.T) {
 	t.Parallel()
 	old := newManifest("db", nil)

@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Actions of a change.
+// Values of [api.Change.Action].
 const (
 	actionCreate   = "create"
 	actionUpdate   = "update"
@@ -45,24 +45,25 @@ func Diff(before, after *schema.Declaration) []api.Change {
 		}
 	}
 	if before == nil {
-		return append(changes, diffSections(Empty(after.Node), *after)...)
+		return append(changes, diffNonResourceSections(Empty(after.Node), *after)...)
 	}
 	for i := len(before.Resources) - 1; i >= 0; i-- {
 		if resource := before.Resources[i]; !wanted[resource.ID] {
-			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: describeRemoval(resource), Interrupts: isProgram(resource)})
+			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: describeRemoval(resource), Interrupts: isContainerOrService(resource)})
 		}
 	}
-	return append(changes, diffSections(*before, *after)...)
+	return append(changes, diffNonResourceSections(*before, *after)...)
 }
 
-// diffResource compares two versions of a resource. Detail is empty if the push does not affect it.
+// diffResource compares two versions of a resource. The returned change has an empty Detail if the push would
+// not affect the resource.
 func diffResource(old, updated schema.Resource, before, after *schema.Declaration) api.Change {
 	detail := diffFields(old, updated)
-	change := api.Change{Resource: updated.ID, Type: updated.Type, Action: actionUpdate, Interrupts: isProgram(old) && !sameDefinition(old, updated)}
+	change := api.Change{Resource: updated.ID, Type: updated.Type, Action: actionUpdate, Interrupts: isContainerOrService(old) && !sameDefinition(old, updated)}
 	switch {
 	case updated.Type != old.Type, updated.Type == schema.TypeContainer && change.Interrupts:
 		change.Action = actionRecreate
-	case isProgram(updated) && !change.Interrupts:
+	case isContainerOrService(updated) && !change.Interrupts:
 		if causes := restartCauses(old, updated, before, after); len(causes) > 0 {
 			change.Action, change.Interrupts = actionRestart, true
 			detail = append(detail, strings.Join(causes, ", ")+" changed")
@@ -198,8 +199,8 @@ func changedKeys[V any](before, after map[string]V) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// diffSections compares the parts of two declarations other than their resources.
-func diffSections(before, after schema.Declaration) []api.Change {
+// diffNonResourceSections compares the parts of two declarations other than their resources.
+func diffNonResourceSections(before, after schema.Declaration) []api.Change {
 	var changes []api.Change
 	compare := func(name string, a, b any) {
 		x, errX := schema.Canonical(a)

@@ -9,22 +9,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// index holds the mesh-wide lookup tables used to resolve nodes.
-type index struct {
+// meshIndex holds the mesh-wide lookup tables used to find each node's modules and their providers.
+type meshIndex struct {
 	nodes             map[string]Node
 	assigned          map[string][]Assignment // by node
-	providers         map[string][]Binding    // provision to mesh-scoped, assigned providers
-	possibleProviders map[string][]string     // provision to modules that could provide it
-	moduleNodes       map[string][]string     // module to the nodes it is assigned to
+	providers         map[string][]Binding    // assigned providers that any node may use, keyed by provision name
+	possibleProviders map[string][]string     // modules that offer each provision, whether or not they are assigned
+	moduleNodes       map[string][]string     // nodes that each module is assigned to
 	privateAddresses  map[string]string       // by node; empty for nodes outside the private network
 }
 
-// Indexed returns m with lookup tables that speed up resolving many nodes. The result must not be modified.
+// Indexed returns m with lookup tables that speed up repeated calls to [Resolve]. The result must not be
+// modified.
 func (m Mesh) Indexed() Mesh {
 	if m.index != nil {
 		return m
 	}
-	x := &index{
+	x := &meshIndex{
 		nodes: map[string]Node{}, assigned: map[string][]Assignment{},
 		providers: map[string][]Binding{}, possibleProviders: map[string][]string{},
 		moduleNodes: map[string][]string{}, privateAddresses: map[string]string{},
@@ -57,7 +58,7 @@ func (m Mesh) Indexed() Mesh {
 	return m
 }
 
-func (x *index) newBinding(module, node string, provision schema.Provision) Binding {
+func (x *meshIndex) newBinding(module, node string, provision schema.Provision) Binding {
 	return Binding{
 		Provision: provision.Name, Module: module, Node: node,
 		Host: cmp.Or(provision.Host, x.nodes[node].Address), Port: provision.Port, Grants: provision.Grants,
@@ -74,7 +75,7 @@ func (m Mesh) findProvision(module, node, provision string) (schema.Provision, b
 	return schema.Provision{}, false
 }
 
-// Shared lists the modules that have a mesh-scoped provision.
+// Shared lists the modules that offer a provision to the whole mesh rather than only to their own node.
 func (m Mesh) Shared() []string {
 	var shared []string
 	for module, manifest := range m.Manifests {

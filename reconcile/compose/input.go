@@ -26,7 +26,7 @@ type Assignment struct {
 	Module   string
 	Node     string
 	Settings map[string]string
-	Bindings map[string]string // provision to "module@node"
+	Bindings map[string]string // chosen provider ("module@node"), keyed by provision name
 	Pinned   *Manifest         // nil follows the newest manifest
 }
 
@@ -36,11 +36,12 @@ type Manifest struct {
 	Document schema.Manifest
 }
 
-// InUse fixes the provider of a mesh-scoped provision for the whole mesh. That provider holds the only copy
-// of its data, so merely assigning another provider never replaces it.
+// InUse names the one provider that the whole mesh must use for a provision, such as the active registry.
+// That provider holds the only copy of the data, so assigning another provider does not switch consumers to
+// it.
 type InUse struct {
 	Provision string
-	Module    string // or FoundationModule
+	Module    string // name of the providing module, or FoundationModule
 	Node      string // empty for the foundation
 	Host      string
 	Port      int
@@ -50,10 +51,10 @@ type InUse struct {
 type Mesh struct {
 	Nodes       []Node
 	Assignments []Assignment
-	Manifests   map[string]Manifest // the newest, by module
+	Manifests   map[string]Manifest // newest manifest of each module, keyed by module name
 	InUse       []InUse
 
-	index *index // see Indexed
+	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]
 }
 
 // Manifest returns the assignment's pinned manifest, or else the module's newest. ok is false if the module
@@ -95,7 +96,8 @@ type Credential struct {
 	Sealed       schema.Sealed
 }
 
-// Grant is a consumer's sealed account request, addressed to a provider on the node being composed.
+// Grant is a consumer's sealed credential, delivered to a provider on the node being composed so that the
+// provider can create the account.
 type Grant struct {
 	Provider     string
 	Provision    string
@@ -111,8 +113,8 @@ type Input struct {
 	Secrets       []Secret
 	Credentials   []Credential
 	Grants        []Grant
-	PublicKeys    []PublicKey       // keys of this node's modules, from all nodes that run them
-	Foundation    []schema.Resource // ids "foundation/<id>"
+	PublicKeys    []PublicKey       // public keys of the key-pair secrets of this node's modules, from every node that runs them
+	Foundation    []schema.Resource // resources installed by genesis, with IDs of the form "foundation/<id>"
 	ArtifactStore *schema.ArtifactStore
 	// Previous is the last pushed declaration, or nil. Blocked modules keep their resources from it.
 	Previous *schema.Declaration

@@ -18,8 +18,8 @@ type PublicKey struct {
 	Key                string // base64
 }
 
-// privateAddress returns the node's private network address, which is its number as an offset into
-// 100.80.0.0/12. It returns "" if the node cannot create a tunnel.
+// privateAddress returns the node's private network address: the start of 100.80.0.0/12 plus n.Number. It
+// returns "" if the node cannot create a network tunnel.
 func (n Node) privateAddress() string {
 	if n.Number == 0 || !slices.Contains(n.Capabilities, schema.CapabilityTunnel) {
 		return ""

@@ -45,7 +45,8 @@ func TestModuleNodesReference(t *testing.T) {
 	}
 }
 
-// A program cannot bind the private address before the tunnel exists.
+// A container or service cannot listen on the node's private address until the private network's tunnel
+// exists.
 func TestPrivateAddressUserStartsAfterTunnel(t *testing.T) {
 	t.Parallel()
 	tunnel := newManifest("wireguard", func(m *schema.Manifest) {
@@ -64,8 +65,8 @@ func TestPrivateAddressUserStartsAfterTunnel(t *testing.T) {
 	if after := findResource(t, pushed, "app/other").After; len(after) > 0 {
 		t.Errorf("app/other: after = %v, want none", after)
 	}
-	// Without the tunnel, the module is blocked. It keeps its previous resources, minus the dangling
-	// dependency.
+	// Unassigning the tunnel module blocks web, which keeps its previous resources but loses its dependency
+	// on the tunnel.
 	in.Mesh = newInput(in.Mesh.Nodes, in.Mesh.Assignments[:1], web).Mesh
 	in.Previous = &pushed
 	if after := findResource(t, mustCompose(t, in).Declaration, "app/inside").After; len(after) > 0 {

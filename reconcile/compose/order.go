@@ -22,7 +22,7 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 	for _, resource := range resources {
 		dependencies[resource.ID] = append(dependencies[resource.ID], resource.After...)
 		for _, other := range resources {
-			if other.Type == schema.TypeDirectory && ownsPath(resource) && isBelow(path.Clean(resource.Path), path.Clean(other.Path)) {
+			if other.Type == schema.TypeDirectory && ownsPath(resource) && isInsideDirectory(path.Clean(resource.Path), path.Clean(other.Path)) {
 				dependencies[resource.ID] = append(dependencies[resource.ID], other.ID)
 			}
 		}
@@ -54,9 +54,10 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 	return ordered, nil
 }
 
-// orderedResources returns all modules' resources, providers first. A program that uses the private address
-// is made to depend on the private network's programs, because it cannot bind that address earlier.
-// Dependencies on missing resources, which a blocked module may carry over, are dropped.
+// orderedResources returns all modules' resources, providers first. Containers and services that use the
+// node's private address are made to start after the private network's provider, because they cannot bind
+// that address earlier. Dependencies on resources that no longer exist, which a blocked module may still
+// have, are dropped.
 func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
 	var networkPrograms []string
@@ -87,7 +88,7 @@ func (c *composer) orderedResources() []schema.Resource {
 // Modules that require each other keep the order of their names.
 func sortModules(modules []string, depends map[string][]string) []string {
 	var ordered []string
-	state := map[string]int{} // 1 entered, 2 placed
+	state := map[string]int{} // depth-first search state by module: 1 = being visited, 2 = added to the result
 	var visit func(module string)
 	visit = func(module string) {
 		if state[module] != 0 {

@@ -9,11 +9,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// ownership tracks the owner of each path and port on a node. Each has one owner, and no other resource may
-// be inside an archive.
-type ownership struct {
+// pathAndPortOwners tracks which resource uses each path and published port on a node. Only one resource may
+// use each, and no resource may be inside the directory of an unpacked archive.
+type pathAndPortOwners struct {
 	owned []ownedPath
-	ports map[schema.Port]string // published port to resource ID
+	ports map[schema.Port]string // ID of the resource that publishes each port
 }
 
 type ownedPath struct {
@@ -21,7 +21,7 @@ type ownedPath struct {
 	archive          bool
 }
 
-func (p *ownership) addResource(module string, resource schema.Resource) {
+func (p *pathAndPortOwners) addResource(module string, resource schema.Resource) {
 	for _, port := range resource.Ports {
 		if p.ports == nil {
 			p.ports = map[schema.Port]string{}
@@ -41,12 +41,12 @@ func ownsPath(resource schema.Resource) bool {
 	return false
 }
 
-// findConflicts returns the module's conflicts with existing owners and among its own paths. It checks ports
-// too, because a duplicate port makes the host refuse the whole declaration, which would block every other
-// module.
-func (p *ownership) findConflicts(module string, resources []schema.Resource) []api.Blocked {
+// findConflicts reports the module's paths that collide with each other or with those of other modules. It
+// checks published ports too, because a duplicate port makes the host refuse the whole declaration, which
+// would block every other module.
+func (p *pathAndPortOwners) findConflicts(module string, resources []schema.Resource) []api.Blocked {
 	var blocked []api.Blocked
-	tentative := ownership{owned: p.owned[:len(p.owned):len(p.owned)]}
+	tentative := pathAndPortOwners{owned: p.owned[:len(p.owned):len(p.owned)]}
 	for _, resource := range resources {
 		for _, port := range resource.Ports {
 			port = port.Published()
@@ -63,7 +63,7 @@ func (p *ownership) findConflicts(module string, resources []schema.Resource) []
 		}
 		at := path.Clean(resource.Path)
 		for _, other := range tentative.owned {
-			inside := other.archive && isBelow(at, other.path) || resource.Type == schema.TypeArchive && isBelow(other.path, at)
+			inside := other.archive && isInsideDirectory(at, other.path) || resource.Type == schema.TypeArchive && isInsideDirectory(other.path, at)
 			if at == other.path || inside {
 				blocked = append(blocked, api.Blocked{
 					Module: module, Reason: PathConflict,
@@ -77,7 +77,7 @@ func (p *ownership) findConflicts(module string, resources []schema.Resource) []
 	return blocked
 }
 
-// isBelow reports whether name is a descendant of directory.
-func isBelow(name, directory string) bool {
+// isInsideDirectory reports whether name is a descendant of directory.
+func isInsideDirectory(name, directory string) bool {
 	return strings.HasPrefix(name, strings.TrimSuffix(directory, "/")+"/")
 }

@@ -9,9 +9,9 @@ const (
 	Ambiguous         = "Ambiguous"         // a requirement has several providers and no binding
 	NotBuilt          = "NotBuilt"          // the module has no manifest
 	CapabilityMissing = "CapabilityMissing" // the node lacks a required capability
-	ClaimHeld         = "ClaimHeld"         // another module of the node holds its claim
-	DeviceUnavailable = "DeviceUnavailable" // the devices that it claims cannot be booked
-	PathConflict      = "PathConflict"      // another resource owns its path
+	ClaimHeld         = "ClaimHeld"         // another module on the node holds a port or role that this module claims
+	DeviceUnavailable = "DeviceUnavailable" // the devices that the module claims cannot be reserved
+	PathConflict      = "PathConflict"      // one of the module's paths is already used by another resource
 	SettingMissing    = "SettingMissing"    // a setting without default has no value
 	SettingInvalid    = "SettingInvalid"    // a value is not of the setting's type or range
 	UnknownReference  = "UnknownReference"  // a ${…} reference cannot be resolved

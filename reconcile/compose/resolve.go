@@ -19,11 +19,11 @@ const (
 // Binding identifies the provider that satisfies a requirement.
 type Binding struct {
 	Provision string
-	Module    string // or FoundationModule
+	Module    string // name of the providing module, or FoundationModule
 	Node      string // empty for the foundation
 	Host      string
 	Port      int
-	Grants    string // grants directory on the provider's node; empty if it creates no accounts
+	Grants    string // directory in which the provider receives consumers' credentials; empty if it creates no accounts
 	Token     bool   // the credential is a controller-issued token that the provider trusts, so no grant is needed
 }
 
@@ -82,10 +82,10 @@ func Resolve(mesh Mesh, node string) Resolution {
 }
 
 type resolver struct {
-	mesh         Mesh // indexed
+	mesh         Mesh // has the lookup tables built by [Mesh.Indexed]
 	node         string
 	assignments  map[string]Assignment // the node's assignments, by module
-	dependencies map[string]bool       // modules that the resolver added
+	dependencies map[string]bool       // modules added automatically to satisfy requirements
 }
 
 func newResolver(mesh Mesh, node string) *resolver {
@@ -115,7 +115,7 @@ func (r *resolver) addDependencies() {
 		add := map[string]bool{}
 		for _, assignment := range r.assignments {
 			for _, requirement := range r.manifestFor(assignment).Requires {
-				module := r.dependencyFor(assignment, requirement)
+				module := r.moduleToAddFor(assignment, requirement)
 				// Do not replace a module that is already assigned, even if its pinned manifest lacks the
 				// provision.
 				if _, present := r.assignments[module]; module != "" && !present {
@@ -133,8 +133,8 @@ func (r *resolver) addDependencies() {
 	}
 }
 
-// dependencyFor returns the module to add to satisfy a requirement, or "".
-func (r *resolver) dependencyFor(assignment Assignment, requirement schema.Requirement) string {
+// moduleToAddFor returns the module to add to satisfy a requirement, or "".
+func (r *resolver) moduleToAddFor(assignment Assignment, requirement schema.Requirement) string {
 	if r.meshWideProvider(requirement.Name) != nil {
 		return ""
 	}
@@ -154,7 +154,8 @@ func (r *resolver) dependencyFor(assignment Assignment, requirement schema.Requi
 	return ""
 }
 
-// candidateProviders returns the existing providers from the first step of [Resolve] that has any.
+// candidateProviders returns the existing providers of a provision. It tries the sources in the order
+// documented at [Resolve] and stops at the first that has a provider.
 func (r *resolver) candidateProviders(provision string) []Binding {
 	if used := r.meshWideProvider(provision); used != nil {
 		return []Binding{*used}
@@ -177,7 +178,8 @@ func (r *resolver) candidateProviders(provision string) []Binding {
 	return all
 }
 
-// meshWideProvider returns the provision's [InUse] provider, or nil.
+// meshWideProvider returns the provider that the whole mesh must use for a provision (see [InUse]), or nil if
+// there is none.
 func (r *resolver) meshWideProvider(provision string) *Binding {
 	for _, used := range r.mesh.InUse {
 		if used.Provision == provision {
@@ -260,10 +262,10 @@ func (r *resolver) explainUnmetRequirement(assignment Assignment, provision stri
 	}
 }
 
-func explainAmbiguousRequirement(assignment Assignment, provision string, labels []string, first string) *api.Blocked {
+func explainAmbiguousRequirement(assignment Assignment, provision string, providerNames []string, first string) *api.Blocked {
 	return &api.Blocked{
 		Module: assignment.Module, Reason: Ambiguous,
-		Message: fmt.Sprintf("%s is provided by %s", provision, strings.Join(labels, ", ")),
+		Message: fmt.Sprintf("%s is provided by %s", provision, strings.Join(providerNames, ", ")),
 		Remedy:  fmt.Sprintf("mesh assign %s --node %s --bind %s=%s", assignment.Module, assignment.Node, provision, first),
 	}
 }

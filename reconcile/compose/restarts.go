@@ -10,13 +10,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The rules in this file mirror those by which the host replaces and restarts programs.
+// This file predicts which containers and services a push replaces or restarts. It must match the rules that
+// mesh-host applies.
 
-func isProgram(resource schema.Resource) bool {
+func isContainerOrService(resource schema.Resource) bool {
 	return resource.Type == schema.TypeContainer || resource.Type == schema.TypeService
 }
 
-// sameDefinition ignores the fields that a host changes without replacing the resource.
+// sameDefinition reports whether two resources are equal, ignoring fields that a host can change without
+// replacing the resource.
 func sameDefinition(a, b schema.Resource) bool {
 	a.After, a.Health, a.RestartOn, a.Source = b.After, b.Health, b.RestartOn, b.Source
 	return len(diffFields(a, b)) == 0
@@ -24,11 +26,12 @@ func sameDefinition(a, b schema.Resource) bool {
 
 // containsPath reports whether name is the directory or is below it.
 func containsPath(directory, name string) bool {
-	return directory != "" && name != "" && (path.Clean(name) == path.Clean(directory) || isBelow(path.Clean(name), path.Clean(directory)))
+	return directory != "" && name != "" && (path.Clean(name) == path.Clean(directory) || isInsideDirectory(path.Clean(name), path.Clean(directory)))
 }
 
-// restartsFor reports whether a change in other restarts the program.
-func restartsFor(program, other schema.Resource) bool {
+// isRestartedByChangeTo reports whether changing the resource other restarts program, which is a container or
+// service.
+func isRestartedByChangeTo(program, other schema.Resource) bool {
 	switch {
 	case slices.Contains(program.RestartOn, other.ID):
 		return true
@@ -43,12 +46,13 @@ func restartsFor(program, other schema.Resource) bool {
 	return false
 }
 
-// restartCauses returns the ids of the other resources whose changes restart a program.
+// restartCauses returns the IDs of the changed resources, such as files, that make the host restart a
+// container or service.
 func restartCauses(previous, updated schema.Resource, before, after *schema.Declaration) []string {
 	triggers := func(program schema.Resource, d *schema.Declaration) map[string]schema.Resource {
 		found := map[string]schema.Resource{}
 		for _, other := range d.Resources {
-			if !restartsFor(program, other) {
+			if !isRestartedByChangeTo(program, other) {
 				continue
 			}
 			other.After, other.Health, other.RestartOn, other.Source = nil, nil, nil, ""
@@ -61,7 +65,7 @@ func restartCauses(previous, updated schema.Resource, before, after *schema.Decl
 	}
 	old, now := triggers(previous, before), triggers(updated, after)
 	if updated.Type == schema.TypeService && (len(old) == 0 || len(now) == 0) {
-		return nil // gaining the first trigger or losing the last restarts nothing
+		return nil // the host does not restart a resource whose list of restart triggers was or becomes empty
 	}
 	return changedKeys(old, now)
 }
@@ -75,7 +79,7 @@ func UnseenFileChanges(before, after *schema.Declaration) []api.PlanWarning {
 	}
 	var warnings []api.PlanWarning
 	for _, file := range after.Resources {
-		// Providers watch their grants.
+		// Skip grant files too: providers watch them for changes and need no restart.
 		if file.Type != schema.TypeFile || changes[file.ID].Action == "" || strings.Contains(file.ID, grantPrefix) {
 			continue
 		}

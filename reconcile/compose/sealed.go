@@ -48,7 +48,7 @@ func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (file
 	for _, provision := range CredentialsUsed(document) {
 		binding, bound := placed.Bindings[provision]
 		if !bound {
-			continue // already refused as unresolved, or optional
+			continue // the requirement has no provider: it is optional, or the module is already blocked for it
 		}
 		file, problem := c.credentialFile(name, binding, document.Secrets[provision])
 		add(schema.Reference{Kind: schema.RefProvision, Name: provision, Field: "url"}, file, problem)

@@ -7,9 +7,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// LocalData lists where a module stores data on its node, as paths and "volume NAME". A module with any is stateful.
-// Writable mounts count unless they are disposable. A directory resource counts unless it is mounted as
-// disposable, or is mounted read-only in a module without a service that could write to it.
+// LocalData lists where a module stores data on its node, as paths and "volume NAME". The module is stateful
+// if the list is not empty.
+//
+// The list includes writable mounts and directory resources, except those mounted as disposable. It also
+// omits a directory that is mounted read-only, if the module has no service that could write to it.
 func LocalData(document schema.Manifest) []string {
 	var mounts []schema.Mount
 	hasService := false

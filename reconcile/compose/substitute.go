@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// expander resolves the ${…} references in one module's resources.
-type expander struct {
+// referenceExpander resolves the ${…} references in one module's resources.
+type referenceExpander struct {
 	*composer
 	module   string
 	resource string // qualified ID of the resource being expanded
@@ -25,8 +25,8 @@ type expander struct {
 	sealedValues map[string]schema.Sealed
 }
 
-// lookupReference returns the value of a reference that is not sealed.
-func (e expander) lookupReference(reference schema.Reference) (string, *api.Blocked) {
+// lookupReference returns the value of a ${…} reference that does not name a secret.
+func (e referenceExpander) lookupReference(reference schema.Reference) (string, *api.Blocked) {
 	name := reference.Name
 	switch reference.Kind {
 	case schema.RefSetting:
@@ -63,11 +63,11 @@ func (e expander) lookupReference(reference schema.Reference) (string, *api.Bloc
 	return "", e.badReference(reference.String() + " is not a setting, provision or secret that the module can use here")
 }
 
-func (e expander) badReference(message string) *api.Blocked {
+func (e referenceExpander) badReference(message string) *api.Blocked {
 	return &api.Blocked{Module: e.module, Reason: UnknownReference, Message: message, Remedy: "correct the reference in module.json, build and push"}
 }
 
-func (e expander) nodeField(field string) string {
+func (e referenceExpander) nodeField(field string) string {
 	switch field {
 	case "name":
 		return e.node.Name
@@ -80,7 +80,7 @@ func (e expander) nodeField(field string) string {
 
 // provisionField returns a public field of a provision that the module requires or provides. All fields of an
 // unmet optional requirement are empty.
-func (e expander) provisionField(name, field string) (string, bool) {
+func (e referenceExpander) provisionField(name, field string) (string, bool) {
 	host, port, ok := "", 0, false
 	if binding, bound := e.bindings[name]; bound {
 		host, port, ok = binding.Host, binding.Port, true
@@ -107,9 +107,10 @@ func (e expander) provisionField(name, field string) (string, bool) {
 	return schema.Credential{Host: host, Port: port}.Field(name, field), !e.bindings[name].hasCredential()
 }
 
-// expandResource replaces the references in a resource's string values, without changing the manifest. If the resource
-// uses sealed values, its env and file contents become templates for the host.
-func (e expander) expandResource(resource schema.Resource) (schema.Resource, *api.Blocked) {
+// expandResource replaces the ${…} references in a resource's strings, without changing the manifest.
+// References to secrets remain in env values and file contents, for the host to expand after decrypting the
+// secrets.
+func (e referenceExpander) expandResource(resource schema.Resource) (schema.Resource, *api.Blocked) {
 	secrets, content := e.referencedSecrets(resource), e.expandText
 	if secrets != nil {
 		content = e.buildHostTemplate
@@ -127,7 +128,7 @@ func (e expander) expandResource(resource schema.Resource) (schema.Resource, *ap
 		blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Files[i].Content).Elem(), content))
 	}
 	for i := range out.Mounts {
-		out.Mounts[i].Disposable = false // only the controller needs it, and changing it must not replace the container
+		out.Mounts[i].Disposable = false // omit this controller-only flag, so that changing it does not recreate the container
 	}
 	if blocked != nil {
 		blocked.Message = fmt.Sprintf("resource %s: %s", resource.ID, blocked.Message)
@@ -185,12 +186,12 @@ func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked))
 	return first
 }
 
-func (e expander) expandText(text string) (string, *api.Blocked) {
-	return e.expandWith(text, e.lookupReference)
+func (e referenceExpander) expandText(text string) (string, *api.Blocked) {
+	return e.expandWithLookup(text, e.lookupReference)
 }
 
-// expandWith runs [schema.Expand] and returns the first reference that lookup cannot resolve.
-func (e expander) expandWith(text string, lookup func(schema.Reference) (string, *api.Blocked)) (string, *api.Blocked) {
+// expandWithLookup runs [schema.Expand] and returns the first reference that lookup cannot resolve.
+func (e referenceExpander) expandWithLookup(text string, lookup func(schema.Reference) (string, *api.Blocked)) (string, *api.Blocked) {
 	var first *api.Blocked
 	out, err := schema.Expand(text, func(reference schema.Reference) (string, error) {
 		value, blocked := lookup(reference)

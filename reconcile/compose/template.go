@@ -11,15 +11,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// secretMarker stands in for a secret reference during expansion. It is random so that no text contains it,
-// and never reaches a declaration.
+// secretMarker is a temporary placeholder for a ${…} secret reference while other references are expanded.
+// It is random so that it cannot occur in a module's text. It never appears in a declaration.
 var secretMarker = rand.Text()
 
 // secretReferences lists the references to secret values in a container's env and files.
 func secretReferences(resource schema.Resource) []schema.Reference {
 	var all []schema.Reference
 	add := func(text string) {
-		references, _ := schema.References(text) // expansion reports syntax errors
+		references, _ := schema.References(text) // syntax errors are reported when the text is expanded
 		all = append(all, slices.DeleteFunc(references, func(r schema.Reference) bool { return r.SecretKey() == "" })...)
 	}
 	for _, value := range resource.Env {
@@ -49,7 +49,7 @@ func CredentialsUsed(document schema.Manifest) []string {
 }
 
 // referencedSecrets returns the sealed values that a resource refers to, or nil if there are none.
-func (e expander) referencedSecrets(resource schema.Resource) map[string]schema.Sealed {
+func (e referenceExpander) referencedSecrets(resource schema.Resource) map[string]schema.Sealed {
 	var used map[string]schema.Sealed
 	for _, reference := range secretReferences(resource) {
 		if sealed, ok := e.sealedValues[reference.SecretKey()]; ok {
@@ -62,11 +62,11 @@ func (e expander) referencedSecrets(resource schema.Resource) map[string]schema.
 	return used
 }
 
-// buildHostTemplate expands everything but references to sealed values, and escapes the text between those. The host
-// expands the result, so a setting's value must not be able to form a reference.
-func (e expander) buildHostTemplate(text string) (string, *api.Blocked) {
+// buildHostTemplate expands all ${…} references except those to secrets, which the host expands later. It
+// escapes the rest of the text, so that the host cannot mistake part of a setting's value for a reference.
+func (e referenceExpander) buildHostTemplate(text string) (string, *api.Blocked) {
 	var deferred []schema.Reference
-	expanded, blocked := e.expandWith(text, func(reference schema.Reference) (string, *api.Blocked) {
+	expanded, blocked := e.expandWithLookup(text, func(reference schema.Reference) (string, *api.Blocked) {
 		if _, sealed := e.sealedValues[reference.SecretKey()]; !sealed {
 			return e.lookupReference(reference)
 		}

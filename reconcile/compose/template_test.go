@@ -11,8 +11,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// newShopInput returns a module with the given resources on an up-to-date host. It has a setting v, a secret key without
-// a path, a credential for postgresql, a provision http without credentials, and an unmet optional cache.
+// newShopInput returns an Input for a module with the given resources, on an up-to-date host. The module has
+// the setting "v" and the secret "key", which has no file. It requires "postgresql" (with a credential),
+// "http" (without one) and, optionally, "cache", which has no provider.
 func newShopInput(setting string, resources ...schema.Resource) Input {
 	n := newNode("n1")
 	n.Capabilities = append(n.Capabilities, schema.CapabilityApplications)

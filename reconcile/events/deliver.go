@@ -22,8 +22,8 @@ const (
 	maxBackoff = 15 * time.Minute
 )
 
-// isDue is the SQL condition for rows to process now. It includes times far beyond maxBackoff, which mean
-// that the clock was set back.
+// isDue is the SQL condition for webhook work that is due. It also matches due times far beyond maxBackoff,
+// which can only occur after the clock was set back.
 const isDue = `(due <= mesh.mesh_now() OR due > mesh.mesh_now() + interval '2 hours')`
 
 // deliveriesPerRun limits the events that one run posts.
@@ -32,7 +32,8 @@ const deliveriesPerRun = 50
 // maxRunTime limits how long one webhook occupies a worker.
 const maxRunTime = 3 * time.Second
 
-// delivery is a subject's oldest event that has not been delivered to a webhook.
+// delivery is the next event to post to a webhook about one subject, such as a node. Each subject's events
+// are delivered in order.
 type delivery struct {
 	position int64
 	event    string
@@ -40,8 +41,8 @@ type delivery struct {
 	attempts int
 }
 
-// deliverEvents posts the due events to the webhook whose ID is key. For the periodic key, it instead queues
-// every webhook that has due events.
+// deliverEvents posts the due events to the webhook whose ID is key. If key is periodicKey, it instead
+// schedules a run for every webhook that has due events.
 func (e *events) deliverEvents(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == periodicKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
@@ -102,8 +103,8 @@ func isReceiverUnavailable(problem error) bool {
 	return !errors.As(problem, &refused) || refused.Status >= http.StatusInternalServerError || refused.Status == http.StatusTooManyRequests
 }
 
-// readDueDeliveries returns the oldest pending event of each subject, if it is due. It returns none if the
-// webhook is backing off or was removed.
+// readDueDeliveries returns a webhook's URL and, for each event subject (such as a node), the oldest
+// undelivered event if it is due. It returns no events if the webhook is backing off or was removed.
 func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (address string, due []delivery, err error) {
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, `SELECT url FROM mesh.webhooks WHERE id = $1 AND `+isDue, webhook).Scan(&address)
@@ -154,8 +155,8 @@ func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, addr
 // retryDelay returns the backoff after the given number of consecutive failures.
 func retryDelay(attempts int) time.Duration { return min(minBackoff<<min(attempts, 20), maxBackoff) }
 
-// recordAttempt deletes a successful delivery. A rejected one is retried with backoff and becomes a dead
-// letter after Config.GiveUp.
+// recordAttempt removes a delivered event from the webhook's queue. A rejected event is retried with backoff
+// until it is older than Config.GiveUp, and then becomes a dead letter.
 func (e *events) recordAttempt(ctx context.Context, tx pgx.Tx, webhook string, d delivery, problem error) error {
 	message := ""
 	var err error

@@ -22,7 +22,8 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// Reconciler names, and the name of the fan-out's outbox cursor.
+// Names of this extension's reconcilers, and of the stored cursor that marks the last event copied to the
+// webhooks' delivery queues.
 const (
 	workFanOut  = "events.fanout"
 	workDeliver = "events.deliver"
@@ -72,7 +73,7 @@ func New(config Config) extension.Extension {
 		},
 		Reconcilers: []extension.Reconciler{every(workFanOut, time.Second, fanOutEvents), every(workDeliver, 2*time.Second, e.deliverEvents)},
 		Catalog:     extension.Catalog{Actions: []string{api.EventList.Action, api.WebhookAdd.Action}},
-		SelfCheck:   selfCheck,
+		SelfCheck:   checkUndeliveredEvents,
 		Start:       initOutboxCursor,
 	}
 	if config.Retention > 0 {
@@ -81,11 +82,11 @@ func New(config Config) extension.Extension {
 	return out
 }
 
-// periodicKey is the work key for each reconciler's periodic run.
+// periodicKey is the work queue key that this extension's reconcilers receive on their scheduled runs.
 const periodicKey = "all"
 
-// initOutboxCursor moves a new fan-out cursor to the end of the outbox, so that past events are not
-// delivered.
+// initOutboxCursor runs at startup. If webhook delivery has no saved position in the event log yet, it starts
+// at the end, so that past events are not delivered.
 func initOutboxCursor(ctx context.Context, c *extension.Context) error {
 	return c.Transact(ctx, func(tx pgx.Tx) error {
 		cursor, err := extension.LoadCursor(ctx, tx, cursorName)
@@ -99,8 +100,8 @@ func initOutboxCursor(ctx context.Context, c *extension.Context) error {
 	})
 }
 
-// selfCheck warns if any webhook has dead letters.
-func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
+// checkUndeliveredEvents warns if any webhook has dead letters.
+func checkUndeliveredEvents(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		webhooks, err := readWebhooks(ctx, tx)
 		if err != nil {

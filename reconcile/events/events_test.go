@@ -71,7 +71,8 @@ func (m *mesh) publishEvents(kind string, subjects ...string) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	// Readers wait for every older transaction on the server, including those of other tests.
+	// An event becomes readable only after all older transactions on the PostgreSQL server have ended,
+	// including those of other tests.
 	testenv.Eventually(m.t, testenv.Timeout, "the events are visible", func() (visible bool) {
 		err := m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
 			return tx.QueryRow(m.t.Context(), `SELECT $1::text::xid8 < pg_snapshot_xmin(pg_current_snapshot())`, xid).Scan(&visible)
@@ -99,10 +100,10 @@ type receiver struct {
 	rejectSubject string
 	accepted      []string
 	ids           []string
-	attempts      []time.Time // by the simulated clock
+	attempts      []time.Time // time of each delivery attempt, on the simulated clock
 }
 
-func newReceiver(t *testing.T, now func() time.Time) *receiver {
+func startWebhookReceiver(t *testing.T, now func() time.Time) *receiver {
 	t.Helper()
 	r := &receiver{}
 	r.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
@@ -142,7 +143,7 @@ func (m *mesh) addWebhook(r *receiver, types ...string) string {
 
 func TestWebhookDeliversAllEventsAfterOutage(t *testing.T) {
 	var m *mesh
-	r := newReceiver(t, func() time.Time { return m.Now() })
+	r := startWebhookReceiver(t, func() time.Time { return m.Now() })
 	m = newMesh(t, events.Config{})
 	m.addWebhook(r, "node.*")
 	r.down = true
@@ -177,7 +178,7 @@ func TestWebhookDeliversAllEventsAfterOutage(t *testing.T) {
 
 func TestRejectedEventsBecomeReplayableDeadLetters(t *testing.T) {
 	var m *mesh
-	r := newReceiver(t, func() time.Time { return m.Now() })
+	r := startWebhookReceiver(t, func() time.Time { return m.Now() })
 	m = newMesh(t, events.Config{GiveUp: 10 * time.Minute})
 	id := m.addWebhook(r)
 	r.rejectSubject = "bad"
@@ -207,7 +208,7 @@ func TestRejectedEventsBecomeReplayableDeadLetters(t *testing.T) {
 // Controllers are killed and replaced at random. Every event must arrive at least once, in order per subject.
 func TestEventsStayOrderedPerSubjectAcrossCrashes(t *testing.T) {
 	var m *mesh
-	r := newReceiver(t, func() time.Time { return m.Now() })
+	r := startWebhookReceiver(t, func() time.Time { return m.Now() })
 	m = newMesh(t, events.Config{})
 	m.addWebhook(r)
 	want := map[string]int{}

@@ -52,7 +52,7 @@ func listEvents(ctx context.Context, c *extension.MethodContext, in api.EventLis
 		case len(out.Events) > 0 || ctx.Err() != nil:
 			return out, nil
 		case len(entries) == pageSize:
-			continue // a full page without a match, so read the next one
+			continue // no event on this page matched the filter, and more pages may follow
 		}
 		select {
 		case <-ctx.Done():
@@ -70,8 +70,8 @@ func readOutboxPage(ctx context.Context, c *extension.Context, after extension.C
 	return entries, err
 }
 
-// startCursor returns the request's cursor or, if it has none, the position before the newest limit matching
-// events.
+// startCursor returns the position at which to start listing events: the request's cursor if it has one, or
+// else the position that yields the most recent matching events, at most limit of them.
 func startCursor(ctx context.Context, c *extension.Context, in api.EventListIn, limit int) (extension.Cursor, error) {
 	var cursor extension.Cursor
 	if in.Cursor != "" {

@@ -67,7 +67,7 @@ func webhookNotFoundError(id string) error {
 func replayWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookReplayIn) (api.WebhookReplayOut, error) {
 	var exists bool
 	if err := c.Tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.webhooks WHERE id = $1)`, in.ID).Scan(&exists); err != nil {
-		return api.WebhookReplayOut{}, fmt.Errorf("replay for webhook %s: %w", in.ID, err)
+		return api.WebhookReplayOut{}, fmt.Errorf("requeue undelivered events of webhook %s: %w", in.ID, err)
 	}
 	if !exists {
 		return api.WebhookReplayOut{}, webhookNotFoundError(in.ID)
@@ -76,7 +76,7 @@ func replayWebhook(ctx context.Context, c *extension.MethodContext, in api.Webho
 WITH again AS (UPDATE mesh.webhooks SET attempts = 0, due = mesh.mesh_now() WHERE id = $1)
 UPDATE mesh.webhook_deliveries SET dead = false, attempts = 0, since = mesh.mesh_now(), due = mesh.mesh_now() WHERE webhook = $1`, in.ID)
 	if err != nil {
-		return api.WebhookReplayOut{}, fmt.Errorf("replay for webhook %s: %w", in.ID, err)
+		return api.WebhookReplayOut{}, fmt.Errorf("requeue undelivered events of webhook %s: %w", in.ID, err)
 	}
 	return api.WebhookReplayOut{Events: int(updated.RowsAffected())}, c.Work.Enqueue(ctx, c.Tx, workDeliver, in.ID, time.Time{})
 }
@@ -103,7 +103,8 @@ FROM mesh.webhooks w LEFT JOIN mesh.webhook_deliveries d ON d.webhook = w.id GRO
 	return webhooks, nil
 }
 
-// fanOutEvents copies new events to the matching webhooks' queues and advances the cursor, atomically.
+// fanOutEvents copies new events to the delivery queue of each subscribed webhook. It saves its position in
+// the event log in the same transaction.
 func fanOutEvents(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	outcome := extension.Done
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
@@ -136,7 +137,8 @@ func fanOutEvents(ctx context.Context, run *extension.Run, _ string) (string, er
 	return outcome, err
 }
 
-// subscription is a webhook's event filter. It matches only outbox IDs above After.
+// subscription is a webhook's event filter. After is the ID of the newest event when the webhook was added;
+// only later events match.
 type subscription struct {
 	ID    string
 	Types []string

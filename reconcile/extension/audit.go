@@ -25,7 +25,7 @@ type AuditRecord struct {
 	// Outcome is [AuditDone], [AuditBegun], or FORBIDDEN if the caller lacked permission.
 	Outcome string `json:"outcome"`
 	Request []byte `json:"request"`
-	Digest  []byte `json:"-"` // the stored digest; compare with Sum
+	Digest  []byte `json:"-"` // digest stored with the record; differs from Sum() if the record was altered
 	Cursor  Cursor `json:"-"`
 }
 
@@ -51,14 +51,14 @@ const maxAuditResources = 100
 
 // queueAuditNumber queues the query that allocates the audit record's number. It is sent with the
 // transaction's next statement.
-func (c *call) queueAuditNumber(ctx context.Context, tx pgx.Tx) {
+func (c *apiCall) queueAuditNumber(ctx context.Context, tx pgx.Tx) {
 	c.awaitAuditNumber = work.QueueQueryRow(ctx, tx, "allocate audit record number",
 		`SELECT nextval('mesh.audit_records_number_seq'), mesh.mesh_now()`, &c.auditNumber, &c.auditTime)
 }
 
 // writeAudit writes the call's audit record in tx, so that it commits with the call's changes.
 // queueAuditNumber must be called first.
-func (h *Host) writeAudit(ctx context.Context, tx pgx.Tx, c *call, outcome string) error {
+func (h *Host) writeAudit(ctx context.Context, tx pgx.Tx, c *apiCall, outcome string) error {
 	if err := c.awaitAuditNumber(); err != nil {
 		return err
 	}
@@ -82,14 +82,14 @@ INSERT INTO mesh.audit_records (number, at, caller, method, action, resources, o
 
 // auditForbidden records a call that was denied. A failure to record it is only logged, and the call stays
 // denied.
-func (h *Host) auditForbidden(ctx context.Context, c *call) {
+func (h *Host) auditForbidden(ctx context.Context, c *apiCall) {
 	if err := h.auditInNewTx(ctx, c, api.CodeForbidden); err != nil {
 		h.config.Log.Error("failed to audit a forbidden call", "method", c.method.path, "caller", c.caller.Name, "error", err)
 	}
 }
 
 // auditInNewTx records a call in a separate transaction.
-func (h *Host) auditInNewTx(ctx context.Context, c *call, outcome string) error {
+func (h *Host) auditInNewTx(ctx context.Context, c *apiCall, outcome string) error {
 	return h.transact(ctx, func(tx pgx.Tx) error {
 		c.queueAuditNumber(ctx, tx)
 		return h.writeAudit(ctx, tx, c, outcome)
@@ -98,7 +98,8 @@ func (h *Host) auditInNewTx(ctx context.Context, c *call, outcome string) error 
 
 const auditColumns = `number, at, caller, method, action, resources, outcome, request, digest, xid, number`
 
-// ReadAudit is like [ReadOutbox] but reads audit records.
+// ReadAudit returns up to limit audit records after the cursor. Like [ReadOutbox], it stops before the oldest
+// running transaction, so that no record is skipped.
 func ReadAudit(ctx context.Context, tx pgx.Tx, after Cursor, limit int) ([]AuditRecord, error) {
 	return queryAuditRecords(ctx, tx, `
 WHERE (xid, number) > ($1::xid8, $2) AND xid < pg_snapshot_xmin(pg_current_snapshot()) ORDER BY xid, number LIMIT $3`, after.Xid, after.ID, limit)

@@ -10,12 +10,13 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// projection implements [Authz] for one extension, which may only change its own rows.
-type projection struct{ extension string }
+// authzWriter implements [Authz] for one extension. It can change the stored tenants and labels only of that
+// extension's resources.
+type authzWriter struct{ extension string }
 
 // Upsert writes only the rows that differ, so that a full refresh does not lock unchanged rows.
-func (p projection) Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error {
-	if err := lockProjection(ctx, tx); err != nil {
+func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error {
+	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
 	}
 	n := len(resources)
@@ -53,16 +54,16 @@ ON CONFLICT (type, id) DO UPDATE SET tenant = excluded.tenant, labels = excluded
 	return nil
 }
 
-func (p projection) Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error {
+func (p authzWriter) Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error {
 	return p.execOnOwnedRows(ctx, tx, `DELETE FROM mesh.authz_projection WHERE type = $1 AND id = $2 AND extension = $3`, resources)
 }
 
-func (p projection) SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error {
+func (p authzWriter) SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error {
 	return p.execOnOwnedRows(ctx, tx, `UPDATE mesh.authz_projection SET pending = true WHERE type = $1 AND id = $2 AND extension = $3`, resources)
 }
 
-func (p projection) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string, resources []Resource) error {
-	if err := lockProjection(ctx, tx); err != nil {
+func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string, resources []Resource) error {
+	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
 	}
 	for _, r := range resources {
@@ -84,33 +85,33 @@ func (p projection) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string, 
 	return nil
 }
 
-// lockProjection serialises writers of the projection. Otherwise a full refresh could overwrite a concurrent
-// change with the data it read earlier.
-func lockProjection(ctx context.Context, tx pgx.Tx) error {
+// lockAuthzTable serialises writers of mesh.authz_projection, the table of resources' tenants and labels.
+// Otherwise a full refresh could overwrite a concurrent change with data that it read earlier.
+func lockAuthzTable(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.authz_projection'))`); err != nil {
 		return fmt.Errorf("update authorisation projection: %w", err)
 	}
 	return nil
 }
 
-func (p projection) notOwnerError(r Resource) error {
+func (p authzWriter) notOwnerError(r Resource) error {
 	return &api.Error{
 		Code: api.CodeForbidden, Message: fmt.Sprintf("extension %s cannot change the authorisation data of %s: another extension owns it", p.extension, r),
 	}
 }
 
-// refreshProjection rebuilds the projection rows of the named extensions, or of all if none is named, which
-// repairs wrong and missing rows. If an extension fails, its rows stay unchanged and the others are still
-// refreshed.
-func (h *Host) refreshProjection(ctx context.Context, tx pgx.Tx, extensions ...string) error {
-	if err := lockProjection(ctx, tx); err != nil {
+// refreshAuthzTable rebuilds the stored tenants and labels that permission checks use, for the named
+// extensions or for all if none is named. This repairs wrong and missing rows. If one extension fails, its
+// rows stay unchanged and the others are still refreshed.
+func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...string) error {
+	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
 	}
 	for _, e := range h.extensions {
 		if e.Projected == nil || len(extensions) > 0 && !slices.Contains(extensions, e.Name) {
 			continue
 		}
-		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshProjectionOf(ctx, savepoint, e) })
+		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshAuthzRowsOf(ctx, savepoint, e) })
 		if err != nil {
 			return fmt.Errorf("update authorisation projection: %w", err)
 		}
@@ -121,7 +122,7 @@ func (h *Host) refreshProjection(ctx context.Context, tx pgx.Tx, extensions ...s
 	return nil
 }
 
-func (h *Host) refreshProjectionOf(ctx context.Context, tx pgx.Tx, e Extension) (err error) {
+func (h *Host) refreshAuthzRowsOf(ctx context.Context, tx pgx.Tx, e Extension) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
@@ -131,7 +132,7 @@ func (h *Host) refreshProjectionOf(ctx context.Context, tx pgx.Tx, e Extension) 
 	if err != nil {
 		return err
 	}
-	if err := (projection{e.Name}).Upsert(ctx, tx, all...); err != nil {
+	if err := (authzWriter{e.Name}).Upsert(ctx, tx, all...); err != nil {
 		return err
 	}
 	types, ids := make([]string, len(all)), make([]string, len(all))

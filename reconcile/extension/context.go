@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-// fencedIdleTimeout limits how long a transaction fenced through Context.Leases may be idle.
+// fencedIdleTimeout limits how long a transaction may be idle after locking a lease with [Leases.Fence].
 const fencedIdleTimeout = 15 * time.Second
 
 func (h *Host) newContext(extension string, ports Ports) *Context {
@@ -26,9 +26,9 @@ func (h *Host) newContext(extension string, ports Ports) *Context {
 		Store:         h.config.Store,
 		Work:          h.queue,
 		Events:        outbox{},
-		Desired:       desired{h.queue},
+		Desired:       recomposer{h.queue},
 		Leases:        namedLeases{h.leases},
-		Authz:         projection{extension},
+		Authz:         authzWriter{extension},
 		API:           inProcessCaller{host: h, extension: extension},
 		Registry:      h.registry,
 		Clock:         h.config.Clock,
@@ -38,10 +38,10 @@ func (h *Host) newContext(extension string, ports Ports) *Context {
 		AfterCommit:   work.AfterCommit,
 		Sections:      h.Sections,
 		HandleReport:  h.HandleReport,
-		Project:       h.refreshProjection,
-		TenantDeleted: h.tenantDeleted,
+		Project:       h.refreshAuthzTable,
+		TenantDeleted: h.runTenantDeletedHooks,
 		References:    h.collectReferences,
-		Prune:         h.pruneExtension,
+		Prune:         h.callPruneHook,
 		Linger:        h.longPollContext,
 	}
 	if c.Clock == nil {
@@ -107,7 +107,8 @@ func (o scopedSecrets) Delete(ctx context.Context, tx pgx.Tx, secret Secret) err
 // That could deadlock a small connection pool.
 var errInTransaction = errors.New("cannot call API or IAM inside a transaction: make the call before opening it")
 
-// guardedIAM makes Decide fail while its Context has a transaction open.
+// guardedIAM rejects permission checks while the caller has a transaction open, because they need a second
+// database connection.
 type guardedIAM struct {
 	IAM
 	open *atomic.Int32
@@ -123,7 +124,7 @@ func (o guardedIAM) Decide(ctx context.Context, caller Caller, action string, re
 type transactor = func(ctx context.Context, fn func(tx pgx.Tx) error) error
 
 // trackTransactions wraps transact so that c.IAM and c.API reject calls while one of its transactions is
-// open. It modifies c, which must belong to a single run or call.
+// open. It modifies c, so c must be private to one reconciler run or API call.
 func (c *Context) trackTransactions(transact transactor) transactor {
 	open := &atomic.Int32{}
 	if c.IAM != nil {
@@ -146,10 +147,10 @@ func (h *Host) longPollContext(ctx context.Context, longest time.Duration) (cont
 	return ctx, func() { stop(); cancel() }
 }
 
-// desired implements [Desired] by enqueuing the node for [ComposeKind].
-type desired struct{ work Work }
+// recomposer implements [Desired] by enqueuing work for the reconciler that composes a node's declaration.
+type recomposer struct{ work Work }
 
-func (d desired) Invalidate(ctx context.Context, tx pgx.Tx, node string) error {
+func (d recomposer) Invalidate(ctx context.Context, tx pgx.Tx, node string) error {
 	return d.work.Enqueue(ctx, tx, ComposeKind, node, time.Time{})
 }
 
@@ -192,8 +193,8 @@ const clockSyncInterval = 15 * time.Second
 const maxClockDrift = 5 * time.Second
 
 // syncLoop synchronises the clock until ctx is done, because the database's clock may be corrected at any
-// time. It calls setBack after a backward jump, so that due times can be adjusted.
-func (c *clock) syncLoop(ctx context.Context, pool *store.Pool, every time.Duration, log *slog.Logger, setBack func(context.Context, time.Duration) error) {
+// time. It calls onBackwardJump if the time moved back, so that queued work can be rescheduled.
+func (c *clock) syncLoop(ctx context.Context, pool *store.Pool, every time.Duration, log *slog.Logger, onBackwardJump func(context.Context, time.Duration) error) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -205,7 +206,7 @@ func (c *clock) syncLoop(ctx context.Context, pool *store.Pool, every time.Durat
 		if step := before.Sub(c.Now()); err == nil && step.Abs() > maxClockDrift {
 			log.Warn("database clock jumped", "back", step)
 			if step > 0 {
-				err = setBack(ctx, step)
+				err = onBackwardJump(ctx, step)
 			}
 		}
 		if err != nil && ctx.Err() == nil {

@@ -25,19 +25,21 @@ type Extension struct {
 	// API returns the extension's methods. It is called once, during registration.
 	API            func(*Context) []Method
 	Reconcilers    []Reconciler
-	CommandKinds   []command.Kind // kinds of command it sends; each kind may be registered only once
+	CommandKinds   []command.Kind // host commands that the extension sends; each kind may be registered only once
 	Section        func(context.Context, *Context, Node) (Section, error)
 	StatusHandlers []StatusHandler
 	Catalog        Catalog
 	CLI            []api.CLICommand                                       // subcommands added to the mesh CLI
-	SelfCheck      func(context.Context, *Context) ([]api.Finding, error) // read-only
+	SelfCheck      func(context.Context, *Context) ([]api.Finding, error) // finds problems for `mesh doctor`; must not write
 	Start          func(context.Context, *Context) error
 	Stop           func(context.Context) error
 	// TenantDeleted removes a bounded batch of a deleted tenant's data. It returns SyncAgain if more may
-	// remain, and Done otherwise. It is called repeatedly until all extensions return Done in the same pass.
+	// remain, and Done otherwise. All extensions' hooks are called in rounds until every one returns Done in
+	// the same round.
 	TenantDeleted func(ctx context.Context, c *Context, tenant string) (string, error)
-	// References lists the registry content that the extension's records depend on. Retention does not delete
-	// it, and a registry move checks that it was copied. An error stops both. The hook must read through q.
+	// References lists the OCI registry content that the extension's records depend on. Registry cleanup
+	// keeps that content, and switching to another registry checks that it was copied. An error aborts either
+	// operation. The hook must query the database through q.
 	References func(ctx context.Context, c *Context, q Queryer) ([]Reference, error)
 	// AfterRestore resets state that a restore from backup has made stale. Its changes to tx commit exactly
 	// once per restore. A plugin's hook runs when a controller with the plugin first starts, after the
@@ -48,16 +50,17 @@ type Extension struct {
 	// hour, and again in a new transaction for as long as it returns true.
 	Prune func(ctx context.Context, c *Context, tx pgx.Tx, limits PruneLimits) (more bool, err error)
 
-	// Projected lists the extension's resources with the tenant and labels that grants can be scoped to. It
-	// is called periodically. In between, the extension reports changes through [Authz] or calls
+	// Projected lists the extension's resources with their tenant and labels, for checking grants that are
+	// limited to a tenant or label. It is called periodically. To apply a change sooner, use [Authz] or call
 	// Context.Project.
 	Projected func(ctx context.Context, c *Context, tx pgx.Tx) ([]Projected, error)
 
-	// Nodes lists all nodes and Pools lists all pool IDs. They supply the keys for resyncing sharded
-	// reconcilers. At most one extension may set each.
+	// Nodes lists all nodes and Pools lists all pool IDs. Per-node and per-pool reconcilers are run
+	// periodically for each of them, to recover lost work. At most one extension may set each field.
 	Nodes func(context.Context, *Context) ([]Node, error)
 	Pools func(context.Context, *Context) ([]string, error)
-	// Gives holds the ports that this extension implements. Each port has at most one provider.
+	// Gives holds the service interfaces that this extension implements for other extensions. Only one
+	// extension may implement each.
 	Gives Ports
 
 	plugin   bool
@@ -74,7 +77,7 @@ func Plugin(id string, e Extension) Extension {
 	return e
 }
 
-// Catalog names the actions and resource types an extension adds.
+// Catalog lists the permissions (actions) and resource types that an extension adds to access control.
 type Catalog struct {
 	Actions       []string
 	ResourceTypes []string
@@ -111,19 +114,21 @@ const (
 // name. Desired.Invalidate enqueues it.
 const ComposeKind = "node.compose"
 
-// FollowKind is the reconciler that moves a module to the current registry if it was published to a different
-// one. Its key is the module name. Planning waits for it, as it does for [ComposeKind].
+// FollowKind names the reconciler that moves a module's artifacts to the current registry if they were
+// published to another one. Its work queue key is the module name. Planning a push waits for its queued work
+// to finish.
 const FollowKind = "registry.follow"
 
-// PlaceKind is the reconciler that places pending reservations and those that lost their node. Enqueue it
-// with [PlaceKey] after any change that may make one fit. Planning waits for it, as it does for
-// [ComposeKind].
+// PlaceKind names the reconciler that finds nodes for pending reservations and for those that lost their
+// node. Enqueue it with [PlaceKey] after any change that may free capacity. Planning a push waits for its
+// queued work to finish.
 const PlaceKind = "capacity.reservations"
 
-// PlaceKey is the [PlaceKind] key that requests an immediate pass over all reservations.
+// PlaceKey is the work queue key that makes the [PlaceKind] reconciler check all reservations.
 const PlaceKey = "all"
 
-// Reconciler is a level-triggered worker on the work queue; its name is its work kind.
+// Reconciler is a level-triggered handler for work queue keys. Run is called for each key that is enqueued
+// with Name as its kind.
 type Reconciler struct {
 	Name     string
 	ShardBy  string
@@ -132,8 +137,8 @@ type Reconciler struct {
 	Role     string // "controllers" (default) or "scheduler"
 }
 
-// Periodic is a key that is enqueued at first start and becomes due again Every after each run. Every must be
-// at least one second.
+// Periodic is a work queue key that runs repeatedly. It is enqueued when the controller first starts. Every
+// is the delay between runs and must be at least one second.
 type Periodic struct {
 	Key   string
 	Every time.Duration
@@ -144,7 +149,7 @@ type Periodic struct {
 type Run struct {
 	*Context
 	Shard int    // -1 if ShardBy is ShardNone
-	Lease string // the lease's name
+	Lease string // name of the lease that gives this process the exclusive right to run the key
 	Epoch int64
 	Tx    func(ctx context.Context, fn func(tx pgx.Tx) error) error
 }
@@ -190,12 +195,12 @@ type Context struct {
 	Registry Registry
 	Clock    Clock
 	Log      *slog.Logger
-	// TypePrefix is reserved for extensions that delegate authorisation to an external system, to prepend to
-	// resource types there, as in mesh-node. Mesh itself does not use it.
+	// TypePrefix is reserved for extensions that delegate authorisation to an external system. They can
+	// prepend it to resource types, turning "node" into "mesh-node". Mesh itself does not use it.
 	TypePrefix string
-	// Transact runs fn in a transaction that supports AfterCommit. The transaction is fenced in a reconciler
-	// and read-only in a SelfCheck. Writes by Work and Events are sent with the next statement or the commit,
-	// which also returns their errors.
+	// Transact runs fn in a transaction that supports AfterCommit. In a reconciler, the transaction fails if
+	// the worker has lost its lease; in a SelfCheck, it is read-only. Writes made through Work and Events are
+	// sent with the next statement or the commit, which also returns their errors.
 	Transact func(ctx context.Context, fn func(tx pgx.Tx) error) error
 	// AfterCommit runs hook after the outermost transaction commits, and never on rollback. It panics unless
 	// tx comes from Transact, Run.Tx or MethodContext.Tx. Use hooks only for wake-ups and in-memory state,
@@ -205,7 +210,8 @@ type Context struct {
 	Sections func(ctx context.Context, node Node) (Section, error)
 	// HandleReport passes a report to every status handler, each in its own savepoint of tx.
 	HandleReport func(ctx context.Context, tx pgx.Tx, report schema.Report) error
-	// Project rebuilds the [Authz] rows of the named extensions, or of all if none is named.
+	// Project rebuilds the resource tenants and labels used for permission checks (see [Authz]), for the
+	// named extensions or for all if none is named.
 	Project func(ctx context.Context, tx pgx.Tx, extensions ...string) error
 	// TenantDeleted calls every extension's TenantDeleted hook once. It returns Done if all of them did.
 	TenantDeleted func(ctx context.Context, tenant string) (string, error)
@@ -213,9 +219,9 @@ type Context struct {
 	References func(ctx context.Context, q Queryer) ([]Reference, error)
 	// Prune calls the named extension's Prune hook once. It returns false if there is no such hook.
 	Prune func(ctx context.Context, tx pgx.Tx, extension string, limits PruneLimits) (more bool, err error)
-	// Linger returns a context for long polling. It is cancelled with ctx, after longest, or when the
-	// controller starts to shut down. The handler should then return its current result, so that it does not
-	// delay shutdown and the client can poll the next controller.
+	// Linger returns a context for long polling. It is cancelled when ctx is, when the duration longest has
+	// passed, or when the controller starts to shut down. The handler should then return its current result,
+	// so that it does not delay shutdown and the client can poll another controller.
 	Linger func(ctx context.Context, longest time.Duration) (context.Context, context.CancelFunc)
 }
 
@@ -238,12 +244,13 @@ type Inside interface {
 	For(operator string) api.Caller
 }
 
-// Events appends to the outbox, in the given transaction.
+// Events publishes events by writing them to the transactional outbox table, as part of the given
+// transaction.
 type Events interface {
 	Publish(ctx context.Context, tx pgx.Tx, events ...Event) error
 }
 
-// Event is one entry of the outbox.
+// Event describes a change in the mesh, for delivery to API clients, webhooks and event sinks.
 type Event struct {
 	Type    string
 	Tenant  string // empty if the event belongs to no tenant
@@ -256,11 +263,13 @@ type Desired interface {
 	Invalidate(ctx context.Context, tx pgx.Tx, node string) error
 }
 
-// Leases grants named leases to one holder at a time. A lease's epoch increases with each new holder.
+// Leases grants named leases to one holder at a time. Each lease has an epoch, a fencing token that increases
+// with each new holder.
 type Leases interface {
 	Acquire(ctx context.Context, name string, ttl time.Duration) (epoch int64, ok bool, err error)
 	Release(ctx context.Context, name string, epoch int64) error
-	// Fence returns an error unless epoch is current, and blocks a takeover until tx ends.
+	// Fence returns an error if the lease has changed hands since Acquire returned epoch. Otherwise it keeps
+	// others from taking the lease until tx ends.
 	Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error
 }
 
@@ -269,7 +278,8 @@ type Leases interface {
 type Authz interface {
 	Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error
 	Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error
-	// SetPending sets [Projected.Pending] on existing resources.
+	// SetPending disables tenant-scoped and label-scoped grants for existing resources; see
+	// [Projected.Pending].
 	SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error
 }
 

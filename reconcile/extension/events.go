@@ -22,10 +22,10 @@ func (outbox) Publish(ctx context.Context, tx pgx.Tx, events ...Event) error {
 	for _, e := range events {
 		data, err := encodeJSON(e.Data)
 		if err != nil {
-			return fmt.Errorf("publish %s: %w", e.Type, err)
+			return fmt.Errorf("publish event %s: %w", e.Type, err)
 		}
 		if len(data) > maxEventSize {
-			return fmt.Errorf("publish %s: event data is %d bytes, limit is %d", e.Type, len(data), maxEventSize)
+			return fmt.Errorf("publish event %s: event data is %d bytes, limit is %d", e.Type, len(data), maxEventSize)
 		}
 		err = work.QueueExec(ctx, tx, "publish "+e.Type,
 			`INSERT INTO mesh.outbox (type, tenant, subject, data) VALUES ($1, $2, $3, $4)`, e.Type, e.Tenant, e.Subject.String(), data)

@@ -11,8 +11,9 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// drainOutbox reads events after the cursor, two at a time, until it has at least want and no more are
-// available. It has to wait, because transactions in other test databases on the server delay readers.
+// drainOutbox reads events after the cursor, two at a time, until it has read at least want events and no
+// more are available. It has to wait, because open transactions in other test databases delay the events'
+// visibility.
 func drainOutbox(t *testing.T, pool *store.Pool, after Cursor, want int) (subjects string, cursor Cursor) {
 	t.Helper()
 	var all []string
@@ -123,7 +124,7 @@ func TestOutboxTailCursorSeesOnlyNewEvents(t *testing.T) {
 		}
 	}
 	tx(func(tx pgx.Tx) error { publishEvents(t, tx, "old"); return nil })
-	// Wait until the old event is readable, so that the tail is after it.
+	// Wait until the "old" event is readable, so that OutboxTail returns a position after it.
 	if got, _ := drainOutbox(t, pool, Cursor{}, 1); got != "old" {
 		t.Fatalf("events = %q, want old", got)
 	}

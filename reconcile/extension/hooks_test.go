@@ -12,7 +12,7 @@ import (
 
 func TestPluginAfterRestoreCommitsOncePerRestore(t *testing.T) {
 	t.Parallel()
-	installer, pool := startHost(t) // has no plugins
+	installer, pool := startHost(t) // like the installer's controller, this one has no plugins
 	startController := func(hookErr error) error {
 		plugin := Plugin("acme", Extension{
 			Migrations: []Migration{{Name: "acme/0001_seen", SQL: `CREATE TABLE acme_seen (id serial, backup text)`}},

@@ -48,7 +48,7 @@ type Config struct {
 	Store      *store.Pool
 	Extensions []Extension
 	Plugins    []Extension // created by Plugin; registered after all extensions
-	Parts      []Part      // in addition to the extensions' parts
+	Parts      []Part      // drivers, sinks and other components that belong to no extension
 	// Report is called with every node's report after all extensions' status handlers.
 	Report     StatusHandler
 	Log        *slog.Logger
@@ -59,8 +59,9 @@ type Config struct {
 	Roles      []string
 	TypePrefix string // see Context.TypePrefix; defaults to DefaultTypePrefix
 	Clock      Clock  // for simulations; defaults to the database's clock
-	// Table maps each route (group/method) to its expected action. Initialize rejects a method with a
-	// different action, and SelfCheck reports a method that is not listed. Nil disables both checks.
+	// Table maps each API route (group/method) to the permission it is expected to require. Initialize
+	// rejects a method that requires a different one, and SelfCheck reports a method that is not listed. Nil
+	// disables both checks.
 	Table map[string]string
 	// Manual disables the workers, so that reconcilers run only when Tick is called.
 	Manual bool
@@ -76,7 +77,8 @@ type WorkConfig struct {
 	Concurrency int
 }
 
-// Host runs a set of extensions: it serves their methods and runs their reconcilers.
+// Host runs the controller's extensions: it serves their API methods and runs their reconcilers. It is
+// unrelated to mesh-host, the agent on each node.
 type Host struct {
 	config      Config
 	extensions  []Extension
@@ -92,8 +94,8 @@ type Host struct {
 	migrations  []store.Migration
 	runners     []*work.Runner
 	openSlots   chan struct{} // semaphore for unauthenticated calls
-	openTimeout time.Duration // openBodyTimeout; shorter in tests
-	fileTimeout time.Duration // fileWriteTimeout; shorter in tests
+	openTimeout time.Duration // time limit for reading an unauthenticated request's body; shorter in tests
+	fileTimeout time.Duration // time limit for each write of a file download; shorter in tests
 
 	longPolls       context.Context // cancelled at shutdown to end long polls
 	cancelLongPolls context.CancelFunc
@@ -132,9 +134,10 @@ func New(config Config) (*Host, error) {
 		}
 	}
 	r.migrations = coreMigrations()
-	// The built-in extension has the reserved name "server", so only its catalog is checked.
+	// The built-in extension's reserved name "server" would fail validation, so check only its actions and
+	// resource types.
 	r.checkCatalog(h.extensions[0])
-	r.checkParts("the program", config.Parts)
+	r.registerParts("the program", config.Parts)
 	r.checkExtensions(h.extensions[1:])
 	h.migrations = r.migrations
 	h.registry = &hostRegistry{extensions: h.extensions, parts: r.allParts, actions: r.actions}
@@ -155,7 +158,7 @@ func New(config Config) (*Host, error) {
 	if err := r.err(); err != nil {
 		return nil, err
 	}
-	h.newRunners()
+	h.initRunners()
 	return h, nil
 }
 
@@ -205,7 +208,7 @@ func (h *Host) addMethods(r *registration, e Extension) {
 	}
 }
 
-func (h *Host) newRunners() {
+func (h *Host) initRunners() {
 	var reconcilers []work.Reconciler
 	for _, e := range h.extensions {
 		for _, r := range e.Reconcilers {
@@ -215,7 +218,7 @@ func (h *Host) newRunners() {
 	for _, role := range h.config.Roles {
 		h.runners = append(h.runners, work.NewRunner(work.Config{
 			Store: h.config.Store, Queue: h.queue, ID: h.config.ID, Role: role,
-			Reconcilers: reconcilers, Keys: h.resyncKeys, Log: h.config.Log, Observe: h.metrics.observeRun,
+			Reconcilers: reconcilers, Keys: h.listNodeOrPoolNames, Log: h.config.Log, Observe: h.metrics.observeRun,
 			LeaseTTL: h.config.Work.LeaseTTL, Poll: h.config.Work.Poll,
 			Resync: h.config.Work.Resync, Concurrency: h.config.Work.Concurrency,
 		}))
@@ -239,8 +242,8 @@ func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 	}
 }
 
-// resyncKeys lists all nodes or all pools, for resyncing sharded reconcilers.
-func (h *Host) resyncKeys(ctx context.Context, shardBy string) ([]string, error) {
+// listNodeOrPoolNames supplies the keys that per-node and per-pool reconcilers are periodically rerun for.
+func (h *Host) listNodeOrPoolNames(ctx context.Context, shardBy string) ([]string, error) {
 	var keys []string
 	for _, e := range h.extensions {
 		switch {
@@ -259,11 +262,11 @@ func (h *Host) resyncKeys(ctx context.Context, shardBy string) ([]string, error)
 	return keys, nil
 }
 
-// Initialize checks the methods against the catalogs and the method table, runs the migrations, synchronises
-// the clock, runs outstanding AfterRestore hooks, and starts the extensions in order and then the workers. If
-// a Start fails, Initialize stops the extensions already started, in reverse order, and returns the error.
+// Initialize validates the permissions that the API methods require, runs the migrations, synchronises the
+// clock, runs outstanding AfterRestore hooks, and starts the extensions in order and then the workers. If a
+// Start fails, Initialize stops the extensions already started, in reverse order, and returns the error.
 func (h *Host) Initialize(ctx context.Context) error {
-	if err := h.checkMethods(); err != nil {
+	if err := h.checkMethodActions(); err != nil {
 		return err
 	}
 	if err := store.Migrate(ctx, h.config.Store, Schema, h.migrations); err != nil {
@@ -277,7 +280,7 @@ func (h *Host) Initialize(ctx context.Context) error {
 	}
 	for _, e := range h.extensions {
 		if err := h.startExtension(ctx, e); err != nil {
-			return errors.Join(fmt.Errorf("start %s: %w", e.Name, err), h.stopExtensions(context.WithoutCancel(ctx)))
+			return errors.Join(fmt.Errorf("start extension %s: %w", e.Name, err), h.stopExtensions(context.WithoutCancel(ctx)))
 		}
 	}
 	if !h.config.Manual {
@@ -287,9 +290,9 @@ func (h *Host) Initialize(ctx context.Context) error {
 	return nil
 }
 
-// checkMethods verifies each method's action. It needs every catalog, so it runs after registration. It does
-// not use the database.
-func (h *Host) checkMethods() error {
+// checkMethodActions validates the permission (action) that each API method requires. It needs every
+// extension's [Catalog], so it runs after registration. It does not use the database.
+func (h *Host) checkMethodActions() error {
 	r := &registration{}
 	for _, path := range h.order {
 		m := h.methods[path]
@@ -340,7 +343,8 @@ func (h *Host) rewindDueTimes(ctx context.Context, step time.Duration) error {
 	return work.RewindDueTimes(ctx, h.config.Store, step)
 }
 
-// Leave makes all long polls return their current result. The host continues to accept calls.
+// Leave prepares for shutdown by making all long polls return their current result. New API calls are still
+// accepted.
 func (h *Host) Leave() { h.cancelLongPolls() }
 
 // Stop rejects new calls, stops the workers and then stops the extensions in reverse order.
@@ -367,7 +371,7 @@ func (h *Host) stopExtensions(ctx context.Context) error {
 			continue
 		}
 		if err := e.Stop(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("stop %s: %w", e.Name, err))
+			errs = append(errs, fmt.Errorf("stop extension %s: %w", e.Name, err))
 		}
 	}
 	h.started = nil
@@ -384,7 +388,8 @@ func (h *Host) Tick(ctx context.Context, reconciler string) (int, error) {
 	return 0, &api.Error{Code: api.CodeNotFound, Message: "no reconciler " + reconciler + " runs in this process"}
 }
 
-// Beat renews the host's leases and seeds its periodic keys. It is needed only with Config.Manual.
+// Beat renews this controller's work queue leases and enqueues the reconcilers' periodic work. It is needed
+// only with Config.Manual.
 func (h *Host) Beat(ctx context.Context) error {
 	for _, runner := range h.runners {
 		if err := runner.Beat(ctx); err != nil {
@@ -402,7 +407,7 @@ func (h *Host) Names() []string {
 // Migrations returns all migrations of the controller's schema, in order.
 func (h *Host) Migrations() []store.Migration { return h.migrations }
 
-// Context returns the host's Context, for code that runs outside any extension.
+// Context returns a [Context] for controller code that runs outside any extension.
 func (h *Host) Context() *Context { return h.context }
 
 // Ready reports whether all extensions have started and Stop has not been called.
@@ -417,7 +422,7 @@ func (h *Host) Sections(ctx context.Context, node Node) (Section, error) {
 		}
 		s, err := e.Section(ctx, h.contexts[e.Name], node)
 		if err != nil {
-			return Section{}, fmt.Errorf("section of %s for node %s: %w", e.Name, node.Name, err)
+			return Section{}, fmt.Errorf("compute declaration section of extension %s for node %s: %w", e.Name, node.Name, err)
 		}
 		sections = append(sections, s)
 	}

@@ -283,7 +283,8 @@ func TestReconcilerReceivesFencedContext(t *testing.T) {
 	e := withReconciler("worker", Reconciler{Name: "worker.kind", ShardBy: ShardNode, Run: func(ctx context.Context, r *Run, k string) (string, error) {
 		run, key = r, k
 		return Done, r.Transact(ctx, func(tx pgx.Tx) error {
-			// The transaction must hold the lease lock, which blocks a takeover.
+			// The reconciler's transaction must lock the lease row, so that no other worker can take the
+			// lease over.
 			var locked int
 			err := tx.QueryRow(ctx,
 				`SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'mesh.leases'::regclass AND mode = 'RowShareLock'`).Scan(&locked)
@@ -309,7 +310,7 @@ func TestReconcilerReceivesFencedContext(t *testing.T) {
 	checkContextComplete(t, "a reconciler", run.Context)
 }
 
-// checkContextComplete fails the test unless all host services in c are set.
+// checkContextComplete fails the test if c lacks a service that the extension framework should provide.
 func checkContextComplete(t *testing.T, where string, c *Context) {
 	t.Helper()
 	if c == nil || c.Store == nil || c.Work == nil || c.Events == nil || c.Desired == nil || c.Leases == nil || c.Clock == nil ||

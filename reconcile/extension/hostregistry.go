@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// hostRegistry is the [Registry] of a host.
+// hostRegistry implements [Registry] for the extensions registered with a [Host].
 type hostRegistry struct {
 	extensions []Extension
 	parts      []Part

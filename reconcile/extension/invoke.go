@@ -41,7 +41,7 @@ func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, 
 		return nil, errNotReady
 	}
 	started := time.Now()
-	out, err := h.executeCall(ctx, &call{host: h, method: m, caller: caller, key: key, body: body})
+	out, err := h.executeCall(ctx, &apiCall{host: h, method: m, caller: caller, key: key, body: body})
 	code := "OK"
 	if err != nil {
 		apiErr := h.toAPIError(m, caller, err)
@@ -51,8 +51,8 @@ func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, 
 	return out, err
 }
 
-// call holds the state of one method invocation.
-type call struct {
+// apiCall holds the state of one method invocation.
+type apiCall struct {
 	host      *Host
 	method    *route
 	caller    Caller
@@ -66,7 +66,7 @@ type call struct {
 	auditTime        time.Time
 }
 
-func (h *Host) executeCall(ctx context.Context, c *call) (any, error) {
+func (h *Host) executeCall(ctx context.Context, c *apiCall) (any, error) {
 	if err := c.checkRequest(ctx); err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (h *Host) executeCall(ctx context.Context, c *call) (any, error) {
 }
 
 // checkRequest decodes, authorises and validates the call's input.
-func (c *call) checkRequest(ctx context.Context) (err error) {
+func (c *apiCall) checkRequest(ctx context.Context) (err error) {
 	if c.in, err = c.method.decode(c.body); err != nil {
 		return err
 	}
@@ -128,13 +128,13 @@ func (c *call) checkRequest(ctx context.Context) (err error) {
 
 // runInTx runs the handler, stores the response for the idempotency key and writes the audit record, all in
 // m.Tx.
-func (c *call) runInTx(ctx context.Context, m *MethodContext) (any, error) {
+func (c *apiCall) runInTx(ctx context.Context, m *MethodContext) (any, error) {
 	if c.needsAudit() {
 		c.queueAuditNumber(ctx, m.Tx)
 	}
 	key := idempotencyKey{c.caller.Name, c.key}
 	if c.key != "" {
-		if response, err := key.claimOrReplay(ctx, m.Tx, c.method, c.body); err != nil || response != nil {
+		if response, err := key.reserveOrLoadResponse(ctx, m.Tx, c.method, c.body); err != nil || response != nil {
 			return response, err
 		}
 	}
@@ -153,8 +153,9 @@ func (c *call) runInTx(ctx context.Context, m *MethodContext) (any, error) {
 	return out, err
 }
 
-// needsAudit reports whether the call is a mutation. Mutations that only fetch data or logs are exempt.
-func (c *call) needsAudit() bool {
+// needsAudit reports whether the call gets an audit record. Methods declared as mutations do, except those
+// that only fetch data or logs.
+func (c *apiCall) needsAudit() bool {
 	return c.method.Kind == api.Mutation && !strings.HasSuffix(c.method.Action, ":read") && !strings.HasSuffix(c.method.Action, ":logs")
 }
 

@@ -31,7 +31,7 @@ func openStore(t testing.TB, url string) *store.Pool {
 	return pool
 }
 
-// startHost initialises a host without workers on a new database.
+// startHost initialises an extension [Host] on a new database, without background workers.
 func startHost(t testing.TB, extensions ...Extension) (*Host, *store.Pool) {
 	t.Helper()
 	return startHostWithConfig(t, Config{Extensions: extensions})
@@ -145,7 +145,7 @@ func countRows(t testing.TB, pool *store.Pool, table string) int {
 	return n
 }
 
-// startServer serves the host over HTTP with one operator, whose token is "secret".
+// startServer serves h's API over HTTP. It creates one operator, whose token is "secret".
 func startServer(t testing.TB, h *Host, pool *store.Pool) *httptest.Server {
 	t.Helper()
 	err := pool.Tx(t.Context(), func(tx pgx.Tx) error { return PutOperator(t.Context(), tx, "admin", "secret") })

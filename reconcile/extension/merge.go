@@ -8,7 +8,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// accessKeys is the only key of host.access whose values are merged as a union.
+// accessKeys names the one entry of a declaration's host.access map whose lists from different extensions are
+// combined instead of overwritten.
 const accessKeys = "sshCaPublicKeys"
 
 // Merge combines sections in the given order:
@@ -38,9 +39,9 @@ func Merge(sections ...Section) Section {
 		merged.Resources = mergeBy(merged.Resources, s.Resources, resourceID)
 		maps.Copy(merged.Host.Config, s.Host.Config)
 		maps.Copy(merged.Host.Telemetry, s.Host.Telemetry)
-		mergeAccess(merged.Host.Access, s.Host.Access)
-		merged.Devices.Assignments = mergeBy(merged.Devices.Assignments, s.Devices.Assignments, rawField("allocationId"))
-		merged.Instances = mergeBy(merged.Instances, s.Instances, rawField("id"))
+		mergeHostAccessSettings(merged.Host.Access, s.Host.Access)
+		merged.Devices.Assignments = mergeBy(merged.Devices.Assignments, s.Devices.Assignments, jsonFieldGetter("allocationId"))
+		merged.Instances = mergeBy(merged.Instances, s.Instances, jsonFieldGetter("id"))
 		if s.Site.CacheImages != nil {
 			merged.Site.CacheImages = slices.Clone(s.Site.CacheImages)
 		}
@@ -54,8 +55,8 @@ func Merge(sections ...Section) Section {
 	return merged
 }
 
-// mergeBy adds the elements of from to into. An element replaces the existing one with the same non-empty id,
-// and is appended otherwise.
+// mergeBy merges the slice from into the slice into. Each element replaces the existing one with the same
+// non-empty ID, or is appended if there is none.
 func mergeBy[T any](into, from []T, id func(T) string) []T {
 	indexByID := map[string]int{}
 	for i, element := range into {
@@ -79,8 +80,8 @@ func mergeBy[T any](into, from []T, id func(T) string) []T {
 
 func resourceID(r schema.Resource) string { return r.ID }
 
-// rawField returns a function that extracts the JSON text of the named field, or "" if it is absent.
-func rawField(name string) func(json.RawMessage) string {
+// jsonFieldGetter returns a function that extracts the JSON text of the named field, or "" if it is absent.
+func jsonFieldGetter(name string) func(json.RawMessage) string {
 	return func(raw json.RawMessage) string {
 		var fields map[string]json.RawMessage
 		if json.Unmarshal(raw, &fields) != nil {
@@ -90,7 +91,7 @@ func rawField(name string) func(json.RawMessage) string {
 	}
 }
 
-func mergeAccess(into, from map[string]json.RawMessage) {
+func mergeHostAccessSettings(into, from map[string]json.RawMessage) {
 	before := into[accessKeys]
 	maps.Copy(into, from)
 	var keys, more []string

@@ -37,7 +37,7 @@ type Options struct {
 	// Open disables authentication. The handler must verify a credential in the input.
 	Open bool
 	// Resources selects the resources to authorise against; see [On] and [OnAll]. If there are none, the
-	// caller needs an unscoped grant.
+	// caller needs the permission for the whole mesh.
 	Resources Resources
 	// Validate checks the input before the handler runs; see [Valid].
 	Validate func(in any) error
@@ -54,12 +54,12 @@ func (r Resource) String() string { return r.Type + "/" + r.ID }
 
 // Resources extracts the affected resources from a method's input.
 type Resources struct {
-	types   []string // listed in the OpenAPI document
+	types   []string // resource types, for the OpenAPI description of the method
 	extract func(in any) []Resource
 }
 
-// On authorises a call against one resource of the given type. If its ID is empty, the caller needs an
-// unscoped grant.
+// On authorises a call against one resource of the given type, whose ID is taken from the input. If the ID is
+// empty, the caller needs the permission for the whole mesh.
 func On[In any](kind string, id func(In) string) Resources {
 	return OnAll(func(in In) []Resource { return []Resource{{kind, id(in)}} }, kind)
 }
@@ -104,7 +104,7 @@ type MethodContext struct {
 // Caller is the authenticated identity that makes a call.
 type Caller struct {
 	Name    string
-	Actions []string // patterns; see Allows
+	Actions []string // permission patterns, such as mesh:*:read; see [Caller.Allows]
 	// Extension names the calling extension in an in-process call. Operator names the operator it acts for,
 	// if any.
 	Extension, Operator string

@@ -9,7 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// metrics holds one host's Prometheus metrics, in a private registry.
+// metrics holds one controller's Prometheus metrics, in its own Prometheus registry rather than the global
+// one.
 type metrics struct {
 	registry *prometheus.Registry
 	calls    *prometheus.HistogramVec

@@ -15,9 +15,9 @@ func (h *Host) OpenAPI() ([]byte, error) {
 	paths := map[string]any{}
 	for _, path := range h.order {
 		m := h.methods[path]
-		response := mediaContent("application/json", schemas.schemaFor(m.out))
+		response := openAPIContentObject("application/json", schemas.schemaFor(m.out))
 		if m.out == reflect.TypeFor[api.File]() {
-			response = mediaContent(mediaTypeFile, map[string]any{"type": "string", "format": "binary"})
+			response = openAPIContentObject(mediaTypeFile, map[string]any{"type": "string", "format": "binary"})
 		}
 		operation := map[string]any{
 			"operationId":   strings.ReplaceAll(path, "/", "."),
@@ -29,10 +29,10 @@ func (h *Host) OpenAPI() ([]byte, error) {
 			"x-mesh-resources": m.Options.Resources.types,
 			"x-mesh-validated": m.Options.Validate != nil,
 			"x-mesh-own":       m.Options.Own,
-			"requestBody":      map[string]any{"content": mediaContent("application/json", schemas.schemaFor(m.in))},
+			"requestBody":      map[string]any{"content": openAPIContentObject("application/json", schemas.schemaFor(m.in))},
 			"responses": map[string]any{
 				"200":     map[string]any{"description": "success", "content": response},
-				"default": map[string]any{"description": "error", "content": mediaContent("application/problem+json", schemas.schemaFor(reflect.TypeFor[problem]()))},
+				"default": map[string]any{"description": "error", "content": openAPIContentObject("application/problem+json", schemas.schemaFor(reflect.TypeFor[problem]()))},
 			},
 		}
 		if m.Options.Open {
@@ -58,7 +58,7 @@ func (h *Host) OpenAPI() ([]byte, error) {
 	})
 }
 
-func mediaContent(mediaType string, schema any) map[string]any {
+func openAPIContentObject(mediaType string, schema any) map[string]any {
 	return map[string]any{mediaType: map[string]any{"schema": schema}}
 }
 

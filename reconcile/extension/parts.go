@@ -28,9 +28,9 @@ const (
 	KindUsageSink = "usage-sink"
 )
 
-// Part is a component, such as a driver or a sink, that an extension or the host program registers for others
-// to use. It is identified by kind:id@version. Create one with [Driver], [EventSink] or the constructor for
-// its kind.
+// Part is a component, such as a driver or a sink, that an extension or [Config.Parts] registers for
+// extensions to use. It is identified by kind:id@version. Create one with [Driver], [EventSink] or the
+// constructor for its kind.
 type Part struct {
 	Kind, ID, Version string
 	value             any
@@ -99,7 +99,7 @@ func AuditSink(id, version string, sink AuditSinkFunc) Part {
 	return Part{KindAuditSink, id, version, sink}
 }
 
-// Scheduler returns a part for a plugin created by [placement.Define].
+// Scheduler wraps a scheduler plugin created by [placement.Define] as a [Part], so that it can be registered.
 func Scheduler(plugin placement.Plugin) Part { return Part{KindScheduler, plugin.ID(), "1", plugin} }
 
 // Schedulers returns the scheduler plugins in registration order.
@@ -136,8 +136,8 @@ func CheckPoolPolicy(ctx context.Context, from Registry, policy map[string]json.
 	return nil
 }
 
-// AuditSinks returns the audit sinks in parts, keyed by kind:id. The key omits the version, so that a new
-// version resumes from the old one's cursor.
+// AuditSinks returns the audit sinks in parts, keyed by kind:id. The key omits the version, so that an
+// upgraded sink continues from the same position in the audit log.
 func AuditSinks(parts []Part) map[string]AuditSinkFunc { return sinksOfType[AuditSinkFunc](parts) }
 
 func sinksOfType[T any](parts []Part) map[string]T {
@@ -150,9 +150,9 @@ func sinksOfType[T any](parts []Part) map[string]T {
 	return found
 }
 
-// checkParts validates and registers parts. Error messages name owner, which is an extension, or "the
-// program" for Config.Parts.
-func (r *registration) checkParts(owner string, parts []Part) {
+// registerParts validates and registers components such as drivers and sinks. owner appears in error
+// messages; it is the extension's name, or "the program" for Config.Parts.
+func (r *registration) registerParts(owner string, parts []Part) {
 	for _, part := range parts {
 		switch {
 		case part.value == nil || part.ID == "" || part.Version == "":

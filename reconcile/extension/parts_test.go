@@ -233,7 +233,7 @@ func TestIdempotencyKeyRunsCallOnce(t *testing.T) {
 			t.Errorf("%s: error = %v, want %s", name, err, c.code)
 		}
 	}
-	// A failed call does not consume its key.
+	// A failed call can be retried with the same idempotency key.
 	if _, err := pool.Exec(t.Context(), `DELETE FROM mesh.widgets`); err != nil {
 		t.Fatal(err)
 	}

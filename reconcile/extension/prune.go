@@ -15,13 +15,13 @@ type PruneLimits struct {
 	Batch        int           // maximum rows deleted per transaction
 	Events       time.Duration // maximum age of events that all consumers have read
 	UnreadEvents time.Duration // maximum age of unread events
-	Refused      time.Duration // maximum age of rejected messages
-	RefusedCount int           // rejected messages retained
+	Refused      time.Duration // maximum age of stored broker messages that the controller rejected
+	RefusedCount int           // maximum number of rejected broker messages to store
 	Declarations int           // declarations retained per node
 	Logs         int64         // total size of build logs in bytes
 }
 
-func (h *Host) pruneExtension(ctx context.Context, tx pgx.Tx, name string, limits PruneLimits) (more bool, err error) {
+func (h *Host) callPruneHook(ctx context.Context, tx pgx.Tx, name string, limits PruneLimits) (more bool, err error) {
 	defer recoverAsError(&err)
 	for _, e := range h.extensions {
 		if e.Name == name && e.Prune != nil {

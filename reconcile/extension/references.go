@@ -11,20 +11,22 @@ import (
 
 // Reference names registry content that an extension depends on.
 type Reference struct {
-	// Repository is where the content must be, such as "modules/web". If it is empty, retention still keeps
-	// the digest in every repository, but a registry move does not check it.
+	// Repository is the registry repository that must hold the content, such as "modules/web". If it is
+	// empty, registry cleanup keeps the digest in every repository, but switching registries does not check
+	// that it was copied.
 	Repository string
 	Digest     string // "sha256:" and 64 hex digits
-	// Reason is one word under which retention plans count the content. Detail explains the dependency if a
-	// registry move finds the content missing, as in "pinned on n1". Both default to naming the extension.
+	// Reason is a one-word category, such as "declared", under which a registry cleanup counts the retained
+	// content. Detail, such as "pinned on n1", is shown if the content is missing when switching registries.
+	// Both default to naming the extension.
 	Reason, Detail string
 }
 
 var digestPattern = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // QueryReferences runs a query with the columns repository, text, reason and detail, and returns a
-// [Reference] for every digest in each text. The text may be a whole document, so that new fields are covered
-// automatically. The search runs in the database.
+// [Reference] for every digest that occurs in the text column. That column may hold a whole JSON document, so
+// that digests in fields added later are found too. The search runs in the database.
 func QueryReferences(ctx context.Context, q Queryer, sql string, args ...any) ([]Reference, error) {
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT repository, 'sha256:' || left(part, 64), reason, detail
@@ -36,14 +38,15 @@ WHERE part ~ '^[0-9a-f]{64}' ORDER BY 1, 2, 3, 4`, args...)
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[Reference])
 }
 
-// collectReferences fails if any hook does, because a partial list would let retention delete needed content.
+// collectReferences calls every extension's References hook. It fails if any hook does, because a partial
+// list would let registry cleanup delete needed content.
 func (h *Host) collectReferences(ctx context.Context, q Queryer) ([]Reference, error) {
 	var all []Reference
 	for _, e := range h.extensions {
 		if e.References == nil {
 			continue
 		}
-		references, err := h.referencesOf(ctx, q, e)
+		references, err := h.callReferencesHook(ctx, q, e)
 		if err != nil {
 			return nil, fmt.Errorf("list registry references of extension %s: %w", e.Name, err)
 		}
@@ -52,7 +55,7 @@ func (h *Host) collectReferences(ctx context.Context, q Queryer) ([]Reference, e
 	return all, nil
 }
 
-func (h *Host) referencesOf(ctx context.Context, q Queryer, e Extension) (out []Reference, err error) {
+func (h *Host) callReferencesHook(ctx context.Context, q Queryer, e Extension) (out []Reference, err error) {
 	defer recoverAsError(&err)
 	references, err := e.References(ctx, h.contexts[e.Name], q)
 	if err != nil {

@@ -29,17 +29,17 @@ var (
 type registration struct {
 	problems    []error
 	names       map[string]bool
-	routes      map[string]string // route to owner
-	reconcilers map[string]string // name to owner
+	routes      map[string]string // name of the extension that registered each API route
+	reconcilers map[string]string // name of the extension that registered each reconciler
 	actions     map[string]bool
-	kinds       map[string]string // command kind to owner
+	kinds       map[string]string // name of the extension that registered each host command kind
 	nodes       string            // the extension that sets Extension.Nodes
 	pools       string
-	providers   map[string]string // port to owner
+	providers   map[string]string // name of the extension that implements each field of Ports
 	ports       Ports
-	parts       map[string]string // kind:id@version to owner
+	parts       map[string]string // who registered each Part, keyed by kind:id@version
 	allParts    []Part
-	cli         map[string]string // command to owner
+	cli         map[string]string // name of the extension that registered each CLI subcommand
 	migrations  []store.Migration
 }
 
@@ -80,9 +80,9 @@ func (r *registration) checkExtensions(extensions []Extension) {
 		if e.Pools != nil {
 			r.setSoleProvider("the list of pools", &r.pools, e.Name)
 		}
-		r.checkParts("extension "+e.Name, e.Parts)
+		r.registerParts("extension "+e.Name, e.Parts)
 		r.checkCLI(e)
-		r.addPorts(e)
+		r.registerProvidedServices(e)
 	}
 	for _, e := range extensions {
 		for _, required := range e.Requires {
@@ -96,12 +96,12 @@ func (r *registration) checkExtensions(extensions []Extension) {
 	}
 }
 
-func (r *registration) setSoleProvider(feature string, owner *string, name string) {
-	if *owner != "" {
-		r.addProblem("extensions %s and %s both provide %s", *owner, name, feature)
+func (r *registration) setSoleProvider(feature string, currentProvider *string, extension string) {
+	if *currentProvider != "" {
+		r.addProblem("extensions %s and %s both provide %s", *currentProvider, extension, feature)
 		return
 	}
-	*owner = name
+	*currentProvider = extension
 }
 
 func (r *registration) checkName(e Extension) {

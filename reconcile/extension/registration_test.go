@@ -304,7 +304,8 @@ func TestRegistrationValidatesReconcilers(t *testing.T) {
 	}
 }
 
-// SQL comments are ignored, so they may mention now().
+// SQL must read the time with mesh_now(), which tests can control, instead of now(). The check ignores SQL
+// comments.
 func TestCoreSQLUsesMeshNow(t *testing.T) {
 	t.Parallel()
 	wall := regexp.MustCompile(`(?i)\b(now\(|current_timestamp|clock_timestamp\(|localtimestamp|transaction_timestamp\()`)

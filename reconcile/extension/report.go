@@ -30,7 +30,7 @@ func (h *Host) HandleReport(ctx context.Context, tx pgx.Tx, report schema.Report
 // runStatusHandler calls handler in a savepoint and logs its error.
 func (h *Host) runStatusHandler(ctx context.Context, extension string, handler StatusHandler, tx pgx.Tx, report schema.Report) error {
 	handlerErr, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error {
-		return handleStatus(ctx, h.contexts[extension], handler, savepoint, report)
+		return callStatusHandlerRecoveringPanic(ctx, h.contexts[extension], handler, savepoint, report)
 	})
 	if err != nil {
 		return fmt.Errorf("handle report of node %s: %w", report.Node, err)
@@ -57,7 +57,7 @@ func withSavepoint(ctx context.Context, tx pgx.Tx, fn func(savepoint pgx.Tx) err
 	return fnErr, err
 }
 
-func handleStatus(ctx context.Context, c *Context, handler StatusHandler, tx pgx.Tx, report schema.Report) (err error) {
+func callStatusHandlerRecoveringPanic(ctx context.Context, c *Context, handler StatusHandler, tx pgx.Tx, report schema.Report) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())

@@ -17,8 +17,9 @@ type Restore struct {
 	Manifests  []string  `json:"manifests"`  // digests of the module manifests whose artifacts were in the backup
 }
 
-// RecordRestore stores a restore and runs the host's AfterRestore hooks in tx. The hooks of extensions that
-// this host lacks run in [Host.Initialize] of the first host that has them.
+// RecordRestore records a restore from backup and runs the registered extensions' AfterRestore hooks in tx.
+// An extension that is not registered here, such as a plugin, has its hook run by [Host.Initialize] when a
+// controller that includes it first starts.
 func (h *Host) RecordRestore(ctx context.Context, tx pgx.Tx, restore Restore) error {
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.restores (epoch, details) VALUES ($1, $2) ON CONFLICT DO NOTHING`, restore.Epoch, restore)
 	if err != nil {

@@ -56,7 +56,7 @@ func (h *Host) selfCheck(ctx context.Context, e Extension) (findings []api.Findi
 	return e.SelfCheck(ctx, &c)
 }
 
-// findUndeclaredMethods reports methods that are missing from the method table. Plugins are exempt.
+// findUndeclaredMethods reports API methods that are missing from [Config.Table]. Plugins are exempt.
 func (h *Host) findUndeclaredMethods() []api.Finding {
 	findings := []api.Finding{}
 	if h.config.Table == nil {
@@ -85,7 +85,8 @@ func (h *Host) serverExtension() Extension {
 		Catalog: Catalog{Actions: []string{api.SystemSelfCheck.Action}},
 		API: func(*Context) []Method {
 			return []Method{
-				// Checks can be slow and open their own transactions, so the call has none.
+				// LongPoll runs the handler outside a transaction, because self-checks can be slow and open
+				// their own.
 				Handle(api.SystemSelfCheck, Options{LongPoll: true}, func(ctx context.Context, _ *MethodContext, _ api.None) (api.SelfCheck, error) {
 					return h.SelfCheck(ctx), nil
 				}),

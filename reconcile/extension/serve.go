@@ -36,7 +36,7 @@ type problem struct {
 }
 
 // Handler serves the API methods, /api/openapi.json, /metrics, /healthz (the process is running) and /readyz
-// (the host is ready and the database is reachable).
+// (all extensions have started and the database is reachable).
 func (h *Host) Handler(auth Authenticator) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
@@ -106,7 +106,7 @@ func (h *Host) serveMethod(w http.ResponseWriter, r *http.Request, auth Authenti
 		return
 	}
 	if open {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // an expired deadline would also cancel the call
+		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // clear the read deadline, whose expiry would cancel the running call
 		select {
 		case h.openSlots <- struct{}{}:
 			defer func() { <-h.openSlots }()
@@ -120,7 +120,7 @@ func (h *Host) serveMethod(w http.ResponseWriter, r *http.Request, auth Authenti
 		return
 	}
 	if file, ok := out.(api.File); ok {
-		h.writeFile(w, r, file)
+		h.streamFileResponse(w, r, file)
 		return
 	}
 	text, err := encodeJSON(out)
@@ -150,9 +150,9 @@ func (w deadlineWriter) Write(part []byte) (int, error) {
 	return w.ResponseWriter.Write(part)
 }
 
-// writeFile streams a file response. The status has already been sent when an error occurs, so it aborts the
+// streamFileResponse streams a file response. The status has already been sent when an error occurs, so it aborts the
 // connection to let the client detect the truncation.
-func (h *Host) writeFile(w http.ResponseWriter, r *http.Request, file api.File) {
+func (h *Host) streamFileResponse(w http.ResponseWriter, r *http.Request, file api.File) {
 	w.Header().Set("Content-Type", mediaTypeFile)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if err := file(r.Context(), deadlineWriter{w, h.fileTimeout}); err != nil {

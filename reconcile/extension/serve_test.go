@@ -86,7 +86,7 @@ func TestOnlyOpenMethodsSkipAuthentication(t *testing.T) {
 	}
 }
 
-// Many or slow requests to an open method must not delay authenticated calls.
+// Many or slow requests to an unauthenticated method must not delay authenticated calls.
 func TestOpenMethodsLimitConcurrencyAndReadTime(t *testing.T) {
 	t.Parallel()
 	entered, done := make(chan struct{}, 2*maxOpenCalls), make(chan struct{})
@@ -138,7 +138,7 @@ func TestStalledDownloadTimesOut(t *testing.T) {
 	h.fileTimeout = 50 * time.Millisecond
 	ended := make(chan error, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h.writeFile(w, r, func(_ context.Context, w io.Writer) error {
+		h.streamFileResponse(w, r, func(_ context.Context, w io.Writer) error {
 			for {
 				if _, err := w.Write(make([]byte, 1<<20)); err != nil {
 					ended <- err

@@ -13,7 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Ports are the services that extensions provide to each other. A port without a provider is nil.
+// Ports holds the service interfaces that extensions implement for each other. A field is nil if no extension
+// implements it.
 type Ports struct {
 	// Commands sends work to hosts.
 	Commands Commands
@@ -35,8 +36,9 @@ type Ports struct {
 	Workflows Workflows
 	// Usage is reserved for recording tenants' resource usage. No built-in extension provides or calls it.
 	Usage Usage
-	// Builds, Declarations, ModuleSecrets and Reservations are read-only. They serve extensions that the
-	// provider itself depends on, such as inventory, and that therefore must not read its tables.
+	// Builds, Declarations, ModuleSecrets and Reservations are read-only lookups. They let a lower-level
+	// extension, such as inventory, get data from an extension that depends on it without reading that
+	// extension's tables.
 	Builds        Builds
 	Declarations  Declarations
 	ModuleSecrets ModuleSecrets
@@ -54,10 +56,10 @@ type Commands interface {
 // Command is work for a node's host.
 type Command struct {
 	Node    string
-	Kind    string // registered by an extension
+	Kind    string // name of a command kind listed in some extension's CommandKinds
 	Payload any    // must match the kind's payload type
 	// Key is the idempotency key, generated if empty. If it starts with "<reconciler>:<key>:", that
-	// reconciler key is enqueued when the command expires or times out.
+	// reconciler is scheduled to run for <key> when the command expires or times out.
 	Key      string
 	By       string    // the requester
 	NotAfter time.Time // deadline for starting the command
@@ -97,7 +99,7 @@ type IAM interface {
 	// Decide returns an [api.Error] unless the caller may perform action on all the resources. Without
 	// resources, the caller needs an unscoped grant.
 	Decide(ctx context.Context, caller Caller, action string, resources ...Resource) error
-	// Who returns the operators that have unscoped permission for action. It reads in tx.
+	// Who returns the operators that may perform action on all resources. It queries the database through tx.
 	Who(ctx context.Context, tx pgx.Tx, action string) ([]string, error)
 }
 
@@ -113,7 +115,8 @@ type Capacity interface {
 	// stays pending. If admission is not nil (see [MethodContext.Admission]), scheduler plugins may reject
 	// the request; otherwise it counts as already admitted.
 	Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission) (api.Reservation, error)
-	// Release frees an allocation. Releasing the last allocation ends the reservation.
+	// Release frees a reservation's capacity on one node, identified by its allocation ID. Releasing the last
+	// allocation ends the reservation.
 	Release(ctx context.Context, tx pgx.Tx, allocation string) error
 	// Elsewhere reports where the modules placed on node would move if it were drained. Leave moves the given
 	// modules off the node, or all placed modules if modules is nil.
@@ -136,7 +139,7 @@ type Queryer interface {
 
 // Secret identifies a secret. Each extension has its own namespace.
 type Secret struct {
-	Store string // driver name; empty for the built-in store
+	Store string // ID of a [SecretStore] driver; empty for Mesh's built-in secret storage
 	Name  string
 }
 
@@ -183,14 +186,16 @@ type Registry interface {
 	CommandKind(name string) (command.Kind, bool)
 	// Parts returns the parts of a kind in registration order.
 	Parts(kind string) []Part
-	// Actions and ResourceTypes return the entries of all extensions' catalogs.
+	// Actions and ResourceTypes return the permissions and resource types that all extensions declare in
+	// their [Catalog].
 	Actions() []string
 	ResourceTypes() []string
 	CLI() []api.CLICommand
 }
 
-// addPorts registers the ports that e provides and reports duplicate providers.
-func (r *registration) addPorts(e Extension) {
+// registerProvidedServices records the service interfaces in e.Gives, and reports those that another
+// extension already implements.
+func (r *registration) registerProvidedServices(e Extension) {
 	provided, all := reflect.ValueOf(e.Gives), reflect.ValueOf(&r.ports).Elem()
 	for i := range provided.NumField() {
 		if provided.Field(i).IsNil() {

@@ -38,9 +38,9 @@ func (h *Host) builtInReconcilers() []Reconciler {
 // sinkTimeout limits one call to a sink.
 const sinkTimeout = 30 * time.Second
 
-// Feeder returns a reconciler that delivers new items of an ordered log to each sink. The periodic key
-// enqueues one key per sink, and each sink has its own cursor, so a slow or failing sink loses nothing and
-// does not block the others.
+// Feeder returns a reconciler that delivers new entries of an ordered log, such as events or audit records,
+// to each sink. Each sink has its own work queue key and its own position in the log, so a slow or failing
+// sink loses nothing and does not block the others.
 func Feeder[Item any, Sink ~func(context.Context, []Item) error](
 	name string, periodic Periodic, sinks map[string]Sink, read func(context.Context, pgx.Tx, Cursor, int) ([]Item, error), cursorOf func(Item) Cursor,
 ) Reconciler {
@@ -50,7 +50,7 @@ func Feeder[Item any, Sink ~func(context.Context, []Item) error](
 		}
 		sink, known := sinks[key]
 		if !known {
-			return Done, nil // enqueued by a controller version with different sinks
+			return Done, nil // the sink is not configured here; a controller with different sinks enqueued this key
 		}
 		var items []Item
 		err := run.Tx(ctx, func(tx pgx.Tx) error {

@@ -6,9 +6,9 @@ import (
 	"fmt"
 )
 
-// tenantDeleted calls every extension's TenantDeleted hook. That includes extensions that returned Done
+// runTenantDeletedHooks calls every extension's TenantDeleted hook. That includes extensions that returned Done
 // earlier, because they may have new rows. One failing hook does not stop the others.
-func (h *Host) tenantDeleted(ctx context.Context, tenant string) (string, error) {
+func (h *Host) runTenantDeletedHooks(ctx context.Context, tenant string) (string, error) {
 	outcome := Done
 	var failures []error
 	for _, e := range h.extensions {

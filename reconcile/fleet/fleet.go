@@ -96,13 +96,13 @@ func describeDrift(node api.Node, now time.Time) string {
 	return strings.Join(node.Drift, "; ")
 }
 
-func recordDrift(ctx context.Context, run *extension.Run, tx pgx.Tx, found map[string]string) error {
+func recordDrift(ctx context.Context, run *extension.Run, tx pgx.Tx, driftByNode map[string]string) error {
 	before, err := readDrift(ctx, tx)
 	if err != nil {
 		return err
 	}
 	for _, d := range before {
-		if _, still := found[d.Node]; still {
+		if _, still := driftByNode[d.Node]; still {
 			continue
 		}
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.fleet_drift WHERE node = $1`, d.Node); err != nil {
@@ -112,16 +112,16 @@ func recordDrift(ctx context.Context, run *extension.Run, tx pgx.Tx, found map[s
 			return err
 		}
 	}
-	for _, node := range slices.Sorted(maps.Keys(found)) {
+	for _, node := range slices.Sorted(maps.Keys(driftByNode)) {
 		changed, err := tx.Exec(ctx, `
-INSERT INTO mesh.fleet_drift AS f (node, what) VALUES ($1, left($2, 2000)) ON CONFLICT (node) DO UPDATE SET what = excluded.what WHERE f.what <> excluded.what`, node, found[node])
+INSERT INTO mesh.fleet_drift AS f (node, what) VALUES ($1, left($2, 2000)) ON CONFLICT (node) DO UPDATE SET what = excluded.what WHERE f.what <> excluded.what`, node, driftByNode[node])
 		if err != nil {
 			return fmt.Errorf("record drift of node %s: %w", node, err)
 		}
 		if changed.RowsAffected() == 0 {
 			continue
 		}
-		err = run.Events.Publish(ctx, tx, extension.Event{Type: "node.drifted", Subject: extension.Resource{Type: "node", ID: node}, Data: map[string]string{"what": found[node]}})
+		err = run.Events.Publish(ctx, tx, extension.Event{Type: "node.drifted", Subject: extension.Resource{Type: "node", ID: node}, Data: map[string]string{"what": driftByNode[node]}})
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ func (i *iam) Decide(ctx context.Context, caller extension.Caller, action string
 	if len(granted) == 0 || len(resources) == 0 {
 		return extension.Forbidden(caller, action, resources...)
 	}
-	known, err := loadProjection(ctx, i.host.Store, resources)
+	known, err := loadTenantsAndLabels(ctx, i.host.Store, resources)
 	if err != nil {
 		return err
 	}
@@ -96,9 +96,10 @@ SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN m
 	return all, nil
 }
 
-// loadProjection returns the tenant and labels of each resource. It omits resources that are pending or whose
-// tenant is pending, so that tenant and label scopes do not match them.
-func loadProjection(ctx context.Context, q queryer, resources []extension.Resource) (map[extension.Resource]extension.Projected, error) {
+// loadTenantsAndLabels returns the tenant and labels of each resource. It omits a resource if it or its
+// tenant is marked [extension.Projected.Pending], as a suspended tenant is, so that grants scoped to a tenant
+// or label do not match it.
+func loadTenantsAndLabels(ctx context.Context, q queryer, resources []extension.Resource) (map[extension.Resource]extension.Projected, error) {
 	types, ids := make([]string, len(resources)), make([]string, len(resources))
 	for i, r := range resources {
 		types[i], ids[i] = r.Type, r.ID

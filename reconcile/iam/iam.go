@@ -32,7 +32,7 @@ func Extension() extension.Extension {
 		Migrations: extension.Migrations(migrations, "iam"),
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
-			return i.methods()
+			return i.apiMethods()
 		},
 		Reconcilers: []extension.Reconciler{{
 			Name: "iam.reconcile", ShardBy: extension.ShardNone, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}},
@@ -40,7 +40,7 @@ func Extension() extension.Extension {
 				return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error { return run.Project(ctx, tx) })
 			},
 		}},
-		// Refresh the projection before the first request is authorised.
+		// Refresh the stored tenants and labels of all resources before the first request is authorised.
 		Start: func(ctx context.Context, c *extension.Context) error {
 			return c.Transact(ctx, func(tx pgx.Tx) error { return c.Project(ctx, tx) })
 		},
@@ -54,8 +54,8 @@ func Extension() extension.Extension {
 
 type iam struct{ host *extension.Context }
 
-// grantResources returns the operator and its grants as resources, so that the audit record lists both.
-func grantResources(operator string, grants ...api.Grant) []extension.Resource {
+// operatorAndGrantsAsResources returns the operator and its grants as resources, so that the audit record lists both.
+func operatorAndGrantsAsResources(operator string, grants ...api.Grant) []extension.Resource {
 	resources := []extension.Resource{{Type: "operator", ID: operator}}
 	for _, grant := range grants {
 		resources = append(resources, extension.Resource{Type: "role", ID: grant.String()})
@@ -63,20 +63,22 @@ func grantResources(operator string, grants ...api.Grant) []extension.Resource {
 	return resources
 }
 
-func newOperatorResources(in api.OperatorAddIn) []extension.Resource {
-	return grantResources(in.Name, in.Grants...)
+func auditResourcesForNewOperator(in api.OperatorAddIn) []extension.Resource {
+	return operatorAndGrantsAsResources(in.Name, in.Grants...)
 }
 
-func (i *iam) methods() []extension.Method {
+func (i *iam) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
-	granted := extension.OnAll(func(in api.OperatorGrantIn) []extension.Resource { return grantResources(in.Name, in.Grant) }, "operator", "role")
+	granted := extension.OnAll(func(in api.OperatorGrantIn) []extension.Resource {
+		return operatorAndGrantsAsResources(in.Name, in.Grant)
+	}, "operator", "role")
 	return []extension.Method{
 		extension.Handle(api.OperatorList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.OperatorListOut, error) {
 			operators, err := readOperators(ctx, c.Tx)
 			return api.OperatorListOut{Operators: operators}, err
 		}),
 		extension.Handle(api.OperatorAdd, extension.Options{
-			Secret: true, Resources: extension.OnAll(newOperatorResources, "operator", "role"), Validate: extension.Valid(checkOperator),
+			Secret: true, Resources: extension.OnAll(auditResourcesForNewOperator, "operator", "role"), Validate: extension.Valid(checkOperator),
 		}, i.addOperator),
 		extension.Handle(api.OperatorRenew, extension.Options{
 			Secret:    true,

@@ -26,7 +26,8 @@ type thingIn struct {
 
 var polish = api.Call[thingIn, api.None]{Group: "things", Method: "polish", Action: "mesh:things:polish", Kind: api.Mutation}
 
-// thingsExtension has one method, which is authorised against a tenant, a thing, both or neither.
+// thingsExtension returns a test extension with one API method. Depending on its input, the method is
+// authorised against a tenant, a resource of type "thing", both or neither.
 func thingsExtension() extension.Extension {
 	return extension.Extension{
 		Name: "things",
@@ -82,7 +83,7 @@ func mustCall[In, Out any](m *mesh, call api.Call[In, Out], in In) Out {
 	return out
 }
 
-// isAllowed reports whether host lets the holder of token call the polish method.
+// isAllowed reports whether the given controller lets the holder of token call the test API method "polish".
 func (m *mesh) isAllowed(host *extension.Host, token string, in thingIn) bool {
 	m.t.Helper()
 	request, err := http.NewRequestWithContext(m.t.Context(), http.MethodPost, "/", nil)
@@ -178,7 +179,7 @@ func TestExtensionChangesOnlyItsOwnProjectionRows(t *testing.T) {
 	m := newMesh(t)
 	mustCall(m, api.RolePut, api.Role{Name: "polisher", Actions: []string{polish.Action}})
 	token := mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "polisher", Scope: "tenant/a"}}}).Token
-	authz := m.Context().Authz // belongs to the built-in server extension
+	authz := m.Context().Authz // acts as the built-in "server" extension, which may change only its own rows
 	change := func(fn func(tx pgx.Tx) error) error {
 		return m.Context().Transact(t.Context(), fn)
 	}

@@ -129,8 +129,8 @@ func lockOperator(ctx context.Context, tx pgx.Tx, name string) ([]permission, er
 	return append(granted, direct), err
 }
 
-// checkCanModify returns an error if the named operator has a permission that the caller lacks.
-func (i *iam) checkCanModify(ctx context.Context, c *extension.MethodContext, name string) error {
+// checkCallerCanModifyOperator returns an error if the named operator has a permission that the caller lacks.
+func (i *iam) checkCallerCanModifyOperator(ctx context.Context, c *extension.MethodContext, name string) error {
 	permissions, err := lockOperator(ctx, c.Tx, name)
 	if err != nil || name == c.Caller.Name {
 		return err
@@ -145,7 +145,7 @@ func (i *iam) checkCanModify(ctx context.Context, c *extension.MethodContext, na
 
 // renewToken issues a new token and invalidates the old one.
 func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api.OperatorTokenIn) (api.OperatorToken, error) {
-	if err := i.checkCanModify(ctx, c, in.Name); err != nil {
+	if err := i.checkCallerCanModifyOperator(ctx, c, in.Name); err != nil {
 		return api.OperatorToken{}, err
 	}
 	out := newToken(c, in.Name, in.Days)
@@ -156,7 +156,7 @@ func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api
 }
 
 func (i *iam) removeOperator(ctx context.Context, c *extension.MethodContext, in api.OperatorRef) (api.None, error) {
-	if err := i.checkCanModify(ctx, c, in.Name); err != nil {
+	if err := i.checkCallerCanModifyOperator(ctx, c, in.Name); err != nil {
 		return api.None{}, err
 	}
 	if err := extension.RemoveOperator(ctx, c.Tx, in.Name); err != nil {

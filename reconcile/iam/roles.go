@@ -128,7 +128,7 @@ func (i *iam) removeRole(ctx context.Context, c *extension.MethodContext, in api
 	return api.None{}, nil
 }
 
-// checkCanGrant returns an error unless the caller has unscoped permission for every action of role.
+// checkCanGrant returns an error unless the caller itself may perform every action of role on all resources.
 func (i *iam) checkCanGrant(ctx context.Context, c *extension.MethodContext, role api.Role) error {
 	permissions, err := loadPermissions(ctx, c.Tx, c.Caller.Name)
 	if err != nil {

@@ -107,8 +107,8 @@ UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now() WHERE 
 		if err != nil {
 			return fmt.Errorf("mark silent nodes: %w", err)
 		}
-		// If most nodes are silent, the fault is probably in the control plane. Keep resetting their timers,
-		// so that they are not treated as lost before they can report again.
+		// If most nodes are silent, the fault is probably in the control plane. Keep resetting silent_since,
+		// so that their modules are not moved elsewhere before they can report again.
 		_, err = tx.Exec(ctx, `
 UPDATE mesh.node_health SET silent_since = mesh.mesh_now()
 WHERE silent AND (SELECT 2 * count(*) FILTER (WHERE silent) > count(*) FROM mesh.node_health)`)

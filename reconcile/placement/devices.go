@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// matches reports whether a device satisfies the request, regardless of whether it is free.
-func (d *DeviceRequest) matches(a *Atom) bool {
+// matchesDevice reports whether a device satisfies the request, regardless of whether it is free.
+func (d *DeviceRequest) matchesDevice(a *Atom) bool {
 	if a.Class != d.Class || a.Sharing != d.Sharing {
 		return false
 	}
@@ -33,7 +33,7 @@ func (p *planner) countDevices(n *Node) []deviceCount {
 	for i := range p.request.Devices {
 		d, t := &p.request.Devices[i], deviceCount{}
 		for j := range n.Atoms {
-			if a := &n.Atoms[j]; d.matches(a) {
+			if a := &n.Atoms[j]; d.matchesDevice(a) {
 				t.all++
 				if a.holderDuring(p.request.During) == "" {
 					t.free++
@@ -55,7 +55,7 @@ func (p *planner) describeDeviceShortage(n *Node, d *DeviceRequest, count device
 	}
 	var holders []string
 	for i := range n.Atoms {
-		if a := &n.Atoms[i]; d.matches(a) {
+		if a := &n.Atoms[i]; d.matchesDevice(a) {
 			if by := a.holderDuring(p.request.During); by != "" && !slices.Contains(holders, by) {
 				holders = append(holders, by)
 			}
@@ -78,12 +78,12 @@ func (p *planner) pickDevices(n *Node) ([]Atom, *Rejected) {
 		free := make([]Atom, 0, len(n.Atoms))
 		for i := range n.Atoms {
 			a := &n.Atoms[i]
-			if d.matches(a) && a.holderDuring(p.request.During) == "" && !slices.ContainsFunc(picked, func(b Atom) bool { return b.ID == a.ID }) {
+			if d.matchesDevice(a) && a.holderDuring(p.request.During) == "" && !slices.ContainsFunc(picked, func(b Atom) bool { return b.ID == a.ID }) {
 				free = append(free, *a)
 			}
 		}
 		slices.SortFunc(free, func(a, b Atom) int { return cmp.Compare(a.ID, b.ID) })
-		chosen, rejected := p.pickForRequest(n, d, free)
+		chosen, rejected := p.pickDevicesForRequest(n, d, free)
 		if rejected != nil {
 			return nil, rejected
 		}
@@ -92,9 +92,9 @@ func (p *planner) pickDevices(n *Node) ([]Atom, *Rejected) {
 	return picked, nil
 }
 
-// pickForRequest chooses free devices for one device request. It uses a plugin's picker if there is one, and
+// pickDevicesForRequest chooses free devices for one device request. It uses a plugin's picker if there is one, and
 // otherwise the first suitable devices.
-func (p *planner) pickForRequest(n *Node, d DeviceRequest, free []Atom) ([]Atom, *Rejected) {
+func (p *planner) pickDevicesForRequest(n *Node, d DeviceRequest, free []Atom) ([]Atom, *Rejected) {
 	for _, plugin := range p.plugins {
 		for _, picker := range plugin.hooks.PreferAllocation {
 			if picker.Class != d.Class {
@@ -114,14 +114,14 @@ func (p *planner) pickForRequest(n *Node, d DeviceRequest, free []Atom) ([]Atom,
 			if picked == nil {
 				continue
 			}
-			chosen, reason := checkPick(d, free, picked)
+			chosen, reason := checkPickedDevices(d, free, picked)
 			if reason != "" {
 				return nil, reject("", "%s", reason)
 			}
 			return chosen, nil
 		}
 	}
-	if chosen := firstLinkedSet(d, free); chosen != nil {
+	if chosen := findLinkedDevices(d, free); chosen != nil {
 		return chosen, nil
 	}
 	reason := fmt.Sprintf("no %d free %s", d.Count, d.Class)
@@ -131,9 +131,9 @@ func (p *planner) pickForRequest(n *Node, d DeviceRequest, free []Atom) ([]Atom,
 	return nil, &Rejected{Node: n.ID, Filter: FilterCapacity, Reason: reason}
 }
 
-// checkPick validates a picker's result. It returns the planner's own copies of the picked devices, or the
-// reason why the result is invalid.
-func checkPick(d DeviceRequest, free, picked []Atom) (chosen []Atom, reason string) {
+// checkPickedDevices validates the devices that a plugin picked. It returns the matching elements of free, or
+// the reason why the choice is invalid.
+func checkPickedDevices(d DeviceRequest, free, picked []Atom) (chosen []Atom, reason string) {
 	if len(picked) != d.Count {
 		return nil, fmt.Sprintf("picked %d %s instead of %d", len(picked), d.Class, d.Count)
 	}
@@ -146,7 +146,7 @@ func checkPick(d DeviceRequest, free, picked []Atom) (chosen []Atom, reason stri
 		if at < 0 {
 			return nil, "picked a " + d.Class + " that was not offered"
 		}
-		if link := d.requiredLink(); link != "" && !linkedToAll(free[at], chosen, link) {
+		if link := d.requiredLink(); link != "" && !isDeviceLinkedToAll(free[at], chosen, link) {
 			return nil, "picked " + d.Class + " that are not linked by " + link
 		}
 		chosen = append(chosen, free[at])
@@ -154,13 +154,14 @@ func checkPick(d DeviceRequest, free, picked []Atom) (chosen []Atom, reason stri
 	return chosen, ""
 }
 
-// requiredLink returns the kind of link that must connect the devices, or "" if none is required.
+// requiredLink returns the interconnect, such as "nvlink", that must join the requested devices, or "" if
+// none is required.
 func (d DeviceRequest) requiredLink() string {
 	link, _ := strings.CutSuffix(d.Topology, "-all")
 	return link
 }
 
-func linkedToAll(a Atom, others []Atom, link string) bool {
+func isDeviceLinkedToAll(a Atom, others []Atom, link string) bool {
 	for _, b := range others {
 		if !slices.Contains(a.Links[link], b.Name) || !slices.Contains(b.Links[link], a.Name) {
 			return false
@@ -169,13 +170,13 @@ func linkedToAll(a Atom, others []Atom, link string) bool {
 	return true
 }
 
-// maxLinkSearchSteps bounds the search for fully linked devices, which takes exponential time for some link
-// graphs.
+// maxLinkSearchSteps bounds the search for a set of devices that are all interconnected (by NVLink, for
+// example), which can take exponential time.
 const maxLinkSearchSteps = 10_000
 
-// firstLinkedSet returns the first d.Count free devices that have the required links, or nil if it finds
+// findLinkedDevices returns the first d.Count free devices that have the required links, or nil if it finds
 // none.
-func firstLinkedSet(d DeviceRequest, free []Atom) []Atom {
+func findLinkedDevices(d DeviceRequest, free []Atom) []Atom {
 	link := d.requiredLink()
 	if link == "" {
 		if len(free) < d.Count {
@@ -193,7 +194,7 @@ func firstLinkedSet(d DeviceRequest, free []Atom) []Atom {
 			if tried++; tried > maxLinkSearchSteps || len(chosen)+len(rest)-i < d.Count {
 				return nil
 			}
-			if linkedToAll(a, chosen, link) {
+			if isDeviceLinkedToAll(a, chosen, link) {
 				if found := search(append(chosen, a), rest[i+1:]); found != nil {
 					return found
 				}

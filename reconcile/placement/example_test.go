@@ -78,7 +78,7 @@ func TestGangCapLimitsAgents(t *testing.T) {
 		if apiErr := (*api.Error)(nil); errors.As(gangCap.Admit(t.Context(), r, placement.Admission{IdentityKind: c.kind}), &apiErr) {
 			got = apiErr.Code + ": " + apiErr.Message
 		}
-		expect(t, fmt.Sprintf("a gang of %d requested by an %s", c.size, c.kind), got, c.wantErr)
+		expectEqual(t, fmt.Sprintf("a gang of %d requested by an %s", c.size, c.kind), got, c.wantErr)
 	}
 }
 

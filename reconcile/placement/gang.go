@@ -6,9 +6,10 @@ import (
 	"slices"
 )
 
-// chooseGang chooses the best nodes for a gang. If Request.Topology is set, the nodes must share a value of
-// that label, and the group with the highest total score wins.
-func (p *planner) chooseGang(result *Result, nodes []*Node) {
+// chooseGang sets result.Chosen to the best nodes for a gang, a request that needs several nodes at once. If
+// Request.Topology names a label, the nodes must share its value, and the group with the highest total score
+// wins.
+func (p *planner) chooseGangNodes(result *Result, nodes []*Node) {
 	size := p.request.Gang.Size
 	groups := map[string][]Ranked{}
 	if p.request.Topology == "" {

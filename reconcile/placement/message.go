@@ -15,7 +15,7 @@ func (r Rejected) Words() string {
 	return r.Filter + ": " + r.Reason
 }
 
-// maxReasons limits the number of distinct reasons in a message.
+// maxReasons limits the number of distinct node rejection reasons that [Result.Unschedulable] lists.
 const maxReasons = 5
 
 // Unschedulable explains why no node was chosen, or returns "" if one was. The text is deterministic:

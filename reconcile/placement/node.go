@@ -12,18 +12,18 @@ type Node struct {
 	Labels       map[string]string `json:"labels,omitempty"`
 	Capabilities []string          `json:"capabilities,omitempty"`
 	Platform     string            `json:"platform,omitempty"` // os/arch
-	Closed       string            `json:"closed,omitempty"`   // why the node accepts nothing new, such as "cordoned"; empty if it does
+	Closed       string            `json:"closed,omitempty"`   // why the node refuses new reservations, such as "cordoned"; empty if it accepts them
 
-	Total Amounts `json:"total,omitzero"`  // zero amounts are unreported and not enforced
-	Used  Amounts `json:"used,omitzero"`   // sum of the active, open-ended bookings
-	Holds []Hold  `json:"holds,omitempty"` // sorted by start time
+	Total Amounts `json:"total,omitzero"`  // capacity; zero means that the node did not report the amount, so no limit applies
+	Used  Amounts `json:"used,omitzero"`   // sum of the bookings that have started and have no end time
+	Holds []Hold  `json:"holds,omitempty"` // time-limited, future and whole-node bookings, sorted by start time
 
 	Atoms  []Atom  `json:"atoms,omitempty"`  // devices, each booked exclusively
 	Claims []Claim `json:"claims,omitempty"` // claims of assigned modules and of reservations
 }
 
-// Hold is a booking that is not summed into Node.Used, because it has an end, starts in the future or covers
-// the whole node.
+// Hold is a booking of node capacity that has an end time, starts in the future or covers the whole node.
+// Such bookings are tracked individually; all others are only summed in Node.Used.
 type Hold struct {
 	Held
 	Amounts Amounts `json:"amounts,omitzero"`
@@ -36,7 +36,7 @@ type Atom struct {
 	Class      string              `json:"class"`
 	Name       string              `json:"name"` // unique per node and class, such as /dev/dri/renderD128
 	Attributes map[string]string   `json:"attributes,omitempty"`
-	Links      map[string][]string `json:"links,omitempty"` // names of linked atoms of the same class, by kind of link
+	Links      map[string][]string `json:"links,omitempty"` // names of connected devices of the same class, keyed by interconnect, such as "nvlink"
 	Sharing    string              `json:"sharing,omitempty"`
 	Held       []Held              `json:"held,omitempty"`
 }
@@ -71,8 +71,8 @@ func (a Atom) holderDuring(during During) string {
 	return ""
 }
 
-// candidateHolds returns the holds that start before d ends and may therefore overlap it.
-func (n *Node) candidateHolds(d During) []Hold {
+// possiblyOverlappingBookings returns the entries of n.Holds that start before the period d ends.
+func (n *Node) possiblyOverlappingBookings(d During) []Hold {
 	for i := range n.Holds {
 		if !d.To.IsZero() && !n.Holds[i].During.From.Before(d.To) {
 			return n.Holds[:i]
@@ -99,7 +99,7 @@ func (n *Node) usageAt(moment time.Time) Amounts {
 // peakUsage returns the highest booked amount of each resource in the given period.
 func (n *Node) peakUsage(during During) Amounts {
 	peak := n.usageAt(during.From)
-	for _, h := range n.candidateHolds(during) { // usage only rises when a hold starts
+	for _, h := range n.possiblyOverlappingBookings(during) { // usage can only rise at the start of a booking
 		if h.During.From.After(during.From) {
 			peak = peak.elementwiseMax(n.usageAt(h.During.From))
 		}
@@ -109,7 +109,7 @@ func (n *Node) peakUsage(during During) Amounts {
 
 // usageUpperBound returns a cheap upper bound of peakUsage.
 func (n *Node) usageUpperBound(during During) Amounts {
-	sum, holds := n.Used, n.candidateHolds(during)
+	sum, holds := n.Used, n.possiblyOverlappingBookings(during)
 	for i := range holds {
 		sum = sum.Plus(holds[i].Amounts)
 	}
@@ -166,8 +166,9 @@ func (n *Node) Take(h Hold, began bool) {
 	n.Holds = slices.Insert(n.Holds, at, h)
 }
 
-// Without returns a copy of the node without the bookings of the holder by. If the holder has no entry in
-// Holds, amounts is subtracted from Used.
+// Without returns a copy of the node in which the bookings of one holder, named by the argument by, are
+// released. Open-ended bookings are only summed in Used, so if the holder has no entry in Holds, amounts is
+// subtracted from Used.
 func (n *Node) Without(by string, amounts Amounts) *Node {
 	left := *n
 	isHolder := func(h Held) bool { return h.By == by }

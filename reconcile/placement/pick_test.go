@@ -37,15 +37,15 @@ func TestFirstNonNilPickerWins(t *testing.T) {
 		return nil
 	})
 	first := func(plugins ...placement.Plugin) int64 {
-		return fullPlan(gpuRequest(1, ""), nodes, plugins...).Chosen[0].Atoms[0].ID
+		return planEvaluatingAllNodes(gpuRequest(1, ""), nodes, plugins...).Chosen[0].Atoms[0].ID
 	}
-	expect(t, "without plugins", first(), 1)
-	expect(t, "all pickers return nil", first(never, pickerPlugin("p", "gpu", pickNothing)), 1)
-	expect(t, "only the second picker chooses", first(pickerPlugin("p", "gpu", pickNothing), pickerPlugin("q", "gpu", pickLastFree)), 4)
+	expectEqual(t, "without plugins", first(), 1)
+	expectEqual(t, "all pickers return nil", first(never, pickerPlugin("p", "gpu", pickNothing)), 1)
+	expectEqual(t, "only the second picker chooses", first(pickerPlugin("p", "gpu", pickNothing), pickerPlugin("q", "gpu", pickLastFree)), 4)
 	third := func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
 		return free[2:3]
 	}
-	expect(t, "both pickers choose", first(pickerPlugin("p", "gpu", third), pickerPlugin("q", "gpu", pickLastFree)), 3)
+	expectEqual(t, "both pickers choose", first(pickerPlugin("p", "gpu", third), pickerPlugin("q", "gpu", pickLastFree)), 3)
 
 	both := gpuRequest(1, "")
 	both.Devices = append(both.Devices, placement.DeviceRequest{Class: "gpu-slice", Count: 1})
@@ -54,8 +54,8 @@ func TestFirstNonNilPickerWins(t *testing.T) {
 		classes = append(classes, d.Class)
 		return nil
 	}
-	fullPlan(both, nodes, placement.Define(placement.Hooks{ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: note}, {Class: "gpu-slice", Pick: note}}}))
-	expect(t, "one plugin with two classes", classes, []string{"gpu", "gpu-slice"})
+	planEvaluatingAllNodes(both, nodes, placement.Define(placement.Hooks{ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: note}, {Class: "gpu-slice", Pick: note}}}))
+	expectEqual(t, "one plugin with two classes", classes, []string{"gpu", "gpu-slice"})
 }
 
 func TestInvalidPickRejectsOnlyThatNode(t *testing.T) {
@@ -82,14 +82,14 @@ func TestInvalidPickRejectsOnlyThatNode(t *testing.T) {
 		"the picker for gpu panicked": func(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom { panic("oops") },
 	} {
 		nodes := []*placement.Node{newNode("a", withGPUs(4, 1)), newNode("b", withGPUs(4, 5))}
-		result := fullPlan(gpuRequest(2, "nvlink-all"), nodes, pickerPlugin("faulty", "gpu", func(d placement.DeviceRequest, free []placement.Atom, n placement.NodeView) []placement.Atom {
+		result := planEvaluatingAllNodes(gpuRequest(2, "nvlink-all"), nodes, pickerPlugin("faulty", "gpu", func(d placement.DeviceRequest, free []placement.Atom, n placement.NodeView) []placement.Atom {
 			if n.ID() == "a" {
 				return wrong(d, free, n)
 			}
 			return nil
 		}))
-		expect(t, "rejection", rejectionOf(t, result, "a"), "faulty: "+reason)
-		expect(t, "chosen", nodeIDs(result.Chosen), []string{"b"})
+		expectEqual(t, "rejection", rejectionOf(t, result, "a"), "faulty: "+reason)
+		expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"b"})
 	}
 }
 
@@ -97,30 +97,31 @@ func TestHeldDevicesAreNotOffered(t *testing.T) {
 	t.Parallel()
 	nodes := []*placement.Node{newNode("a", withGPUs(3, 1))}
 	nodes[0].Atoms[0].Held = []placement.Held{{By: "trainer", During: fromNow}}
-	result := fullPlan(gpuRequest(1, ""), nodes, pickerPlugin("p", "gpu", func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
-		expect(t, "offered", len(free), 2)
+	result := planEvaluatingAllNodes(gpuRequest(1, ""), nodes, pickerPlugin("p", "gpu", func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
+		expectEqual(t, "offered", len(free), 2)
 		return []placement.Atom{nodes[0].Atoms[0]}
 	}))
-	expect(t, "rejection", rejectionOf(t, result, "a"), "p: picked a gpu that was not offered")
+	expectEqual(t, "rejection", rejectionOf(t, result, "a"), "p: picked a gpu that was not offered")
 }
 
 func TestPlanFindsLinkedDevices(t *testing.T) {
 	t.Parallel()
 	node := newNode("a", withGPUs(4, 1))
 	node.Atoms[0].Held = []placement.Held{{By: "x", During: fromNow}} // leaves device 2 without a free partner
-	result := fullPlan(gpuRequest(2, "nvlink-all"), []*placement.Node{node})
-	expect(t, "first device", result.Chosen[0].Atoms[0].ID, 3)
-	expect(t, "three linked devices",
-		rejectionOf(t, fullPlan(gpuRequest(3, "nvlink-all"), []*placement.Node{node}), "a"), "capacity: no 3 free gpu linked by nvlink")
+	result := planEvaluatingAllNodes(gpuRequest(2, "nvlink-all"), []*placement.Node{node})
+	expectEqual(t, "first device", result.Chosen[0].Atoms[0].ID, 3)
+	expectEqual(t, "three linked devices",
+		rejectionOf(t, planEvaluatingAllNodes(gpuRequest(3, "nvlink-all"), []*placement.Node{node}), "a"), "capacity: no 3 free gpu linked by nvlink")
 }
 
-// A request with a selector picks before a request that accepts any device.
+// A device request with an attribute selector must be served first, or a request that accepts any device
+// could take the device it needs.
 func TestSelectiveDeviceRequestPicksFirst(t *testing.T) {
 	t.Parallel()
 	r := gpuRequest(1, "")
 	r.Devices = append(r.Devices, placement.DeviceRequest{Class: "gpu", Count: 1, Selector: map[string]string{"slot": "0"}})
-	result := fullPlan(r, []*placement.Node{newNode("a", withGPUs(2, 1))})
-	expect(t, "chosen nodes", len(result.Chosen), 1)
+	result := planEvaluatingAllNodes(r, []*placement.Node{newNode("a", withGPUs(2, 1))})
+	expectEqual(t, "chosen nodes", len(result.Chosen), 1)
 }
 
 func TestDeviceShortageReasons(t *testing.T) {
@@ -133,6 +134,6 @@ func TestDeviceShortageReasons(t *testing.T) {
 		"capacity: gpu held by a, b, 2 more": gpuRequest(1, ""), "capacity: only 4 gpu": gpuRequest(5, ""),
 		"capacity: no tpu": newRequest(func(r *placement.Request) { r.Devices = []placement.DeviceRequest{{Class: "tpu", Count: 1}} }),
 	} {
-		expect(t, "rejection", rejectionOf(t, fullPlan(r, []*placement.Node{node}), "a"), reason)
+		expectEqual(t, "rejection", rejectionOf(t, planEvaluatingAllNodes(r, []*placement.Node{node}), "a"), reason)
 	}
 }

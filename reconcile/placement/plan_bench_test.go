@@ -32,7 +32,7 @@ func benchmarkShortlistAndFull(b *testing.B, name string, r placement.Request, n
 	}
 }
 
-// BenchmarkPlan plans one request on one core, with and without a shortlist.
+// BenchmarkPlan places one request on one core, evaluating either the top-scoring nodes or all nodes.
 func BenchmarkPlan(b *testing.B) {
 	for _, size := range []int{100, 1_000, 5_000, 10_000} {
 		nodes := newFleet(size, 4)
@@ -41,7 +41,8 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkPlanMany repeats one request on 5,000 nodes with cached rankings. Each plan replaces one node.
+// BenchmarkPlanMany repeats one request on 5,000 nodes with cached rankings. One node changes between calls
+// to Plan.
 func BenchmarkPlanMany(b *testing.B) {
 	nodes, options, at := newFleet(5000, 0), placement.Options{Surveys: &placement.Surveys{}}, map[string]int{}
 	for i, n := range nodes {

@@ -84,7 +84,7 @@ func rejectionOf(t *testing.T, r placement.Result, node string) string {
 	return ""
 }
 
-func expect[T any](t *testing.T, name string, got, want T) {
+func expectEqual[T any](t *testing.T, name string, got, want T) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %v, want %v", name, got, want)
@@ -101,7 +101,7 @@ func scorerPlugin(id string, weight *float64, score func(placement.NodeView) flo
 	}}})
 }
 
-func fullPlan(r placement.Request, nodes []*placement.Node, plugins ...placement.Plugin) placement.Result {
+func planEvaluatingAllNodes(r placement.Request, nodes []*placement.Node, plugins ...placement.Plugin) placement.Result {
 	return placement.Plan(r, nodes, placement.Options{Plugins: plugins, Full: true})
 }
 
@@ -120,26 +120,26 @@ func TestPluginsReceiveFullRequest(t *testing.T) {
 	t.Parallel()
 	var seen placement.Request
 	nodes := []*placement.Node{newNode("a", func(n *placement.Node) { withLabel("rack", "1")(n); withGPUs(1, 1)(n) })}
-	result := fullPlan(detailedRequest(), nodes, filterPlugin("record", func(r placement.Request, _ placement.NodeView) string { seen = r; return "" }))
-	expect(t, "request", seen, detailedRequest())
-	expect(t, "chosen", nodeIDs(result.Chosen), []string{"a"})
+	result := planEvaluatingAllNodes(detailedRequest(), nodes, filterPlugin("record", func(r placement.Request, _ placement.NodeView) string { seen = r; return "" }))
+	expectEqual(t, "request", seen, detailedRequest())
+	expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"a"})
 }
 
 func TestEndedHoldDoesNotBlockRequest(t *testing.T) {
 	t.Parallel()
 	full := placement.Hold{Held: placement.Held{By: "batch", During: placement.During{From: now.Add(-time.Hour), To: now.Add(time.Hour)}}, Amounts: placement.Amounts{CPU: 8000}}
 	nodes := []*placement.Node{newNode("a", func(n *placement.Node) { n.Holds = []placement.Hold{full} })}
-	expect(t, "during the hold", rejectionOf(t, fullPlan(newRequest(nil), nodes), "a"), "capacity: not enough cpu")
+	expectEqual(t, "during the hold", rejectionOf(t, planEvaluatingAllNodes(newRequest(nil), nodes), "a"), "capacity: not enough cpu")
 	later := newRequest(func(r *placement.Request) { r.During.From = now.Add(time.Hour) })
-	expect(t, "after the hold", nodeIDs(fullPlan(later, nodes).Chosen), []string{"a"})
+	expectEqual(t, "after the hold", nodeIDs(planEvaluatingAllNodes(later, nodes).Chosen), []string{"a"})
 }
 
 func TestExcludedNodesAreNeverChosen(t *testing.T) {
 	t.Parallel()
 	r := newRequest(func(r *placement.Request) { r.ExcludeNodes = []string{"a"} })
 	result := placement.Plan(r, []*placement.Node{newNode("a", nil)}, placement.Options{})
-	expect(t, "reason", rejectionOf(t, result, "a"), "excluded: in the exclude list")
-	expect(t, "chosen", len(result.Chosen), 0)
+	expectEqual(t, "reason", rejectionOf(t, result, "a"), "excluded: in the exclude list")
+	expectEqual(t, "chosen", len(result.Chosen), 0)
 }
 
 func TestLabelsMatchExactlyBeforePluginsRun(t *testing.T) {
@@ -149,12 +149,12 @@ func TestLabelsMatchExactlyBeforePluginsRun(t *testing.T) {
 		newNode("good", withLabel("zone", "a")), newNode("missing", nil), newNode("other-case", withLabel("zone", "A")), newNode("longer", withLabel("zone", "ab")),
 		newNode("other-key", withLabel("Zone", "a")),
 	}
-	result := fullPlan(newRequest(func(r *placement.Request) { r.NodeLabels = map[string]string{"zone": "a"} }), nodes,
+	result := planEvaluatingAllNodes(newRequest(func(r *placement.Request) { r.NodeLabels = map[string]string{"zone": "a"} }), nodes,
 		filterPlugin("record", func(_ placement.Request, n placement.NodeView) string { seen = append(seen, n.ID()); return "" }))
 	for _, node := range []string{"missing", "other-case", "longer", "other-key"} {
-		expect(t, node, rejectionOf(t, result, node), "labels: not zone=a")
+		expectEqual(t, node, rejectionOf(t, result, node), "labels: not zone=a")
 	}
-	expect(t, "nodes passed to the plugin", seen, []string{"good"})
+	expectEqual(t, "nodes passed to the plugin", seen, []string{"good"})
 }
 
 func TestHooksRunInOrderUntilRejection(t *testing.T) {
@@ -175,12 +175,12 @@ func TestHooksRunInOrderUntilRejection(t *testing.T) {
 		}}},
 	})
 	r := newRequest(func(r *placement.Request) { r.Devices = []placement.DeviceRequest{{Class: "gpu", Count: 1}} })
-	fullPlan(r, []*placement.Node{newNode("a", withGPUs(1, 1))}, plugin)
-	expect(t, "hooks for an accepted node", order, []string{"first", "second", "third", "pick", "score"})
+	planEvaluatingAllNodes(r, []*placement.Node{newNode("a", withGPUs(1, 1))}, plugin)
+	expectEqual(t, "hooks for an accepted node", order, []string{"first", "second", "third", "pick", "score"})
 	order = nil
-	result := fullPlan(r, []*placement.Node{newNode("a", func(n *placement.Node) { withGPUs(1, 1)(n); withLabel("refuse", "no")(n) })}, plugin)
-	expect(t, "hooks for a rejected node", order, []string{"first", "second"})
-	expect(t, "rejection", rejectionOf(t, result, "a"), "second: no")
+	result := planEvaluatingAllNodes(r, []*placement.Node{newNode("a", func(n *placement.Node) { withGPUs(1, 1)(n); withLabel("refuse", "no")(n) })}, plugin)
+	expectEqual(t, "hooks for a rejected node", order, []string{"first", "second"})
+	expectEqual(t, "rejection", rejectionOf(t, result, "a"), "second: no")
 
 	order = nil
 	for filter, mutate := range map[string]func(*placement.Node){
@@ -196,9 +196,9 @@ func TestHooksRunInOrderUntilRejection(t *testing.T) {
 		node := newNode("a", func(n *placement.Node) { withGPUs(1, 1)(n); n.Capabilities = []string{"kvm"}; mutate(n) })
 		strict := r
 		strict.Capabilities, strict.Claims, strict.Platforms = []string{"kvm"}, []string{"port 5432"}, []string{"linux/amd64"}
-		expect(t, "rejection", rejectionOf(t, fullPlan(strict, []*placement.Node{node}, plugin), "a"), filter)
+		expectEqual(t, "rejection", rejectionOf(t, planEvaluatingAllNodes(strict, []*placement.Node{node}, plugin), "a"), filter)
 	}
-	expect(t, "hooks called after a built-in rejection", len(order), 0)
+	expectEqual(t, "hooks called after a built-in rejection", len(order), 0)
 }
 
 func TestUnschedulableSummarisesReasons(t *testing.T) {
@@ -219,10 +219,10 @@ func TestUnschedulableSummarisesReasons(t *testing.T) {
 		return ""
 	})
 	result := placement.Plan(r, nodes, placement.Options{Plugins: []placement.Plugin{rack}})
-	expect(t, "message", result.Unschedulable(), "no node fits (12 nodes): 7 × rack-a: under repair, 5 × claims: port 5432 held by postgres")
-	expect(t, "one node",
+	expectEqual(t, "message", result.Unschedulable(), "no node fits (12 nodes): 7 × rack-a: under repair, 5 × claims: port 5432 held by postgres")
+	expectEqual(t, "one node",
 		placement.Plan(r, nodes[11:], placement.Options{}).Unschedulable(), "no node fits (1 node): 1 × claims: port 5432 held by postgres")
-	expect(t, "no nodes", placement.Plan(r, nil, placement.Options{}).Unschedulable(), "no node fits (0 nodes)")
+	expectEqual(t, "no nodes", placement.Plan(r, nil, placement.Options{}).Unschedulable(), "no node fits (0 nodes)")
 	for i, n := range nodes {
 		n.Closed = "reason " + strings.Repeat("x", i)
 	}
@@ -234,7 +234,7 @@ func TestUnschedulableSummarisesReasons(t *testing.T) {
 func TestEmptyPluginChangesNothing(t *testing.T) {
 	t.Parallel()
 	nodes := newNodes(20)
-	expect(t, "plan", fullPlan(newRequest(nil), nodes, placement.Define(placement.Hooks{ID: "idle"})), fullPlan(newRequest(nil), nodes))
+	expectEqual(t, "plan", planEvaluatingAllNodes(newRequest(nil), nodes, placement.Define(placement.Hooks{ID: "idle"})), planEvaluatingAllNodes(newRequest(nil), nodes))
 }
 
 func TestResultUsesFilterAndScorerIDs(t *testing.T) {
@@ -248,14 +248,14 @@ func TestResultUsesFilterAndScorerIDs(t *testing.T) {
 			return ""
 		}
 	}
-	result := fullPlan(newRequest(nil), []*placement.Node{newNode("a", nil), newNode("b", nil), newNode("c", nil)}, placement.Define(placement.Hooks{
+	result := planEvaluatingAllNodes(newRequest(nil), []*placement.Node{newNode("a", nil), newNode("b", nil), newNode("c", nil)}, placement.Define(placement.Hooks{
 		ID:      "p",
 		Filters: []placement.Filter{{ID: "p.a", Filter: refuses("a")}, {ID: "p.b", Filter: refuses("b")}},
 		Scorers: []placement.Scorer{{ID: "p.x", Score: one}, {ID: "p.y", Score: one}, {ID: "p.z", Score: one}},
 	}))
-	expect(t, "a", rejectionOf(t, result, "a"), "p.a: no")
-	expect(t, "b", rejectionOf(t, result, "b"), "p.b: no")
-	expect(t, "scores", slices.Sorted(maps.Keys(result.Ranked[0].Scores)), []string{"binpack", "p.x", "p.y", "p.z", "spread"})
+	expectEqual(t, "a", rejectionOf(t, result, "a"), "p.a: no")
+	expectEqual(t, "b", rejectionOf(t, result, "b"), "p.b: no")
+	expectEqual(t, "scores", slices.Sorted(maps.Keys(result.Ranked[0].Scores)), []string{"binpack", "p.x", "p.y", "p.z", "spread"})
 }
 
 func TestDefineCopiesHooks(t *testing.T) {
@@ -268,12 +268,12 @@ func TestDefineCopiesHooks(t *testing.T) {
 	}
 	plugin := placement.Define(hooks)
 	nodes := []*placement.Node{newNode("a", withGPUs(3, 1))}
-	before := fullPlan(gpuRequest(1, ""), nodes, plugin)
+	before := planEvaluatingAllNodes(gpuRequest(1, ""), nodes, plugin)
 	hooks.Filters[0] = placement.Filter{ID: "refuse", Filter: func(placement.Request, placement.NodeView) string { return "no" }}
 	*hooks.Scorers[0].Weight = 100
 	hooks.Scorers[0].ID = "other"
 	hooks.PreferAllocation[0].Pick = pickNothing
-	expect(t, "plan after the hooks were altered", fullPlan(gpuRequest(1, ""), nodes, plugin), before)
+	expectEqual(t, "plan after the hooks were altered", planEvaluatingAllNodes(gpuRequest(1, ""), nodes, plugin), before)
 }
 
 func TestHooksCannotMutateInputs(t *testing.T) {
@@ -290,7 +290,7 @@ func TestHooksCannotMutateInputs(t *testing.T) {
 		return []*placement.Node{newNode("a", func(n *placement.Node) { withLabel("rack", "1")(n); withGPUs(2, 1)(n); n.Capabilities = []string{"x"} })}
 	}
 	nodes, r := fresh(), detailedRequest()
-	result := fullPlan(r, nodes, placement.Define(placement.Hooks{
+	result := planEvaluatingAllNodes(r, nodes, placement.Define(placement.Hooks{
 		ID: "mutator",
 		Filters: []placement.Filter{{ID: "f", Filter: func(r placement.Request, n placement.NodeView) string {
 			mutate(r, n)
@@ -303,9 +303,9 @@ func TestHooksCannotMutateInputs(t *testing.T) {
 			return free[:1]
 		}}},
 	}))
-	expect(t, "request", r, detailedRequest())
-	expect(t, "nodes", nodes, fresh())
-	expect(t, "booked", result.Chosen[0].Atoms[0].Name, "/dev/gpu0")
+	expectEqual(t, "request", r, detailedRequest())
+	expectEqual(t, "nodes", nodes, fresh())
+	expectEqual(t, "booked", result.Chosen[0].Atoms[0].Name, "/dev/gpu0")
 }
 
 func TestPlanReplaysFromJSON(t *testing.T) {
@@ -329,7 +329,7 @@ func TestPlanReplaysFromJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	slices.Reverse(decoded.Nodes)
-	expect(t, "replay",
+	expectEqual(t, "replay",
 		placement.Plan(decoded.Request, decoded.Nodes, decoded.Options), placement.Plan(original.Request, original.Nodes, original.Options))
 }
 
@@ -339,37 +339,37 @@ func TestPlanAppliesPluginFiltersAndScores(t *testing.T) {
 		newNode("a", nil), newNode("b", withLabel("power-tier", "low")), newNode("c", withLabel("power-tier", "draining")),
 	}
 	result := placement.Plan(newRequest(nil), nodes, placement.Options{Plugins: []placement.Plugin{powerTier}, Weights: map[string]float64{"spread": 2}})
-	expect(t, "ranked", nodeIDs(result.Ranked), []string{"b", "a"})
+	expectEqual(t, "ranked", nodeIDs(result.Ranked), []string{"b", "a"})
 	best := result.Ranked[0]
-	expect(t, "score", best.Scores["power-tier.low"], 1)
-	expect(t, "total", best.Total, 1*best.Scores["binpack"]+0.5*1+2*best.Scores["spread"])
-	expect(t, "draining", rejectionOf(t, result, "c"), "power-tier.no-drain: rack is draining")
-	expect(t, "all are ranked or rejected", len(result.Ranked)+len(result.Rejected), len(nodes))
+	expectEqual(t, "score", best.Scores["power-tier.low"], 1)
+	expectEqual(t, "total", best.Total, 1*best.Scores["binpack"]+0.5*1+2*best.Scores["spread"])
+	expectEqual(t, "draining", rejectionOf(t, result, "c"), "power-tier.no-drain: rack is draining")
+	expectEqual(t, "all are ranked or rejected", len(result.Ranked)+len(result.Rejected), len(nodes))
 }
 
 func TestZeroScoreDoesNotRejectNode(t *testing.T) {
 	t.Parallel()
-	expect(t, "chosen", len(fullPlan(newRequest(nil), newNodes(3), powerTier).Chosen), 1)
+	expectEqual(t, "chosen", len(planEvaluatingAllNodes(newRequest(nil), newNodes(3), powerTier).Chosen), 1)
 }
 
 func TestZeroWeightDisablesPluginScorer(t *testing.T) {
 	t.Parallel()
 	nodes := []*placement.Node{newNode("a", nil), newNode("b", withLabel("power-tier", "low"))}
 	low := placement.Plan(newRequest(nil), nodes, placement.Options{Plugins: []placement.Plugin{powerTier}, TopN: 1})
-	expect(t, "with the plugin", nodeIDs(low.Chosen), []string{"b"})
+	expectEqual(t, "with the plugin", nodeIDs(low.Chosen), []string{"b"})
 	off := placement.Plan(newRequest(nil), nodes, placement.Options{Plugins: []placement.Plugin{powerTier}, Weights: map[string]float64{"power-tier.low": 0}, TopN: 1})
-	expect(t, "with weight 0", nodeIDs(off.Chosen), []string{"a"})
+	expectEqual(t, "with weight 0", nodeIDs(off.Chosen), []string{"a"})
 }
 
 func TestImageCachedScorer(t *testing.T) {
 	t.Parallel()
 	r := newRequest(func(r *placement.Request) { r.Images = []string{"sha256:1"} })
 	result := placement.Plan(r, newNodes(2), placement.Options{Cached: map[string]bool{"n0001": true}})
-	expect(t, "ranked", nodeIDs(result.Ranked), []string{"n0001", "n0000"})
+	expectEqual(t, "ranked", nodeIDs(result.Ranked), []string{"n0001", "n0000"})
 	for i, cached := range []float64{1, 0} {
-		expect(t, "image-cached", result.Ranked[i].Scores["image-cached"], cached)
+		expectEqual(t, "image-cached", result.Ranked[i].Scores["image-cached"], cached)
 	}
-	expect(t, "binpack", result.Ranked[0].Scores["binpack"], result.Ranked[1].Scores["binpack"])
+	expectEqual(t, "binpack", result.Ranked[0].Scores["binpack"], result.Ranked[1].Scores["binpack"])
 	without := placement.Plan(newRequest(nil), newNodes(2), placement.Options{Cached: map[string]bool{"n0001": true}})
 	if _, scored := without.Ranked[0].Scores["image-cached"]; scored {
 		t.Error("request without images has an image-cached score")
@@ -404,7 +404,7 @@ func TestShortlistEligibilityAndSize(t *testing.T) {
 		}}, 1000},
 	} {
 		result := placement.Plan(newRequest(c.change), nodes, c.options)
-		expect(t, name, result.Planned, c.planned)
+		expectEqual(t, name, result.Planned, c.planned)
 		if len(result.Chosen) == 0 {
 			t.Errorf("%s: nothing chosen: %s", name, result.Unschedulable())
 		}
@@ -416,7 +416,7 @@ func TestShortlistEligibilityAndSize(t *testing.T) {
 		return ""
 	})
 	result := placement.Plan(newRequest(nil), nodes, placement.Options{Plugins: []placement.Plugin{last}, TopN: 1})
-	expect(t, "chosen after the first shortlist is rejected", nodeIDs(result.Chosen), []string{"n0990"})
+	expectEqual(t, "chosen after the first shortlist is rejected", nodeIDs(result.Chosen), []string{"n0990"})
 }
 
 func TestGangRespectsSizeAndTopology(t *testing.T) {
@@ -429,10 +429,10 @@ func TestGangRespectsSizeAndTopology(t *testing.T) {
 	gang := func(size int, topology string) placement.Request {
 		return newRequest(func(r *placement.Request) { r.Gang, r.Topology = &placement.Gang{Size: size}, topology })
 	}
-	expect(t, "three in one rack", nodeIDs(fullPlan(gang(3, "rack"), nodes).Chosen), []string{"n0003", "n0004", "n0005"})
-	expect(t, "five anywhere", len(fullPlan(gang(5, ""), nodes).Chosen), 5)
-	expect(t, "unknown topology label", fullPlan(gang(2, "row"), nodes).Unschedulable(), "only nodes without a label row fit (6 nodes): 1 × cordoned")
-	expect(t, "four in one rack", fullPlan(gang(4, "rack"), nodes).Unschedulable(), "only 3 of 4 nodes fit with one rack (6 nodes): 1 × cordoned")
+	expectEqual(t, "three in one rack", nodeIDs(planEvaluatingAllNodes(gang(3, "rack"), nodes).Chosen), []string{"n0003", "n0004", "n0005"})
+	expectEqual(t, "five anywhere", len(planEvaluatingAllNodes(gang(5, ""), nodes).Chosen), 5)
+	expectEqual(t, "unknown topology label", planEvaluatingAllNodes(gang(2, "row"), nodes).Unschedulable(), "only nodes without a label row fit (6 nodes): 1 × cordoned")
+	expectEqual(t, "four in one rack", planEvaluatingAllNodes(gang(4, "rack"), nodes).Unschedulable(), "only 3 of 4 nodes fit with one rack (6 nodes): 1 × cordoned")
 }
 
 func TestApartSpreadsReplicas(t *testing.T) {
@@ -449,8 +449,8 @@ func TestApartSpreadsReplicas(t *testing.T) {
 		}
 	}
 	r.Peers = []string{"n0000", "n0001", "n0002", "n0005"}
-	expect(t, "rejection of a peer", rejectionOf(t, fullPlan(r, nodes), "n0000"), "excluded: already has the module")
-	expect(t, "ranking with four peers", nodeIDs(fullPlan(r, nodes).Ranked), []string{"n0003", "n0004"})
+	expectEqual(t, "rejection of a peer", rejectionOf(t, planEvaluatingAllNodes(r, nodes), "n0000"), "excluded: already has the module")
+	expectEqual(t, "ranking with four peers", nodeIDs(planEvaluatingAllNodes(r, nodes).Ranked), []string{"n0003", "n0004"})
 }
 
 func TestWholeNodeIsExclusive(t *testing.T) {
@@ -463,24 +463,24 @@ func TestWholeNodeIsExclusive(t *testing.T) {
 		newNode("c", func(n *placement.Node) { withGPUs(2, 1)(n); n.Atoms[1].Held = []placement.Held{held("trainer")} }),
 		newNode("d", withGPUs(2, 3)),
 	}
-	result := fullPlan(whole, nodes)
-	expect(t, "chosen", nodeIDs(result.Chosen), []string{"d"})
-	expect(t, "devices", len(result.Chosen[0].Atoms), 2)
-	expect(t, "c", rejectionOf(t, result, "c"), "capacity: held by trainer")
+	result := planEvaluatingAllNodes(whole, nodes)
+	expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"d"})
+	expectEqual(t, "devices", len(result.Chosen[0].Atoms), 2)
+	expectEqual(t, "c", rejectionOf(t, result, "c"), "capacity: held by trainer")
 	nodes[3].Holds = []placement.Hold{{Held: held("r9"), Whole: true}}
-	expect(t, "rejection of a fully reserved node", rejectionOf(t, fullPlan(newRequest(nil), nodes), "d"), "capacity: held by r9")
+	expectEqual(t, "rejection of a fully reserved node", rejectionOf(t, planEvaluatingAllNodes(newRequest(nil), nodes), "d"), "capacity: held by r9")
 }
 
 func TestNonFiniteScoreRejectsNode(t *testing.T) {
 	t.Parallel()
 	for _, score := range []float64{math.NaN(), math.Inf(1), math.Inf(-1)} {
-		result := fullPlan(newRequest(nil), newNodes(2), scorerPlugin("s", nil, func(n placement.NodeView) float64 {
+		result := planEvaluatingAllNodes(newRequest(nil), newNodes(2), scorerPlugin("s", nil, func(n placement.NodeView) float64 {
 			if n.ID() == "n0000" {
 				return score
 			}
 			return 1
 		}))
-		expect(t, "rejection", rejectionOf(t, result, "n0000"), fmt.Sprintf("s: invalid score %v", score))
-		expect(t, "chosen", nodeIDs(result.Chosen), []string{"n0001"})
+		expectEqual(t, "rejection", rejectionOf(t, result, "n0000"), fmt.Sprintf("s: invalid score %v", score))
+		expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"n0001"})
 	}
 }

@@ -44,19 +44,20 @@ type planner struct {
 	full         bool
 	cached       map[string]bool
 
-	survey       *survey           // cached ranking for equivalent requests; may be nil
+	survey       *cachedRanking    // cached ranking for equivalent requests; may be nil
 	excluded     map[string]string // excluded nodes, with the reason
 	labels       []requiredLabel
-	peersByLabel map[string]int // number of peers for each value of the Apart label
+	peersByLabel map[string]int // number of existing replicas for each value of the label named by Request.Apart
 	counted      *Node          // the node that deviceCounts describes
 	deviceCounts []deviceCount
-	devices      []DeviceRequest // sorted so that the most selective request picks first
+	devices      []DeviceRequest // sorted so that requests with more selector attributes get their devices first
 }
 
 // requiredLabel is a label that a node must have, with a precomputed rejection reason.
 type requiredLabel struct{ key, value, reason string }
 
-// scorer is a weighted scoring function. Fullness is passed in because several scorers use it.
+// scorer is a weighted function that scores a node. It receives the node's utilisation (fullness) as an
+// argument, so that it is computed once for all scorers.
 type scorer struct {
 	id     string
 	weight float64
@@ -98,10 +99,11 @@ func newPlanner(request Request, nodes []*Node, options Options) *planner {
 	p.devices = slices.Clone(request.Devices)
 	slices.SortStableFunc(p.devices, func(a, b DeviceRequest) int { return cmp.Compare(len(b.Selector), len(a.Selector)) })
 	p.initScorers(options.Weights)
-	// Skip the ranking cache for short lists, which are cheap to scan and often just a gang's nodes. Also
-	// skip it for requests with images, whose scores can change while the nodes do not.
-	if options.Surveys != nil && p.canShortlist() && len(nodes) > Shortlisted && len(request.Images) == 0 {
-		p.survey = options.Surveys.forRequest(request, p.weights())
+	// Skip the ranking cache for short node lists, which are cheap to scan and often hold only the nodes of
+	// one reservation. Also skip it for requests with images, whose image-cached score can change while the
+	// Node values do not.
+	if options.Surveys != nil && p.canShortlistNodes() && len(nodes) > Shortlisted && len(request.Images) == 0 {
+		p.survey = options.Surveys.rankingForRequest(request, p.scorerWeights())
 	}
 	return p
 }
@@ -146,7 +148,7 @@ func (p *planner) initScorers(weights map[string]float64) {
 	}
 }
 
-func (p *planner) weights() map[string]float64 {
+func (p *planner) scorerWeights() map[string]float64 {
 	weights := make(map[string]float64, len(p.scorers))
 	for _, s := range p.scorers {
 		weights[s.id] = s.weight
@@ -154,8 +156,9 @@ func (p *planner) weights() map[string]float64 {
 	return weights
 }
 
-// peerCount returns the number of peers that share n's value of the Apart label.
-func (p *planner) peerCount(n *Node) int {
+// replicasInSpreadGroup counts the module's existing replicas on nodes that have the same value as n for the
+// label named by Request.Apart.
+func (p *planner) replicasInSpreadGroup(n *Node) int {
 	if p.peersByLabel == nil {
 		return 0
 	}
@@ -165,16 +168,17 @@ func (p *planner) peerCount(n *Node) int {
 // totalScore returns the weighted sum of scores. It adds them in ID order, because floating-point sums depend
 // on the order.
 func (p *planner) totalScore(n *Node) (total float64) {
-	fullness := p.fullness(n)
+	fullness := p.utilisationAfterPlacement(n)
 	for _, s := range p.scorers {
 		total += s.weight * s.score(n, fullness)
 	}
 	return total
 }
 
-// fullness returns the node's utilisation, from 0 to 1, at the request's start time if it were placed there.
-// It averages over the reported amounts and the requested device classes.
-func (p *planner) fullness(n *Node) float64 {
+// utilisationAfterPlacement returns how full n would be, from 0 to 1, at the request's start time if the
+// request were placed on it. It averages over CPU, memory and disk, where reported, and the requested device
+// classes.
+func (p *planner) utilisationAfterPlacement(n *Node) float64 {
 	sum, parts := 0.0, 0.0
 	amounts := n.usageAt(p.request.During.From).Plus(p.request.Resources).toArray()
 	for i, total := range n.Total.toArray() {
@@ -209,12 +213,12 @@ func (p *planner) evaluateNode(n *Node) (Ranked, *Rejected) {
 			}
 		}
 	}
-	ranked := Ranked{Node: n.ID, Peers: p.peerCount(n), Scores: make(map[string]float64, len(p.scorers))}
+	ranked := Ranked{Node: n.ID, Peers: p.replicasInSpreadGroup(n), Scores: make(map[string]float64, len(p.scorers))}
 	var rejected *Rejected
 	if ranked.Atoms, rejected = p.pickDevices(n); rejected != nil {
 		return Ranked{}, rejected
 	}
-	fullness := p.fullness(n)
+	fullness := p.utilisationAfterPlacement(n)
 	for _, s := range p.scorers {
 		score, panicked := callPlugin(func() float64 { return s.score(n, fullness) })
 		if panicked != "" {
@@ -230,10 +234,10 @@ func (p *planner) evaluateNode(n *Node) (Ranked, *Rejected) {
 }
 
 // callPlugin runs a plugin hook. If the hook panics, it returns the panic message.
-func callPlugin[T any](call func() T) (result T, panicked string) {
+func callPlugin[T any](call func() T) (result T, panicMessage string) {
 	defer func() {
 		if r := recover(); r != nil {
-			panicked = fmt.Sprint(r)
+			panicMessage = fmt.Sprint(r)
 		}
 	}()
 	return call(), ""
@@ -248,14 +252,14 @@ func (p *planner) runBuiltInFilters(n *Node) (filter, reason string) {
 	return p.checkRequirements(n)
 }
 
-// fits reports whether n passes checkRequirements.
-func (p *planner) fits(n *Node) bool {
+// requestFitsNode reports whether n passes checkRequirements.
+func (p *planner) requestFitsNode(n *Node) bool {
 	filter, _ := p.checkRequirements(n)
 	return filter == ""
 }
 
-// checkRequirements runs the built-in filters that depend only on the requested resources and period, which
-// is all except the exclusion list.
+// checkRequirements runs every built-in filter except the list of excluded nodes. It returns the first filter
+// that rejects n and the reason, or empty strings.
 func (p *planner) checkRequirements(n *Node) (filter, reason string) {
 	r := &p.request
 	for _, label := range p.labels {
@@ -282,16 +286,16 @@ func (p *planner) checkRequirements(n *Node) (filter, reason string) {
 			return FilterClaims, claim.Name + " held by " + claim.By
 		}
 	}
-	if reason := p.checkCapacity(n); reason != "" {
+	if reason := p.describeCapacityShortage(n); reason != "" {
 		return FilterCapacity, reason
 	}
 	return "", ""
 }
 
-// checkCapacity returns the reason why n has no room for the request, or "" if it has.
-func (p *planner) checkCapacity(n *Node) string {
+// describeCapacityShortage returns the reason why n has no room for the request, or "" if it has.
+func (p *planner) describeCapacityShortage(n *Node) string {
 	r := &p.request
-	holds := n.candidateHolds(r.During)
+	holds := n.possiblyOverlappingBookings(r.During)
 	for i := range holds {
 		if h := &holds[i]; (h.Whole || r.WholeNode) && h.During.Overlaps(r.During) {
 			return "held by " + h.By
@@ -312,8 +316,8 @@ func (p *planner) checkCapacity(n *Node) string {
 			return "in use"
 		}
 	}
-	if resource := r.Resources.firstShortage(n.usageUpperBound(r.During), n.Total); resource != "" {
-		if resource = r.Resources.firstShortage(n.peakUsage(r.During), n.Total); resource != "" {
+	if resource := r.Resources.firstInsufficientResource(n.usageUpperBound(r.During), n.Total); resource != "" {
+		if resource = r.Resources.firstInsufficientResource(n.peakUsage(r.During), n.Total); resource != "" {
 			return "not enough " + resource
 		}
 	}

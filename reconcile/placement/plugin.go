@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Hooks defines a plugin. Only ID is required. Filters, scorers and pickers must not block, and must return
-// the same result for the same request and node.
+// Hooks holds the callbacks of a scheduler plugin. Only ID is required. Filters, scorers and device pickers
+// must not block, and must return the same result for the same request and node.
 type Hooks struct {
 	ID string
 	// Admit returns an error to reject a request. It is called once, during the requester's transaction, and
@@ -26,9 +26,9 @@ type Admission struct {
 	IdentityKind string
 	SessionKind  string
 	Agent        string // the extension acting on behalf of Identity, if any
-	Delegation   string // the delegation chain, such as "anna through widgets"
+	Delegation   string // for example "anna through widgets" if the extension widgets acts for the operator anna
 	Action       string
-	Resource     string // for example module/web
+	Resource     string // object that the action was authorised on, such as module/web
 }
 
 // The kinds of identity in an [Admission].

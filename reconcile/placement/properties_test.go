@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-func drawDuring(t *rapid.T) placement.During {
+func drawRandomPeriod(t *rapid.T) placement.During {
 	d := placement.During{From: now.Add(time.Duration(rapid.IntRange(-3, 3).Draw(t, "from")) * time.Hour)}
 	if hours := rapid.IntRange(0, 4).Draw(t, "hours"); hours > 0 {
 		d.To = d.From.Add(time.Duration(hours) * time.Hour)
@@ -22,9 +22,9 @@ func drawDuring(t *rapid.T) placement.During {
 	return d
 }
 
-func drawNode(t *rapid.T, i int) *placement.Node {
+func drawRandomNode(t *rapid.T, i int) *placement.Node {
 	held := func() placement.Held {
-		return placement.Held{By: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "by"), During: drawDuring(t)}
+		return placement.Held{By: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "by"), During: drawRandomPeriod(t)}
 	}
 	n := newNode(fmt.Sprintf("n%03d", i), nil)
 	n.Labels["zone"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "zone")
@@ -48,17 +48,17 @@ func drawNode(t *rapid.T, i int) *placement.Node {
 	return n
 }
 
-func drawNodes(t *rapid.T) []*placement.Node {
+func drawRandomNodes(t *rapid.T) []*placement.Node {
 	nodes := make([]*placement.Node, rapid.IntRange(0, 150).Draw(t, "nodes"))
 	for i := range nodes {
-		nodes[i] = drawNode(t, i)
+		nodes[i] = drawRandomNode(t, i)
 	}
 	return nodes
 }
 
-func drawRequest(t *rapid.T) placement.Request {
+func drawRandomRequest(t *rapid.T) placement.Request {
 	r := placement.Request{
-		Pool: "default", During: drawDuring(t),
+		Pool: "default", During: drawRandomPeriod(t),
 		Resources: placement.Amounts{CPU: int64(rapid.IntRange(0, 4).Draw(t, "wanted cpu")) * 1000, Memory: int64(rapid.IntRange(0, 8).Draw(t, "wanted memory")) * gib},
 	}
 	if count := rapid.IntRange(0, 3).Draw(t, "wanted gpus"); count > 0 {
@@ -76,7 +76,7 @@ func drawRequest(t *rapid.T) placement.Request {
 	return r
 }
 
-func drawOptions(t *rapid.T) placement.Options {
+func drawRandomOptions(t *rapid.T) placement.Options {
 	o := placement.Options{Seed: rapid.Uint64().Draw(t, "seed"), TopN: rapid.IntRange(0, 8).Draw(t, "topN")}
 	if rapid.Bool().Draw(t, "filter") {
 		o.Plugins = append(o.Plugins, filterPlugin("zone-a", func(_ placement.Request, n placement.NodeView) string {
@@ -87,7 +87,7 @@ func drawOptions(t *rapid.T) placement.Options {
 		}))
 	}
 	if rapid.Bool().Draw(t, "picker") {
-		o.Plugins = append(o.Plugins, pickerPlugin("last", "gpu", pickLastFree)) // may pick devices that are not linked
+		o.Plugins = append(o.Plugins, pickerPlugin("last", "gpu", pickLastFree)) // this plugin may pick GPUs that lack the requested interconnect
 	}
 	return o
 }
@@ -95,7 +95,7 @@ func drawOptions(t *rapid.T) placement.Options {
 func TestShortlistMatchesFullPlan(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, r, options := drawNodes(t), drawRequest(t), drawOptions(t)
+		nodes, r, options := drawRandomNodes(t), drawRandomRequest(t), drawRandomOptions(t)
 		short := placement.Plan(r, nodes, options)
 		options.Full = true
 		full := placement.Plan(r, nodes, options)
@@ -113,11 +113,11 @@ func TestShortlistMatchesFullPlan(t *testing.T) {
 func TestSurveysDoNotChangeResult(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, requests := drawNodes(t), []placement.Request{drawRequest(t), drawRequest(t)}
+		nodes, requests := drawRandomNodes(t), []placement.Request{drawRandomRequest(t), drawRandomRequest(t)}
 		surveys := &placement.Surveys{}
 		for range rapid.IntRange(2, 8).Draw(t, "plans") {
-			r, options := rapid.SampledFrom(requests).Draw(t, "request"), drawOptions(t)
-			r.During = drawDuring(t)
+			r, options := rapid.SampledFrom(requests).Draw(t, "request"), drawRandomOptions(t)
+			r.During = drawRandomPeriod(t)
 			want := placement.Plan(r, nodes, options)
 			options.Surveys = surveys
 			if got := placement.Plan(r, nodes, options); !reflect.DeepEqual(got, want) {
@@ -130,13 +130,14 @@ func TestSurveysDoNotChangeResult(t *testing.T) {
 					nodes = slices.Delete(nodes, at, at+1)
 					break
 				}
-				nodes[at] = drawNode(t, at)
+				nodes[at] = drawRandomNode(t, at)
 			}
 		}
 	})
 }
 
-// With many nodes, the cached ranking is truncated and nodes keep entering and leaving it.
+// With many nodes, the cache stores only the top of the ranking. Results must stay correct as changed nodes
+// move into and out of that part.
 func TestTruncatedSurveysDoNotChangeResult(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -178,7 +179,7 @@ func TestTruncatedSurveysDoNotChangeResult(t *testing.T) {
 func TestPlanIgnoresNodeOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, r, options := drawNodes(t), drawRequest(t), drawOptions(t)
+		nodes, r, options := drawRandomNodes(t), drawRandomRequest(t), drawRandomOptions(t)
 		want := placement.Plan(r, nodes, options)
 		if got := placement.Plan(r, rapid.Permutation(nodes).Draw(t, "order"), options); !reflect.DeepEqual(got, want) {
 			t.Fatalf("original order: %+v\nshuffled: %+v", want, got)
@@ -190,7 +191,7 @@ func TestPlanIgnoresNodeOrder(t *testing.T) {
 func TestEveryNodeIsRankedOrRejected(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		nodes, r, options := drawNodes(t), drawRequest(t), drawOptions(t)
+		nodes, r, options := drawRandomNodes(t), drawRandomRequest(t), drawRandomOptions(t)
 		options.Full = true
 		result := placement.Plan(r, nodes, options)
 		seen := map[string]bool{}

@@ -14,7 +14,7 @@ import (
 // precision, as in the database. The zero value is ready to use and safe for concurrent use.
 type Surveys struct {
 	mu     sync.Mutex
-	recent []*survey // most recently used first
+	recent []*cachedRanking // most recently used first
 }
 
 // Forget clears the cache. Call it after reloading all nodes, so that the old ones can be garbage collected.
@@ -24,32 +24,33 @@ func (s *Surveys) Forget() {
 	s.recent = nil
 }
 
-// maxSurveys limits the number of cached rankings. Each uses about 50 bytes per node, excluding the nodes
+// maxCachedRankings limits the number of cached rankings. Each uses about 50 bytes per node, excluding the nodes
 // themselves.
-const maxSurveys = 16
+const maxCachedRankings = 16
 
-// survey is the cached ranking for requests that differ only in requester, period, peers and exclusions.
-type survey struct {
+// cachedRanking is a node ranking shared by requests that differ only in requester, period, existing replicas
+// and excluded nodes.
+type cachedRanking struct {
 	key string
 
 	mu      sync.Mutex
-	entries []surveyEntry // parallel to the node list passed to Plan
-	// top holds the best fitting nodes in rank order. If truncated is set, all other fitting nodes rank below
-	// last.
-	top       []candidate
+	entries []rankingEntry // parallel to the node list passed to Plan
+	// top holds the best nodes that fit, in rank order. If truncated is set, more nodes may fit, but they all
+	// rank below the node in the field last.
+	top       []candidateNode
 	truncated bool
-	last      candidate
+	last      candidateNode
 }
 
-// surveyEntry records the version of a node that was ranked, and the request periods for which the rank is
+// rankingEntry records the version of a node that was ranked, and the request periods for which the rank is
 // valid.
-type surveyEntry struct {
+type rankingEntry struct {
 	node  *Node
-	valid span
+	valid rankValidity
 }
 
-// forRequest returns the cached survey for an equivalent request, or adds an empty one.
-func (s *Surveys) forRequest(r Request, weights map[string]float64) *survey {
+// rankingForRequest returns the ranking cached for an equivalent request, or adds an empty one.
+func (s *Surveys) rankingForRequest(r Request, weights map[string]float64) *cachedRanking {
 	r.Tenant, r.Project, r.Reservation, r.Module, r.Node, r.Priority = "", "", "", "", "", 0
 	r.During, r.Apart, r.Peers, r.ExcludeNodes = During{}, "", nil, nil
 	text, err := json.Marshal(struct {
@@ -62,28 +63,28 @@ func (s *Surveys) forRequest(r Request, weights map[string]float64) *survey {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := string(text)
-	at := slices.IndexFunc(s.recent, func(cached *survey) bool { return cached.key == key })
-	found := &survey{key: key}
+	at := slices.IndexFunc(s.recent, func(cached *cachedRanking) bool { return cached.key == key })
+	found := &cachedRanking{key: key}
 	if at >= 0 {
 		found = s.recent[at]
 		s.recent = slices.Delete(s.recent, at, at+1)
 	}
 	s.recent = slices.Insert(s.recent, 0, found)
-	if len(s.recent) > maxSurveys {
-		s.recent = slices.Delete(s.recent, maxSurveys, len(s.recent))
+	if len(s.recent) > maxCachedRankings {
+		s.recent = slices.Delete(s.recent, maxCachedRankings, len(s.recent))
 	}
 	return found
 }
 
-// spareFactor is the length of a cached ranking in multiples of the shortlist size. The extra entries replace
-// nodes that drop out.
+// spareFactor is how many times more nodes a cached ranking stores than one call to Plan needs. The spare
+// nodes replace those that stop fitting.
 const spareFactor = 4
 
-// shortlist returns up to size top-ranked nodes that the planner does not exclude.
-func (s *survey) shortlist(p *planner, nodes []*Node, size int) []candidate {
+// topNodes returns up to size top-ranked nodes that the planner does not exclude.
+func (s *cachedRanking) topNodes(p *planner, nodes []*Node, size int) []candidateNode {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	top := make([]candidate, 0, size)
+	top := make([]candidateNode, 0, size)
 	fillTop := func() bool {
 		top = top[:0]
 		for _, r := range s.top {
@@ -93,7 +94,7 @@ func (s *survey) shortlist(p *planner, nodes []*Node, size int) []candidate {
 		}
 		return len(top) == size || !s.truncated
 	}
-	if !s.rerankChanged(p, nodes) || !fillTop() {
+	if !s.rerankChangedNodes(p, nodes) || !fillTop() {
 		s.rebuild(p, nodes, spareFactor*size+len(p.excluded))
 		fillTop()
 	}
@@ -101,27 +102,27 @@ func (s *survey) shortlist(p *planner, nodes []*Node, size int) []candidate {
 }
 
 // rebuild ranks all nodes from scratch.
-func (s *survey) rebuild(p *planner, nodes []*Node, keep int) {
+func (s *cachedRanking) rebuild(p *planner, nodes []*Node, keep int) {
 	from, to := p.request.During.unixMicros()
 	s.entries = slices.Grow(s.entries[:0], len(nodes))
 	for _, n := range nodes {
-		s.entries = append(s.entries, surveyEntry{n, spanAround(n, from, to)})
+		s.entries = append(s.entries, rankingEntry{n, rankValidityAround(n, from, to)})
 	}
-	s.top = p.topCandidates(nodes, nil, keep, p.fits)
+	s.top = p.topCandidates(nodes, nil, keep, p.requestFitsNode)
 	s.truncate(keep)
 }
 
 // truncate shortens the ranking to keep entries.
-func (s *survey) truncate(keep int) {
+func (s *cachedRanking) truncate(keep int) {
 	if s.truncated = len(s.top) >= keep; s.truncated {
 		s.top = s.top[:keep]
 		s.last = s.top[keep-1]
 	}
 }
 
-// rerankChanged updates the rank of nodes that were replaced, or whose rank is not valid for the request's
-// period. It returns false if the list contains different nodes than before.
-func (s *survey) rerankChanged(p *planner, nodes []*Node) bool {
+// rerankChangedNodes ranks again the nodes that changed since they were cached, or whose cached rank is not
+// valid for the request's period. It returns false if nodes were added, removed or reordered.
+func (s *cachedRanking) rerankChangedNodes(p *planner, nodes []*Node) bool {
 	if len(s.entries) != len(nodes) {
 		return false
 	}
@@ -134,10 +135,10 @@ func (s *survey) rerankChanged(p *planner, nodes []*Node) bool {
 		if m.node.ID != n.ID {
 			return false
 		}
-		s.top = slices.DeleteFunc(s.top, func(r candidate) bool { return r.node == m.node })
-		*m = surveyEntry{n, spanAround(n, from, to)}
-		r := candidate{node: n, total: p.totalScore(n)}
-		if s.truncated && r.compare(&s.last) > 0 || !p.fits(n) {
+		s.top = slices.DeleteFunc(s.top, func(r candidateNode) bool { return r.node == m.node })
+		*m = rankingEntry{n, rankValidityAround(n, from, to)}
+		r := candidateNode{node: n, total: p.totalScore(n)}
+		if s.truncated && r.compare(&s.last) > 0 || !p.requestFitsNode(n) {
 			continue
 		}
 		s.top = insertSorted(s.top, r)
@@ -148,34 +149,35 @@ func (s *survey) rerankChanged(p *planner, nodes []*Node) bool {
 	return true
 }
 
-// moment is a Unix time in microseconds.
-type moment int64
+// unixMicro is a Unix time in microseconds.
+type unixMicro int64
 
-const never = moment(math.MaxInt64)
+const never = unixMicro(math.MaxInt64)
 
-func (d During) unixMicros() (from, to moment) {
+func (d During) unixMicros() (from, to unixMicro) {
 	if d.To.IsZero() {
-		return moment(d.From.UnixMicro()), never
+		return unixMicro(d.From.UnixMicro()), never
 	}
-	return moment(d.From.UnixMicro()), moment(d.To.UnixMicro())
+	return unixMicro(d.From.UnixMicro()), unixMicro(d.To.UnixMicro())
 }
 
-// span is a set of request periods for which a node ranks the same: moving the start or end within these
-// bounds does not cross the start or end of any booking.
-type span struct {
-	fromAfter, fromBefore moment // fromAfter <= from < fromBefore
-	toAfter, toBefore     moment // toAfter < to <= toBefore
+// rankValidity bounds the request start and end times for which a node's cached rank stays valid. Within the
+// bounds, neither time crosses the start or end of a booking on the node.
+type rankValidity struct {
+	fromAfter, fromBefore unixMicro // bounds of the request's start time: fromAfter <= start < fromBefore
+	toAfter, toBefore     unixMicro // bounds of the request's end time: toAfter < end <= toBefore
 }
 
-func (s *span) contains(from, to moment) bool {
+func (s *rankValidity) contains(from, to unixMicro) bool {
 	return s.fromAfter <= from && from < s.fromBefore && s.toAfter < to && to <= s.toBefore
 }
 
-// spanAround returns the widest span of n that contains the period [from, to).
-func spanAround(n *Node, from, to moment) span {
-	s := span{math.MinInt64, never, math.MinInt64, never}
+// rankValidityAround returns how far the start and end of the period [from, to) can move without crossing the
+// start or end of a booking on n.
+func rankValidityAround(n *Node, from, to unixMicro) rankValidity {
+	s := rankValidity{math.MinInt64, never, math.MinInt64, never}
 	for at := range n.bookingBoundaries() {
-		at := moment(at.UnixMicro())
+		at := unixMicro(at.UnixMicro())
 		if at <= from {
 			s.fromAfter = max(s.fromAfter, at)
 		} else {

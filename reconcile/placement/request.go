@@ -13,7 +13,7 @@ type Request struct {
 	Project     string `json:"project,omitempty"`
 	Reservation string `json:"reservation,omitempty"` // reservation ID
 	Module      string `json:"module,omitempty"`      // empty to reserve resources without running a module
-	Node        string `json:"node,omitempty"`        // set for a manual assignment, which only goes through admission
+	Node        string `json:"node,omitempty"`        // node of a manual assignment, for which plugins' Admit hooks run but no node is chosen
 
 	Devices   []DeviceRequest `json:"devices,omitempty"`
 	Resources Amounts         `json:"resources,omitzero"`
@@ -29,8 +29,8 @@ type Request struct {
 	// them.
 	Gang     *Gang  `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
-	// Apart names a label to spread replicas over: nodes that share its value with fewer Peers rank first.
-	// Peers lists the nodes that already have the module; they are excluded.
+	// Apart names a node label, such as zone, to spread replicas over: label values with fewer replicas are
+	// preferred. Peers lists the nodes that already have a replica, which are never chosen again.
 	Apart string   `json:"apart,omitempty"`
 	Peers []string `json:"peers,omitempty"`
 
@@ -73,8 +73,8 @@ var resourceNames = [...]string{"cpu", "memory", "disk"}
 
 func (a Amounts) toArray() [len(resourceNames)]int64 { return [...]int64{a.CPU, a.Memory, a.Disk} }
 
-// firstShortage returns the name of the first resource for which a plus held exceeds total, or "" if all fit.
-func (a Amounts) firstShortage(held, total Amounts) string {
+// firstInsufficientResource returns the name of the first resource for which a plus held exceeds total, or "" if all fit.
+func (a Amounts) firstInsufficientResource(held, total Amounts) string {
 	wants, taken := a.toArray(), held.toArray()
 	for i, all := range total.toArray() {
 		if all > 0 && wants[i] > 0 && wants[i]+taken[i] > all {

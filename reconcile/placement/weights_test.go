@@ -11,16 +11,16 @@ import (
 
 func TestDefaultWeightsPreferFullerNodes(t *testing.T) {
 	t.Parallel()
-	expect(t, "weights", placement.DefaultWeights(), map[string]float64{"binpack": 1, "spread": 0, "image-cached": 0.5})
+	expectEqual(t, "weights", placement.DefaultWeights(), map[string]float64{"binpack": 1, "spread": 0, "image-cached": 0.5})
 	nodes := []*placement.Node{newNode("empty", nil), newNode("fuller", func(n *placement.Node) { n.Used.CPU = 4000 })}
-	expect(t, "by default", nodeIDs(fullPlan(newRequest(nil), nodes).Ranked), []string{"fuller", "empty"})
+	expectEqual(t, "by default", nodeIDs(planEvaluatingAllNodes(newRequest(nil), nodes).Ranked), []string{"fuller", "empty"})
 }
 
 func TestSpreadWeightPrefersEmptierNodes(t *testing.T) {
 	t.Parallel()
 	nodes := []*placement.Node{newNode("empty", nil), newNode("fuller", func(n *placement.Node) { n.Used.CPU = 4000 })}
 	spread := placement.Plan(newRequest(nil), nodes, placement.Options{Weights: map[string]float64{"spread": 1, "binpack": 0}})
-	expect(t, "spread", nodeIDs(spread.Ranked), []string{"empty", "fuller"})
+	expectEqual(t, "spread", nodeIDs(spread.Ranked), []string{"empty", "fuller"})
 }
 
 func TestScorerWeightPrecedence(t *testing.T) {
@@ -40,23 +40,23 @@ func TestScorerWeightPrecedence(t *testing.T) {
 		weights := map[string]float64{"binpack": 0}
 		maps.Copy(weights, c.configured)
 		result := placement.Plan(newRequest(nil), newNodes(1), placement.Options{Plugins: []placement.Plugin{scorerPlugin("s", c.scorerWeight, one)}, Weights: weights})
-		expect(t, name, result.Ranked[0].Total, c.want)
+		expectEqual(t, name, result.Ranked[0].Total, c.want)
 	}
 }
 
 func TestPluginScorerReplacesBuiltIn(t *testing.T) {
 	t.Parallel()
-	result := fullPlan(newRequest(nil), newNodes(1), scorerPlugin("binpack", nil, func(placement.NodeView) float64 { return 42 }))
-	expect(t, "scores", result.Ranked[0].Scores, map[string]float64{"binpack": 42, "spread": 1 - (1.0/8+1.0/16)/2})
+	result := planEvaluatingAllNodes(newRequest(nil), newNodes(1), scorerPlugin("binpack", nil, func(placement.NodeView) float64 { return 42 }))
+	expectEqual(t, "scores", result.Ranked[0].Scores, map[string]float64{"binpack": 42, "spread": 1 - (1.0/8+1.0/16)/2})
 }
 
 func TestTiesBreakByNodeID(t *testing.T) {
 	t.Parallel()
 	nodes := newNodes(9)
-	want := nodeIDs(fullPlan(newRequest(nil), nodes).Ranked)
-	expect(t, "sorted", slices.IsSorted(want), true)
+	want := nodeIDs(planEvaluatingAllNodes(newRequest(nil), nodes).Ranked)
+	expectEqual(t, "sorted", slices.IsSorted(want), true)
 	slices.Reverse(nodes)
-	expect(t, "reversed", nodeIDs(fullPlan(newRequest(nil), nodes).Ranked), want)
+	expectEqual(t, "reversed", nodeIDs(planEvaluatingAllNodes(newRequest(nil), nodes).Ranked), want)
 }
 
 func TestSeedChoosesAmongTopN(t *testing.T) {
@@ -66,9 +66,9 @@ func TestSeedChoosesAmongTopN(t *testing.T) {
 		for seed := range uint64(200) {
 			options := placement.Options{TopN: topN, Seed: seed}
 			chosen := placement.Plan(newRequest(nil), newNodes(20), options).Chosen[0].Node
-			expect(t, "the same seed again", placement.Plan(newRequest(nil), newNodes(20), options).Chosen[0].Node, chosen)
+			expectEqual(t, "the same seed again", placement.Plan(newRequest(nil), newNodes(20), options).Chosen[0].Node, chosen)
 			drawn[chosen] = true
 		}
-		expect(t, fmt.Sprintf("topN %d", topN), slices.Sorted(maps.Keys(drawn)), nodeIDs(fullPlan(newRequest(nil), newNodes(20)).Ranked)[:want])
+		expectEqual(t, fmt.Sprintf("topN %d", topN), slices.Sorted(maps.Keys(drawn)), nodeIDs(planEvaluatingAllNodes(newRequest(nil), newNodes(20)).Ranked)[:want])
 	}
 }

@@ -51,11 +51,11 @@ type mesh struct {
 	t *testing.T
 }
 
-func newMesh(t *testing.T, queue extension.Commands, approvals int, operators ...string) *mesh {
+func newMesh(t *testing.T, queue extension.Commands, requiredApprovals int, operators ...string) *mesh {
 	t.Helper()
 	t.Parallel()
 	commands := extension.Extension{Name: "commands", Gives: extension.Ports{Commands: queue}}
-	m := &mesh{simulator.New(t, extension.Config{Extensions: []extension.Extension{quorum.Extension(approvals), iam.Extension(), commands}}), t}
+	m := &mesh{simulator.New(t, extension.Config{Extensions: []extension.Extension{quorum.Extension(requiredApprovals), iam.Extension(), commands}}), t}
 	for _, name := range operators {
 		err := m.Store.Tx(t.Context(), func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, name, name) })
 		if err != nil {

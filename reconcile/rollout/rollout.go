@@ -29,7 +29,8 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The reconciler's name and periodic key. It processes all rollouts, regardless of the key.
+// The name of the rollout reconciler, and the work queue key of its scheduled runs. Every run processes all
+// rollouts, whatever its key.
 const (
 	workKind    = "rollout"
 	periodicKey = "all"
@@ -64,7 +65,7 @@ func Extension() extension.Extension {
 		Reconcilers: []extension.Reconciler{{
 			Name: workKind, ShardBy: extension.ShardNone, Run: reconcileRollouts, Periodic: []extension.Periodic{{Key: periodicKey, Every: 30 * time.Second}},
 		}},
-		StatusHandlers: []extension.StatusHandler{wakeOnReport},
+		StatusHandlers: []extension.StatusHandler{enqueueRolloutCheckOnReport},
 		CommandKinds:   []command.Kind{command.Upgrade},
 		Catalog:        extension.Catalog{Actions: []string{api.RolloutList.Action, api.RolloutStart.Action}},
 		SelfCheck: func(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
@@ -82,8 +83,8 @@ func Extension() extension.Extension {
 	}
 }
 
-// wakeOnReport queues the reconciler as soon as a node of the current wave reports.
-func wakeOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+// enqueueRolloutCheckOnReport queues the reconciler as soon as a node of the current wave reports.
+func enqueueRolloutCheckOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var inCurrentWave bool
 	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.rollout_nodes WHERE node = $1 AND state = 'pushed')`, report.Node).Scan(&inCurrentWave)
 	if err != nil || !inCurrentWave {

@@ -16,7 +16,8 @@ import (
 // applyTimeout is how long a node may take to apply a push before the rollout pauses.
 const applyTimeout = 15 * time.Minute
 
-// clockTolerance is added to the soak timer to allow for small differences between clock readings.
+// clockTolerance delays the check at the end of a wave's soak time slightly, so that small clock differences
+// cannot make it run too early.
 const clockTolerance = 200 * time.Millisecond
 
 // reconcileRollouts advances every running rollout.
@@ -52,7 +53,7 @@ func advanceRollout(ctx context.Context, run *extension.Run, rollout api.Rollout
 		return run.Tx(ctx, func(tx pgx.Tx) error {
 			current, err := lockRollout(ctx, tx, rollout.ID)
 			if err != nil || current.State != api.RolloutRunning {
-				return err // an operator changed the state first
+				return err // an operator paused or cancelled the rollout after it was read
 			}
 			return setRolloutState(ctx, run.Context, tx, rollout.ID, state, message)
 		})
@@ -164,7 +165,8 @@ func checkNodeProgress(target api.RolloutNode, node api.Node, now time.Time) (pr
 	return "", true
 }
 
-// markNodesApplied records the nodes as applied and schedules a check for the end of the soak time.
+// markNodesApplied records that the nodes have applied the rollout's push. It schedules a check for the end
+// of the soak time, during which they must stay healthy.
 func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollout, applied []string) error {
 	if len(applied) == 0 {
 		return nil
@@ -174,7 +176,8 @@ func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollo
 		if err != nil {
 			return fmt.Errorf("mark rollout nodes as applied: %w", err)
 		}
-		// Use a unique key, because enqueueing the key that is running now would make it due immediately.
+		// Use a new work queue key. Enqueuing the key of the current run would run it again immediately
+		// instead of at soakEnd.
 		soakEnd := run.Clock.Now().Add(time.Duration(rollout.Soak)*time.Second + clockTolerance)
 		return run.Work.Enqueue(ctx, tx, workKind, fmt.Sprintf("%s/%d", rollout.ID, soakEnd.UnixMilli()), soakEnd)
 	})

@@ -113,7 +113,7 @@ func (s *Simulation) AddController() *extension.Host {
 	if err == nil {
 		err = host.Initialize(s.t.Context())
 	}
-	if err == nil { // seed the periodic keys before the first check for due work
+	if err == nil { // enqueue the reconcilers' periodic work before the first check for due work
 		err = host.Beat(s.t.Context())
 	}
 	if err != nil {
@@ -178,15 +178,15 @@ func (s *Simulation) Settle() {
 	s.t.Helper()
 	for s.runDueWork() > 0 {
 		if err := s.t.Context().Err(); err != nil {
-			s.t.Fatal("work keeps becoming due: ", s.dueKinds())
+			s.t.Fatal("work keeps becoming due: ", s.reconcilersWithDueWork())
 		}
 	}
 }
 
-// runDueWork runs one batch of each due kind on each controller, in random order.
+// runDueWork runs each reconciler that has due work once on each controller, in random order.
 func (s *Simulation) runDueWork() (ran int) {
 	s.t.Helper()
-	kinds := s.dueKinds()
+	kinds := s.reconcilersWithDueWork()
 	s.random.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	for _, kind := range kinds {
 		for _, i := range s.random.Perm(len(s.Hosts)) {
@@ -200,8 +200,8 @@ func (s *Simulation) runDueWork() (ran int) {
 	return ran
 }
 
-// dueKinds returns the kinds that have due work.
-func (s *Simulation) dueKinds() []string {
+// reconcilersWithDueWork returns the names of the reconcilers that have work due now.
+func (s *Simulation) reconcilersWithDueWork() []string {
 	s.t.Helper()
 	rows, err := s.Store.Query(s.t.Context(), `SELECT DISTINCT kind FROM mesh.work WHERE due <= mesh.mesh_now() ORDER BY 1`)
 	if err != nil {

@@ -22,8 +22,8 @@ const (
 	ManifestUnknown = "ManifestUnknown"
 )
 
-// findMissingReferences lists the nodes, manifests and modules in the document that do not exist. Modules are
-// not checked if the document adds a repository, which may contain them.
+// findMissingReferences lists the nodes, manifests and modules that a mesh.json refers to but that do not
+// exist. Modules are not checked if the file adds a repository, which may contain them.
 func findMissingReferences(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, current snapshot, wanted schema.Mesh, changes changeSet,
 ) ([]api.StateMissing, error) {
@@ -93,7 +93,8 @@ func (d changeSet) referencedModules() []string {
 	return slices.Compact(names)
 }
 
-// applyChanges executes the change set and returns notes on side effects. Removals require prune.
+// applyChanges executes the change set and returns notes on side effects. It skips removals unless prune is
+// set.
 func (d changeSet) applyChanges(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, prune bool) ([]string, error) {
 	if !prune {
 		d.unwatch, d.unassign, d.unplace = nil, nil, nil

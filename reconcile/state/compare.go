@@ -18,7 +18,7 @@ type changeSet struct {
 	repositories     []repositoryChange
 	labels           []api.NodeLabelIn
 	assign           []api.Assignment
-	replicaTakenOver map[string]bool // modules with a placed replica that becomes a manual assignment
+	replicaTakenOver map[string]bool // modules for which a manual assignment replaces a replica that the scheduler placed
 	place            []api.PlaceIn
 	suspend          []api.ModuleSuspendIn
 	unwatch          []string
@@ -26,7 +26,8 @@ type changeSet struct {
 	unplace          []api.PlaceIn
 }
 
-// repositoryChange adds or updates a watched repository. add is nil if only suspended changes.
+// repositoryChange adds or updates a watched repository. The add field is nil if the repository is only being
+// suspended or resumed.
 type repositoryChange struct {
 	url       string
 	add       *api.RepositoryAddIn
@@ -41,22 +42,22 @@ func (d *changeSet) addToSummary(action, kind, name, detail string) {
 func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
 	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}}
 	if wanted.Repositories != nil {
-		d.compareRepositories(current.repositories, wanted.Repositories)
+		d.recordRepositoryChanges(current.repositories, wanted.Repositories)
 	}
-	d.compareNodes(current.nodes, wanted.Nodes)
+	d.recordNodeLabelChanges(current.nodes, wanted.Nodes)
 	if wanted.Assignments != nil {
-		d.compareAssignments(current.assignments, wanted.Assignments)
+		d.recordAssignmentChanges(current.assignments, wanted.Assignments)
 	}
 	if wanted.Placements != nil {
-		d.comparePlacements(current, wanted.Placements)
+		d.recordPlacementChanges(current, wanted.Placements)
 	}
 	if wanted.Suspended != nil {
-		d.compareSuspended(current.suspended, wanted.Suspended)
+		d.recordSuspensionChanges(current.suspended, wanted.Suspended)
 	}
 	return d
 }
 
-func (d *changeSet) compareRepositories(current []api.Repository, wanted []schema.MeshRepository) {
+func (d *changeSet) recordRepositoryChanges(current []api.Repository, wanted []schema.MeshRepository) {
 	watched := map[string]api.Repository{}
 	for _, r := range current {
 		watched[repositoryKey(r.URL)] = r
@@ -114,8 +115,8 @@ func refOrHEAD(ref string) string {
 	return ref
 }
 
-// compareNodes compares only labels, because a mesh.json never adds or removes nodes.
-func (d *changeSet) compareNodes(current []inventory.NodeRow, wanted []schema.MeshNode) {
+// recordNodeLabelChanges compares only labels, because a mesh.json never adds or removes nodes.
+func (d *changeSet) recordNodeLabelChanges(current []inventory.NodeRow, wanted []schema.MeshNode) {
 	for _, w := range wanted {
 		at := slices.IndexFunc(current, func(n inventory.NodeRow) bool { return n.Name == w.Name })
 		if at < 0 || maps.Equal(current[at].Labels, w.Labels) {
@@ -135,7 +136,7 @@ func (d *changeSet) compareNodes(current []inventory.NodeRow, wanted []schema.Me
 	}
 }
 
-func (d *changeSet) compareAssignments(current []api.Assignment, wanted []schema.MeshAssignment) {
+func (d *changeSet) recordAssignmentChanges(current []api.Assignment, wanted []schema.MeshAssignment) {
 	existing := map[string]api.Assignment{}
 	for _, a := range current {
 		existing[a.Module+"@"+a.Node] = a
@@ -153,7 +154,7 @@ func (d *changeSet) compareAssignments(current []api.Assignment, wanted []schema
 		}
 		d.assign = append(d.assign, put)
 		detail := joinNonEmpty(describeFieldChanges(a.Settings, w.Settings), describeFieldChanges(a.Bindings, w.Bindings),
-			describeFieldChanges(pinAsField(explicitPin(a)), pinAsField(w.At)))
+			describeFieldChanges(pinAsFieldMap(explicitPin(a)), pinAsFieldMap(w.At)))
 		d.replicaTakenOver[w.Module] = d.replicaTakenOver[w.Module] || known && a.Origin == inventory.OriginPlacer
 		switch {
 		case !known:
@@ -172,11 +173,11 @@ func (d *changeSet) compareAssignments(current []api.Assignment, wanted []schema
 	}
 }
 
-func pinAsField(at string) map[string]string {
-	if at == "" {
+func pinAsFieldMap(pinnedDigest string) map[string]string {
+	if pinnedDigest == "" {
 		return nil
 	}
-	return map[string]string{"at": at}
+	return map[string]string{"at": pinnedDigest}
 }
 
 // originDescriptions describes the origins of assignments that were created automatically.
@@ -184,7 +185,7 @@ var originDescriptions = map[string]string{
 	inventory.OriginBrought: "added as a dependency", inventory.OriginGenesis: "installed by genesis", inventory.OriginPlacer: "placed",
 }
 
-func (d *changeSet) compareSuspended(current, wanted []string) {
+func (d *changeSet) recordSuspensionChanges(current, wanted []string) {
 	for _, module := range wanted {
 		if !slices.Contains(current, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module, Suspended: true})

@@ -50,8 +50,8 @@ func toPlaceRequest(p schema.MeshPlacement) api.PlaceIn {
 	return api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: &p.Replicas, Wanted: &w, Settings: p.Settings, Bindings: p.Bindings, At: p.At}
 }
 
-// comparePlacements records the placements to add, update and remove.
-func (d *changeSet) comparePlacements(current snapshot, document []schema.MeshPlacement) {
+// recordPlacementChanges records the placements to add, update and remove.
+func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.MeshPlacement) {
 	existing := map[string]schema.MeshPlacement{}
 	for _, p := range current.placements {
 		existing[p.Name()] = p

@@ -32,7 +32,7 @@ func Extension() extension.Extension {
 		Name:      "state",
 		Requires:  []string{"inventory", "builds", "capacity"},
 		Catalog:   extension.Catalog{Actions: []string{api.StateExport.Action, api.StateApply.Action}},
-		SelfCheck: selfCheck,
+		SelfCheck: checkWatchedMeshJSON,
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.StateExport, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
@@ -50,18 +50,19 @@ func Extension() extension.Extension {
 	}
 }
 
-// handlePlan applies the document in a savepoint and rolls it back.
+// handlePlan previews the changes that a mesh.json would make, by applying it in a savepoint and rolling
+// back.
 func handlePlan(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
 	tx, err := c.Tx.Begin(ctx)
 	if err != nil {
-		return api.StateOut{}, fmt.Errorf("begin plan: %w", err)
+		return api.StateOut{}, fmt.Errorf("open savepoint to preview mesh.json: %w", err)
 	}
-	out, err := applyDocument(ctx, c, tx, in)
+	out, err := applyMeshJSON(ctx, c, tx, in)
 	return out, errors.Join(err, tx.Rollback(ctx))
 }
 
 func handleApply(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
-	out, err := applyDocument(ctx, c, c.Tx, in.StateIn)
+	out, err := applyMeshJSON(ctx, c, c.Tx, in.StateIn)
 	if err != nil {
 		return out, err
 	}
@@ -78,10 +79,10 @@ func handleApply(ctx context.Context, c *extension.MethodContext, in api.StateAp
 	return out, nil
 }
 
-// applyDocument updates the mesh to match the document. It changes nothing if the document refers to
-// something that does not exist.
-func applyDocument(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, in api.StateIn) (api.StateOut, error) {
-	wanted, err := loadRequestedDocument(ctx, tx, in)
+// applyMeshJSON updates the mesh to match a mesh.json. It changes nothing if the file refers to a node,
+// module or manifest that does not exist.
+func applyMeshJSON(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, in api.StateIn) (api.StateOut, error) {
+	wanted, err := loadRequestedMeshJSON(ctx, tx, in)
 	if err != nil {
 		return api.StateOut{}, err
 	}
@@ -110,7 +111,7 @@ func applyDocument(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, i
 	if out.Notes, err = changes.applyChanges(ctx, c, tx, in.Prune); err != nil || in.RelocateStateful {
 		return out, err
 	}
-	return out, refuseRelocations(ctx, tx, before)
+	return out, refuseStatefulMoves(ctx, tx, before)
 }
 
 func hashPlan(changes []api.StateChange, prune bool) (string, error) {

@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// nodesByModule returns the nodes of each module, including dependencies that are not recorded yet.
+// nodesByModule returns the nodes that each module runs on, including automatic dependencies whose
+// assignments are not stored yet.
 func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
 	mesh, err := inventory.Mesh(ctx, tx)
 	if err != nil {
@@ -21,7 +22,8 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	shared := mesh.Shared()
 	recorded, err := inventory.Assignments(ctx, tx)
 	for _, a := range recorded {
-		// A dependency that serves only its own node follows its consumer.
+		// Skip automatic dependencies that serve only their own node: they move with the module that needs
+		// them.
 		if a.Origin != inventory.OriginBrought || slices.Contains(shared, a.Module) {
 			nodes[a.Module] = append(nodes[a.Module], a.Node)
 		}
@@ -34,8 +36,9 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	return nodes, err
 }
 
-// refuseRelocations returns an error if a stateful module has lost a node and gained another since before.
-func refuseRelocations(ctx context.Context, tx pgx.Tx, before map[string][]string) error {
+// refuseStatefulMoves returns an error if a stateful module was moved from one node to another. The map
+// before holds each module's previous nodes.
+func refuseStatefulMoves(ctx context.Context, tx pgx.Tx, before map[string][]string) error {
 	after, err := nodesByModule(ctx, tx)
 	if err != nil {
 		return err

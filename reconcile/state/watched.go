@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Watched compares the mesh with the state repository's mesh.json. It returns nil if no state repository is
-// set.
+// Watched compares the mesh with the mesh.json in the repository selected by `mesh repo state`. It returns
+// nil if no repository is selected.
 func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, error) {
 	file, err := builds.ReadMeshFile(ctx, c.Store)
 	if err != nil || file == nil {
@@ -32,8 +32,8 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	return out, err
 }
 
-// selfCheck warns if the state repository's mesh.json is unusable.
-func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+// checkWatchedMeshJSON warns if the mesh.json in the repository selected by `mesh repo state` is unusable.
+func checkWatchedMeshJSON(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	file, err := builds.ReadMeshFile(ctx, c.Store)
 	if err != nil || file == nil || file.Error == "" {
 		return nil, err
@@ -53,9 +53,9 @@ func decodeMeshFile(file *builds.MeshFile) (*schema.Mesh, error) {
 	return wanted, nil
 }
 
-// loadRequestedDocument returns the mesh.json from the request or, if in.Behind is set, from the state
-// repository.
-func loadRequestedDocument(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema.Mesh, error) {
+// loadRequestedMeshJSON returns the mesh.json from the request or, if in.Behind is set, from the repository
+// selected by `mesh repo state`.
+func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema.Mesh, error) {
 	if !in.Behind {
 		wanted, err := schema.ParseMesh(in.File, in.Document)
 		if err != nil {

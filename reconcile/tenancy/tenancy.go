@@ -23,8 +23,9 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The reconciler's name and keys. sweepKey finds unfinished teardowns. Tenant keys have a prefix, because a
-// tenant could be named "sweep".
+// The name and work queue keys of the reconciler that removes deleted tenants' data. sweepKey triggers a
+// search for unfinished removals. Keys for single tenants have a prefix, because a tenant could be named
+// "sweep".
 const (
 	reconcilerName  = "tenancy"
 	sweepKey        = "sweep"
@@ -47,11 +48,11 @@ func Extension() extension.Extension {
 				}),
 				extension.Handle(api.TenantSuspend, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantSuspendIn) string { return in.Name }),
-					Validate:  extension.Valid(func(in api.TenantSuspendIn) error { return checkName(in.Name) }),
+					Validate:  extension.Valid(func(in api.TenantSuspendIn) error { return checkTenantName(in.Name) }),
 				}, setSuspended),
 				extension.Handle(api.TenantDelete, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantRef) string { return in.Name }),
-					Validate:  extension.Valid(func(in api.TenantRef) error { return checkName(in.Name) }),
+					Validate:  extension.Valid(func(in api.TenantRef) error { return checkTenantName(in.Name) }),
 				}, deleteTenant),
 			}
 		},
@@ -62,7 +63,7 @@ func Extension() extension.Extension {
 			tenants, err := readTenants(ctx, tx, "")
 			rows := make([]extension.Projected, len(tenants))
 			for i, t := range tenants {
-				rows[i] = disabledTenantRow(t.Name)
+				rows[i] = rowDisablingTenantGrants(t.Name)
 			}
 			return rows, err
 		},
@@ -70,12 +71,12 @@ func Extension() extension.Extension {
 	}
 }
 
-// disabledTenantRow returns the projection row that disables all grants scoped to tenant.
-func disabledTenantRow(tenant string) extension.Projected {
+// rowDisablingTenantGrants returns the authorisation table row that disables all grants scoped to tenant.
+func rowDisablingTenantGrants(tenant string) extension.Projected {
 	return extension.Projected{Resource: extension.Resource{Type: "tenant", ID: tenant}, Tenant: tenant, Pending: true}
 }
 
-func checkName(name string) error {
+func checkTenantName(name string) error {
 	if !namePattern.MatchString(name) {
 		return fmt.Errorf("tenant %q must match %s", name, namePattern)
 	}
@@ -120,7 +121,7 @@ func setSuspended(ctx context.Context, c *extension.MethodContext, in api.Tenant
 		if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.mesh_tenant_states WHERE tenant = $1`, in.Name); err != nil {
 			return api.Tenant{}, fmt.Errorf("resume tenant %s: %w", in.Name, err)
 		}
-		if err := c.Authz.Remove(ctx, c.Tx, disabledTenantRow(in.Name).Resource); err != nil {
+		if err := c.Authz.Remove(ctx, c.Tx, rowDisablingTenantGrants(in.Name).Resource); err != nil {
 			return api.Tenant{}, err
 		}
 		return api.Tenant{Name: in.Name, State: api.TenantActive, By: c.Caller.Name}, publishEvent(ctx, c, "tenant.resumed", in.Name, "")
@@ -137,7 +138,7 @@ ON CONFLICT (tenant) DO UPDATE SET state = excluded.state, reason = excluded.rea
 	if err != nil {
 		return api.Tenant{}, fmt.Errorf("record that tenant %s is %s: %w", name, state, err)
 	}
-	if err := c.Authz.Upsert(ctx, c.Tx, disabledTenantRow(name)); err != nil {
+	if err := c.Authz.Upsert(ctx, c.Tx, rowDisablingTenantGrants(name)); err != nil {
 		return api.Tenant{}, err
 	}
 	if err := publishEvent(ctx, c, "tenant."+state, name, reason); err != nil {
@@ -152,7 +153,7 @@ ON CONFLICT (tenant) DO UPDATE SET state = excluded.state, reason = excluded.rea
 
 func publishEvent(ctx context.Context, c *extension.MethodContext, event, tenant, reason string) error {
 	return c.Events.Publish(ctx, c.Tx, extension.Event{
-		Type: event, Tenant: tenant, Subject: disabledTenantRow(tenant).Resource, Data: map[string]string{"by": c.Caller.Name, "reason": reason},
+		Type: event, Tenant: tenant, Subject: rowDisablingTenantGrants(tenant).Resource, Data: map[string]string{"by": c.Caller.Name, "reason": reason},
 	})
 }
 
@@ -171,8 +172,9 @@ func deleteTenant(ctx context.Context, c *extension.MethodContext, in api.Tenant
 	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.Name, time.Time{})
 }
 
-// tearDownTenant calls every extension's TenantDeleted hook for one tenant, and repeats after a second while
-// data may remain. For sweepKey, it re-enqueues unfinished teardowns in case their keys were lost.
+// tearDownTenant calls every extension's TenantDeleted hook for the tenant named in key, and runs again after
+// a second while data may remain. If key is sweepKey, it instead enqueues all unfinished teardowns, in case
+// their work queue entries were lost.
 func tearDownTenant(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == sweepKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
@@ -207,6 +209,6 @@ SELECT state = 'deleted' AND teardown_done_at IS NULL FROM mesh.mesh_tenant_stat
 		if err != nil || done.RowsAffected() == 0 {
 			return err
 		}
-		return run.Events.Publish(ctx, tx, extension.Event{Type: "tenant.torn-down", Tenant: tenant, Subject: disabledTenantRow(tenant).Resource})
+		return run.Events.Publish(ctx, tx, extension.Event{Type: "tenant.torn-down", Tenant: tenant, Subject: rowDisablingTenantGrants(tenant).Resource})
 	})
 }

@@ -30,14 +30,15 @@ CREATE TABLE mesh.history (
   worker text, lease text, epoch bigint,
   id xid8 DEFAULT pg_current_xact_id(), seen pg_snapshot DEFAULT pg_current_snapshot());`
 
-// chaosKinds maps the test's work kinds to their sharding. Rows of "nodes" are deleted at random, which only
-// a resync can repair. The other kinds are never resynced, so any key that the queue loses is detected.
+// chaosKinds maps each reconciler in the test to its sharding mode. The test deletes queue rows of "nodes" at
+// random, which only the periodic resync can repair. The other reconcilers are never resynced, so any key
+// that the queue loses is detected.
 var chaosKinds = map[string]string{"nodes": ShardNode, "pools": ShardPool, "alone": ShardNone}
 
 const keysPerKind = 200
 
-// chaosWorkerPrefix, followed by a worker ID, is passed instead of a breakpoint to make a child call
-// runChaosWorker.
+// chaosWorkerPrefix makes a child test process call runChaosWorker. The parent passes it, followed by a
+// worker ID, as startWorkerProcess's breakpoint argument.
 const chaosWorkerPrefix = "worker "
 
 // runChaosWorker runs a worker that records its runs, until stdin is closed.
@@ -79,9 +80,9 @@ func runChaosWorker(url, id string) int {
 	return 0
 }
 
-// recordRun records the start of a run with the key's requested version, and then its end. It ignores
-// cancellation, so that only the fence can stop it, and sleeps inside the transaction to make pauses more
-// likely to hit there.
+// recordRun writes the start and end of a reconciler run to the test's history, with the version requested
+// for the key. It ignores cancellation, so that only lease fencing can stop it. It sleeps inside the
+// transaction, so that the test is more likely to pause the process mid-transaction.
 func recordRun(run *Run, worker, kind, key string) error {
 	ctx := context.Background()
 	var number, version int64
@@ -103,7 +104,7 @@ INSERT INTO mesh.history (run, what, kind, key, version, worker, lease, epoch) V
 	})
 }
 
-// unprocessedSQL counts the keys whose latest requested version has not been processed.
+// unprocessedSQL counts the work queue keys whose most recent request no worker has processed.
 const unprocessedSQL = `
 SELECT count(*) FROM mesh.wanted AS w WHERE version > held AND NOT EXISTS (
   SELECT FROM mesh.history AS h WHERE what = 'end' AND (h.kind, h.key, h.version) = (w.kind, w.key, w.version))`
@@ -153,7 +154,7 @@ func newChaosTest(t *testing.T) *chaosTest {
 
 // startWorker starts or restarts worker i, always with the same ID.
 func (w *chaosTest) startWorker(t *testing.T, i int) {
-	process, _, lines := startChild(t, w.url, fmt.Sprintf("%sw%d", chaosWorkerPrefix, i))
+	process, _, lines := startWorkerProcess(t, w.url, fmt.Sprintf("%sw%d", chaosWorkerPrefix, i))
 	w.workers[i].process = process
 	go func() {
 		for line := range lines {
@@ -214,7 +215,7 @@ func (w *chaosTest) reviveAll(t *testing.T) {
 
 // generateWork requests new versions of random keys until ctx is done. About half of the requests send no
 // notification, because they use Transact and this process runs no notifyLoop.
-func (w *chaosTest) generateWork(ctx context.Context, random *rand.Rand) (wanted int) {
+func (w *chaosTest) generateWork(ctx context.Context, random *rand.Rand) (requestCount int) {
 	silently := func(ctx context.Context, fn func(pgx.Tx) error) error { return Transact(ctx, w.Pool, fn) }
 	for ctx.Err() == nil {
 		kind := []string{"alone", "nodes", "pools", "nodes", "pools"}[random.IntN(5)]
@@ -239,16 +240,16 @@ ON CONFLICT (kind, key) DO UPDATE SET version = w.version + 1`, kind, keys)
 		})
 		if err != nil {
 			w.t.Error(err)
-			return wanted
+			return requestCount
 		}
-		wanted += len(keys)
+		requestCount += len(keys)
 		time.Sleep(time.Duration(random.IntN(20)) * time.Millisecond)
 	}
-	return wanted
+	return requestCount
 }
 
-// runRound injects faults for the given duration, revives all workers and checks the history.
-func (w *chaosTest) runRound(t *testing.T, length time.Duration) {
+// runFaultRound injects faults for the given duration, revives all workers and checks the history.
+func (w *chaosTest) runFaultRound(t *testing.T, length time.Duration) {
 	ctx, cancel := context.WithTimeout(t.Context(), length)
 	defer cancel()
 	var writers sync.WaitGroup
@@ -290,7 +291,7 @@ func TestSoakQueueSurvivesKilledAndPausedWorkers(t *testing.T) {
 	w := newChaosTest(t)
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round) && !t.Failed(); round++ {
-		w.runRound(t, testenv.Scale(5*time.Second, 20*time.Second))
+		w.runFaultRound(t, testenv.Scale(5*time.Second, 20*time.Second))
 	}
 	w.logTotals(t)
 }

@@ -20,15 +20,15 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// The child's idle timeout is much longer than its lease TTL, so that only the fence's lock delays the
-// takeover.
+// The child process's idle transaction timeout is much longer than its lease TTL. After the lease expires,
+// only the open transaction's lock on the lease row keeps another worker from taking over.
 const (
 	childTTL  = time.Second
 	childIdle = 6 * time.Second
 )
 
-// runChildWorker is the main function of a child process that runs one key. At the breakpoint named in its
-// environment, it prints a line and waits for a line on stdin.
+// runChildWorker is the main function of a child process that reconciles one work queue key. At the
+// breakpoint named in its environment, it prints a line and waits for a line on stdin.
 func runChildWorker(url string) int {
 	breakpoint := os.Getenv(childVariable + "_PLACE")
 	if id, ok := strings.CutPrefix(breakpoint, chaosWorkerPrefix); ok {
@@ -54,9 +54,9 @@ func runChildWorker(url string) int {
 		Reconcilers: []Reconciler{{Name: "widgets", ShardBy: ShardNone, Run: func(_ context.Context, run *Run, key string) (string, error) {
 			defer cancel()
 			wait("before")
-			// Ignore cancellation, so that only the fence can stop the write.
+			// Ignore cancellation, so that only the transaction's lease check can stop the write.
 			err := run.Tx(context.Background(), func(tx pgx.Tx) error {
-				if err := insertEffect(tx, "child", key, run.Epoch); err != nil {
+				if err := insertSideEffectRow(tx, "child", key, run.Epoch); err != nil {
 					return err
 				}
 				wait("within")
@@ -69,14 +69,14 @@ func runChildWorker(url string) int {
 	return 0
 }
 
-func insertEffect(tx pgx.Tx, worker, key string, epoch int64) error {
+func insertSideEffectRow(tx pgx.Tx, worker, key string, epoch int64) error {
 	_, err := tx.Exec(context.Background(), `INSERT INTO mesh.effects (worker, key, epoch) VALUES ($1, $2, $3)`, worker, key, epoch)
 	return err
 }
 
-// A worker is paused with SIGSTOP until its lease expires, either inside a fenced transaction or just before
-// it. It resumes after its successor has done the work. Without FOR SHARE in the fence, the successor would
-// not wait and the paused transaction would commit.
+// A worker is paused with SIGSTOP until its lease expires, either inside a reconciler transaction or just
+// before it. It resumes after another worker has done the work. If the lease check did not lock the lease row
+// FOR SHARE, the other worker would not wait and the paused transaction would commit.
 func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 	t.Parallel()
 	for _, breakpoint := range []string{"within", "before"} {
@@ -86,7 +86,7 @@ func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 			b := &fixture{Pool: openPool(t, url), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}}
 			b.enqueue("widgets", "a")
 
-			process, stdin, lines := startChild(t, url, breakpoint)
+			process, stdin, lines := startWorkerProcess(t, url, breakpoint)
 			if line := <-lines; line != breakpoint {
 				t.Fatalf("child printed %q, want %q", line, breakpoint)
 			}
@@ -94,7 +94,7 @@ func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 
 			successor, epochs := make(chan struct{}, 1), make(chan int64, 1)
 			config := b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(ctx context.Context, run *Run, key string) (string, error) {
-				err := run.Tx(ctx, func(tx pgx.Tx) error { return insertEffect(tx, "successor", key, run.Epoch) })
+				err := run.Tx(ctx, func(tx pgx.Tx) error { return insertSideEffectRow(tx, "successor", key, run.Epoch) })
 				if err == nil {
 					epochs <- run.Epoch
 					trySignal(successor)
@@ -121,14 +121,14 @@ func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 			if n := queryValue[int](b, `SELECT count(*) FROM mesh.effects WHERE worker = 'child'`); n != 0 {
 				t.Errorf("the paused worker left %d rows", n)
 			}
-			if epoch := <-epochs; epoch < 2 { // may exceed 2 if the successor briefly lost the lease too
+			if epoch := <-epochs; epoch < 2 { // the lease epoch may exceed 2 if the second worker also lost the lease briefly
 				t.Errorf("successor's epoch = %d, want at least 2", epoch)
 			}
 		})
 	}
 }
 
-func startChild(t *testing.T, url, breakpoint string) (*os.Process, io.Writer, <-chan string) {
+func startWorkerProcess(t *testing.T, url, breakpoint string) (*os.Process, io.Writer, <-chan string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^$")
 	cmd.Env = append(os.Environ(), childVariable+"="+url, childVariable+"_PLACE="+breakpoint)
@@ -210,7 +210,7 @@ func TestEveryRunTransactionStartsWithFence(t *testing.T) {
 	defer traced.Close()
 	runner := b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(ctx context.Context, run *Run, key string) (string, error) {
 		for range 2 {
-			if err := run.Tx(ctx, func(tx pgx.Tx) error { return insertEffect(tx, "one", key, run.Epoch) }); err != nil {
+			if err := run.Tx(ctx, func(tx pgx.Tx) error { return insertSideEffectRow(tx, "one", key, run.Epoch) }); err != nil {
 				return "", err
 			}
 		}
@@ -218,12 +218,12 @@ func TestEveryRunTransactionStartsWithFence(t *testing.T) {
 	}})
 	runner.Store = &store.Pool{Pool: traced}
 	b.enqueue("widgets", "a")
-	b.tick(NewRunner(runner), "widgets")
+	b.runDueKeys(NewRunner(runner), "widgets")
 	close(trace.seen)
 	transactions, acks := 0, 0
 	for sql := range trace.seen {
 		if sql == ackBatchSQL {
-			acks++ // a single statement that includes its own fence
+			acks++ // the acknowledgement checks the lease in the same SQL statement
 		}
 		if !strings.HasPrefix(strings.ToLower(sql), "begin") {
 			continue
@@ -238,7 +238,8 @@ func TestEveryRunTransactionStartsWithFence(t *testing.T) {
 	}
 }
 
-// After a takeover, the former holder must leave the key's row unchanged, whatever the outcome of its run.
+// A worker whose lease was taken over must leave the key's queue row unchanged, whatever the outcome of its
+// run.
 func TestWorkerThatLostLeaseRecordsNoOutcome(t *testing.T) {
 	t.Parallel()
 	for name, result := range map[string]any{"DONE": Done, "SYNC_AGAIN": SyncAgain, "error": errors.New("broken")} {
@@ -250,14 +251,15 @@ func TestWorkerThatLostLeaseRecordsNoOutcome(t *testing.T) {
 			inner := rec.Run
 			rec.Run = func(ctx context.Context, run *Run, key string) (string, error) {
 				b.advanceClock(time.Minute)
-				// The successor takes over the shard lease while running a different reconciler.
-				b.tick(NewRunner(b.runnerConfig("two", noopReconciler("gadgets", ShardNode, ""))), "gadgets")
+				// A second worker takes over the shard lease. It runs a different reconciler, so it does not
+				// process the key.
+				b.runDueKeys(NewRunner(b.runnerConfig("two", noopReconciler("gadgets", ShardNode, ""))), "gadgets")
 				return inner(ctx, run, key)
 			}
 			b.enqueue("widgets", "a")
-			before, _ := b.readRow("widgets", "a")
-			b.tick(b.newRunner(rec), "widgets")
-			after, ok := b.readRow("widgets", "a")
+			before, _ := b.readQueueRow("widgets", "a")
+			b.runDueKeys(b.newRunner(rec), "widgets")
+			after, ok := b.readQueueRow("widgets", "a")
 			if !ok || !after.due.Equal(before.due) || after.attempts != 0 {
 				t.Errorf("row changed from %+v to %+v (exists: %v), want it unchanged", before, after, ok)
 			}
@@ -305,7 +307,7 @@ func TestFenceRejectsStaleHolder(t *testing.T) {
 	a, z := NewLeases(b.Pool, "a", time.Minute), NewLeases(b.Pool, "z", time.Minute)
 	write := func(l *Leases, epoch int64) error {
 		return Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-			if err := insertEffect(tx, l.holder, "k", epoch); err != nil {
+			if err := insertSideEffectRow(tx, l.holder, "k", epoch); err != nil {
 				return err
 			}
 			return l.Fence(t.Context(), tx, "vault", epoch)
@@ -316,7 +318,7 @@ func TestFenceRejectsStaleHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.advanceClock(2 * time.Minute)
-	// An expired lease stays valid until it is taken over.
+	// The holder of an expired lease can still write until another holder takes the lease over.
 	if err := write(a, first); err != nil {
 		t.Fatal(err)
 	}

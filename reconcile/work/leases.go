@@ -33,11 +33,12 @@ var (
 type Leases struct {
 	pool   *store.Pool
 	holder string
-	idle   time.Duration // how long a fenced transaction may sit idle
+	idle   time.Duration // how long a transaction that has locked a lease may be idle before PostgreSQL aborts it
 }
 
-// NewLeases returns a Leases for holder. The server aborts a fenced transaction that is idle for longer than
-// idle, so that a paused process cannot block a takeover.
+// NewLeases returns a Leases for holder. PostgreSQL aborts a transaction that has called [Leases.Fence] and
+// then stays idle for longer than idle, so that a paused process cannot keep others from taking over the
+// lease.
 func NewLeases(pool *store.Pool, holder string, idle time.Duration) *Leases {
 	return &Leases{pool: pool, holder: holder, idle: idle}
 }
@@ -45,10 +46,11 @@ func NewLeases(pool *store.Pool, holder string, idle time.Duration) *Leases {
 // Acquire takes a free lease or renews one that this holder already has. It returns false if the lease has
 // another holder.
 func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration) (epoch int64, ok bool, err error) {
-	if err := l.createRows(ctx, []string{name}); err != nil {
+	if err := l.ensureLeaseRows(ctx, []string{name}); err != nil {
 		return 0, false, err
 	}
-	// Renewal matches on the holder's name only, and returns the stored epoch.
+	// First try to renew. This needs only the holder's name to match, and leaves the lease's epoch (its
+	// takeover count) unchanged.
 	err = l.pool.QueryRow(ctx, `
 UPDATE mesh.lease_expiry SET expires = mesh.mesh_now() + $3::interval
 WHERE name = $1 AND holder = $2 RETURNING epoch`, name, l.holder, ttl).Scan(&epoch)
@@ -71,14 +73,13 @@ func (l *Leases) Release(ctx context.Context, name string, epoch int64) error {
 	return l.releaseAll(ctx, map[string]int64{name: epoch})
 }
 
-// Fence returns [ErrFenced] unless the lease is still at epoch. On success, it blocks a takeover until tx
-// ends.
+// Fence returns [ErrFenced] if the lease has changed hands since Acquire returned epoch, its fencing token.
+// Otherwise it locks the lease, so that nobody can take it over until tx ends.
 func (l *Leases) Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error {
-	return scanFenceResult(tx.QueryRow(ctx, fenceSQL, l.fenceArgs(name, epoch)...), name, epoch)
+	return scanFenceResult(tx.QueryRow(ctx, fenceSQL, l.fenceQueryArgs(name, epoch)...), name, epoch)
 }
 
-// fenceArgs returns the arguments for fenceSQL.
-func (l *Leases) fenceArgs(name string, epoch int64) []any {
+func (l *Leases) fenceQueryArgs(name string, epoch int64) []any {
 	return []any{name, epoch, fmt.Sprintf("%dms", l.idle.Milliseconds())}
 }
 
@@ -87,23 +88,23 @@ func scanFenceResult(row pgx.Row, name string, epoch int64) error {
 	var set string
 	err := row.Scan(&set)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("fence %s at epoch %d: %w", name, epoch, ErrFenced)
+		return fmt.Errorf("check and lock lease %s at epoch %d: %w", name, epoch, ErrFenced)
 	}
 	if err != nil {
-		return fmt.Errorf("fence %s: %w", name, err)
+		return fmt.Errorf("check and lock lease %s: %w", name, err)
 	}
 	return nil
 }
 
-func (l *Leases) createRows(ctx context.Context, names []string) error {
+func (l *Leases) ensureLeaseRows(ctx context.Context, names []string) error {
 	if _, err := l.pool.Exec(ctx, leaseCreateSQL, names); err != nil {
 		return fmt.Errorf("create leases: %w", err)
 	}
 	return nil
 }
 
-// acquireFree acquires those of the named leases that are free and returns their epochs. They last for ttl
-// or, if worker is not nil, for as long as that worker is alive.
+// acquireFree acquires those of the named leases that are free and returns each one's epoch (fencing token).
+// The leases last for ttl or, if worker is not nil, for as long as that worker is alive.
 func (l *Leases) acquireFree(ctx context.Context, names []string, ttl time.Duration, worker *string) (map[string]int64, error) {
 	if len(names) == 0 {
 		return nil, nil
@@ -112,21 +113,21 @@ func (l *Leases) acquireFree(ctx context.Context, names []string, ttl time.Durat
 	if err != nil {
 		return nil, fmt.Errorf("acquire leases: %w", err)
 	}
-	taken, err := collectEpochs(rows)
+	taken, err := scanLeaseEpochs(rows)
 	if err != nil {
 		return nil, fmt.Errorf("acquire leases: %w", err)
 	}
 	return taken, nil
 }
 
-// heldBy returns the epochs of the leases that the database records for worker, including any that the worker
-// is unaware of.
-func (l *Leases) heldBy(ctx context.Context, worker string) (map[string]int64, error) {
+// readWorkerLeaseEpochs returns the epoch (fencing token) of each lease that the database records for worker,
+// including leases that the worker is unaware of.
+func (l *Leases) readWorkerLeaseEpochs(ctx context.Context, worker string) (map[string]int64, error) {
 	rows, err := l.pool.Query(ctx, leaseHeldSQL, worker)
 	if err != nil {
 		return nil, fmt.Errorf("list leases of worker %s: %w", worker, err)
 	}
-	held, err := collectEpochs(rows)
+	held, err := scanLeaseEpochs(rows)
 	if err != nil {
 		return nil, fmt.Errorf("list leases of worker %s: %w", worker, err)
 	}
@@ -137,14 +138,14 @@ func (l *Leases) releaseAll(ctx context.Context, held map[string]int64) error {
 	if len(held) == 0 {
 		return nil
 	}
-	names, epochs := namesAndEpochs(held)
+	names, epochs := splitLeaseNamesAndEpochs(held)
 	if _, err := l.pool.Exec(ctx, leaseReleaseSQL, l.holder, names, epochs); err != nil {
 		return fmt.Errorf("release leases: %w", err)
 	}
 	return nil
 }
 
-func collectEpochs(rows pgx.Rows) (map[string]int64, error) {
+func scanLeaseEpochs(rows pgx.Rows) (map[string]int64, error) {
 	epochs := map[string]int64{}
 	var name string
 	var epoch int64
@@ -155,7 +156,7 @@ func collectEpochs(rows pgx.Rows) (map[string]int64, error) {
 	return epochs, err
 }
 
-func namesAndEpochs(held map[string]int64) (names []string, epochs []int64) {
+func splitLeaseNamesAndEpochs(held map[string]int64) (names []string, epochs []int64) {
 	for name := range held {
 		names = append(names, name)
 	}

@@ -63,7 +63,7 @@ func newFixture(t testing.TB) *fixture {
 	return &fixture{Pool: openPool(t, template.Database(t)), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}}
 }
 
-// newRunner returns a runner to be driven by Tick.
+// newRunner returns a runner that is not started; the test runs work by calling [Runner.Tick].
 func (b *fixture) newRunner(reconcilers ...Reconciler) *Runner {
 	return NewRunner(b.runnerConfig("one", reconcilers...))
 }
@@ -112,9 +112,9 @@ func (b *fixture) enqueueAt(kind, key string, at time.Time) {
 	}
 }
 
-func (b *fixture) tick(r *Runner, name string) int {
+func (b *fixture) runDueKeys(r *Runner, reconciler string) int {
 	b.t.Helper()
-	n, err := r.Tick(b.t.Context(), name)
+	n, err := r.Tick(b.t.Context(), reconciler)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -127,13 +127,13 @@ func (b *fixture) advanceClock(by time.Duration) {
 	b.exec(`UPDATE mesh.test_clock SET ahead = ahead + $1`, by)
 }
 
-// drainQueue ticks until nothing is due. It fails the test after 20 rounds.
+// drainQueue runs the named reconciler until no queued key is due. It fails the test after 20 rounds.
 func (b *fixture) drainQueue(name string, runners ...*Runner) {
 	b.t.Helper()
 	for range 20 {
 		ran := 0
 		for _, r := range runners {
-			ran += b.tick(r, name)
+			ran += b.runDueKeys(r, name)
 		}
 		if ran == 0 {
 			return
@@ -158,7 +158,7 @@ type workRow struct {
 	due        time.Time
 }
 
-func (b *fixture) readRow(kind, key string) (r workRow, ok bool) {
+func (b *fixture) readQueueRow(kind, key string) (r workRow, ok bool) {
 	b.t.Helper()
 	err := b.QueryRow(b.t.Context(), `
 SELECT generation, due - mesh.mesh_now(), attempts, coalesce(last_error, ''), due
@@ -175,7 +175,7 @@ FROM mesh.work WHERE kind = $1 AND key = $2`, kind, key).Scan(&r.generation, &r.
 // requireDueIn fails the test unless the key is due in approximately want.
 func (b *fixture) requireDueIn(kind, key string, want time.Duration) {
 	b.t.Helper()
-	r, ok := b.readRow(kind, key)
+	r, ok := b.readQueueRow(kind, key)
 	if !ok {
 		b.t.Fatalf("%s %s is not queued, want due in %s", kind, key, want)
 	}
@@ -200,8 +200,9 @@ func eventually(t testing.TB, description string, ok func() bool) {
 	testenv.Eventually(t, testenv.Timeout, description, ok)
 }
 
-// scriptedReconciler returns a reconciler that produces the given results in order and then repeats the last,
-// and a pointer to the keys it has run. A result that is not an error or an outcome causes a panic.
+// scriptedReconciler returns a reconciler and a pointer to the list of keys it has run. Its runs return the
+// given results in order, repeating the last. A result that is neither an error nor an outcome string makes
+// the run panic.
 func scriptedReconciler(name string, results ...any) (Reconciler, *[]string) {
 	var mu sync.Mutex
 	keys := &[]string{}

@@ -24,14 +24,14 @@ var (
 	workerDeleteSQL string
 )
 
-// membership tracks the leases of one worker and renews them with heartbeats.
-type membership struct {
+// workerLeases tracks the leases of one worker and renews them with heartbeats.
+type workerLeases struct {
 	pool       *store.Pool
 	leases     *Leases
 	id         string // primary key in mesh.workers
 	role       string
-	sharded    bool     // whether the worker is eligible for shards
-	singletons []string // leases of unsharded reconcilers that it competes for
+	sharded    bool     // whether the worker has sharded reconcilers and so takes a share of the queue's shards
+	singletons []string // names of the leases that this worker competes for, one per unsharded reconciler
 	ttl        time.Duration
 
 	mu   sync.Mutex
@@ -41,24 +41,25 @@ type membership struct {
 // heldLease is a lease that this worker holds. Its context is cancelled when the lease is lost or released.
 type heldLease struct {
 	epoch  int64
-	until  time.Time // local estimate of the expiry; only avoids wasted work, since fencing is authoritative
+	until  time.Time // local estimate of the expiry, used to skip work early; the database decides who holds the lease
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
-// shardLease returns the lease name for a role's shard.
-func shardLease(role string, shard int) string {
+// shardLeaseName returns the name of the lease on one queue shard for workers of the given role.
+func shardLeaseName(role string, shard int) string {
 	if role == RoleControllers {
 		return "shard:" + strconv.Itoa(shard)
 	}
 	return role + "/shard:" + strconv.Itoa(shard)
 }
 
-func singletonLease(name string) string { return "singleton:" + name }
+func singletonLeaseName(name string) string { return "singleton:" + name }
 
-// heartbeat marks the worker as alive, which renews all its leases. It then releases shards that now belong
-// to other workers and acquires those of its own that are free. In the steady state it writes one row.
-func (m *membership) heartbeat(ctx context.Context) error {
+// heartbeat marks the worker as alive, which renews all its leases. It then releases the queue shards that
+// now hash to other workers, and acquires free shards that hash to this one. If no shard moves, it writes
+// only one row.
+func (m *workerLeases) heartbeat(ctx context.Context) error {
 	until := time.Now().Add(m.ttl)
 	if _, err := m.pool.Exec(ctx, workerBeatSQL, m.id, m.role, m.sharded, m.ttl); err != nil {
 		return fmt.Errorf("record heartbeat of worker %s: %w", m.id, err)
@@ -70,7 +71,7 @@ func (m *membership) heartbeat(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	held, err := m.leases.heldBy(ctx, m.id)
+	held, err := m.leases.readWorkerLeaseEpochs(ctx, m.id)
 	if err != nil {
 		return err
 	}
@@ -87,7 +88,7 @@ func (m *membership) heartbeat(ctx context.Context) error {
 }
 
 // desiredLeases returns the leases that this worker should hold, given the live workers.
-func (m *membership) desiredLeases(ctx context.Context) ([]string, error) {
+func (m *workerLeases) desiredLeases(ctx context.Context) ([]string, error) {
 	wanted := append([]string(nil), m.singletons...)
 	if !m.sharded {
 		return wanted, nil
@@ -102,18 +103,18 @@ func (m *membership) desiredLeases(ctx context.Context) ([]string, error) {
 	}
 	for shard := range Shards {
 		if Owner(live, shard) == m.id {
-			wanted = append(wanted, shardLease(m.role, shard))
+			wanted = append(wanted, shardLeaseName(m.role, shard))
 		}
 	}
 	return wanted, nil
 }
 
 // possibleLeases returns every lease that this worker could hold, in order.
-func (m *membership) possibleLeases() []string {
+func (m *workerLeases) possibleLeases() []string {
 	names := append([]string(nil), m.singletons...)
 	if m.sharded {
 		for shard := range Shards {
-			names = append(names, shardLease(m.role, shard))
+			names = append(names, shardLeaseName(m.role, shard))
 		}
 	}
 	return names
@@ -121,18 +122,18 @@ func (m *membership) possibleLeases() []string {
 
 // syncLeases updates the local state from held, the leases recorded in the database, and drops lost and
 // unwanted leases. It returns the leases to release and the leases to acquire.
-func (m *membership) syncLeases(held map[string]int64, wanted []string, until time.Time) (surplus map[string]int64, missing []string) {
+func (m *workerLeases) syncLeases(held map[string]int64, desired []string, until time.Time) (toRelease map[string]int64, toAcquire []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	surplus = maps.Clone(held)
+	toRelease = maps.Clone(held)
 	renewed := map[string]bool{}
-	for _, name := range wanted {
-		delete(surplus, name)
+	for _, name := range desired {
+		delete(toRelease, name)
 		epoch, ours := held[name]
 		if h, known := m.held[name]; ours && known && h.epoch == epoch {
 			h.until, renewed[name] = until, true
 		} else {
-			missing = append(missing, name)
+			toAcquire = append(toAcquire, name)
 		}
 	}
 	for name, h := range m.held {
@@ -141,10 +142,10 @@ func (m *membership) syncLeases(held map[string]int64, wanted []string, until ti
 			delete(m.held, name)
 		}
 	}
-	return surplus, missing
+	return toRelease, toAcquire
 }
 
-func (m *membership) addLeases(taken map[string]int64, until time.Time) {
+func (m *workerLeases) addLeases(taken map[string]int64, until time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, epoch := range taken {
@@ -153,7 +154,7 @@ func (m *membership) addLeases(taken map[string]int64, until time.Time) {
 	}
 }
 
-func (m *membership) epochs() map[string]int64 {
+func (m *workerLeases) epochsByLease() map[string]int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	epochs := make(map[string]int64, len(m.held))
@@ -164,7 +165,7 @@ func (m *membership) epochs() map[string]int64 {
 }
 
 // activeLease returns the named lease if this worker holds it and it has not expired.
-func (m *membership) activeLease(name string) (*heldLease, bool) {
+func (m *workerLeases) activeLease(name string) (*heldLease, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h, ok := m.held[name]
@@ -175,7 +176,7 @@ func (m *membership) activeLease(name string) (*heldLease, bool) {
 }
 
 // activeLeases returns the held leases that have not expired.
-func (m *membership) activeLeases() map[string]*heldLease {
+func (m *workerLeases) activeLeases() map[string]*heldLease {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -185,11 +186,11 @@ func (m *membership) activeLeases() map[string]*heldLease {
 }
 
 // heldShards returns the shards that this worker holds, in order.
-func (m *membership) heldShards() []int16 {
+func (m *workerLeases) heldShards() []int16 {
 	var shards []int16
 	held := m.activeLeases()
 	for shard := range Shards {
-		if held[shardLease(m.role, shard)] != nil {
+		if held[shardLeaseName(m.role, shard)] != nil {
 			shards = append(shards, int16(shard))
 		}
 	}
@@ -197,7 +198,7 @@ func (m *membership) heldShards() []int16 {
 }
 
 // dropLease forgets a lease that was taken over, without waiting for the next heartbeat.
-func (m *membership) dropLease(name string, h *heldLease) {
+func (m *workerLeases) dropLease(name string, h *heldLease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.held[name] == h {
@@ -208,8 +209,8 @@ func (m *membership) dropLease(name string, h *heldLease) {
 
 // deregister releases all leases and deletes the worker's row, so that other workers need not wait for them
 // to expire.
-func (m *membership) deregister(ctx context.Context) error {
-	surplus, _ := m.syncLeases(m.epochs(), nil, time.Time{})
+func (m *workerLeases) deregister(ctx context.Context) error {
+	surplus, _ := m.syncLeases(m.epochsByLease(), nil, time.Time{})
 	if err := m.leases.releaseAll(ctx, surplus); err != nil {
 		return err
 	}
@@ -219,8 +220,8 @@ func (m *membership) deregister(ctx context.Context) error {
 	return nil
 }
 
-// Owner returns the worker that ranks first for a shard, or "" if there are no workers. Adding or removing a
-// worker moves only that worker's shards.
+// Owner uses rendezvous hashing to choose the worker for a queue shard. It returns "" if there are no
+// workers. Adding or removing a worker moves only that worker's shards.
 func Owner(workers []string, shard int) string {
 	var owner string
 	var best uint64

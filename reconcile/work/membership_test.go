@@ -18,7 +18,8 @@ func noopReconciler(name, shardBy, role string) Reconciler {
 		Run: func(context.Context, *Run, string) (string, error) { return Done, nil }}
 }
 
-// waitForShardBalance waits until each runner holds exactly the shards it owns, and returns their counts.
+// waitForShardBalance waits until each runner has leased exactly the shards that [Owner] assigns to it, and
+// returns the number of shards per runner.
 func waitForShardBalance(t *testing.T, runners ...*Runner) []int {
 	t.Helper()
 	counts := make([]int, len(runners))
@@ -102,8 +103,8 @@ func TestKeyRunsOnlyOnShardLeaseHolder(t *testing.T) {
 		runners[id] = NewRunner(b.runnerConfig(id, rec))
 	}
 	for range 2 { // two rounds of heartbeats rebalance the shards
-		b.tick(runners["one"], "widgets")
-		b.tick(runners["two"], "widgets")
+		b.runDueKeys(runners["one"], "widgets")
+		b.runDueKeys(runners["two"], "widgets")
 	}
 	keys := make([]string, 200)
 	for i := range keys {
@@ -133,7 +134,8 @@ func TestSingletonRunsOnOneWorker(t *testing.T) {
 			mu.Lock()
 			runs, active, holders[id] = runs+1, active+1, true
 			mu.Unlock()
-			// Give another worker time to start a run if the lease did not prevent it.
+			// Sleep, so that another worker would have time to start an overlapping run if the lease failed
+			// to exclude it.
 			_, _ = b.Exec(ctx, `SELECT pg_sleep(0.01)`)
 			mu.Lock()
 			active--
@@ -165,8 +167,8 @@ func TestRolesHaveSeparateWorkersAndLeases(t *testing.T) {
 	config := b.runnerConfig("one", recs...)
 	config.Role = RoleScheduler
 	schedulers := NewRunner(config)
-	b.tick(controllers, "widgets")
-	b.tick(schedulers, "placer")
+	b.runDueKeys(controllers, "widgets")
+	b.runDueKeys(schedulers, "placer")
 	rows, err := b.Query(t.Context(), `SELECT id FROM mesh.workers ORDER BY id`)
 	if err != nil {
 		t.Fatal(err)
@@ -203,7 +205,7 @@ func TestSchedulerKeysRunOnlyInSchedulerRole(t *testing.T) {
 	}
 	config := b.runnerConfig("two", placer, widgets)
 	config.Role = RoleScheduler
-	b.tick(NewRunner(config), "placer")
+	b.runDueKeys(NewRunner(config), "placer")
 	if !slices.Equal(*keys, []string{"pool-1"}) {
 		t.Fatalf("scheduler ran %v, want [pool-1]", *keys)
 	}
@@ -214,7 +216,7 @@ func TestRoleWithoutShardedReconcilerTakesNoShards(t *testing.T) {
 	b := newFixture(t)
 	config := b.runnerConfig("one", noopReconciler("widgets", ShardNode, ""), noopReconciler("sweep", ShardNone, RoleScheduler))
 	config.Role = RoleScheduler
-	b.tick(NewRunner(config), "sweep")
+	b.runDueKeys(NewRunner(config), "sweep")
 	if n := queryValue[int](b, `SELECT count(*) FROM mesh.workers WHERE sharded`); n != 0 {
 		t.Errorf("%d sharded workers, want none", n)
 	}
@@ -236,7 +238,7 @@ func TestRunHasShardLeaseAndEpoch(t *testing.T) {
 		return Done, nil
 	}})
 	b.enqueue("widgets", "node-1")
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	if !ran {
 		t.Error("nothing ran")
 	}
@@ -255,7 +257,7 @@ func TestStopCancelsRun(t *testing.T) {
 	b.enqueue("widgets", "a")
 	<-running
 	stop() // waits for the run to return
-	row, ok := b.readRow("widgets", "a")
+	row, ok := b.readQueueRow("widgets", "a")
 	if !ok || row.dueIn > 0 || row.attempts != 0 {
 		t.Errorf("after Stop the key is %+v, %v; want it due, without a failure", row, ok)
 	}
@@ -291,7 +293,7 @@ func TestResyncEnqueuesNodesPeriodically(t *testing.T) {
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	// Check only the lower bound, because the upper one depends on the machine's speed.
+	// Check only that the first resync is not early; how late it is depends on the machine's speed.
 	if first := at["n1"][0].Sub(started); first < config.Resync {
 		t.Errorf("the first resync came after %s, want at least %s", first, config.Resync)
 	}
@@ -326,13 +328,13 @@ func TestResyncRestoresLostKey(t *testing.T) {
 	r := NewRunner(config)
 	b.enqueue("widgets", "n1")
 	b.exec(`DELETE FROM mesh.work`)
-	if b.tick(r, "widgets") != 0 {
+	if b.runDueKeys(r, "widgets") != 0 {
 		t.Fatal("a deleted row was run")
 	}
 	if err := r.Resync(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	if !slices.Equal(*keys, []string{"n1"}) {
 		t.Errorf("ran %v, want [n1]", *keys)
 	}
@@ -398,7 +400,7 @@ func TestIdleHeartbeatWritesOneRow(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
 	r := b.newRunner(noopReconciler("widgets", ShardNode, ""), noopReconciler("sweep", ShardNone, ""), noopReconciler("prune", ShardNone, ""))
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	versions := func() map[string]string {
 		rows, err := b.Query(t.Context(), `
 SELECT 'worker ' || id, xmin::text FROM mesh.workers
@@ -419,7 +421,7 @@ UNION ALL SELECT 'work ' || kind || ' ' || key, xmin::text FROM mesh.work`)
 		return versions
 	}
 	before := versions()
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	var written []string
 	for row, version := range versions() {
 		if before[row] != version {
@@ -429,7 +431,7 @@ UNION ALL SELECT 'work ' || kind || ' ' || key, xmin::text FROM mesh.work`)
 	if !slices.Equal(written, []string{"worker one"}) {
 		t.Errorf("an idle heartbeat wrote %d rows, %.200v; want worker one", len(written), written)
 	}
-	if held := len(r.member.epochs()); held != Shards+2 {
+	if held := len(r.member.epochsByLease()); held != Shards+2 {
 		t.Errorf("%d leases are held, want %d", held, Shards+2)
 	}
 }
@@ -439,9 +441,9 @@ UNION ALL SELECT 'work ' || kind || ' ' || key, xmin::text FROM mesh.work`)
 func TestWorkerRecoversUnknownLeases(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
-	b.tick(b.newRunner(noopReconciler("widgets", ShardNode, ""), noopReconciler("sweep", ShardNone, "")), "widgets")
+	b.runDueKeys(b.newRunner(noopReconciler("widgets", ShardNode, ""), noopReconciler("sweep", ShardNone, "")), "widgets")
 	restarted := b.newRunner(noopReconciler("widgets", ShardNode, ""))
-	b.tick(restarted, "widgets")
+	b.runDueKeys(restarted, "widgets")
 	if held := len(restarted.member.heldShards()); held != Shards {
 		t.Errorf("%d shards are held, want %d", held, Shards)
 	}
@@ -461,7 +463,7 @@ func TestDeadWorkerLeasesAreTakenOver(t *testing.T) {
 	dead, successor := b.newRunner(noopReconciler("sweep", ShardNone, "")), NewRunner(b.runnerConfig("two", noopReconciler("sweep", ShardNone, "")))
 	holds := func(r *Runner) bool {
 		t.Helper()
-		b.tick(r, "sweep")
+		b.runDueKeys(r, "sweep")
 		_, ok := r.member.activeLease("singleton:sweep")
 		return ok
 	}

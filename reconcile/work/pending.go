@@ -14,13 +14,13 @@ type Queryer interface {
 
 // Filter selects work for [Pending].
 type Filter struct {
-	Kinds map[string][]string // the keys to select of each kind; nil selects all of them
+	Kinds map[string][]string // queue keys to select, by reconciler name; a nil slice selects all of that reconciler's keys
 	Ready bool                // skip work that is not due yet or whose last run failed
 	Limit int                 // maximum number of keys; 0 for no limit
 }
 
-// Pending returns the keys that are queued or running, in no particular order. It reads all kinds in one
-// snapshot, so it cannot miss work that passes from one kind to another.
+// Pending returns the work queue keys that are queued or running, in no particular order. It reads one
+// database snapshot, so it cannot miss work that one reconciler hands over to another.
 func Pending(ctx context.Context, q Queryer, filter Filter) ([]string, error) {
 	var wholeKinds, keyKinds, keys []string
 	for kind, selected := range filter.Kinds {

@@ -33,7 +33,8 @@ var (
 	seedSQL string
 )
 
-// Migrations returns this package's migrations, which belong to the "core" owner.
+// Migrations returns the work queue's database migrations. Their names have the prefix "core/" because they
+// belong to no extension.
 func Migrations() []store.Migration {
 	return []store.Migration{
 		{Name: "core/0001_work", SQL: workMigration},
@@ -56,7 +57,7 @@ func CheckKey(key string) error {
 	return nil
 }
 
-// Queue enqueues keys and wakes the workers of its process when they are committed.
+// Queue adds keys to the work queue. It wakes this process's workers when the enqueuing transaction commits.
 type Queue struct {
 	id            string
 	mu            sync.Mutex
@@ -69,8 +70,9 @@ func NewQueue(id string) *Queue {
 	return &Queue{id: id, wakes: map[string]chan struct{}{}, notifyPending: make(chan struct{}, 1)}
 }
 
-// Enqueue makes key due at notBefore, or immediately if notBefore is zero or in the past. If the key is
-// already queued, its generation is incremented and the earlier due time is kept.
+// Enqueue schedules the reconciler named kind to process key at notBefore, or immediately if notBefore is
+// zero or in the past. If the key is already queued, the earlier due time is kept and the row's version
+// counter is incremented, so that a run in progress is followed by another.
 func (q *Queue) Enqueue(ctx context.Context, tx pgx.Tx, kind, key string, notBefore time.Time) error {
 	var after *time.Time
 	if !notBefore.IsZero() {
@@ -105,7 +107,8 @@ func (q *Queue) enqueue(ctx context.Context, tx pgx.Tx, kind string, keys []stri
 		t.hooks = append(t.hooks, func() { q.wakeWorkers(kind) })
 		return nil
 	}
-	// A plain pgx transaction has no hooks, so use NOTIFY, which is delivered on commit.
+	// A transaction not opened by Transact has no after-commit hooks, so wake the workers with NOTIFY, which
+	// is delivered on commit.
 	if _, err := tx.Exec(ctx, `SELECT pg_notify($1, '')`, channel); err != nil {
 		return fmt.Errorf("notify workers: %w", err)
 	}
@@ -130,8 +133,9 @@ func (q *Queue) wakeAllWorkers() {
 	}
 }
 
-// register returns the channel that is signalled when a key of kind becomes due.
-func (q *Queue) register(kind string) chan struct{} {
+// registerWakeChannel returns a channel that is signalled when work becomes due for the reconciler named
+// kind.
+func (q *Queue) registerWakeChannel(kind string) chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	wake := make(chan struct{}, 1)

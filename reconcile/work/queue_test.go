@@ -20,10 +20,10 @@ func TestEnqueueRunsOnlyMatchingReconciler(t *testing.T) {
 	other, others := scriptedReconciler("gadgets", Done)
 	r := b.newRunner(rec, other)
 	b.enqueue("widgets", "a")
-	if n := b.tick(r, "gadgets"); n != 0 {
+	if n := b.runDueKeys(r, "gadgets"); n != 0 {
 		t.Fatalf("another reconciler ran %d keys", n)
 	}
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	if !slices.Equal(*keys, []string{"a"}) || len(*others) != 0 {
 		t.Fatalf("widgets ran %v and gadgets ran %v, want [a] and none", *keys, *others)
 	}
@@ -61,7 +61,7 @@ func TestRepeatedEnqueueIncrementsGeneration(t *testing.T) {
 	if n := queryValue[int](b, `SELECT count(*) FROM mesh.work`); n != 1 {
 		t.Fatalf("%d rows, want 1", n)
 	}
-	if r, _ := b.readRow("widgets", "a"); r.generation != 1000 {
+	if r, _ := b.readQueueRow("widgets", "a"); r.generation != 1000 {
 		t.Fatalf("generation %d, want 1000", r.generation)
 	}
 }
@@ -79,18 +79,18 @@ func runWithConcurrentEnqueue(t *testing.T, result any) (b *fixture, r *Runner, 
 	}
 	r = b.newRunner(rec)
 	b.enqueue("widgets", "a")
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	return b, r, keys
 }
 
 func TestRunDeletesKeyOnlyAtClaimedGeneration(t *testing.T) {
 	t.Parallel()
 	b, r, _ := runWithConcurrentEnqueue(t, Done)
-	if row, ok := b.readRow("widgets", "a"); !ok || row.generation != 2 {
+	if row, ok := b.readQueueRow("widgets", "a"); !ok || row.generation != 2 {
 		t.Fatalf("after the run: %+v, %v; want the row at generation 2", row, ok)
 	}
-	b.tick(r, "widgets")
-	if _, ok := b.readRow("widgets", "a"); ok {
+	b.runDueKeys(r, "widgets")
+	if _, ok := b.readQueueRow("widgets", "a"); ok {
 		t.Fatal("key is still queued after a run at its current generation")
 	}
 }
@@ -104,7 +104,7 @@ func TestKeyEnqueuedDuringRunRunsAgain(t *testing.T) {
 			t.Parallel()
 			b, r, keys := runWithConcurrentEnqueue(t, result)
 			// The clock was not advanced, so the key runs now only if it was not delayed.
-			b.tick(r, "widgets")
+			b.runDueKeys(r, "widgets")
 			if len(*keys) != 2 {
 				t.Fatalf("ran %d times, want 2", len(*keys))
 			}
@@ -112,7 +112,8 @@ func TestKeyEnqueuedDuringRunRunsAgain(t *testing.T) {
 	}
 }
 
-// A row that is deleted and recreated during a run has the same generation as the claimed one.
+// A queue row that is deleted and recreated during a run restarts its version counter, so it can look
+// unchanged. The key must still run again.
 func TestKeyRecreatedDuringRunRunsAgain(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
@@ -128,8 +129,8 @@ func TestKeyRecreatedDuringRunRunsAgain(t *testing.T) {
 	}
 	r := b.newRunner(rec)
 	b.enqueue("widgets", "a")
-	b.tick(r, "widgets")
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	if len(*keys) != 2 {
 		t.Errorf("ran %d times, want 2", len(*keys))
 	}
@@ -140,8 +141,8 @@ func TestDoneDeletesKey(t *testing.T) {
 	b := newFixture(t)
 	rec, _ := scriptedReconciler("widgets", Done)
 	b.enqueue("widgets", "a")
-	b.tick(b.newRunner(rec), "widgets")
-	if _, ok := b.readRow("widgets", "a"); ok {
+	b.runDueKeys(b.newRunner(rec), "widgets")
+	if _, ok := b.readQueueRow("widgets", "a"); ok {
 		t.Fatal("the key is still queued")
 	}
 }
@@ -153,7 +154,7 @@ func TestSyncAgainReschedulesAfterOneSecond(t *testing.T) {
 	r := b.newRunner(rec)
 	b.enqueue("widgets", "a")
 	for run := 1; run <= 3; run++ {
-		b.tick(r, "widgets")
+		b.runDueKeys(r, "widgets")
 		if len(*keys) != run {
 			t.Fatalf("ran %d times, want %d", len(*keys), run)
 		}
@@ -172,7 +173,7 @@ func TestErrorsAndPanicsBackOffExponentially(t *testing.T) {
 			r := b.newRunner(rec)
 			b.enqueue("widgets", "a")
 			for _, seconds := range []int{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300} {
-				if n := b.tick(r, "widgets"); n != 1 {
+				if n := b.runDueKeys(r, "widgets"); n != 1 {
 					t.Fatalf("ran %d keys before the %ds backoff, want 1", n, seconds)
 				}
 				b.requireDueIn("widgets", "a", time.Duration(seconds)*time.Second)
@@ -187,7 +188,7 @@ func TestFailedRunLogsOneWarning(t *testing.T) {
 	b := newFixture(t)
 	rec, _ := scriptedReconciler("widgets", errors.New("broken"))
 	b.enqueue("widgets", "a")
-	b.tick(b.newRunner(rec), "widgets")
+	b.runDueKeys(b.newRunner(rec), "widgets")
 	lines := b.log.Lines()
 	if len(lines) != 1 {
 		t.Fatalf("logged %q, want one record", lines)
@@ -211,7 +212,7 @@ func TestSuccessResetsBackoff(t *testing.T) {
 			for range 4 {
 				// Enqueuing makes the key due but does not reset its failure count.
 				b.enqueue("widgets", "a")
-				b.tick(r, "widgets")
+				b.runDueKeys(r, "widgets")
 			}
 			b.requireDueIn("widgets", "a", time.Second)
 		})
@@ -233,15 +234,15 @@ func TestSuccessResetsBackoffOfReenqueuedKey(t *testing.T) {
 	r := b.newRunner(rec)
 	for range 3 {
 		b.enqueue("widgets", "a")
-		b.tick(r, "widgets")
+		b.runDueKeys(r, "widgets")
 	}
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	b.requireDueIn("widgets", "a", time.Second)
 }
 
 func TestShardOfUsesFNV1a(t *testing.T) {
 	t.Parallel()
-	// Offset basis, and the published vectors of 32-bit FNV-1a, modulo 256.
+	// The expected shards are the published 32-bit FNV-1a test vectors, modulo 256.
 	for key, want := range map[string]int{"": 0xc5, "a": 0x2c, "b": 0xe5, "foobar": 0x68} {
 		if got := ShardOf(key); got != want {
 			t.Errorf("shard of %q is %#x, want %#x", key, got, want)
@@ -260,11 +261,11 @@ func TestPeriodicKeyIsDueOnePeriodAfterRun(t *testing.T) {
 	rec, keys := scriptedReconciler("widgets", Done)
 	rec.Periodic = []Periodic{{Key: "sweep", Every: 10 * time.Minute}}
 	r := b.newRunner(rec)
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	b.requireDueIn("widgets", "sweep", 10*time.Minute)
 	// Run four minutes late. The next period starts at this run, not at the original due time.
 	b.advanceClock(14 * time.Minute)
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	b.requireDueIn("widgets", "sweep", 10*time.Minute)
 	if len(*keys) != 2 {
 		t.Fatalf("ran %d times, want 2", len(*keys))
@@ -276,12 +277,12 @@ func TestPeriodicKeyIsSeededOnce(t *testing.T) {
 	b := newFixture(t)
 	rec, _ := scriptedReconciler("widgets", Done)
 	rec.Periodic = []Periodic{{Key: "sweep", Every: 10 * time.Minute}}
-	b.tick(b.newRunner(rec), "widgets")
-	before, _ := b.readRow("widgets", "sweep")
+	b.runDueKeys(b.newRunner(rec), "widgets")
+	before, _ := b.readQueueRow("widgets", "sweep")
 	for _, id := range []string{"one", "two", "three"} {
-		b.tick(NewRunner(b.runnerConfig(id, rec)), "widgets")
+		b.runDueKeys(NewRunner(b.runnerConfig(id, rec)), "widgets")
 	}
-	after, _ := b.readRow("widgets", "sweep")
+	after, _ := b.readQueueRow("widgets", "sweep")
 	if !before.due.Equal(after.due) || after.generation != before.generation {
 		t.Fatalf("restarts moved the row from %+v to %+v", before, after)
 	}
@@ -296,10 +297,10 @@ func TestShorterPeriodAppliesImmediately(t *testing.T) {
 	b := newFixture(t)
 	rec, _ := scriptedReconciler("widgets", Done)
 	rec.Periodic = []Periodic{{Key: "sweep", Every: time.Hour}}
-	b.tick(b.newRunner(rec), "widgets")
+	b.runDueKeys(b.newRunner(rec), "widgets")
 	b.requireDueIn("widgets", "sweep", time.Hour)
 	rec.Periodic = []Periodic{{Key: "sweep", Every: time.Minute}}
-	b.tick(NewRunner(b.runnerConfig("next", rec)), "widgets")
+	b.runDueKeys(NewRunner(b.runnerConfig("next", rec)), "widgets")
 	b.requireDueIn("widgets", "sweep", time.Minute)
 }
 
@@ -309,10 +310,10 @@ func TestEnqueueRunsPeriodicKeyEarly(t *testing.T) {
 	rec, keys := scriptedReconciler("widgets", Done)
 	rec.Periodic = []Periodic{{Key: "sweep", Every: 10 * time.Minute}}
 	r := b.newRunner(rec)
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	b.advanceClock(3 * time.Minute)
 	b.enqueue("widgets", "sweep")
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	if len(*keys) != 2 {
 		t.Fatalf("ran %d times, want 2", len(*keys))
 	}
@@ -325,7 +326,7 @@ func TestEnqueueHonoursNotBeforeAndRollback(t *testing.T) {
 	rec, keys := scriptedReconciler("widgets", Done)
 	r := b.newRunner(rec)
 	b.enqueueAt("widgets", "a", time.Now().Add(time.Hour))
-	if n := b.tick(r, "widgets"); n != 0 {
+	if n := b.runDueKeys(r, "widgets"); n != 0 {
 		t.Fatal("key ran before notBefore")
 	}
 	failure := errors.New("rolled back")
@@ -335,11 +336,11 @@ func TestEnqueueHonoursNotBeforeAndRollback(t *testing.T) {
 		}
 		return failure
 	})
-	if !errors.Is(err, failure) || b.tick(r, "widgets") != 0 {
+	if !errors.Is(err, failure) || b.runDueKeys(r, "widgets") != 0 {
 		t.Fatalf("a rolled back enqueue was run (%v)", err)
 	}
 	b.advanceClock(time.Hour)
-	b.tick(r, "widgets")
+	b.runDueKeys(r, "widgets")
 	if !slices.Equal(*keys, []string{"a"}) {
 		t.Fatalf("ran %v, want [a]", *keys)
 	}

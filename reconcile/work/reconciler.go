@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 )
 
-// The outcomes of a run.
+// The outcomes of a reconciler run: the key is finished, or must run again after a short delay.
 const (
 	Done      = "DONE"
 	SyncAgain = "SYNC_AGAIN"
@@ -22,7 +22,7 @@ const (
 	ShardNone = "none"
 )
 
-// The roles of workers.
+// Worker roles. A [Runner] runs only the reconcilers that have its role.
 const (
 	RoleControllers = "controllers"
 	RoleScheduler   = "scheduler"
@@ -44,7 +44,8 @@ type Reconciler struct {
 	Run      func(ctx context.Context, run *Run, key string) (string, error)
 }
 
-// Periodic is a key that is enqueued at first start and becomes due again Every after each run.
+// Periodic is a work queue key that runs repeatedly. It is enqueued when a runner first starts, and Every is
+// the delay between runs.
 type Periodic struct {
 	Key   string
 	Every time.Duration
@@ -55,18 +56,19 @@ type Run struct {
 	Shard int // -1 if ShardBy is ShardNone
 	Lease string
 	Epoch int64
-	// Tx runs fn in a transaction that begins by fencing the lease.
+	// Tx runs fn in a transaction that first checks and locks the run's lease. It returns [ErrFenced] if
+	// another worker has taken the lease over.
 	Tx func(ctx context.Context, fn func(tx pgx.Tx) error) error
 }
 
-func (r Reconciler) role() string {
+func (r Reconciler) workerRole() string {
 	if r.Role == "" {
 		return RoleControllers
 	}
 	return r.Role
 }
 
-func (r Reconciler) periodOf(key string) (time.Duration, bool) {
+func (r Reconciler) repeatInterval(key string) (time.Duration, bool) {
 	for _, p := range r.Periodic {
 		if p.Key == key {
 			return p.Every, true

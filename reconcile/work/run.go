@@ -23,12 +23,12 @@ var (
 // errPanic is wrapped by the error of a run that panicked.
 var errPanic = errors.New("panic")
 
-// runKey runs the reconciler for one claimed key. A non-periodic key that is Done is sent to ended, to be
-// acknowledged in a batch. Other outcomes are recorded directly.
-func (r *Runner) runKey(ctx context.Context, l *lane, c claim, ended chan<- claim) {
-	// The lease may have been lost while the key waited for its turn.
+// reconcileItem runs the reconciler for one queue item. If the outcome is Done and the key is not periodic,
+// it sends the item to toAck for batched deletion from the queue. It records other outcomes itself.
+func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueItem, toAck chan<- queueItem) {
+	// The lease may have been lost while the item waited for a free concurrency slot.
 	if held, ok := r.member.activeLease(c.lease); !ok || held != c.held {
-		l.releaseKey(c.key, true)
+		l.markNotRunning(c.key, true)
 		return
 	}
 	runCtx, cancel := context.WithCancel(ctx)
@@ -40,7 +40,7 @@ func (r *Runner) runKey(ctx context.Context, l *lane, c claim, ended chan<- clai
 		run.Shard = -1
 	}
 	run.Tx = func(ctx context.Context, fn func(tx pgx.Tx) error) error {
-		return r.fencedTx(ctx, c, fn)
+		return r.runFencedTx(ctx, c, fn)
 	}
 	started := time.Now()
 	outcome, err := callReconciler(runCtx, l, run, c.key)
@@ -50,7 +50,7 @@ func (r *Runner) runKey(ctx context.Context, l *lane, c claim, ended chan<- clai
 		if errors.Is(err, ErrFenced) {
 			r.member.dropLease(c.lease, c.held)
 		}
-		l.releaseKey(c.key, true)
+		l.markNotRunning(c.key, true)
 		return
 	}
 	if err == nil && outcome != Done && outcome != SyncAgain {
@@ -62,15 +62,15 @@ func (r *Runner) runKey(ctx context.Context, l *lane, c claim, ended chan<- clai
 			"attempts", c.attempts+1, "error", err)
 	}
 	r.config.Observe(l.Name, outcome, time.Since(started))
-	if _, periodic := l.periodOf(c.key); outcome == Done && !periodic {
-		ended <- c
+	if _, periodic := l.repeatInterval(c.key); outcome == Done && !periodic {
+		toAck <- c
 		return
 	}
 	r.recordOutcome(ctx, l, c, outcome, err)
 }
 
 // callReconciler calls l.Run and converts a panic into an error with a stack trace.
-func callReconciler(ctx context.Context, l *lane, run *Run, key string) (outcome string, err error) {
+func callReconciler(ctx context.Context, l *reconcilerState, run *Run, key string) (outcome string, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %v\n%s", errPanic, p, debug.Stack())
@@ -79,8 +79,8 @@ func callReconciler(ctx context.Context, l *lane, run *Run, key string) (outcome
 	return l.Run(ctx, run, key)
 }
 
-// fencedTx runs fn in a transaction that first fences the claim's lease.
-func (r *Runner) fencedTx(ctx context.Context, c claim, fn func(tx pgx.Tx) error) error {
+// runFencedTx runs fn in a transaction that first checks and locks the lease covering the queue item.
+func (r *Runner) runFencedTx(ctx context.Context, c queueItem, fn func(tx pgx.Tx) error) error {
 	return Transact(ctx, r.config.Store, func(tx pgx.Tx) error {
 		if err := r.leases.Fence(ctx, tx, c.lease, c.held.epoch); err != nil {
 			return err
@@ -89,16 +89,16 @@ func (r *Runner) fencedTx(ctx context.Context, c claim, fn func(tx pgx.Tx) error
 	})
 }
 
-// ackContext returns the context for recording a run's outcome. It ignores cancellation, because the run has
+// contextForRecordingOutcome returns the context for recording a run's outcome. It ignores cancellation, because the run has
 // already taken effect and should be recorded even during shutdown.
-func (r *Runner) ackContext(ctx context.Context) (context.Context, context.CancelFunc) {
+func (r *Runner) contextForRecordingOutcome(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), r.config.LeaseTTL)
 }
 
-// ackBatch deletes the rows of finished keys that have not changed since they were read. It returns the other
-// claims, which the caller must pass to recordOutcome.
-func (r *Runner) ackBatch(ctx context.Context, l *lane, done []claim) (rest []claim) {
-	ctx, cancel := r.ackContext(ctx)
+// deleteFinishedItems deletes the queue rows of finished items that have not changed since they were read. It
+// returns the other items, which the caller must pass to recordOutcome.
+func (r *Runner) deleteFinishedItems(ctx context.Context, l *reconcilerState, done []queueItem) (notDeleted []queueItem) {
+	ctx, cancel := r.contextForRecordingOutcome(ctx)
 	defer cancel()
 	n := len(done)
 	leases, keys := make([]string, n), make([]string, n)
@@ -118,28 +118,28 @@ func (r *Runner) ackBatch(ctx context.Context, l *lane, done []claim) (rest []cl
 	if err != nil {
 		r.config.Log.Warn("failed to record reconciler outcome", "reconciler", l.Name, "keys", n, "error", err)
 		for _, c := range done {
-			l.releaseKey(c.key, true)
+			l.markNotRunning(c.key, true)
 		}
 		return nil
 	}
 	for _, c := range done {
 		if deleted[c.key] {
-			l.releaseKey(c.key, false)
+			l.markNotRunning(c.key, false)
 		} else {
-			rest = append(rest, c)
+			notDeleted = append(notDeleted, c)
 		}
 	}
-	return rest
+	return notDeleted
 }
 
-// recordOutcome updates the key's row in one fenced transaction. It deletes the row if the key is done and
-// unchanged, and reschedules it otherwise.
-func (r *Runner) recordOutcome(ctx context.Context, l *lane, c claim, outcome string, failure error) {
-	defer l.releaseKey(c.key, true)
+// recordOutcome updates an item's queue row after a run, provided that this worker still holds the lease. It
+// deletes the row if the item is done and was not enqueued again, and reschedules it otherwise.
+func (r *Runner) recordOutcome(ctx context.Context, l *reconcilerState, c queueItem, outcome string, failure error) {
+	defer l.markNotRunning(c.key, true)
 	var delay time.Duration
 	var attempts int
 	var message *string
-	every, periodic := l.periodOf(c.key)
+	every, periodic := l.repeatInterval(c.key)
 	switch {
 	case failure != nil:
 		attempts = c.attempts + 1
@@ -151,13 +151,13 @@ func (r *Runner) recordOutcome(ctx context.Context, l *lane, c claim, outcome st
 	case periodic:
 		delay = every
 	}
-	ctx, cancel := r.ackContext(ctx)
+	ctx, cancel := r.contextForRecordingOutcome(ctx)
 	defer cancel()
-	// Send one batch. If this process were paused between statements, its row lock would block anyone
-	// enqueuing the key.
+	// Send all statements in one round trip. If this process were paused between them, its row lock would
+	// block anyone enqueuing the key.
 	lease, epoch := c.lease, c.held.epoch
 	var batch pgx.Batch
-	batch.Queue(fenceSQL, r.leases.fenceArgs(lease, epoch)...)
+	batch.Queue(fenceSQL, r.leases.fenceQueryArgs(lease, epoch)...)
 	if outcome == Done && !periodic {
 		batch.Queue(finishDeleteSQL, l.Name, c.key, c.generation, c.due, lease, epoch)
 	}

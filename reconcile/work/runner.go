@@ -24,38 +24,41 @@ type Config struct {
 	ID          string // process ID, unique among running processes
 	Role        string // RoleControllers or RoleScheduler
 	Reconcilers []Reconciler
-	// Keys lists every node (ShardNode) or pool (ShardPool), for the resync.
+	// Keys lists the names of all nodes (for ShardNode) or all pools (for ShardPool). [Runner.Resync]
+	// enqueues them periodically to recover lost work.
 	Keys        func(ctx context.Context, shardBy string) ([]string, error)
 	Log         *slog.Logger
 	LeaseTTL    time.Duration // default 15s
-	FenceIdle   time.Duration // idle timeout of fenced transactions; default LeaseTTL
-	Poll        time.Duration // default 1s
-	Resync      time.Duration // default 5m; up to 100% jitter is added
+	FenceIdle   time.Duration // how long a reconciler's transaction may be idle before PostgreSQL aborts it; default LeaseTTL
+	Poll        time.Duration // interval between polls of the work queue; default 1s
+	Resync      time.Duration // interval between calls to [Runner.Resync]; default 5m, plus up to 100% jitter
 	Concurrency int           // concurrent runs per reconciler; default 8
-	// Observe is called after every run with its outcome: DONE, SYNC_AGAIN, error or fenced.
+	// Observe is called after every reconciler run with its outcome: DONE, SYNC_AGAIN, error, or fenced
+	// (interrupted by shutdown or a lost lease).
 	Observe func(reconciler, outcome string, took time.Duration)
 }
 
 // Runner runs the reconcilers of one role in this process.
 type Runner struct {
 	config      Config
-	member      *membership
+	member      *workerLeases
 	leases      *Leases
-	lanes       map[string]*lane
+	reconcilers map[string]*reconcilerState
 	created     bool
 	heartbeatMu sync.Mutex
 }
 
-// lane is a reconciler together with the keys that this process is running for it.
-type lane struct {
+// reconcilerState is a reconciler together with the work queue keys that this process is running for it.
+type reconcilerState struct {
 	Reconciler
 	wake chan struct{}
 
 	mu      sync.Mutex
-	running map[string]*runningKey // by key
+	running map[string]*runningKey // runs in progress, by work queue key
 }
 
-// runningKey tracks a key from when it is claimed until its outcome is recorded.
+// runningKey tracks a work queue key from when it is read from the queue until the outcome of its run is
+// recorded.
 type runningKey struct {
 	shard    int16
 	dueAgain bool // a poll returned the key while it was running
@@ -64,27 +67,27 @@ type runningKey struct {
 // NewRunner returns a runner for the reconcilers that have config.Role.
 func NewRunner(config Config) *Runner {
 	config = withDefaults(config)
-	r := &Runner{config: config, lanes: map[string]*lane{}}
+	r := &Runner{config: config, reconcilers: map[string]*reconcilerState{}}
 	r.leases = NewLeases(config.Store, config.ID, config.FenceIdle)
 	worker := config.ID
 	if config.Role != RoleControllers {
 		worker = config.Role + "/" + config.ID
 	}
-	r.member = &membership{
+	r.member = &workerLeases{
 		pool: config.Store, leases: r.leases, id: worker, role: config.Role,
 		ttl: config.LeaseTTL, held: map[string]*heldLease{},
 	}
 	for _, reconciler := range config.Reconcilers {
-		if reconciler.role() != config.Role {
+		if reconciler.workerRole() != config.Role {
 			continue
 		}
-		r.lanes[reconciler.Name] = &lane{
+		r.reconcilers[reconciler.Name] = &reconcilerState{
 			Reconciler: reconciler,
-			wake:       config.Queue.register(reconciler.Name),
+			wake:       config.Queue.registerWakeChannel(reconciler.Name),
 			running:    map[string]*runningKey{},
 		}
 		if reconciler.ShardBy == ShardNone {
-			r.member.singletons = append(r.member.singletons, singletonLease(reconciler.Name))
+			r.member.singletons = append(r.member.singletons, singletonLeaseName(reconciler.Name))
 		} else {
 			r.member.sharded = true
 		}
@@ -123,7 +126,7 @@ func withDefaults(c Config) Config {
 // Serve seeds the periodic keys, maintains the leases and runs reconcilers until ctx is done. It then cancels
 // the active runs, waits for them and releases the leases.
 func (r *Runner) Serve(ctx context.Context) {
-	if len(r.lanes) == 0 {
+	if len(r.reconcilers) == 0 {
 		r.notifyLoop(ctx)
 		return
 	}
@@ -132,7 +135,7 @@ func (r *Runner) Serve(ctx context.Context) {
 	loops.Go(func() { r.listenLoop(ctx) })
 	loops.Go(func() { r.notifyLoop(ctx) })
 	loops.Go(func() { r.resyncLoop(ctx) })
-	for l := range maps.Values(r.lanes) {
+	for l := range maps.Values(r.reconcilers) {
 		loops.Go(func() { r.dispatchLoop(ctx, l) })
 	}
 	loops.Wait()
@@ -143,9 +146,9 @@ func (r *Runner) Serve(ctx context.Context) {
 	}
 }
 
-// heartbeatLoop sends three heartbeats per lease TTL. Cancelling ctx does not interrupt a heartbeat: the
-// server would still acquire the leases, this process would not know to release them, and other workers would
-// wait for them to expire.
+// heartbeatLoop sends three heartbeats per lease TTL. Cancelling ctx does not interrupt a heartbeat in
+// progress: the database might grant leases that this process never learns of or releases, and other workers
+// would have to wait for them to expire.
 func (r *Runner) heartbeatLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		beatCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.LeaseTTL/3)
@@ -166,7 +169,7 @@ func (r *Runner) Beat(ctx context.Context) error {
 	r.heartbeatMu.Lock()
 	defer r.heartbeatMu.Unlock()
 	if !r.created {
-		if err := r.leases.createRows(ctx, r.member.possibleLeases()); err != nil {
+		if err := r.leases.ensureLeaseRows(ctx, r.member.possibleLeases()); err != nil {
 			return err
 		}
 		if err := r.seedPeriodicKeys(ctx); err != nil {
@@ -174,41 +177,41 @@ func (r *Runner) Beat(ctx context.Context) error {
 		}
 		r.created = true
 	}
-	before := len(r.member.epochs())
+	before := len(r.member.epochsByLease())
 	if err := r.member.heartbeat(ctx); err != nil {
 		return err
 	}
-	if len(r.member.epochs()) > before {
+	if len(r.member.epochsByLease()) > before {
 		r.config.Queue.wakeAllWorkers()
 	}
 	return nil
 }
 
-// seedPeriodicKeys creates the row of each periodic key if it does not exist.
+// seedPeriodicKeys adds each reconciler's [Periodic] keys to the work queue, unless they are already queued.
 func (r *Runner) seedPeriodicKeys(ctx context.Context) error {
-	for _, l := range r.lanes {
+	for _, l := range r.reconcilers {
 		for _, p := range l.Periodic {
 			if _, err := r.config.Store.Exec(ctx, seedSQL, l.Name, p.Key, int16(ShardOf(p.Key)), p.Every); err != nil {
-				return fmt.Errorf("seed %s %s: %w", l.Name, p.Key, err)
+				return fmt.Errorf("enqueue periodic work for reconciler %s, key %s: %w", l.Name, p.Key, err)
 			}
 		}
 	}
 	return nil
 }
 
-// dispatchLoop keeps up to Concurrency runs of one reconciler active. Each poll reads more keys than that, so
-// that a backlog does not cost one query per key. Keys that finish during an acknowledgement form the next
-// batch.
-func (r *Runner) dispatchLoop(ctx context.Context, l *lane) {
-	ended := make(chan claim, r.batchSize())
+// dispatchLoop polls the work queue and keeps up to Config.Concurrency runs of one reconciler active. Each
+// poll reads more keys than can run at once, so that a backlog does not cost one query per key. Finished keys
+// are deleted in batches: those that finish during one deletion go into the next.
+func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
+	ended := make(chan queueItem, r.pollBatchSize())
 	var runs, acks sync.WaitGroup
 	acks.Go(func() {
 		for first := range ended {
-			done := []claim{first}
+			done := []queueItem{first}
 			for range len(ended) {
 				done = append(done, <-ended)
 			}
-			for _, c := range r.ackBatch(ctx, l, done) {
+			for _, c := range r.deleteFinishedItems(ctx, l, done) {
 				acks.Go(func() { r.recordOutcome(ctx, l, c, Done, nil) })
 			}
 		}
@@ -220,23 +223,23 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *lane) {
 	poll := time.NewTicker(r.config.Poll)
 	defer poll.Stop()
 	for ctx.Err() == nil {
-		claims, err := r.claimDueKeys(ctx, l)
+		items, err := r.takeDueItems(ctx, l)
 		if err != nil && ctx.Err() == nil {
 			r.config.Log.Warn("failed to poll the work queue", "reconciler", l.Name, "error", err)
 		}
-		for _, c := range claims {
+		for _, c := range items {
 			select {
 			case <-ctx.Done():
-				l.releaseKey(c.key, false)
+				l.markNotRunning(c.key, false)
 				continue
 			case slots <- struct{}{}:
 			}
 			runs.Go(func() {
-				r.runKey(ctx, l, c, ended)
+				r.reconcileItem(ctx, l, c, ended)
 				<-slots
 			})
 		}
-		if len(claims) > 0 {
+		if len(items) > 0 {
 			continue // keep polling until nothing is due
 		}
 		select {
@@ -250,11 +253,11 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *lane) {
 // pollBatch is the number of keys that one poll reads, unless Concurrency is higher.
 const pollBatch = 256
 
-func (r *Runner) batchSize() int { return max(pollBatch, r.config.Concurrency) }
+func (r *Runner) pollBatchSize() int { return max(pollBatch, r.config.Concurrency) }
 
-// claim is a due key with its lease. The lease was held before the row was read, so no other worker can have
-// processed the row since.
-type claim struct {
+// queueItem is a due row of the work queue, with the lease that covers it. The lease was held before the row
+// was read, so no other worker can have processed the row since.
+type queueItem struct {
 	key        string
 	shard      int
 	generation int64
@@ -264,8 +267,8 @@ type claim struct {
 	held       *heldLease
 }
 
-// claimDueKeys reads the due keys covered by the held leases and marks them as running.
-func (r *Runner) claimDueKeys(ctx context.Context, l *lane) ([]claim, error) {
+// takeDueItems reads the due queue items covered by this worker's leases and marks them as running.
+func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState) ([]queueItem, error) {
 	held := r.member.activeLeases()
 	shards := l.runnableShards(r.config.Role, held)
 	if len(shards) == 0 {
@@ -278,39 +281,40 @@ func (r *Runner) claimDueKeys(ctx context.Context, l *lane) ([]claim, error) {
 	}
 	rows := make([]int, len(shards))
 	for i, shard := range shards {
-		rows[i] = max(8, r.batchSize()/len(shards)) + busyOf[shard]
+		rows[i] = max(8, r.pollBatchSize()/len(shards)) + busyOf[shard]
 	}
-	found, err := r.config.Store.Query(ctx, dueSQL, l.Name, shards, rows, r.batchSize()+len(busy))
+	found, err := r.config.Store.Query(ctx, dueSQL, l.Name, shards, rows, r.pollBatchSize()+len(busy))
 	if err != nil {
 		return nil, err
 	}
 	defer found.Close()
-	var claims []claim
+	var items []queueItem
 	for found.Next() {
-		var c claim
+		var c queueItem
 		if err := found.Scan(&c.key, &c.shard, &c.generation, &c.due, &c.attempts); err != nil {
 			return nil, err
 		}
 		c.lease = l.leaseName(r.config.Role, c.shard)
 		c.held = held[c.lease]
-		claims = append(claims, c)
+		items = append(items, c)
 	}
 	if err := found.Err(); err != nil {
 		return nil, err
 	}
-	return l.markRunning(claims, busy), nil
+	return l.markRunning(items, busy), nil
 }
 
 // leaseName returns the name of the lease that covers a shard's keys.
-func (l *lane) leaseName(role string, shard int) string {
+func (l *reconcilerState) leaseName(role string, shard int) string {
 	if l.ShardBy == ShardNone {
-		return singletonLease(l.Name)
+		return singletonLeaseName(l.Name)
 	}
-	return shardLease(role, shard)
+	return shardLeaseName(role, shard)
 }
 
-// runnableShards returns the shards covered by the held leases. A singleton lease covers all shards.
-func (l *lane) runnableShards(role string, held map[string]*heldLease) []int16 {
+// runnableShards returns the queue shards covered by the held leases. An unsharded reconciler's single lease
+// covers all shards.
+func (l *reconcilerState) runnableShards(role string, held map[string]*heldLease) []int16 {
 	var shards []int16
 	for shard := range Shards {
 		if held[l.leaseName(role, shard)] != nil {
@@ -320,18 +324,19 @@ func (l *lane) runnableShards(role string, held map[string]*heldLease) []int16 {
 	return shards
 }
 
-func (l *lane) runningKeys() map[string]*runningKey {
+func (l *reconcilerState) runningKeys() map[string]*runningKey {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return maps.Clone(l.running)
 }
 
-// markRunning marks and returns the claims whose keys were not in busy, the set that was running when the
-// query started. The rows of busy keys may be stale, so they are polled again after their runs end.
-func (l *lane) markRunning(claims []claim, busy map[string]*runningKey) []claim {
+// markRunning marks items as running and returns them, leaving out those in busy, the keys that were already
+// running when the queue was polled. The rows read for busy keys may be stale, so they are polled again after
+// their runs end.
+func (l *reconcilerState) markRunning(items []queueItem, busy map[string]*runningKey) []queueItem {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.DeleteFunc(claims, func(c claim) bool {
+	return slices.DeleteFunc(items, func(c queueItem) bool {
 		if busy[c.key] == nil {
 			l.running[c.key] = &runningKey{shard: int16(c.shard)}
 			return false
@@ -345,12 +350,11 @@ func (l *lane) markRunning(claims []claim, busy map[string]*runningKey) []claim 
 	})
 }
 
-// releaseKey removes key from the running set. If again is true, the row may still be due and another poll is
-// triggered.
-func (l *lane) releaseKey(key string, again bool) {
+// markNotRunning removes key from the running set. Set pollAgain if its queue row may still be due.
+func (l *reconcilerState) markNotRunning(key string, pollAgain bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if again || l.running[key].dueAgain {
+	if pollAgain || l.running[key].dueAgain {
 		trySignal(l.wake)
 	}
 	delete(l.running, key)
@@ -359,33 +363,33 @@ func (l *lane) releaseKey(key string, again bool) {
 // Tick runs one batch of the named reconciler and returns the number of keys it ran. It works without Serve:
 // it acquires the leases itself and uses no timers.
 func (r *Runner) Tick(ctx context.Context, name string) (int, error) {
-	l, ok := r.lanes[name]
+	l, ok := r.reconcilers[name]
 	if !ok {
 		return 0, fmt.Errorf("tick %s: %w", name, errNoReconciler)
 	}
 	if err := r.Beat(ctx); err != nil {
 		return 0, fmt.Errorf("tick %s: %w", name, err)
 	}
-	claims, err := r.claimDueKeys(ctx, l)
+	items, err := r.takeDueItems(ctx, l)
 	if err != nil {
 		return 0, fmt.Errorf("tick %s: %w", name, err)
 	}
-	ended := make(chan claim, 1)
-	for _, c := range claims {
-		r.runKey(ctx, l, c, ended)
+	ended := make(chan queueItem, 1)
+	for _, c := range items {
+		r.reconcileItem(ctx, l, c, ended)
 		if len(ended) > 0 {
-			for _, c := range r.ackBatch(ctx, l, []claim{<-ended}) {
+			for _, c := range r.deleteFinishedItems(ctx, l, []queueItem{<-ended}) {
 				r.recordOutcome(ctx, l, c, Done, nil)
 			}
 		}
 	}
-	return len(claims), nil
+	return len(items), nil
 }
 
 var errNoReconciler = errors.New("no such reconciler in this role")
 
 // Has reports whether the runner runs the named reconciler.
-func (r *Runner) Has(name string) bool { return r.lanes[name] != nil }
+func (r *Runner) Has(name string) bool { return r.reconcilers[name] != nil }
 
 // Leave releases the leases acquired by Tick. Serve releases its leases automatically.
 func (r *Runner) Leave(ctx context.Context) error { return r.member.deregister(ctx) }

@@ -99,8 +99,8 @@ func QueueExec(ctx context.Context, tx pgx.Tx, operation, sql string, args ...an
 	return nil
 }
 
-// QueueQueryRow is like [Owe] for a single-row query whose result is needed later. Call wait before reading into; it
-// sends the query if no other statement has done so.
+// QueueQueryRow is like [QueueExec] for a single-row query whose result is needed later. Call the returned
+// wait function before reading the scan destinations; it sends the query if that has not happened yet.
 func QueueQueryRow(ctx context.Context, tx pgx.Tx, operation, sql string, into ...any) (wait func() error) {
 	t, ok := tx.(*transaction)
 	if !ok || t.Tx == closedTx {
@@ -124,10 +124,10 @@ func QueueQueryRow(ctx context.Context, tx pgx.Tx, operation, sql string, into .
 	}
 }
 
-// sendWithQueued sends BEGIN if necessary, the queued statements and next as one batch. It returns the
-// results of next.
+// sendWithQueued sends BEGIN (if not yet sent), the queued statements and the batch next in one round trip.
+// It returns only the results of next.
 func (t *transaction) sendWithQueued(ctx context.Context, next *pgx.Batch) pgx.BatchResults {
-	if err := ctx.Err(); err != nil { // keep the queue for a later call with a live context
+	if err := ctx.Err(); err != nil { // leave the statements queued for a later call whose context is not cancelled
 		return pgx.FailedBatchResults(next, err)
 	}
 	batch, before := &pgx.Batch{}, t.queued
@@ -150,7 +150,7 @@ func (t *transaction) sendWithQueued(ctx context.Context, next *pgx.Batch) pgx.B
 	}
 	for _, stmt := range before {
 		if err := stmt.readResult(results); err != nil {
-			_ = results.Close() // returns the same error
+			_ = results.Close() // Close would only repeat err
 			t.failed = wrapQueuedError(err, stmt, before)
 			return pgx.FailedBatchResults(next, t.failed)
 		}
@@ -158,9 +158,9 @@ func (t *transaction) sendWithQueued(ctx context.Context, next *pgx.Batch) pgx.B
 	return results
 }
 
-// wrapQueuedError prefixes err with the operation of the queued statement that caused it. If pgx cannot
-// prepare or encode one statement, it sends none and reports the error on the first, so the real one is found
-// by its SQL.
+// wrapQueuedError prefixes err with the operation name of the queued statement that caused it. If pgx cannot
+// prepare or encode one statement of a batch, it reports the error on the first statement, so the failing one
+// is identified by its SQL text.
 func wrapQueuedError(err error, first queuedStatement, all []queuedStatement) error {
 	var unsent pgx.ErrPreprocessingBatch
 	if errors.As(err, &unsent) {
@@ -212,7 +212,7 @@ func (t *transaction) Query(ctx context.Context, sql string, args ...any) (pgx.R
 	results := t.sendStatement(ctx, sql, args...)
 	rows, err := results.Query()
 	if err != nil {
-		_ = results.Close() // returns the same error
+		_ = results.Close() // Close would only repeat err
 		return rows, err
 	}
 	return &lastRows{Rows: rows, results: results}, nil
@@ -285,7 +285,7 @@ var closedTx = func() pgx.Tx {
 
 func (t *transaction) Rollback(ctx context.Context) error {
 	begun := t.Tx
-	if len(t.queued) > 0 && t.failed == nil { // callers of Ahead must learn that their query never ran
+	if len(t.queued) > 0 && t.failed == nil { // callers of QueueQueryRow must learn that their query never ran
 		t.failed = pgx.ErrTxClosed
 	}
 	t.Tx, t.queued = closedTx, nil
@@ -295,7 +295,7 @@ func (t *transaction) Rollback(ctx context.Context) error {
 	return begun.Rollback(ctx)
 }
 
-// Commit releases a savepoint, or commits and runs the hooks.
+// Commit releases the savepoint if t is nested. Otherwise it commits and runs the [AfterCommit] hooks.
 func (t *transaction) Commit(ctx context.Context) error {
 	if err := t.commit(ctx); err != nil {
 		return err
@@ -306,7 +306,7 @@ func (t *transaction) Commit(ctx context.Context) error {
 		t.parent.hooks = append(t.parent.hooks, hooks...)
 		return nil
 	}
-	t.conn.Release() // a hook may need a connection from the pool
+	t.conn.Release() // release first, because an after-commit hook may need a connection from the pool
 	for _, hook := range hooks {
 		hook()
 	}
@@ -352,7 +352,7 @@ func (r *lastRows) Close() {
 
 func (r *lastRows) Err() error { return cmp.Or(r.Rows.Err(), r.err) }
 
-// lastRow is like lastRows for a single row.
+// lastRow is the single-row result of a batch's last statement. Scanning it closes the batch.
 type lastRow struct{ results pgx.BatchResults }
 
 func (r lastRow) Scan(into ...any) error {

@@ -328,7 +328,8 @@ func TestFinishedTransactionRejectsStatements(t *testing.T) {
 	}
 }
 
-// A hook may need the pool's only connection.
+// The transaction must release its connection before after-commit hooks run, because a hook may need the
+// pool's only connection.
 func TestHooksRunAfterConnectionIsReleased(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)

@@ -14,7 +14,7 @@ import (
 // enqueued in between is missed.
 func (r *Runner) listenLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := r.listenOnce(ctx); err != nil && ctx.Err() == nil {
+		if err := r.listenForWorkUntilError(ctx); err != nil && ctx.Err() == nil {
 			r.config.Log.Warn("failed to listen for work notifications; falling back to polling", "error", err)
 		}
 		select {
@@ -24,7 +24,7 @@ func (r *Runner) listenLoop(ctx context.Context) {
 	}
 }
 
-func (r *Runner) listenOnce(ctx context.Context) error {
+func (r *Runner) listenForWorkUntilError(ctx context.Context) error {
 	conn, err := pgx.ConnectConfig(ctx, r.config.Store.Config().ConnConfig)
 	if err != nil {
 		return err
@@ -45,9 +45,9 @@ func (r *Runner) listenOnce(ctx context.Context) error {
 	}
 }
 
-// notifyLoop notifies other processes of new work, with one NOTIFY for all commits since the last. Notifying
-// inside the transactions would serialise their commits. It commits asynchronously, because a server crash
-// loses the listeners anyway.
+// notifyLoop tells other processes about new work, sending one NOTIFY for all commits since the previous
+// NOTIFY. Notifying inside each transaction would serialise their commits. The NOTIFY uses
+// synchronous_commit=off, because a PostgreSQL crash disconnects the listeners anyway.
 func (r *Runner) notifyLoop(ctx context.Context) {
 	for {
 		select {
@@ -86,7 +86,7 @@ func (r *Runner) Resync(ctx context.Context) error {
 		heldShards[int(shard)] = true
 	}
 	byKind := map[string][]string{}
-	for _, l := range r.lanes {
+	for _, l := range r.reconcilers {
 		if l.ShardBy == ShardNone || r.config.Keys == nil {
 			continue
 		}
@@ -99,7 +99,7 @@ func (r *Runner) Resync(ctx context.Context) error {
 		}
 		byKind[l.ShardBy] = keysInShards(keys, heldShards)
 	}
-	for _, l := range r.lanes {
+	for _, l := range r.reconcilers {
 		keys := byKind[l.ShardBy]
 		err := Transact(ctx, r.config.Store, func(tx pgx.Tx) error {
 			return r.config.Queue.EnqueueMany(ctx, tx, l.Name, keys)
