@@ -139,7 +139,8 @@ func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ stri
 				return fmt.Errorf("store audit checkpoint: %w", err)
 			}
 			err = run.Events.Publish(ctx, tx, extension.Event{
-				Type: "audit.sealed", Subject: extension.Resource{Type: "audit", ID: strconv.FormatInt(last.position, 10)}, Data: map[string]string{"hash": hex.EncodeToString(last.hash)},
+				Type: "audit.sealed", Subject: extension.Resource{Type: "audit", ID: strconv.FormatInt(last.position, 10)},
+				Data: map[string]string{"hash": hex.EncodeToString(last.hash)},
 			})
 			if err != nil {
 				return err

@@ -136,7 +136,8 @@ func TestVerifyDetectsRemovedAndForgedRecords(t *testing.T) {
 	if err != nil || len(page.Records) != 7 {
 		t.Fatalf("list = %+v, %v; want 7 records", page, err)
 	}
-	l.execSQL(`UPDATE mesh.audit_records SET (caller, request, digest) = (SELECT 'eve', request, digest FROM mesh.audit_records WHERE number = 4) WHERE number = 3`)
+	l.execSQL(`UPDATE mesh.audit_records SET (caller, request, digest) = (SELECT 'eve', request, digest FROM mesh.audit_records WHERE number = 4)
+WHERE number = 3`)
 	if out := l.verifyLog(); len(out.Problems) == 0 || out.Problems[0].Record != 3 {
 		t.Errorf("problems = %+v, want forged record 3 reported", out.Problems)
 	}

@@ -195,7 +195,9 @@ func TestAuthorisationRunsBeforeAdmission(t *testing.T) {
 func TestReschedulingSkipsAdmission(t *testing.T) {
 	t.Parallel()
 	closed := ""
-	filter := extension.Scheduler(placement.Define(placement.Hooks{ID: "door", Filters: []placement.Filter{{ID: "door", Filter: func(_ placement.Request, n placement.NodeView) string {
+	filter := extension.Scheduler(placement.Define(placement.Hooks{ID: "door", Filters: []placement.Filter{{ID: "door", Filter: func(
+		_ placement.Request, n placement.NodeView,
+	) string {
 		if n.ID() == closed {
 			return "closed"
 		}
@@ -295,7 +297,9 @@ func TestRegistrationRejectsInvalidSchedulerPlugins(t *testing.T) {
 
 func TestExtensionSchedulerPartAffectsPlacement(t *testing.T) {
 	t.Parallel()
-	rejectAll := placement.Define(placement.Hooks{ID: "no", Filters: []placement.Filter{{ID: "no", Filter: func(placement.Request, placement.NodeView) string { return "never" }}}})
+	rejectAll := placement.Define(placement.Hooks{
+		ID: "no", Filters: []placement.Filter{{ID: "no", Filter: func(placement.Request, placement.NodeView) string { return "never" }}},
+	})
 	m := newMesh(t, func(s *setup) {
 		s.more = []extension.Extension{{Name: "strict", Parts: []extension.Part{extension.Scheduler(rejectAll)}}}
 	})

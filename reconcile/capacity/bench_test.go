@@ -34,14 +34,17 @@ func (m *mesh) insertFutureReservations(reservations int) {
 	}
 	m.exec(`
 INSERT INTO mesh.reservations (id, state, tenant, pool, module, replica, assignment, wanted, demand, seed, priority, spot, starts_at, created_by, booked_at)
-SELECT 'later' || i, 'booked', '', 'default', '', false, '{}', '{}', '{}', 0, 0, false, mesh.mesh_now() + interval '1 year' + interval '1 day' * (i / 40000), 'b', mesh.mesh_now()
+SELECT 'later' || i, 'booked', '', 'default', '', false, '{}', '{}', '{}', 0, 0, false,
+  mesh.mesh_now() + interval '1 year' + interval '1 day' * (i / 40000), 'b', mesh.mesh_now()
 FROM generate_series(0, $1::int - 1) i`, reservations)
 	m.exec(`
 INSERT INTO mesh.allocations (id, reservation, node, holder, cpu, memory, disk, whole, starts_at, ends_at)
-SELECT id, id, 'n' || (substr(id, 6)::int % 5000 + 1), 'reservation ' || id, 0, 0, 0, false, starts_at, starts_at + interval '1 day' FROM mesh.reservations WHERE id LIKE 'later%'`)
+SELECT id, id, 'n' || (substr(id, 6)::int % 5000 + 1), 'reservation ' || id, 0, 0, 0, false, starts_at,
+  starts_at + interval '1 day' FROM mesh.reservations WHERE id LIKE 'later%'`)
 	m.exec(`
 INSERT INTO mesh.bookings (allocation, atom, node, holder, starts_at, ends_at)
-SELECT l.id, d.id, l.node, l.holder, l.starts_at, l.ends_at FROM mesh.allocations l JOIN mesh.atoms d ON d.node = l.node AND d.class = 'gpu' AND d.name = '/dev/gpu' || (substr(l.id, 6)::int / 5000 % 8 + 1)
+SELECT l.id, d.id, l.node, l.holder, l.starts_at,
+  l.ends_at FROM mesh.allocations l JOIN mesh.atoms d ON d.node = l.node AND d.class = 'gpu' AND d.name = '/dev/gpu' || (substr(l.id, 6)::int / 5000 % 8 + 1)
 WHERE l.id LIKE 'later%'`)
 	m.exec(`ANALYZE`)
 }

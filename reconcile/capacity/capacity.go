@@ -86,7 +86,9 @@ func (c *Capacity) Extension() extension.Extension {
 		{Name: "capacity.rollup", ShardBy: extension.ShardNone, Run: rollUpUsage, Periodic: all(5 * time.Minute)},
 	}
 	if c.config.Placer == PlacerPoolLease {
-		reconcilers = append(reconcilers, extension.Reconciler{Name: placerKind, ShardBy: extension.ShardPool, Role: extension.RoleScheduler, Run: c.placeQueuedReservations})
+		reconcilers = append(reconcilers, extension.Reconciler{
+			Name: placerKind, ShardBy: extension.ShardPool, Role: extension.RoleScheduler, Run: c.placeQueuedReservations,
+		})
 	}
 	return extension.Extension{
 		Name:           "capacity",
@@ -138,7 +140,9 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.PlacementPut, place, c.putPlacement),
 		extension.Handle(api.PlacementExplain, place, c.explainPlacement),
-		extension.Handle(api.PlacementRebalance, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.suggestMoves),
+		extension.Handle(api.PlacementRebalance, extension.Options{
+			Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool }),
+		}, c.suggestMoves),
 		extension.Handle(api.ReservationCreate, extension.Options{
 			Resources: extension.OnAll(func(in api.ReservationIn) []extension.Resource {
 				return authzResources(in.Wanted.Pool, in.Module, in.Wanted.Tenant)

@@ -277,7 +277,9 @@ func TestConcurrentReservationsFillCapacity(t *testing.T) {
 // also reject overlapping bookings that bypass the scheduler.
 func TestDeviceCannotBeDoubleBooked(t *testing.T) {
 	t.Parallel()
-	same := placement.Define(placement.Hooks{ID: "first", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
+	same := placement.Define(placement.Hooks{ID: "first", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: func(
+		_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView,
+	) []placement.Atom {
 		return free[:1]
 	}}}})
 	m := newMesh(t, func(s *setup) { s.parts = []extension.Part{extension.Scheduler(same)} })
@@ -292,8 +294,10 @@ func TestDeviceCannotBeDoubleBooked(t *testing.T) {
 	}
 	wait.Wait()
 	for sql, code := range map[string]string{
-		`INSERT INTO mesh.bookings SELECT allocation, atom, node, holder, starts_at, starts_at + interval '1 second' FROM mesh.bookings LIMIT 1`:                   "23P01",
-		`INSERT INTO mesh.bookings SELECT allocation, atom, node, holder, starts_at - interval '1 hour', starts_at - interval '1 hour' FROM mesh.bookings LIMIT 1`: "23514",
+		`INSERT INTO mesh.bookings SELECT allocation, atom, node, holder, starts_at, starts_at + interval '1 second'
+		 FROM mesh.bookings LIMIT 1`: "23P01",
+		`INSERT INTO mesh.bookings SELECT allocation, atom, node, holder, starts_at - interval '1 hour', starts_at - interval '1 hour'
+		 FROM mesh.bookings LIMIT 1`: "23514",
 	} {
 		_, err := m.Store.Exec(t.Context(), sql)
 		if pgErr := (*pgconn.PgError)(nil); !errors.As(err, &pgErr) || pgErr.Code != code {

@@ -77,9 +77,12 @@ func newMesh(t testing.TB, change func(*setup)) *mesh {
 func (m *mesh) addNode(name string, gpus int, change func(*schema.Report)) {
 	m.t.Helper()
 	m.inTx(func(tx pgx.Tx) error {
-		return inventory.PutNode(m.t.Context(), tx, api.NodeAddIn{Name: name, Address: "10.0.0.1", Identity: make([]byte, 32), SealingKey: []byte(fmt.Sprintf("%-32s", name))})
+		return inventory.PutNode(m.t.Context(), tx, api.NodeAddIn{
+			Name: name, Address: "10.0.0.1", Identity: make([]byte, 32), SealingKey: []byte(fmt.Sprintf("%-32s", name)),
+		})
 	})
-	r := &schema.Report{Schema: 1, Node: name, Capabilities: []string{schema.CapabilityContainers}, Agent: schema.Agent{Platform: "linux/amd64"}, Inventory: map[string]json.RawMessage{}}
+	r := &schema.Report{Schema: 1, Node: name, Capabilities: []string{schema.CapabilityContainers},
+		Agent: schema.Agent{Platform: "linux/amd64"}, Inventory: map[string]json.RawMessage{}}
 	m.machines[name] = r
 	devices := make([]schema.Device, gpus)
 	for i := range devices {

@@ -132,7 +132,7 @@ func (c *Capacity) placeReservation(ctx context.Context, ext *extension.Context,
 	return errors.Join(err, r.scheduleTimers(ctx, ext, tx))
 }
 
-// recheckQuota returns the reason why the reservation must stay pending if a new build has raised its
+// describeQuotaExcess returns the reason why the reservation must stay pending if a new build has raised its
 // module's requirements beyond the tenant's quota. Otherwise it returns "".
 func (s *placementAttempt) describeQuotaExcess(ctx context.Context, tx pgx.Tx) (string, error) {
 	current := s.quotaDemand(s.needs)
@@ -271,7 +271,8 @@ func (c *Capacity) writeAllocations(ctx context.Context, ext *extension.Context,
 INSERT INTO mesh.allocations (id, reservation, node, holder, cpu, memory, disk, whole, starts_at, ends_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
 			a.ID, s.ID, a.Node, s.holderName(), a.Resources.CPU, a.Resources.Memory, a.Resources.Disk, s.Wanted.WholeNode, s.starts, ends)
 		if len(s.request.Claims) > 0 {
-			batch.Queue(`INSERT INTO mesh.atoms (node, class, name) SELECT $1, '', unnest($2::text[]) ON CONFLICT (node, class, name) DO NOTHING`, a.Node, s.request.Claims)
+			batch.Queue(`INSERT INTO mesh.atoms (node, class, name) SELECT $1, '', unnest($2::text[]) ON CONFLICT (node, class, name) DO NOTHING`,
+				a.Node, s.request.Claims)
 		}
 		if len(s.request.Claims)+len(atoms) > 0 {
 			batch.Queue(`

@@ -18,7 +18,8 @@ import (
 // reservations but not ended ones.
 func reservedTotals(ctx context.Context, tx pgx.Tx, tenant string) (map[string]int64, error) {
 	rows, err := tx.Query(ctx, `
-SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.reservations, jsonb_each_text(demand) WHERE tenant = $1 AND ended_at IS NULL GROUP BY key`,
+SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.reservations, jsonb_each_text(demand)
+  WHERE tenant = $1 AND ended_at IS NULL GROUP BY key`,
 		tenant)
 	if err != nil {
 		return nil, fmt.Errorf("sum reservations of tenant %s: %w", tenant, err)
@@ -143,7 +144,8 @@ func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (ap
 const recordUsageSQL = `
 WITH counted AS (
   UPDATE mesh.reservations r SET counted_at = least(mesh.mesh_now(), r.ends_at)
-  FROM (SELECT id, counted_at AS since FROM mesh.reservations WHERE booked_at IS NOT NULL AND ended_at IS NULL AND counted_at < least(mesh.mesh_now(), ends_at) AND %s FOR UPDATE SKIP LOCKED) before
+  FROM (SELECT id, counted_at AS since FROM mesh.reservations
+    WHERE booked_at IS NOT NULL AND ended_at IS NULL AND counted_at < least(mesh.mesh_now(), ends_at) AND %s FOR UPDATE SKIP LOCKED) before
   WHERE r.id = before.id
   RETURNING r.tenant, r.demand, extract(epoch FROM r.counted_at - before.since) AS seconds
 )

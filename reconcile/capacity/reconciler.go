@@ -198,7 +198,8 @@ func (c *Capacity) repairReservation(ctx context.Context, ext *extension.Context
 	}
 	var node, problem string
 	err = tx.QueryRow(ctx, `
-SELECT node, problem FROM (SELECT l.node, CASE WHEN n.name IS NULL OR r.state = 'bound' AND a.node IS NULL THEN '' WHEN h.silent THEN 'is silent' ELSE 'has lost a reserved device' END AS problem
+SELECT node, problem FROM (SELECT l.node,
+  CASE WHEN n.name IS NULL OR r.state = 'bound' AND a.node IS NULL THEN '' WHEN h.silent THEN 'is silent' ELSE 'has lost a reserved device' END AS problem
 FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id LEFT JOIN mesh.nodes n ON n.name = l.node
 LEFT JOIN mesh.node_health h ON h.node = l.node LEFT JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module
 WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', problem, node LIMIT 1`, r.ID).Scan(&node, &problem)
@@ -260,7 +261,8 @@ SELECT least(
   (SELECT min(ends_at) FROM mesh.reservations WHERE ended_at IS NULL AND ends_at > mesh.mesh_now()),
   (SELECT min(starts_at) FROM mesh.reservations WHERE state = 'booked' AND module <> '' AND starts_at > mesh.mesh_now()),
   CASE WHEN EXISTS (SELECT FROM mesh.reservations WHERE state IN ('queued', 'pending')) OR EXISTS (SELECT FROM mesh.node_health WHERE silent)
-    OR EXISTS (SELECT FROM mesh.reservations WHERE ended_at IS NULL AND (ends_at <= mesh.mesh_now() OR state = 'booked' AND module <> '' AND starts_at <= mesh.mesh_now()))
+    OR EXISTS (SELECT FROM mesh.reservations WHERE ended_at IS NULL
+      AND (ends_at <= mesh.mesh_now() OR state = 'booked' AND module <> '' AND starts_at <= mesh.mesh_now()))
     OR EXISTS (SELECT FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom WHERE d.gone_at IS NOT NULL)
   THEN date_trunc('minute', mesh.mesh_now()) + interval '1 minute' END)`).Scan(&next)
 	if err != nil {
@@ -286,7 +288,8 @@ func PendingReason(ctx context.Context, q extension.Queryer, module string) (str
 	var reason string
 	var later *time.Time
 	err := q.QueryRow(ctx, `
-SELECT count(*) FILTER (WHERE state <> 'bound'), count(*), coalesce(max(reason) FILTER (WHERE state = 'pending'), ''), min(starts_at) FILTER (WHERE state = 'booked')
+SELECT count(*) FILTER (WHERE state <> 'bound'), count(*), coalesce(max(reason) FILTER (WHERE state = 'pending'), ''),
+  min(starts_at) FILTER (WHERE state = 'booked')
 FROM mesh.reservations WHERE module = $1 AND ended_at IS NULL`, module).Scan(&unbound, &all, &reason, &later)
 	switch {
 	case err != nil:

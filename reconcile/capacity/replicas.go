@@ -309,7 +309,8 @@ func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext
 		next.setStartTime(now)
 		starts = next.starts
 	}
-	if sameRequirementsIgnoringStart(r.Wanted, wanted) && starts.Equal(r.starts) && assignment.At == r.assignment.At && assignment.RolledBack == r.assignment.RolledBack &&
+	if sameRequirementsIgnoringStart(r.Wanted, wanted) && starts.Equal(r.starts) && assignment.At == r.assignment.At &&
+		assignment.RolledBack == r.assignment.RolledBack &&
 		maps.Equal(assignment.Settings, r.assignment.Settings) && maps.Equal(assignment.Bindings, r.assignment.Bindings) {
 		return nil
 	}

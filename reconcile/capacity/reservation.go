@@ -73,7 +73,8 @@ func validateRequirements(w api.Wanted) error {
 	switch {
 	case w.Gang < 0 || w.Gang > maxCount:
 		return fmt.Errorf("gang: %d is not between 1 and %d nodes", w.Gang, maxCount)
-	case min(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) < 0 || max(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) > maxAmount/int64(max(1, w.Gang)):
+	case min(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) < 0 ||
+		max(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) > maxAmount/int64(max(1, w.Gang)):
 		return errors.New("resources: an amount is negative or too large")
 	case w.Priority < math.MinInt32 || w.Priority > math.MaxInt32:
 		return fmt.Errorf("priority: %d is out of range", w.Priority)

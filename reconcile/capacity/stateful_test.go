@@ -23,7 +23,9 @@ func TestStatefulModuleMovesOnlyWithTheFlag(t *testing.T) {
 	m.recordBuild("image", nil)
 	m.recordBuild("cache", withMount(schema.Mount{Volume: "data", Target: "/data", Disposable: true}))
 	m.recordBuild("reader", withMount(schema.Mount{Source: "/srv", Target: "/data", ReadOnly: true}))
-	m.setInventory("n1", schema.InventoryVolumes, []schema.Volume{{Module: "image", Name: "v", Resource: "image/run", InUse: true}, {Module: "cache", Name: "data", InUse: true}})
+	m.setInventory("n1", schema.InventoryVolumes, []schema.Volume{
+		{Module: "image", Name: "v", Resource: "image/run", InUse: true}, {Module: "cache", Name: "data", InUse: true},
+	})
 	m.sendReports()
 	modules := []string{"volume", "path", "image", "cache", "reader"}
 	nodes := func() (all []string) {

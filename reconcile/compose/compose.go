@@ -73,7 +73,7 @@ func newComposer(input Input) *composer {
 	return c
 }
 
-// sortByPrecedence orders modules so that the current holder of a claim, path or port wins a conflict.
+// sortByConflictPrecedence orders modules so that the current holder of a claim, path or port wins a conflict.
 // Already pushed modules that publish no new port come first, then those that do, then modules new to the
 // node.
 func (c *composer) sortByConflictPrecedence(modules []Placed) []Placed {

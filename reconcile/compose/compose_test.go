@@ -16,7 +16,9 @@ import (
 const fingerprint = "sha256:node-key"
 
 func newNode(name string) Node {
-	return Node{Name: name, Address: "10.0.0." + name[1:], Platform: "linux/amd64", Schema: 1, Capabilities: []string{"container-runtime"}, Fingerprint: fingerprint}
+	return Node{
+		Name: name, Address: "10.0.0." + name[1:], Platform: "linux/amd64", Schema: 1, Capabilities: []string{"container-runtime"}, Fingerprint: fingerprint,
+	}
 }
 
 func newManifest(module string, change func(*schema.Manifest)) Manifest {
@@ -526,7 +528,8 @@ func TestDiffElidesLongValues(t *testing.T) {
 		return &d
 	}
 	changes := Diff(with("one"), with("three"))
-	if want := "command: …ings that stay, version one, settings that stay, s… -> …ings that stay, version three, settings that stay, s…"; len(changes) != 1 || changes[0].Detail != want {
+	want := "command: …ings that stay, version one, settings that stay, s… -> …ings that stay, version three, settings that stay, s…"
+	if len(changes) != 1 || changes[0].Detail != want {
 		t.Errorf("changes %+v, want %s", changes, want)
 	}
 }

@@ -49,7 +49,9 @@ func Diff(before, after *schema.Declaration) []api.Change {
 	}
 	for i := len(before.Resources) - 1; i >= 0; i-- {
 		if resource := before.Resources[i]; !wanted[resource.ID] {
-			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: describeRemoval(resource), Interrupts: isContainerOrService(resource)})
+			changes = append(changes, api.Change{
+				Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: describeRemoval(resource), Interrupts: isContainerOrService(resource),
+			})
 		}
 	}
 	return append(changes, diffNonResourceSections(*before, *after)...)

@@ -24,7 +24,8 @@ func TestModuleNodesReference(t *testing.T) {
 		n.Number, n.Capabilities = number, capabilities
 		return n
 	}
-	nodes := []Node{numbered("n2", 2, schema.CapabilityTunnel), numbered("n1", 70000, schema.CapabilityTunnel), numbered("n3", 3), numbered("n4", 4, schema.CapabilityTunnel)}
+	nodes := []Node{numbered("n2", 2, schema.CapabilityTunnel), numbered("n1", 70000, schema.CapabilityTunnel),
+		numbered("n3", 3), numbered("n4", 4, schema.CapabilityTunnel)}
 	var assigned []Assignment
 	for _, name := range []string{"n1", "n2", "n3"} {
 		assigned = append(assigned, Assignment{Module: "cluster", Node: name}, Assignment{Module: "network", Node: name})

@@ -17,7 +17,9 @@ func TestPlanListsInterruptions(t *testing.T) {
 			{ID: "m/env", Type: schema.TypeFile, Path: "/app.env", Content: new("A=1")},
 			{ID: "m/conf", Type: schema.TypeFile, Path: "/etc/m/app.conf", Content: new("v1")},
 			{ID: "m/www", Type: schema.TypeArchive, Path: "/www", Digest: "1"},
-			{ID: "m/app", Type: schema.TypeContainer, EnvFiles: []string{"/app.env"}, Mounts: []schema.Mount{{Source: "/etc/m/"}, {Source: "/www/public"}, {Volume: "data"}}},
+			{ID: "m/app", Type: schema.TypeContainer, EnvFiles: []string{"/app.env"}, Mounts: []schema.Mount{
+				{Source: "/etc/m/"}, {Source: "/www/public"}, {Volume: "data"},
+			}},
 			{ID: "m/daemon", Type: schema.TypeService, Exec: "/www/bin/d", RestartOn: []string{"m/conf"}},
 		}
 		return &d

@@ -165,11 +165,13 @@ func (e *events) recordAttempt(ctx context.Context, tx pgx.Tx, webhook string, d
 	} else {
 		message = problem.Error()
 		_, err = tx.Exec(ctx, `
-UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now() + $2::interval, dead = since <= mesh.mesh_now() - $3::interval WHERE position = $1`,
+UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now() + $2::interval,
+  dead = since <= mesh.mesh_now() - $3::interval WHERE position = $1`,
 			d.position, retryDelay(d.attempts), e.config.GiveUp)
 	}
 	if err == nil {
-		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET attempts = 0, problem = left($2, 500) WHERE id = $1 AND (attempts, problem) <> (0, left($2, 500))`, webhook, message)
+		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET attempts = 0, problem = left($2, 500) WHERE id = $1 AND (attempts, problem) <> (0, left($2, 500))`,
+			webhook, message)
 	}
 	return err
 }
@@ -178,7 +180,8 @@ UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now(
 // dead letters.
 func (e *events) backOffWebhook(ctx context.Context, tx pgx.Tx, webhook string, problem error) error {
 	var attempts int
-	err := tx.QueryRow(ctx, `UPDATE mesh.webhooks SET attempts = attempts + 1, problem = left($2, 500) WHERE id = $1 RETURNING attempts`, webhook, problem.Error()).Scan(&attempts)
+	err := tx.QueryRow(ctx, `UPDATE mesh.webhooks SET attempts = attempts + 1, problem = left($2, 500) WHERE id = $1 RETURNING attempts`,
+		webhook, problem.Error()).Scan(&attempts)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil // the webhook was removed
 	}
@@ -186,7 +189,8 @@ func (e *events) backOffWebhook(ctx context.Context, tx pgx.Tx, webhook string, 
 		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET due = mesh.mesh_now() + $2::interval WHERE id = $1`, webhook, retryDelay(attempts-1))
 	}
 	if err == nil {
-		_, err = tx.Exec(ctx, `UPDATE mesh.webhook_deliveries SET dead = true WHERE webhook = $1 AND NOT dead AND since <= mesh.mesh_now() - $2::interval`, webhook, e.config.GiveUp)
+		_, err = tx.Exec(ctx, `UPDATE mesh.webhook_deliveries SET dead = true WHERE webhook = $1 AND NOT dead AND since <= mesh.mesh_now() - $2::interval`,
+			webhook, e.config.GiveUp)
 	}
 	return err
 }

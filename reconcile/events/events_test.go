@@ -62,7 +62,9 @@ func (m *mesh) publishEvents(kind string, subjects ...string) {
 	var xid string
 	err := m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
 		for i, subject := range subjects {
-			if err := m.Context().Events.Publish(m.t.Context(), tx, extension.Event{Type: kind, Subject: extension.Resource{Type: "x", ID: subject}, Data: map[string]int{"n": i}}); err != nil {
+			if err := m.Context().Events.Publish(m.t.Context(), tx, extension.Event{
+				Type: kind, Subject: extension.Resource{Type: "x", ID: subject}, Data: map[string]int{"n": i},
+			}); err != nil {
 				return err
 			}
 		}

@@ -40,7 +40,8 @@ func addWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookA
 		in.Types = []string{}
 	}
 	out.Webhook = api.Webhook{ID: strings.ToLower(rand.Text()[:8]), URL: in.URL, Types: in.Types}
-	err := c.Tx.QueryRow(ctx, `INSERT INTO mesh.webhooks (id, url, types, created_by, after) SELECT $1, $2, $3, $4, coalesce(max(id), 0) FROM mesh.outbox RETURNING created`,
+	err := c.Tx.QueryRow(ctx,
+		`INSERT INTO mesh.webhooks (id, url, types, created_by, after) SELECT $1, $2, $3, $4, coalesce(max(id), 0) FROM mesh.outbox RETURNING created`,
 		out.Webhook.ID, in.URL, in.Types, c.Caller.Name).Scan(&out.Webhook.Created)
 	if err != nil {
 		return out, fmt.Errorf("add a webhook: %w", err)

@@ -194,7 +194,9 @@ const maxClockDrift = 5 * time.Second
 
 // syncLoop synchronises the clock until ctx is done, because the database's clock may be corrected at any
 // time. It calls onBackwardJump if the time moved back, so that queued work can be rescheduled.
-func (c *clock) syncLoop(ctx context.Context, pool *store.Pool, every time.Duration, log *slog.Logger, onBackwardJump func(context.Context, time.Duration) error) {
+func (c *clock) syncLoop(
+	ctx context.Context, pool *store.Pool, every time.Duration, log *slog.Logger, onBackwardJump func(context.Context, time.Duration) error,
+) {
 	for {
 		select {
 		case <-ctx.Done():

@@ -367,7 +367,9 @@ func TestSectionsMergeInRegistrationOrder(t *testing.T) {
 func TestInvalidateEnqueuesNodeOnlyOnCommit(t *testing.T) {
 	t.Parallel()
 	j := &journal{}
-	h, _ := startHost(t, withReconciler("delivery", Reconciler{Name: ComposeKind, ShardBy: ShardNode, Run: func(_ context.Context, _ *Run, key string) (string, error) {
+	h, _ := startHost(t, withReconciler("delivery", Reconciler{Name: ComposeKind, ShardBy: ShardNode, Run: func(
+		_ context.Context, _ *Run, key string,
+	) (string, error) {
 		j.add(key)
 		return Done, nil
 	}}))

@@ -31,8 +31,10 @@ func (h *Host) OpenAPI() ([]byte, error) {
 			"x-mesh-own":       m.Options.Own,
 			"requestBody":      map[string]any{"content": openAPIContentObject("application/json", schemas.schemaFor(m.in))},
 			"responses": map[string]any{
-				"200":     map[string]any{"description": "success", "content": response},
-				"default": map[string]any{"description": "error", "content": openAPIContentObject("application/problem+json", schemas.schemaFor(reflect.TypeFor[problem]()))},
+				"200": map[string]any{"description": "success", "content": response},
+				"default": map[string]any{
+					"description": "error", "content": openAPIContentObject("application/problem+json", schemas.schemaFor(reflect.TypeFor[problem]())),
+				},
 			},
 		}
 		if m.Options.Open {

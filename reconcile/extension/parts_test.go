@@ -33,7 +33,9 @@ func TestRegistrationValidatesParts(t *testing.T) {
 			Config{Extensions: []Extension{with("a", vault)}, Plugins: []Extension{Plugin("b", with("", vault))}},
 			[]string{"extension a", "extension b", "driver:vault@1"},
 		},
-		"also at top level":       {Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{vault}}, []string{"extension a", "the program", "driver:vault@1"}},
+		"also at top level": {
+			Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{vault}}, []string{"extension a", "the program", "driver:vault@1"},
+		},
 		"other versions":          {Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{Driver("vault", "2", 1)}}, nil},
 		"another kind":            {Config{Extensions: []Extension{with("a", vault, EventSink("vault", "1", discardEvents))}}, nil},
 		"a usage sink":            {Config{Extensions: []Extension{with("a", Part{KindUsageSink, "u", "1", 1})}}, []string{"usage-sink:u@1"}},
@@ -75,9 +77,11 @@ func TestStatusHandlersRunInOrderWithConfigReportLast(t *testing.T) {
 		return func(context.Context, *Context, pgx.Tx, schema.Report) error { j.add(name); return nil }
 	}
 	h, _ := startHostWithConfig(t, Config{
-		Report:     note("configured"),
-		Extensions: []Extension{{Name: "health", StatusHandlers: []StatusHandler{note("health")}}, {Name: "a", StatusHandlers: []StatusHandler{note("a1"), note("a2")}}},
-		Plugins:    []Extension{Plugin("p", Extension{StatusHandlers: []StatusHandler{note("p")}})},
+		Report: note("configured"),
+		Extensions: []Extension{
+			{Name: "health", StatusHandlers: []StatusHandler{note("health")}}, {Name: "a", StatusHandlers: []StatusHandler{note("a1"), note("a2")}},
+		},
+		Plugins: []Extension{Plugin("p", Extension{StatusHandlers: []StatusHandler{note("p")}})},
 	})
 	err := h.Context().Transact(t.Context(), func(tx pgx.Tx) error { return h.HandleReport(t.Context(), tx, schema.Report{Node: "n1"}) })
 	if err != nil || j.String() != "health a1 a2 p configured" {
@@ -254,5 +258,7 @@ func TestPluginsRegisterAfterExtensions(t *testing.T) {
 
 func TestPluginTablesMayHaveAnyName(t *testing.T) {
 	t.Parallel()
-	startHostWithConfig(t, Config{Plugins: []Extension{Plugin("p", Extension{Migrations: []Migration{{Name: "p/0001_x", SQL: `CREATE TABLE mesh.anything (id int)`}}})}})
+	startHostWithConfig(t, Config{
+		Plugins: []Extension{Plugin("p", Extension{Migrations: []Migration{{Name: "p/0001_x", SQL: `CREATE TABLE mesh.anything (id int)`}}})},
+	})
 }

@@ -33,7 +33,9 @@ func New(interval time.Duration) extension.Extension {
 		Requires:   []string{"inventory", "delivery"},
 		Migrations: extension.Migrations(migrations, "fleet"),
 		API: func(*extension.Context) []extension.Method {
-			return []extension.Method{extension.Handle(api.FleetDrift, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.FleetDriftOut, error) {
+			return []extension.Method{extension.Handle(api.FleetDrift, extension.Options{}, func(
+				ctx context.Context, c *extension.MethodContext, _ api.None,
+			) (api.FleetDriftOut, error) {
 				drift, err := readDrift(ctx, c.Tx)
 				return api.FleetDriftOut{Nodes: drift}, err
 			})}
@@ -114,14 +116,17 @@ func recordDrift(ctx context.Context, run *extension.Run, tx pgx.Tx, driftByNode
 	}
 	for _, node := range slices.Sorted(maps.Keys(driftByNode)) {
 		changed, err := tx.Exec(ctx, `
-INSERT INTO mesh.fleet_drift AS f (node, what) VALUES ($1, left($2, 2000)) ON CONFLICT (node) DO UPDATE SET what = excluded.what WHERE f.what <> excluded.what`, node, driftByNode[node])
+INSERT INTO mesh.fleet_drift AS f (node, what) VALUES ($1, left($2, 2000)) ON CONFLICT (node) DO UPDATE SET what = excluded.what
+  WHERE f.what <> excluded.what`, node, driftByNode[node])
 		if err != nil {
 			return fmt.Errorf("record drift of node %s: %w", node, err)
 		}
 		if changed.RowsAffected() == 0 {
 			continue
 		}
-		err = run.Events.Publish(ctx, tx, extension.Event{Type: "node.drifted", Subject: extension.Resource{Type: "node", ID: node}, Data: map[string]string{"what": driftByNode[node]}})
+		err = run.Events.Publish(ctx, tx, extension.Event{
+			Type: "node.drifted", Subject: extension.Resource{Type: "node", ID: node}, Data: map[string]string{"what": driftByNode[node]},
+		})
 		if err != nil {
 			return err
 		}

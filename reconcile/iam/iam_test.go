@@ -41,7 +41,9 @@ func thingsExtension() extension.Extension {
 				}
 				return all
 			}, "tenant", "thing")
-			return []extension.Method{extension.Handle(polish, extension.Options{Resources: resources}, func(context.Context, *extension.MethodContext, thingIn) (api.None, error) {
+			return []extension.Method{extension.Handle(polish, extension.Options{Resources: resources}, func(
+				context.Context, *extension.MethodContext, thingIn,
+			) (api.None, error) {
 				return api.None{}, nil
 			})}
 		},
@@ -123,7 +125,9 @@ func TestGrantsApplyOnlyWithinScope(t *testing.T) {
 		denied  []thingIn
 		name    string
 	}{
-		{"tenant/a", []thingIn{{Tenant: "a"}, {Thing: "vase"}, {Tenant: "a", Thing: "vase"}}, []thingIn{{Tenant: "b"}, {Thing: "lamp"}, {Tenant: "a", Thing: "lamp"}, {}}, "its tenant"},
+		{"tenant/a", []thingIn{
+			{Tenant: "a"}, {Thing: "vase"}, {Tenant: "a", Thing: "vase"},
+		}, []thingIn{{Tenant: "b"}, {Thing: "lamp"}, {Tenant: "a", Thing: "lamp"}, {}}, "its tenant"},
 		{"thing/lamp", []thingIn{{Thing: "lamp"}}, []thingIn{{Thing: "vase"}, {Tenant: "b"}, {}}, "itself"},
 		{"label/room=hall", []thingIn{{Thing: "lamp"}}, []thingIn{{Thing: "vase"}, {}}, "its label"},
 		{"", []thingIn{{}, {Tenant: "b"}, {Thing: "lamp"}}, nil, "everywhere"},
@@ -272,7 +276,8 @@ func TestOperatorCannotEscalatePermissions(t *testing.T) {
 			t.Errorf("error = %q, want a missing permission error", message)
 		}
 	}
-	if _, err := api.OperatorAdd.Do(t.Context(), m.As(extension.Caller{Name: "max"}), api.OperatorAddIn{Name: "eve", Grants: []api.Grant{{Role: "hr"}}}); err != nil {
+	if _, err := api.OperatorAdd.Do(t.Context(), m.As(extension.Caller{Name: "max"}),
+		api.OperatorAddIn{Name: "eve", Grants: []api.Grant{{Role: "hr"}}}); err != nil {
 		t.Errorf("grant a role that the caller has: %v", err)
 	}
 }

@@ -99,7 +99,8 @@ DELETE FROM mesh.node_health h WHERE NOT EXISTS (SELECT FROM mesh.nodes n WHERE 
 			return fmt.Errorf("delete health of removed nodes: %w", err)
 		}
 		rows, err := tx.Query(ctx, `
-UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now() WHERE NOT silent AND heard < mesh.mesh_now() - $1::interval RETURNING node`, api.SilentAfter)
+UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now()
+  WHERE NOT silent AND heard < mesh.mesh_now() - $1::interval RETURNING node`, api.SilentAfter)
 		if err != nil {
 			return fmt.Errorf("mark silent nodes: %w", err)
 		}

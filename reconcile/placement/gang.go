@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// chooseGang sets result.Chosen to the best nodes for a gang, a request that needs several nodes at once. If
+// chooseGangNodes sets result.Chosen to the best nodes for a gang, a request that needs several nodes at once. If
 // Request.Topology names a label, the nodes must share its value, and the group with the highest total score
 // wins.
 func (p *planner) chooseGangNodes(result *Result, nodes []*Node) {

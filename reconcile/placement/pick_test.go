@@ -54,7 +54,9 @@ func TestFirstNonNilPickerWins(t *testing.T) {
 		classes = append(classes, d.Class)
 		return nil
 	}
-	planEvaluatingAllNodes(both, nodes, placement.Define(placement.Hooks{ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: note}, {Class: "gpu-slice", Pick: note}}}))
+	planEvaluatingAllNodes(both, nodes, placement.Define(placement.Hooks{
+		ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: note}, {Class: "gpu-slice", Pick: note}},
+	}))
 	expectEqual(t, "one plugin with two classes", classes, []string{"gpu", "gpu-slice"})
 }
 
@@ -82,7 +84,9 @@ func TestInvalidPickRejectsOnlyThatNode(t *testing.T) {
 		"the picker for gpu panicked": func(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom { panic("oops") },
 	} {
 		nodes := []*placement.Node{newNode("a", withGPUs(4, 1)), newNode("b", withGPUs(4, 5))}
-		result := planEvaluatingAllNodes(gpuRequest(2, "nvlink-all"), nodes, pickerPlugin("faulty", "gpu", func(d placement.DeviceRequest, free []placement.Atom, n placement.NodeView) []placement.Atom {
+		result := planEvaluatingAllNodes(gpuRequest(2, "nvlink-all"), nodes, pickerPlugin("faulty", "gpu", func(
+			d placement.DeviceRequest, free []placement.Atom, n placement.NodeView,
+		) []placement.Atom {
 			if n.ID() == "a" {
 				return wrong(d, free, n)
 			}
@@ -97,7 +101,9 @@ func TestHeldDevicesAreNotOffered(t *testing.T) {
 	t.Parallel()
 	nodes := []*placement.Node{newNode("a", withGPUs(3, 1))}
 	nodes[0].Atoms[0].Held = []placement.Held{{By: "trainer", During: fromNow}}
-	result := planEvaluatingAllNodes(gpuRequest(1, ""), nodes, pickerPlugin("p", "gpu", func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
+	result := planEvaluatingAllNodes(gpuRequest(1, ""), nodes, pickerPlugin("p", "gpu", func(
+		_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView,
+	) []placement.Atom {
 		expectEqual(t, "offered", len(free), 2)
 		return []placement.Atom{nodes[0].Atoms[0]}
 	}))

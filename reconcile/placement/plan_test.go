@@ -120,14 +120,17 @@ func TestPluginsReceiveFullRequest(t *testing.T) {
 	t.Parallel()
 	var seen placement.Request
 	nodes := []*placement.Node{newNode("a", func(n *placement.Node) { withLabel("rack", "1")(n); withGPUs(1, 1)(n) })}
-	result := planEvaluatingAllNodes(detailedRequest(), nodes, filterPlugin("record", func(r placement.Request, _ placement.NodeView) string { seen = r; return "" }))
+	result := planEvaluatingAllNodes(detailedRequest(), nodes,
+		filterPlugin("record", func(r placement.Request, _ placement.NodeView) string { seen = r; return "" }))
 	expectEqual(t, "request", seen, detailedRequest())
 	expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"a"})
 }
 
 func TestEndedHoldDoesNotBlockRequest(t *testing.T) {
 	t.Parallel()
-	full := placement.Hold{Held: placement.Held{By: "batch", During: placement.During{From: now.Add(-time.Hour), To: now.Add(time.Hour)}}, Amounts: placement.Amounts{CPU: 8000}}
+	full := placement.Hold{Held: placement.Held{
+		By: "batch", During: placement.During{From: now.Add(-time.Hour), To: now.Add(time.Hour)},
+	}, Amounts: placement.Amounts{CPU: 8000}}
 	nodes := []*placement.Node{newNode("a", func(n *placement.Node) { n.Holds = []placement.Hold{full} })}
 	expectEqual(t, "during the hold", rejectionOf(t, planEvaluatingAllNodes(newRequest(nil), nodes), "a"), "capacity: not enough cpu")
 	later := newRequest(func(r *placement.Request) { r.During.From = now.Add(time.Hour) })
@@ -234,7 +237,8 @@ func TestUnschedulableSummarisesReasons(t *testing.T) {
 func TestEmptyPluginChangesNothing(t *testing.T) {
 	t.Parallel()
 	nodes := newNodes(20)
-	expectEqual(t, "plan", planEvaluatingAllNodes(newRequest(nil), nodes, placement.Define(placement.Hooks{ID: "idle"})), planEvaluatingAllNodes(newRequest(nil), nodes))
+	expectEqual(t, "plan", planEvaluatingAllNodes(newRequest(nil), nodes, placement.Define(placement.Hooks{ID: "idle"})),
+		planEvaluatingAllNodes(newRequest(nil), nodes))
 }
 
 func TestResultUsesFilterAndScorerIDs(t *testing.T) {
@@ -357,7 +361,9 @@ func TestZeroWeightDisablesPluginScorer(t *testing.T) {
 	nodes := []*placement.Node{newNode("a", nil), newNode("b", withLabel("power-tier", "low"))}
 	low := placement.Plan(newRequest(nil), nodes, placement.Options{Plugins: []placement.Plugin{powerTier}, TopN: 1})
 	expectEqual(t, "with the plugin", nodeIDs(low.Chosen), []string{"b"})
-	off := placement.Plan(newRequest(nil), nodes, placement.Options{Plugins: []placement.Plugin{powerTier}, Weights: map[string]float64{"power-tier.low": 0}, TopN: 1})
+	off := placement.Plan(newRequest(nil), nodes, placement.Options{
+		Plugins: []placement.Plugin{powerTier}, Weights: map[string]float64{"power-tier.low": 0}, TopN: 1,
+	})
 	expectEqual(t, "with weight 0", nodeIDs(off.Chosen), []string{"a"})
 }
 
@@ -384,7 +390,9 @@ func TestShortlistEligibilityAndSize(t *testing.T) {
 	}
 	gpu := func(r *placement.Request) { r.Devices = []placement.DeviceRequest{{Class: "gpu", Count: 1}} }
 	pass := filterPlugin("f", func(placement.Request, placement.NodeView) string { return "" })
-	picker := placement.Define(placement.Hooks{ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
+	picker := placement.Define(placement.Hooks{ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: func(
+		_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView,
+	) []placement.Atom {
 		return free[:1]
 	}}}})
 	for name, c := range map[string]struct {
@@ -431,8 +439,10 @@ func TestGangRespectsSizeAndTopology(t *testing.T) {
 	}
 	expectEqual(t, "three in one rack", nodeIDs(planEvaluatingAllNodes(gang(3, "rack"), nodes).Chosen), []string{"n0003", "n0004", "n0005"})
 	expectEqual(t, "five anywhere", len(planEvaluatingAllNodes(gang(5, ""), nodes).Chosen), 5)
-	expectEqual(t, "unknown topology label", planEvaluatingAllNodes(gang(2, "row"), nodes).Unschedulable(), "only nodes without a label row fit (6 nodes): 1 × cordoned")
-	expectEqual(t, "four in one rack", planEvaluatingAllNodes(gang(4, "rack"), nodes).Unschedulable(), "only 3 of 4 nodes fit with one rack (6 nodes): 1 × cordoned")
+	expectEqual(t, "unknown topology label", planEvaluatingAllNodes(gang(2, "row"), nodes).Unschedulable(),
+		"only nodes without a label row fit (6 nodes): 1 × cordoned")
+	expectEqual(t, "four in one rack", planEvaluatingAllNodes(gang(4, "rack"), nodes).Unschedulable(),
+		"only 3 of 4 nodes fit with one rack (6 nodes): 1 × cordoned")
 }
 
 func TestApartSpreadsReplicas(t *testing.T) {

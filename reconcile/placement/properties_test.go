@@ -59,7 +59,9 @@ func drawRandomNodes(t *rapid.T) []*placement.Node {
 func drawRandomRequest(t *rapid.T) placement.Request {
 	r := placement.Request{
 		Pool: "default", During: drawRandomPeriod(t),
-		Resources: placement.Amounts{CPU: int64(rapid.IntRange(0, 4).Draw(t, "wanted cpu")) * 1000, Memory: int64(rapid.IntRange(0, 8).Draw(t, "wanted memory")) * gib},
+		Resources: placement.Amounts{
+			CPU: int64(rapid.IntRange(0, 4).Draw(t, "wanted cpu")) * 1000, Memory: int64(rapid.IntRange(0, 8).Draw(t, "wanted memory")) * gib,
+		},
 	}
 	if count := rapid.IntRange(0, 3).Draw(t, "wanted gpus"); count > 0 {
 		r.Devices = []placement.DeviceRequest{{Class: "gpu", Count: count, Topology: rapid.SampledFrom([]string{"", "nvlink-all"}).Draw(t, "topology")}}

@@ -39,7 +39,9 @@ func TestScorerWeightPrecedence(t *testing.T) {
 	} {
 		weights := map[string]float64{"binpack": 0}
 		maps.Copy(weights, c.configured)
-		result := placement.Plan(newRequest(nil), newNodes(1), placement.Options{Plugins: []placement.Plugin{scorerPlugin("s", c.scorerWeight, one)}, Weights: weights})
+		result := placement.Plan(newRequest(nil), newNodes(1), placement.Options{
+			Plugins: []placement.Plugin{scorerPlugin("s", c.scorerWeight, one)}, Weights: weights,
+		})
 		expectEqual(t, name, result.Ranked[0].Total, c.want)
 	}
 }

@@ -86,7 +86,9 @@ func (m *mesh) approveAs(operator, id string) (api.Batch, error) {
 	return api.BatchApprove.Do(m.t.Context(), m.As(extension.Caller{Name: operator, Actions: []string{"mesh:*:*"}}), api.BatchRef{ID: id})
 }
 
-var twoNodeBatch = extension.Batch{By: "anna", Tenant: "a", Reason: "disks are full", Scope: []api.BatchLeaf{{Subject: "n1", Kind: "node.prune"}, {Subject: "n2", Kind: "node.prune"}}}
+var twoNodeBatch = extension.Batch{
+	By: "anna", Tenant: "a", Reason: "disks are full", Scope: []api.BatchLeaf{{Subject: "n1", Kind: "node.prune"}, {Subject: "n2", Kind: "node.prune"}},
+}
 
 func TestBatchIsHeldUntilLastApproval(t *testing.T) {
 	queue := &batchQueue{}

@@ -113,12 +113,15 @@ func startRollout(ctx context.Context, c *extension.MethodContext, in api.Rollou
 SELECT n.node, r.id FROM mesh.rollout_nodes n JOIN mesh.rollouts r ON r.id = n.rollout
 WHERE n.node = ANY($1) AND n.state <> 'applied' AND r.state IN ('running', 'paused') ORDER BY 1 LIMIT 1`, names).Scan(&node, &busy)
 	if err == nil {
-		return api.Rollout{}, &api.Error{Code: api.CodeConflict, Message: "node " + node + " is in rollout " + busy, Remedy: "mesh rollout cancel " + busy + ", or wait for it"}
+		return api.Rollout{}, &api.Error{
+			Code: api.CodeConflict, Message: "node " + node + " is in rollout " + busy, Remedy: "mesh rollout cancel " + busy + ", or wait for it",
+		}
 	}
 	if !errors.Is(err, pgx.ErrNoRows) {
 		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
 	}
-	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.rollouts (id, by, state, soak) VALUES ($1, $2, $3, $4)`, id, c.Caller.Name, api.RolloutRunning, time.Duration(in.Soak)*time.Second)
+	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.rollouts (id, by, state, soak) VALUES ($1, $2, $3, $4)`,
+		id, c.Caller.Name, api.RolloutRunning, time.Duration(in.Soak)*time.Second)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
 	}
@@ -133,7 +136,9 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
 	}
-	if err := c.Events.Publish(ctx, c.Tx, extension.Event{Type: "rollout.started", Subject: eventSubject(id), Data: map[string]string{"by": c.Caller.Name}}); err != nil {
+	if err := c.Events.Publish(ctx, c.Tx, extension.Event{
+		Type: "rollout.started", Subject: eventSubject(id), Data: map[string]string{"by": c.Caller.Name},
+	}); err != nil {
 		return api.Rollout{}, err
 	}
 	if err := c.Work.Enqueue(ctx, c.Tx, workKind, periodicKey, time.Time{}); err != nil {

@@ -56,7 +56,9 @@ func TestComputeChanges(t *testing.T) {
 			document: placed(func(motd, _ *schema.MeshPlacement) { motd.Settings = map[string]string{"text": "b"} }),
 			want:     []string{"change placement motd settings.text=b (was a), no settings.colour (was red)"},
 		},
-		"expired placement":                    {document: placed(func(_, train *schema.MeshPlacement) { train.To = current.readAt }), want: []string{"remove placement train in gpus"}},
+		"expired placement": {
+			document: placed(func(_, train *schema.MeshPlacement) { train.To = current.readAt }), want: []string{"remove placement train in gpus"},
+		},
 		"future start for a running placement": {document: placed(func(motd, _ *schema.MeshPlacement) { motd.From = night })},
 		"replica assigned manually": {
 			document: schema.Mesh{Assignments: []schema.MeshAssignment{back, web, {Module: "motd", Node: "n2"}}, Placements: current.placements},

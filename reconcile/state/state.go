@@ -74,7 +74,9 @@ func handleApply(ctx context.Context, c *extension.MethodContext, in api.StateAp
 		return out, &api.Error{Code: api.CodeBlocked, Message: strings.Join(names, "; "), Remedy: out.Missing[0].Remedy}
 	}
 	if out.Hash != in.Hash {
-		return out, &api.Error{Code: api.CodeConflict, Message: "the mesh changed after the plan was shown; nothing was applied", Remedy: "review the new plan and apply again"}
+		return out, &api.Error{
+			Code: api.CodeConflict, Message: "the mesh changed after the plan was shown; nothing was applied", Remedy: "review the new plan and apply again",
+		}
 	}
 	return out, nil
 }

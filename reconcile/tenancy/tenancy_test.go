@@ -100,7 +100,8 @@ func TestSuspendResumeAndDeleteTenant(t *testing.T) {
 
 func TestTeardownRepeatsUntilAllHooksAreDone(t *testing.T) {
 	var calls []string
-	s := newSimulation(t, withTeardownHook("quick", &calls), withTeardownHook("slow", &calls, extension.SyncAgain, extension.SyncAgain), withTeardownHook("failing", &calls, "error"))
+	s := newSimulation(t, withTeardownHook("quick", &calls), withTeardownHook("slow", &calls, extension.SyncAgain, extension.SyncAgain),
+		withTeardownHook("failing", &calls, "error"))
 	deleteTenant(t, s, "a")
 	s.Settle()
 	if isTornDown(t, s) || countEvents(t, s, "tenant.torn-down") != 0 {

@@ -249,7 +249,9 @@ func TestStopCancelsRun(t *testing.T) {
 	b := newFixture(t)
 	running := make(chan struct{})
 	var once sync.Once
-	_, stop := b.startRunner(b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(ctx context.Context, _ *Run, _ string) (string, error) {
+	_, stop := b.startRunner(b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(
+		ctx context.Context, _ *Run, _ string,
+	) (string, error) {
 		once.Do(func() { close(running) })
 		<-ctx.Done()
 		return "", ctx.Err()
