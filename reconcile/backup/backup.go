@@ -43,7 +43,7 @@ func New(config Config) *Backup { return &Backup{config} }
 func (b *Backup) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
-		Name: "backup", Requires: []string{"inventory", "delivery", "capacity"}, Migrations: Migrations(),
+		Name: "backup", Requires: []string{"inventory"}, Migrations: Migrations(),
 		AfterRestore: recordEpoch,
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
