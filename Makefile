@@ -76,7 +76,7 @@ fuzz: ## Run each fuzz target for a minute
 	@scripts/fuzz 60s
 
 .PHONY: lint
-lint: deps ## Check formatting, types and generated files, and run the linters
+lint: deps ## Check formatting and types, and run the linters
 	@scripts/lint $(GOLANGCI)
 
 .PHONY: bench
