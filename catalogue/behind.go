@@ -2,7 +2,8 @@ package catalogue
 
 import "fmt"
 
-// States of a source, and of a module as returned by [State].
+// States of a module. The catalogue records the first four for the module's source directory, and [State]
+// derives the others.
 const (
 	StateOK       = "ok"
 	StateInvalid  = "invalid"
@@ -34,9 +35,10 @@ type Reason struct {
 // SourceFacts describes a module's source as recorded by the catalogue.
 type SourceFacts struct {
 	State  string
-	Commit string // the commit at which Tree was first seen
+	Commit string // the commit at which the module's git tree hash (Tree) was first seen
 	Tree   string
-	// Suspended describes the suspension. It is empty if the module is not suspended.
+	// Suspended is the message that explains why the module is not being built, if an operator has suspended
+	// it or its repository. Otherwise it is empty.
 	Suspended string
 }
 
@@ -53,8 +55,9 @@ type ManifestFacts struct {
 // Moved is an upstream tag whose digest has changed since a manifest was built.
 type Moved struct{ Reference, Was, Now string }
 
-// BuildFacts describes a module's last finished build. Tree and Recipe are its inputs. If the build failed
-// before resolving its tree, Tree is empty and Commit identifies the source.
+// BuildFacts describes a module's last finished build. Tree (the git tree hash of the source) and Recipe are
+// the build's inputs. If the build failed before it determined the tree hash, Tree is empty and Commit
+// identifies the source.
 type BuildFacts struct {
 	ID      string
 	Failed  bool
@@ -118,8 +121,9 @@ func failedOnSameInput(build *BuildFacts, source SourceFacts, recipe string) boo
 	return build.Commit != "" && build.Commit == source.Commit
 }
 
-// State summarises a module's state. In order of precedence it returns the source's state if that is not ok,
-// suspended, and then failed, behind or ok according to the reasons from [Behind].
+// State returns the state to display for a module. The first that applies wins: source.State unless it is
+// [StateOK]; [StateSuspended]; then [StateFailed], [StateBehind] or [StateOK], according to the reasons from
+// [Behind].
 func State(source SourceFacts, reasons []Reason) string {
 	switch {
 	case source.State != StateOK:

@@ -24,24 +24,24 @@ func TestMain(m *testing.M) { testenv.Run(m) }
 
 var migrated = testenv.Migrated(catalogue.Migrate)
 
-// fixture is a running catalogue with its own database.
-type fixture struct {
+// catalogueFixture is a running catalogue with its own database.
+type catalogueFixture struct {
 	t        *testing.T
 	pool     *store.Pool
 	registry *prometheus.Registry
 	key      catalogue.Key
 	service  *catalogue.Service
-	stop     func() // stops the catalogue before the test ends
+	stop     func() // stops the catalogue early, instead of at test cleanup
 }
 
 // startCatalogue runs a catalogue that by default polls hourly, so that only a refresh request or a directory
 // watch triggers a poll during the test.
-func startCatalogue(t *testing.T, options ...func(*catalogue.Config)) *fixture {
+func startCatalogue(t *testing.T, options ...func(*catalogue.Config)) *catalogueFixture {
 	t.Helper()
-	return startOnDatabase(t, migrated.Database(t), options...)
+	return startCatalogueOnDatabase(t, migrated.Database(t), options...)
 }
 
-func startOnDatabase(t *testing.T, url string, options ...func(*catalogue.Config)) *fixture {
+func startCatalogueOnDatabase(t *testing.T, url string, options ...func(*catalogue.Config)) *catalogueFixture {
 	t.Helper()
 	pool, err := store.Open(t.Context(), url)
 	if err != nil {
@@ -75,7 +75,7 @@ func startOnDatabase(t *testing.T, url string, options ...func(*catalogue.Config
 		pool.Close()
 	})
 	t.Cleanup(stop)
-	return &fixture{t: t, pool: pool, registry: registry, key: config.Key, service: service, stop: stop}
+	return &catalogueFixture{t: t, pool: pool, registry: registry, key: config.Key, service: service, stop: stop}
 }
 
 // testWriter writes to the test's log.
@@ -90,25 +90,25 @@ func withPollInterval(d time.Duration) func(*catalogue.Config) {
 	return func(c *catalogue.Config) { c.Poll = d }
 }
 
-func (r *fixture) exec(sql string, args ...any) {
+func (r *catalogueFixture) execSQL(sql string, args ...any) {
 	r.t.Helper()
 	if _, err := r.pool.Exec(r.t.Context(), sql, args...); err != nil {
 		r.t.Fatalf("%s: %v", sql, err)
 	}
 }
 
-func (r *fixture) addRepository(url, ref string) {
+func (r *catalogueFixture) addRepository(url, ref string) {
 	r.t.Helper()
-	r.exec(`SELECT catalogue.request_add_repository($1, $2, '')`, url, ref)
+	r.execSQL(`SELECT catalogue.request_add_repository($1, $2, '')`, url, ref)
 }
 
-func (r *fixture) refresh(url string) {
+func (r *catalogueFixture) requestRefresh(url string) {
 	r.t.Helper()
-	r.exec(`SELECT catalogue.request_refresh_repository($1)`, url)
+	r.execSQL(`SELECT catalogue.request_refresh_repository($1)`, url)
 }
 
 // eventually polls until condition returns true. On timeout it reports the last observed state.
-func (r *fixture) eventually(description string, condition func() (bool, string)) {
+func (r *catalogueFixture) eventually(description string, condition func() (bool, string)) {
 	r.t.Helper()
 	var last string
 	testenv.Eventually(r.t, testenv.Timeout, description, func() (ok bool) {
@@ -118,7 +118,7 @@ func (r *fixture) eventually(description string, condition func() (bool, string)
 }
 
 // waitForCommit waits until the repository's recorded commit is hash.
-func (r *fixture) waitForCommit(url, hash string) {
+func (r *catalogueFixture) waitForCommit(url, hash string) {
 	r.t.Helper()
 	r.eventually("recorded commit of "+url, func() (bool, string) {
 		x := r.loadRepository(url)
@@ -126,8 +126,8 @@ func (r *fixture) waitForCommit(url, hash string) {
 	})
 }
 
-// waitForState waits until the repository is in state.
-func (r *fixture) waitForState(url, state string) repositoryRow {
+// waitForRepositoryState waits until the repository at url has the given state, and returns its row.
+func (r *catalogueFixture) waitForRepositoryState(url, state string) repositoryRow {
 	r.t.Helper()
 	var x repositoryRow
 	r.eventually("state of "+url, func() (bool, string) {
@@ -143,7 +143,7 @@ type repositoryRow struct {
 	LastSuccess                          time.Time
 }
 
-func (r *fixture) loadRepository(url string) repositoryRow {
+func (r *catalogueFixture) loadRepository(url string) repositoryRow {
 	r.t.Helper()
 	var x repositoryRow
 	err := r.pool.QueryRow(r.t.Context(), `SELECT state, message, coalesce(commit, ''), coalesce(head_ref, ''), ref, modules,
@@ -160,7 +160,7 @@ type sourceRow struct {
 	Holder, Document                              bool
 }
 
-func (r *fixture) listSources() []sourceRow {
+func (r *catalogueFixture) listSources() []sourceRow {
 	r.t.Helper()
 	rows, err := r.pool.Query(r.t.Context(), `SELECT s.module, s.path, s.commit, s.tree, s.state, s.error, r.url, s.holder, s.document IS NOT NULL
 FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id ORDER BY s.module, r.id, s.path`)
@@ -174,8 +174,8 @@ FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 	return list
 }
 
-// sourceOf returns the source row that owns a module name.
-func (r *fixture) sourceOf(module string) sourceRow {
+// loadModuleSource returns the catalogue.sources row that owns the module name.
+func (r *catalogueFixture) loadModuleSource(module string) sourceRow {
 	r.t.Helper()
 	for _, s := range r.listSources() {
 		if s.Module == module && s.Holder {
@@ -187,7 +187,7 @@ func (r *fixture) sourceOf(module string) sourceRow {
 }
 
 // counterValue returns the sum of a counter over its labels.
-func (r *fixture) counterValue(name string) int {
+func (r *catalogueFixture) counterValue(name string) int {
 	r.t.Helper()
 	families, err := r.registry.Gather()
 	if err != nil {
@@ -205,7 +205,7 @@ func (r *fixture) counterValue(name string) int {
 }
 
 // gaugeValue returns the value of a gauge for one label value.
-func (r *fixture) gaugeValue(name, label string) float64 {
+func (r *catalogueFixture) gaugeValue(name, label string) float64 {
 	r.t.Helper()
 	families, err := r.registry.Gather()
 	if err != nil {
@@ -243,7 +243,7 @@ func TestAddRepositoryRecordsSources(t *testing.T) {
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), hash)
 	for name, path := range map[string]string{"root": "", "db": "modules/db"} {
-		got := r.sourceOf(name)
+		got := r.loadModuleSource(name)
 		want := repo.Run("rev-parse", "HEAD:"+path)
 		if got.Path != path || got.Commit != hash || got.Tree != want || got.State != "ok" || !got.Document {
 			t.Errorf("source of %s is %+v, want path %q, commit %s, tree %s", name, got, path, hash, want)

@@ -13,16 +13,16 @@ import (
 )
 
 // behindReasons calls catalogue.Behind on the recorded source, as the controller does.
-func (r *fixture) behindReasons(module string, manifest *catalogue.ManifestFacts) []catalogue.Reason {
+func (r *catalogueFixture) behindReasons(module string, manifest *catalogue.ManifestFacts) []catalogue.Reason {
 	r.t.Helper()
-	s := r.sourceOf(module)
+	s := r.loadModuleSource(module)
 	return catalogue.Behind(catalogue.SourceFacts{State: s.State, Commit: s.Commit, Tree: s.Tree}, manifest, nil, "recipe")
 }
 
 // simulateBuild returns the manifest that a build of the module's current source would record.
-func (r *fixture) simulateBuild(module string) *catalogue.ManifestFacts {
+func (r *catalogueFixture) simulateBuild(module string) *catalogue.ManifestFacts {
 	r.t.Helper()
-	s := r.sourceOf(module)
+	s := r.loadModuleSource(module)
 	return &catalogue.ManifestFacts{Digest: "sha256:x", Commit: s.Commit, Tree: s.Tree, Recipe: "recipe"}
 }
 
@@ -33,12 +33,12 @@ func TestRenamedModuleFileReportsExpectedPath(t *testing.T) {
 	repo.Commit("first")
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "")
-	r.waitForState(repo.URL(), "ok")
+	r.waitForRepositoryState(repo.URL(), "ok")
 	repo.Run("mv", "modules/db/module.json", "modules/db/mesh.json")
 	hash := repo.Commit("renamed")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if s := r.sourceOf("db"); s.State != "removed" || !strings.HasPrefix(s.Error, "modules/db/module.json: ") {
+	if s := r.loadModuleSource("db"); s.State != "removed" || !strings.HasPrefix(s.Error, "modules/db/module.json: ") {
 		t.Errorf("source = %+v, want removed with the expected path in the error", s)
 	}
 }
@@ -53,7 +53,7 @@ func TestModulesAreFoundInRootAndSubdirectories(t *testing.T) {
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), hash)
 	sources := r.listSources()
-	if len(sources) != 68 || r.sourceOf("root").Path != "" {
+	if len(sources) != 68 || r.loadModuleSource("root").Path != "" {
 		t.Fatalf("got %d sources, want 68 including the root", len(sources))
 	}
 	for _, s := range sources {
@@ -70,14 +70,14 @@ func TestUnrelatedCommitLeavesModuleCurrent(t *testing.T) {
 	repo.Commit("first")
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "")
-	r.waitForState(repo.URL(), "ok")
+	r.waitForRepositoryState(repo.URL(), "ok")
 	m0, m1 := r.simulateBuild("m0"), r.simulateBuild("m1")
 	repo.Write("modules/m1/file", "two")
 	repo.Write("README", "elsewhere")
 	hash := repo.Commit("second")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	later := *m0 // the same tree, built from the newer commit
+	later := *m0 // a manifest of the unchanged module, as if it were built from the newer commit
 	later.Commit = hash
 	for _, built := range []*catalogue.ManifestFacts{m0, &later} {
 		if reasons := r.behindReasons("m0", built); len(reasons) > 0 {
@@ -100,14 +100,14 @@ func TestModuleIsBehindAfterCommit(t *testing.T) {
 	repo.Commit("first")
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "")
-	r.waitForState(repo.URL(), "ok")
+	r.waitForRepositoryState(repo.URL(), "ok")
 	built := r.simulateBuild("m0")
 	if reasons := r.behindReasons("m0", built); len(reasons) > 0 {
 		t.Fatalf("reasons before the commit = %v, want none", reasons)
 	}
 	repo.Write("modules/m0/file", "two")
 	hash := repo.Commit("second")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
 	if reasons := r.behindReasons("m0", built); len(reasons) == 0 {
 		t.Error("module is not behind after the commit")
@@ -143,12 +143,12 @@ func TestTrackedRefIsNeverPinned(t *testing.T) {
 	repo.Commit("first")
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "main")
-	r.waitForState(repo.URL(), "ok")
+	r.waitForRepositoryState(repo.URL(), "ok")
 	for i := range 3 {
 		built := r.simulateBuild("m0")
 		repo.Write("modules/m0/file", fmt.Sprint("change ", i))
 		hash := repo.Commit("next")
-		r.refresh(repo.URL())
+		r.requestRefresh(repo.URL())
 		r.waitForCommit(repo.URL(), hash)
 		if x := r.loadRepository(repo.URL()); x.Ref != "main" || x.HeadRef != "refs/heads/main" {
 			t.Errorf("repository = %+v, want ref main", x)
@@ -178,7 +178,7 @@ func TestChangeToOneModuleCostsOneFetchAndParse(t *testing.T) {
 	}
 	repo.Write("modules/m17/file", "two")
 	hash := repo.Commit("second")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
 	a := r.counterValue("mesh_git_ls_remote_total") - polls
 	f := r.counterValue("mesh_git_fetch_total") - fetches
@@ -196,13 +196,13 @@ func TestChangeToOneModuleCostsOneFetchAndParse(t *testing.T) {
 		t.Errorf("modules behind = %v, want m17", behind)
 	}
 	var changed []string
-	data := r.lastChange("sources")
+	data := r.lastChangeEvent("sources")
 	if err := json.Unmarshal(data["changed"], &changed); err != nil || !slices.Equal(changed, []string{"m17"}) {
 		t.Errorf("change event lists %s, want m17", data["changed"])
 	}
 }
 
-func (r *fixture) lastChange(kind string) map[string]json.RawMessage {
+func (r *catalogueFixture) lastChangeEvent(kind string) map[string]json.RawMessage {
 	r.t.Helper()
 	var data map[string]json.RawMessage
 	err := r.pool.QueryRow(r.t.Context(), `SELECT data FROM catalogue.changes WHERE kind = $1 ORDER BY id DESC LIMIT 1`, kind).Scan(&data)
@@ -212,7 +212,8 @@ func (r *fixture) lastChange(kind string) map[string]json.RawMessage {
 	return data
 }
 
-// If the change event cannot be written, the commit and sources are rolled back and the poll is retried.
+// If the event cannot be inserted into catalogue.changes, the transaction that records the git commit and its
+// modules is rolled back, and the poll is retried.
 func TestCommitAndChangeEventAreAtomic(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
@@ -221,13 +222,13 @@ func TestCommitAndChangeEventAreAtomic(t *testing.T) {
 	r := startCatalogue(t, withPollInterval(time.Second))
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), first)
-	r.exec(`CREATE SEQUENCE public.refused; CREATE FUNCTION public.refuse() RETURNS trigger LANGUAGE plpgsql AS
+	r.execSQL(`CREATE SEQUENCE public.refused; CREATE FUNCTION public.refuse() RETURNS trigger LANGUAGE plpgsql AS
 $$ BEGIN PERFORM nextval('public.refused'); RAISE EXCEPTION 'no'; END $$;
 CREATE TRIGGER refuse BEFORE INSERT ON catalogue.changes FOR EACH ROW EXECUTE FUNCTION public.refuse()`)
 	before := r.listSources()
 	repo.Write("modules/m1/file", "two")
 	second := repo.Commit("second")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.eventually("the trigger rejects a change event", func() (bool, string) {
 		var n int
 		_ = r.pool.QueryRow(t.Context(), `SELECT last_value FROM public.refused WHERE is_called`).Scan(&n)
@@ -239,9 +240,9 @@ CREATE TRIGGER refuse BEFORE INSERT ON catalogue.changes FOR EACH ROW EXECUTE FU
 	if after := r.listSources(); !slices.Equal(after, before) {
 		t.Errorf("sources = %+v, want them unchanged", after)
 	}
-	r.exec(`DROP TRIGGER refuse ON catalogue.changes`)
+	r.execSQL(`DROP TRIGGER refuse ON catalogue.changes`)
 	r.waitForCommit(repo.URL(), second)
-	if s := r.sourceOf("m1"); s.Commit != second {
+	if s := r.loadModuleSource("m1"); s.Commit != second {
 		t.Errorf("m1 = %+v, want the second commit", s)
 	}
 }
@@ -281,18 +282,18 @@ func TestForcePushIsRecorded(t *testing.T) {
 	repo.Commit("second")
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "main")
-	r.waitForState(repo.URL(), "ok")
+	r.waitForRepositoryState(repo.URL(), "ok")
 	repo.Run("checkout", "--quiet", "--orphan", "fresh")
 	repo.Write("modules/m0/file", "rewritten")
 	repo.Remove("modules/m1")
 	rewritten := repo.Commit("another history")
 	repo.Run("branch", "--force", "main", "fresh")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), rewritten)
-	if s := r.sourceOf("m0"); s.Commit != rewritten || s.State != "ok" {
+	if s := r.loadModuleSource("m0"); s.Commit != rewritten || s.State != "ok" {
 		t.Errorf("m0 = %+v, want ok at the rewritten commit", s)
 	}
-	if s := r.sourceOf("m1"); s.State != "removed" {
+	if s := r.loadModuleSource("m1"); s.State != "removed" {
 		t.Errorf("m1 = %+v, want removed", s)
 	}
 }
@@ -303,14 +304,14 @@ func TestEmptyRepositoryIsReadAfterFirstPush(t *testing.T) {
 	r := startCatalogue(t)
 	for _, url := range []string{repo.URL(), "file://" + repo.Bare} {
 		r.addRepository(url, "")
-		if x := r.waitForState(url, "EmptyRepository"); x.Modules != 0 || x.LastSuccess.Year() != 1970 {
+		if x := r.waitForRepositoryState(url, "EmptyRepository"); x.Modules != 0 || x.LastSuccess.Year() != 1970 {
 			t.Errorf("repository = %+v, want no modules and no successful poll", x)
 		}
 	}
 	writeModules(repo, 1)
 	hash := repo.Commit("first")
 	for _, url := range []string{repo.URL(), "file://" + repo.Bare} {
-		r.refresh(url)
+		r.requestRefresh(url)
 		r.waitForCommit(url, hash)
 	}
 }
@@ -356,18 +357,18 @@ func TestInvalidModuleFilesFailIndividually(t *testing.T) {
 	repo.Run("add", "modules/m0")
 	second := repo.Run("commit-tree", "-p", hash, "-m", "second", repo.Run("write-tree"))
 	repo.Run("update-ref", "refs/heads/main", second)
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), second)
-	if s := r.sourceOf("m0"); s.State != "invalid" || !strings.Contains(s.Error, "modules/m0/module.json:1:") {
+	if s := r.loadModuleSource("m0"); s.State != "invalid" || !strings.Contains(s.Error, "modules/m0/module.json:1:") {
 		t.Errorf("m0 = %+v, want invalid with a syntax error", s)
 	}
 	if reasons := r.behindReasons("m0", nil); len(reasons) > 0 {
 		t.Errorf("reasons for an invalid source = %v, want none", reasons)
 	}
 	repo.Run("update-ref", "refs/heads/main", hash)
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if s := r.sourceOf("m0"); s.State != "ok" || s.Error != "" {
+	if s := r.loadModuleSource("m0"); s.State != "ok" || s.Error != "" {
 		t.Errorf("m0 = %+v, want ok", s)
 	}
 }

@@ -20,21 +20,23 @@ type webhookCount struct {
 }
 
 const (
-	// maxPendingCounts limits the unflushed counters. Further webhooks are counted without a subject, because
-	// an unauthenticated sender can use a new one in every request.
+	// maxPendingCounts limits the webhook counters that are not yet flushed to the database. Beyond it,
+	// webhooks are counted without their repository URL, because an unauthenticated sender can use a new URL
+	// in every request.
 	maxPendingCounts = 256
-	// maxUnmatchedRows limits the counters stored for unwatched repositories. The newest are retained.
+	// maxUnmatchedRows limits the stored counters of webhooks that matched no watched repository. The newest
+	// are retained.
 	maxUnmatchedRows = 100
 	// webhookCountRetention is how long a counter is retained after its last update.
 	webhookCountRetention = "90 days"
 )
 
-func (s *Service) countWebhook(v webhookResult, forge string) {
-	s.metrics.notices.WithLabelValues(forge, v.outcome).Inc()
-	s.hooks.addCount(webhookCountKey{v.subject, v.outcome, forge}, webhookCount{1, time.Now(), time.Now()})
+func (s *Service) countWebhook(result webhookResult, forge string) {
+	s.metrics.notices.WithLabelValues(forge, result.outcome).Inc()
+	s.hooks.addCount(webhookCountKey{result.subject, result.outcome, forge}, webhookCount{1, time.Now(), time.Now()})
 }
 
-func (b *hookState) addCount(key webhookCountKey, c webhookCount) {
+func (b *webhookState) addCount(key webhookCountKey, c webhookCount) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, ok := b.counts[key]; !ok && len(b.counts) >= maxPendingCounts {
@@ -46,7 +48,7 @@ func (b *hookState) addCount(key webhookCountKey, c webhookCount) {
 	b.counts[key] = c
 }
 
-func (b *hookState) takeCounts() map[webhookCountKey]webhookCount {
+func (b *webhookState) drainPendingCounts() map[webhookCountKey]webhookCount {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	taken := b.counts
@@ -54,13 +56,14 @@ func (b *hookState) takeCounts() map[webhookCountKey]webhookCount {
 	return taken
 }
 
-// flushCounts stores the pending counts, so that a flood of webhooks costs one transaction per flush.
-func (s *Service) flushCounts(ctx context.Context) {
-	counts := s.hooks.takeCounts()
+// flushWebhookCounts writes the in-memory webhook counters to the database. Batching them means that a flood
+// of webhooks costs one transaction per flush.
+func (s *Service) flushWebhookCounts(ctx context.Context) {
+	counts := s.hooks.drainPendingCounts()
 	if len(counts) == 0 {
 		return
 	}
-	if err := s.storeCounts(ctx, counts); err != nil {
+	if err := s.storeWebhookCounts(ctx, counts); err != nil {
 		if ctx.Err() == nil {
 			s.log.Warn("failed to flush webhook counts", "error", err)
 		}
@@ -70,7 +73,7 @@ func (s *Service) flushCounts(ctx context.Context) {
 	}
 }
 
-func (s *Service) storeCounts(ctx context.Context, counts map[webhookCountKey]webhookCount) error {
+func (s *Service) storeWebhookCounts(ctx context.Context, counts map[webhookCountKey]webhookCount) error {
 	keys := make([]webhookCountKey, 0, len(counts))
 	for key := range counts {
 		keys = append(keys, key)

@@ -16,19 +16,19 @@ import (
 // HooksPath is the path at which [Service.Hooks] receives webhooks for all forges and repositories.
 const HooksPath = "/hooks"
 
-// Limits on incoming webhooks. A body over maxWebhookBytes is rejected, and polling finds the push instead.
-// At most maxLargeWebhooks bodies over smallWebhookBytes are read concurrently.
+// Limits on incoming webhooks. A body over maxWebhookBytes is rejected; the next regular poll still finds the
+// new commit. At most maxLargeWebhooks bodies over smallWebhookBytes are read concurrently.
 const (
 	maxWebhookBytes   = 4 << 20
 	smallWebhookBytes = 64 << 10
 	maxLargeWebhooks  = 4
-	webhookTimeout    = 10 * time.Second // applies separately to reading the body and to the database
+	webhookTimeout    = 10 * time.Second // timeout for reading the request body and, separately, for the database queries
 )
 
 // Webhook outcomes, used as metric labels and stored in catalogue.hooks.outcome.
 const (
 	outcomeAccepted     = "accepted"
-	outcomeIgnored      = "ignored" // authenticated, but not a push event
+	outcomeIgnored      = "ignored" // authenticated, but not a git push event
 	outcomeBadSignature = "bad-signature"
 	outcomeUnsigned     = "unsigned"
 	outcomeUnmatched    = "unmatched"
@@ -39,7 +39,8 @@ const (
 	outcomeFailed       = "failed" // the database is unavailable or the server is busy
 )
 
-// webhookResult is the HTTP response to a webhook and the outcome to count.
+// webhookResult holds the HTTP response to an incoming webhook, and the outcome under which the webhook is
+// counted.
 type webhookResult struct {
 	status  int
 	outcome string
@@ -51,8 +52,8 @@ type webhookResult struct {
 // repository is watched or has a webhook.
 const unauthorizedMessage = "no webhook matches this repository URL and secret"
 
-// Hooks returns the handler for incoming webhooks at [HooksPath]. Any instance can serve it, because a
-// webhook only triggers a poll by the leader through the database.
+// Hooks returns the handler for incoming webhooks at [HooksPath]. A standby catalogue instance can serve it
+// too, because the handler only writes a poll request to the database, which the leader then carries out.
 func (s *Service) Hooks() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+HooksPath, func(w http.ResponseWriter, r *http.Request) {
@@ -118,19 +119,19 @@ func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byt
 	return nil, &webhookResult{http.StatusBadRequest, outcomeMalformed, "", "incomplete webhook body"}
 }
 
-// authenticateAndRefresh finds the hooks that match the webhook's URLs, and schedules a refresh for each one
-// whose secret authenticates it.
+// authenticateAndRefresh finds the watched repositories that match the URLs in the webhook, and schedules a
+// poll of each one whose secret authenticates the webhook.
 func (s *Service) authenticateAndRefresh(ctx context.Context, n *notice.Notice) webhookResult {
-	matched, err := s.hooks.findHooks(ctx, s, n.Repositories)
+	matched, err := s.hooks.findWebhooks(ctx, s, n.Repositories)
 	if err != nil {
 		s.log.Warn("failed to load webhook secrets", "error", err)
 		return webhookResult{http.StatusServiceUnavailable, outcomeFailed, "", "catalogue database is unavailable; retry later"}
 	}
-	refused := webhookResult{http.StatusUnauthorized, outcomeUnmatched, webhookSubject(n), unauthorizedMessage}
+	refused := webhookResult{http.StatusUnauthorized, outcomeUnmatched, truncatedRepositoryURL(n), unauthorizedMessage}
 	if len(matched) == 0 {
-		n.Verify(s.hooks.dummySecret) // take as long as a request that matches a hook
+		n.Verify(s.hooks.dummySecret) // so that response time does not reveal that no repository matched
 	}
-	var verified []hook
+	var verified []repositoryWebhook
 	for _, h := range matched {
 		switch {
 		case n.Verify(h.secret):
@@ -156,8 +157,8 @@ func (s *Service) authenticateAndRefresh(ctx context.Context, n *notice.Notice) 
 	return webhookResult{http.StatusAccepted, outcomeAccepted, verified[0].url, "repository refresh scheduled"}
 }
 
-// webhookSubject returns the payload's first repository URL, truncated for storage and display.
-func webhookSubject(n *notice.Notice) string {
+// truncatedRepositoryURL returns the payload's first repository URL, truncated for storage and display.
+func truncatedRepositoryURL(n *notice.Notice) string {
 	const maxLength = 200
 	name := n.Repositories[0].String()
 	if len(name) > maxLength {

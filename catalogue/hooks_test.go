@@ -19,24 +19,24 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// hookFixture is a catalogue with a webhook server and a captured log.
-type hookFixture struct {
-	*fixture
+// webhookFixture is a catalogue with a webhook server and a captured log.
+type webhookFixture struct {
+	*catalogueFixture
 	url string
 	log *testenv.Buffer
 }
 
-func (r *fixture) serveHooks(log *testenv.Buffer) *hookFixture {
+func (r *catalogueFixture) startWebhookServer(log *testenv.Buffer) *webhookFixture {
 	server := httptest.NewServer(r.service.Hooks())
 	r.t.Cleanup(server.Close)
-	return &hookFixture{fixture: r, url: server.URL + catalogue.HooksPath, log: log}
+	return &webhookFixture{catalogueFixture: r, url: server.URL + catalogue.HooksPath, log: log}
 }
 
-// startHooks runs a catalogue with a webhook server. It polls hourly, so only webhooks reveal new commits.
-func startHooks(t *testing.T) *hookFixture {
+// startCatalogueWithWebhooks runs a catalogue with a webhook server. It polls hourly, so only webhooks reveal new commits.
+func startCatalogueWithWebhooks(t *testing.T) *webhookFixture {
 	t.Helper()
 	log := &testenv.Buffer{}
-	return startCatalogue(t, withLogBuffer(log)).serveHooks(log)
+	return startCatalogue(t, withLogBuffer(log)).startWebhookServer(log)
 }
 
 func withLogBuffer(log *testenv.Buffer) func(*catalogue.Config) {
@@ -45,14 +45,14 @@ func withLogBuffer(log *testenv.Buffer) func(*catalogue.Config) {
 	}
 }
 
-// setHookSecret seals and stores a repository's webhook secret, as the controller does.
-func (r *fixture) setHookSecret(url, secret string) {
+// setWebhookSecret seals and stores a repository's webhook secret, as the controller does.
+func (r *catalogueFixture) setWebhookSecret(url, secret string) {
 	r.t.Helper()
 	r.setSealedSecret(url, pki.RepositoryHook, []byte(secret))
 }
 
-// sendWebhook posts a delivery and returns the response status and body.
-func (h *hookFixture) sendWebhook(d noticetest.Delivery) (int, string) {
+// sendWebhook posts a webhook request and returns the response status and body.
+func (h *webhookFixture) sendWebhook(d noticetest.Delivery) (int, string) {
 	h.t.Helper()
 	response, err := http.DefaultClient.Do(d.Request(h.t.Context(), h.url))
 	if err != nil {
@@ -66,9 +66,9 @@ func (h *hookFixture) sendWebhook(d noticetest.Delivery) (int, string) {
 	return response.StatusCode, string(text)
 }
 
-// sendUntilStatus retries a delivery until it gets the wanted status, because secrets are cached for a
-// second.
-func (h *hookFixture) sendUntilStatus(want int, d noticetest.Delivery) {
+// sendUntilStatus resends a webhook until the response has status want. A changed secret does not apply at
+// once, because the catalogue caches secrets for a second.
+func (h *webhookFixture) sendUntilStatus(want int, d noticetest.Delivery) {
 	h.t.Helper()
 	h.eventually("the expected webhook response", func() (bool, string) {
 		status, text := h.sendWebhook(d)
@@ -76,21 +76,22 @@ func (h *hookFixture) sendUntilStatus(want int, d noticetest.Delivery) {
 	})
 }
 
-// waitForCount waits until the stored count for a subject and outcome equals want.
-func (h *hookFixture) waitForCount(subject, outcome string, want int64) {
+// waitForWebhookCount waits until the stored number of webhooks for a repository URL and outcome equals want.
+func (h *webhookFixture) waitForWebhookCount(repositoryURL, outcome string, want int64) {
 	h.t.Helper()
-	h.eventually(fmt.Sprintf("%s webhooks for %q", outcome, subject), func() (bool, string) {
+	h.eventually(fmt.Sprintf("%s webhooks for %q", outcome, repositoryURL), func() (bool, string) {
 		var n int64
-		err := h.pool.QueryRow(h.t.Context(), `SELECT coalesce(sum(count), 0) FROM catalogue.hooks WHERE subject = $1 AND outcome = $2`, subject, outcome).Scan(&n)
+		err := h.pool.QueryRow(h.t.Context(), `SELECT coalesce(sum(count), 0) FROM catalogue.hooks WHERE subject = $1 AND outcome = $2`, repositoryURL, outcome).Scan(&n)
 		return err == nil && n == want, fmt.Sprintf("%d, %v, want %d", n, err, want)
 	})
 }
 
 func TestWebhookFromEveryForgeTriggersPoll(t *testing.T) {
 	t.Parallel()
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	secret := notice.NewSecret()
-	// Each forge has its own repository, because fetches of one repository are five seconds apart.
+	// Use one repository per forge to avoid waiting: webhooks trigger at most one poll of a repository every
+	// five seconds.
 	repos := map[string]*testenv.Repo{}
 	moduleOf := strings.NewReplacer(" ", "-").Replace
 	for forge := range noticetest.Pushes(noticetest.Addresses{}, secret) {
@@ -99,7 +100,7 @@ func TestWebhookFromEveryForgeTriggersPoll(t *testing.T) {
 		first := repo.Commit("first")
 		h.addRepository(repo.URL(), "")
 		h.waitForCommit(repo.URL(), first)
-		h.setHookSecret(repo.URL(), secret)
+		h.setWebhookSecret(repo.URL(), secret)
 		repos[forge] = repo
 	}
 	for forge, repo := range repos {
@@ -107,7 +108,7 @@ func TestWebhookFromEveryForgeTriggersPoll(t *testing.T) {
 		hash := repo.Commit(forge)
 		h.sendUntilStatus(http.StatusAccepted, noticetest.Pushes(noticetest.Of(repo.URL()), secret)[forge])
 		h.waitForCommit(repo.URL(), hash)
-		if s := h.sourceOf(moduleOf(forge)); s.State != "ok" {
+		if s := h.loadModuleSource(moduleOf(forge)); s.State != "ok" {
 			t.Errorf("%s: source = %+v, want state ok", forge, s)
 		}
 	}
@@ -115,7 +116,7 @@ func TestWebhookFromEveryForgeTriggersPoll(t *testing.T) {
 
 func TestWebhookMatchesEquivalentURLs(t *testing.T) {
 	t.Parallel()
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	for watched, spellings := range map[string][]string{
 		"https://forge.example/team/app.git": {
 			"https://forge.example/team/app", "https://FORGE.example:443/team/app.git/", "ssh://git@forge.example/team/app.git",
@@ -125,19 +126,19 @@ func TestWebhookMatchesEquivalentURLs(t *testing.T) {
 		"ssh://git@forge.example:2222/team/app": {"https://forge.example:2222/team/app.git"},
 		"/srv/git/app.git":                      {"file:///srv/git/app.git", "/srv/git/app.git/"},
 	} {
-		h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
+		h.execSQL(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 		secret := notice.NewSecret()
-		h.setHookSecret(watched, secret)
+		h.setWebhookSecret(watched, secret)
 		for i, spelling := range spellings {
 			h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(spelling, secret))
-			h.waitForCount(watched, "accepted", int64(i+1))
+			h.waitForWebhookCount(watched, "accepted", int64(i+1))
 		}
 	}
 	// If a repository is watched under two URLs, both are refreshed. Each is checked against its own secret.
 	secret := notice.NewSecret()
 	for _, twin := range []string{"https://forge.example/twin", "git@forge.example:twin.git"} {
-		h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, twin)
-		h.setHookSecret(twin, secret)
+		h.execSQL(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, twin)
+		h.setWebhookSecret(twin, secret)
 	}
 	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic("https://forge.example/twin", secret))
 	h.eventually("both URLs have a refresh request", func() (bool, string) {
@@ -153,14 +154,14 @@ func TestUnauthenticatedWebhookIsRejected(t *testing.T) {
 	repo := testenv.Git(t)
 	writeModules(repo, 1)
 	first := repo.Commit("first")
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	h.addRepository(repo.URL(), "")
 	h.waitForCommit(repo.URL(), first)
 	secret := notice.NewSecret()
-	h.setHookSecret(repo.URL(), secret)
+	h.setWebhookSecret(repo.URL(), secret)
 	h.sendUntilStatus(http.StatusOK, noticetest.GitHub("ping", noticetest.Of(repo.URL()), secret))
 	bare := "https://forge.example/no-hook.git"
-	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, bare)
+	h.execSQL(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, bare)
 	pollsBefore := h.counterValue("mesh_git_ls_remote_total")
 
 	responses := map[string]bool{}
@@ -192,12 +193,12 @@ func TestUnauthenticatedWebhookIsRejected(t *testing.T) {
 	if response.StatusCode != http.StatusMethodNotAllowed {
 		t.Errorf("GET: status = %d, want 405", response.StatusCode)
 	}
-	h.waitForCount(repo.URL(), "bad-signature", 1)
-	h.waitForCount(repo.URL(), "ignored", 1)
-	h.waitForCount(bare, "unmatched", 1)
-	h.waitForCount(unknown, "unmatched", 1)
-	h.waitForCount("", "unsigned", 1)
-	h.waitForCount("", "malformed", 1)
+	h.waitForWebhookCount(repo.URL(), "bad-signature", 1)
+	h.waitForWebhookCount(repo.URL(), "ignored", 1)
+	h.waitForWebhookCount(bare, "unmatched", 1)
+	h.waitForWebhookCount(unknown, "unmatched", 1)
+	h.waitForWebhookCount("", "unsigned", 1)
+	h.waitForWebhookCount("", "malformed", 1)
 	if n := h.counterValue("mesh_catalogue_notices_total"); n < 6 {
 		t.Errorf("webhook metric = %d, want at least 6", n)
 	}
@@ -208,22 +209,23 @@ func TestUnauthenticatedWebhookIsRejected(t *testing.T) {
 
 func TestWebhookSizeAndTimeLimits(t *testing.T) {
 	t.Parallel()
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	const watched = "https://forge.example/app"
-	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
+	h.execSQL(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 	secret := notice.NewSecret()
-	h.setHookSecret(watched, secret)
+	h.setWebhookSecret(watched, secret)
 	large := func(bytes int) noticetest.Delivery {
 		return noticetest.Generic(watched+strings.Repeat("/", bytes), secret)
 	}
-	// The URL is too long to be valid, so a 400 shows that the whole body was read.
+	// The payload is padded with an overlong, invalid repository URL. A 400 therefore shows that the body
+	// passed the size limit and was parsed.
 	if status, _ := h.sendWebhook(large(3 << 20)); status != http.StatusBadRequest {
 		t.Errorf("3 MiB: status = %d, want 400", status)
 	}
 	if status, _ := h.sendWebhook(large(5 << 20)); status != http.StatusRequestEntityTooLarge {
 		t.Errorf("5 MiB: status = %d, want 413", status)
 	}
-	// Without Content-Length, the limit must be enforced while reading.
+	// Without Content-Length, the body size limit must be enforced while reading.
 	request := large(5<<20).Request(h.t.Context(), h.url)
 	request.ContentLength = -1
 	response, err := http.DefaultClient.Do(request)
@@ -244,21 +246,21 @@ func TestWebhookSizeAndTimeLimits(t *testing.T) {
 	if err != nil || !bytes.HasPrefix(raw, []byte("HTTP/1.1 408")) {
 		t.Errorf("stalled body: response = %s, %v, want 408", raw, err)
 	}
-	h.waitForCount("", "too-large", 2)
-	h.waitForCount("", "too-slow", 1)
+	h.waitForWebhookCount("", "too-large", 2)
+	h.waitForWebhookCount("", "too-slow", 1)
 }
 
-// Many valid or replayed webhooks trigger only a few polls, and the last push is still recorded.
+// Many valid or replayed webhooks trigger only a few polls, and the newest commit is still recorded.
 func TestWebhookFloodIsRateLimited(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	writeModules(repo, 1)
 	first := repo.Commit("first")
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	h.addRepository(repo.URL(), "")
 	h.waitForCommit(repo.URL(), first)
 	secret := notice.NewSecret()
-	h.setHookSecret(repo.URL(), secret)
+	h.setWebhookSecret(repo.URL(), secret)
 	d := noticetest.GitHub("push", noticetest.Of(repo.URL()), secret)
 	pollsBefore := h.counterValue("mesh_git_ls_remote_total")
 	start := time.Now()
@@ -276,7 +278,7 @@ func TestWebhookFloodIsRateLimited(t *testing.T) {
 	if limit := int(time.Since(start)/(5*time.Second)) + 2; polls > limit || polls < 1 {
 		t.Errorf("%d webhooks in %s triggered %d polls, want 1 to %d", sent, time.Since(start), polls, limit)
 	}
-	h.waitForCount(repo.URL(), "accepted", sent)
+	h.waitForWebhookCount(repo.URL(), "accepted", sent)
 }
 
 func TestWebhookToStandbyTriggersLeaderPoll(t *testing.T) {
@@ -285,20 +287,21 @@ func TestWebhookToStandbyTriggersLeaderPoll(t *testing.T) {
 	writeModules(repo, 1)
 	first := repo.Commit("first")
 	url := migrated.Database(t)
-	leader := startOnDatabase(t, url)
+	leader := startCatalogueOnDatabase(t, url)
 	leader.eventually("the first catalogue is the leader", func() (bool, string) { return leader.service.Leading(), "not leading" })
 	log := &testenv.Buffer{}
-	second := startOnDatabase(t, url, withLogBuffer(log)).serveHooks(log)
+	second := startCatalogueOnDatabase(t, url, withLogBuffer(log)).startWebhookServer(log)
 	leader.addRepository(repo.URL(), "")
 	leader.waitForCommit(repo.URL(), first)
-	// The secret is sealed only to the leader, which must reseal it to the standby.
+	// The webhook secret is sealed only to the leading catalogue instance, which must reseal it to the
+	// standby instance.
 	second.eventually("both instances are registered", func() (bool, string) {
 		var n int
 		err := second.pool.QueryRow(t.Context(), `SELECT count(*) FROM catalogue.instances`).Scan(&n)
 		return err == nil && n == 2, fmt.Sprint(n, err)
 	})
 	secret := notice.NewSecret()
-	leader.setHookSecret(repo.URL(), secret)
+	leader.setWebhookSecret(repo.URL(), secret)
 	repo.Write("modules/m0/file", "two")
 	hash := repo.Commit("second")
 	second.sendUntilStatus(http.StatusAccepted, noticetest.GitHub("push", noticetest.Of(repo.URL()), secret))
@@ -310,21 +313,22 @@ func TestWebhookToStandbyTriggersLeaderPoll(t *testing.T) {
 
 func TestWebhookRejectsReplacedOrRemovedSecret(t *testing.T) {
 	t.Parallel()
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	const watched = "https://forge.example/app"
-	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
+	h.execSQL(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 	old, current := notice.NewSecret(), notice.NewSecret()
-	h.setHookSecret(watched, old)
+	h.setWebhookSecret(watched, old)
 	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(watched, old))
-	h.setHookSecret(watched, current)
+	h.setWebhookSecret(watched, current)
 	h.sendUntilStatus(http.StatusUnauthorized, noticetest.Generic(watched, old))
 	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(watched, current))
-	h.exec(`SELECT catalogue.request_remove_secret($1, $2)`, watched, pki.RepositoryHook)
+	h.execSQL(`SELECT catalogue.request_remove_secret($1, $2)`, watched, pki.RepositoryHook)
 	h.sendUntilStatus(http.StatusUnauthorized, noticetest.Generic(watched, current))
 
-	// A secret sealed to an unknown key authenticates nothing, and has its own outcome.
-	h.setHookSecret(watched, current)
-	h.exec(`UPDATE catalogue.sealed SET recipient = 'sha256:gone'`)
+	// If the catalogue cannot decrypt the webhook secret, it rejects the webhook and counts it separately
+	// from those with a wrong secret.
+	h.setWebhookSecret(watched, current)
+	h.execSQL(`UPDATE catalogue.sealed SET recipient = 'sha256:gone'`)
 	h.sendUntilStatus(http.StatusUnauthorized, noticetest.Generic(watched, current))
 	h.eventually("the sealed-away outcome is counted", func() (bool, string) {
 		h.sendWebhook(noticetest.Generic(watched, current))
@@ -333,7 +337,7 @@ func TestWebhookRejectsReplacedOrRemovedSecret(t *testing.T) {
 		return err == nil && n == 1, fmt.Sprint(n, err)
 	})
 
-	h.exec(`SELECT catalogue.request_remove_repository($1)`, watched)
+	h.execSQL(`SELECT catalogue.request_remove_repository($1)`, watched)
 	var n int
 	err := h.pool.QueryRow(t.Context(), `SELECT (SELECT count(*) FROM catalogue.secrets) + (SELECT count(*) FROM catalogue.sealed)`).Scan(&n)
 	if err != nil || n != 0 {
@@ -350,7 +354,7 @@ func TestWebhookRejectsReplacedOrRemovedSecret(t *testing.T) {
 // An unauthenticated sender can use a new URL in every webhook, so the stored counts must be limited.
 func TestUnmatchedWebhookCountsAreLimited(t *testing.T) {
 	t.Parallel()
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	secret := notice.NewSecret()
 	for i := range 400 {
 		h.sendWebhook(noticetest.Generic(fmt.Sprintf("https://forge.example/%d/%s", i, strings.Repeat("x", 1000)), secret))
@@ -367,13 +371,13 @@ func TestUnmatchedWebhookCountsAreLimited(t *testing.T) {
 // A database failure must not be reported as a wrong secret.
 func TestWebhookReturns503OnDatabaseFailure(t *testing.T) {
 	t.Parallel()
-	h := startHooks(t)
+	h := startCatalogueWithWebhooks(t)
 	const watched = "https://forge.example/app"
-	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
+	h.execSQL(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 	secret := notice.NewSecret()
-	h.setHookSecret(watched, secret)
-	h.exec(`ALTER TABLE catalogue.secrets RENAME TO away`)
+	h.setWebhookSecret(watched, secret)
+	h.execSQL(`ALTER TABLE catalogue.secrets RENAME TO away`)
 	h.sendUntilStatus(http.StatusServiceUnavailable, noticetest.Generic(watched, secret))
-	h.exec(`ALTER TABLE catalogue.away RENAME TO secrets`)
+	h.execSQL(`ALTER TABLE catalogue.away RENAME TO secrets`)
 	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(watched, secret))
 }

@@ -17,64 +17,67 @@ import (
 )
 
 const (
-	// hookCacheTTL is how long hooks are cached, and so how long a replaced or removed secret may still be
-	// accepted.
+	// hookCacheTTL is how long webhook secrets are cached, and so how long a replaced or removed secret may
+	// still be accepted.
 	hookCacheTTL = time.Second
 	// minRefreshInterval is the minimum time between two webhook-triggered polls of a repository.
 	minRefreshInterval = 5 * time.Second
-	// hookFlushInterval is how often deferred refreshes and webhook counts are flushed.
+	// hookFlushInterval is how often rate-limited poll requests and webhook counts are written to the
+	// database.
 	hookFlushInterval = time.Second
 )
 
-// hook holds a repository's webhook secret. secret is empty if it is not sealed to this instance's key.
-type hook struct {
+// repositoryWebhook holds a repository's webhook secret. secret is empty if this catalogue instance cannot
+// decrypt it.
+type repositoryWebhook struct {
 	repository int64
 	url        string
 	version    int64
 	secret     string
 }
 
-// hookState holds the cached webhook secrets, deferred refreshes and unflushed counts.
-type hookState struct {
+// webhookState is the webhook handler's in-memory state: cached secrets, poll requests delayed by the rate
+// limit, and counts not yet written to the database.
+type webhookState struct {
 	largeBodySlots chan struct{} // limits how many large bodies are read concurrently
-	dummySecret    string        // checked when no hook matches, to equalise timing
+	dummySecret    string        // verified when a webhook matches no repository, so that the response takes equally long
 
-	cacheMu  sync.Mutex // held during a reload, so that concurrent webhooks share one query
+	cacheMu  sync.Mutex // held while secrets are reloaded, so that concurrent webhooks share one query
 	loadedAt time.Time
-	byKey    map[string][]hook
+	byKey    map[string][]repositoryWebhook
 
 	mu          sync.Mutex
-	lastRefresh map[int64]time.Time // time of the last refresh request, by repository ID
-	deferred    map[int64]hook      // refreshes to request once minRefreshInterval has passed
+	lastRefresh map[int64]time.Time         // when a webhook last requested a poll, by repository ID
+	deferred    map[int64]repositoryWebhook // repositories to poll once minRefreshInterval has passed, by ID
 	counts      map[webhookCountKey]webhookCount
 }
 
-func newHookState() *hookState {
-	return &hookState{
+func newWebhookState() *webhookState {
+	return &webhookState{
 		largeBodySlots: make(chan struct{}, maxLargeWebhooks), dummySecret: notice.NewSecret(),
-		lastRefresh: map[int64]time.Time{}, deferred: map[int64]hook{}, counts: map[webhookCountKey]webhookCount{},
+		lastRefresh: map[int64]time.Time{}, deferred: map[int64]repositoryWebhook{}, counts: map[webhookCountKey]webhookCount{},
 	}
 }
 
-// hookKey returns a key shared by all URLs of a repository. It is case-insensitive because some forges are.
-// Repositories that differ only in case are distinguished by their secrets.
-func hookKey(u giturl.URL) string { return strings.ToLower(u.Key()) }
+// repositoryLookupKey returns a map key shared by all URLs of a repository. It is case-insensitive because
+// some forges are. Repositories that differ only in case are distinguished by their webhook secrets.
+func repositoryLookupKey(u giturl.URL) string { return strings.ToLower(u.Key()) }
 
-// findHooks returns the hooks of the repositories with the given addresses.
-func (b *hookState) findHooks(ctx context.Context, s *Service, addresses []giturl.URL) ([]hook, error) {
+// findWebhooks returns the webhook secrets of the repositories with the given URLs.
+func (b *webhookState) findWebhooks(ctx context.Context, s *Service, addresses []giturl.URL) ([]repositoryWebhook, error) {
 	b.cacheMu.Lock()
 	defer b.cacheMu.Unlock()
 	if time.Since(b.loadedAt) > hookCacheTTL {
-		list, err := s.loadHooks(ctx, b.byKey)
+		list, err := s.loadWebhooks(ctx, b.byKey)
 		if err != nil {
 			return nil, err
 		}
 		b.byKey, b.loadedAt = list, time.Now()
 	}
-	var found []hook
+	var found []repositoryWebhook
 	seen := map[int64]bool{}
 	for _, address := range addresses {
-		for _, h := range b.byKey[hookKey(address)] {
+		for _, h := range b.byKey[repositoryLookupKey(address)] {
 			if !seen[h.repository] {
 				seen[h.repository] = true
 				found = append(found, h)
@@ -84,10 +87,11 @@ func (b *hookState) findHooks(ctx context.Context, s *Service, addresses []gitur
 	return found, nil
 }
 
-// loadHooks loads all hooks, indexed by [hookKey]. Secrets already in known are not decrypted again.
-func (s *Service) loadHooks(ctx context.Context, known map[string][]hook) (map[string][]hook, error) {
-	opened := map[int64]hook{}
-	for _, list := range known {
+// loadWebhooks loads all webhook secrets, indexed by [repositoryLookupKey]. Secrets already in cached are not
+// decrypted again.
+func (s *Service) loadWebhooks(ctx context.Context, cached map[string][]repositoryWebhook) (map[string][]repositoryWebhook, error) {
+	opened := map[int64]repositoryWebhook{}
+	for _, list := range cached {
 		for _, h := range list {
 			opened[h.version] = h
 		}
@@ -99,10 +103,10 @@ JOIN catalogue.repositories r ON r.id = c.repository_id AND NOT r.removed
 LEFT JOIN catalogue.sealed v ON v.repository_id = c.repository_id AND v.purpose = c.purpose AND v.recipient = $2
 WHERE c.purpose = $1 ORDER BY r.id`, pki.RepositoryHook, s.config.Key.Fingerprint)
 	if err != nil {
-		return nil, fmt.Errorf("load hooks: %w", err)
+		return nil, fmt.Errorf("load webhook secrets: %w", err)
 	}
-	found := map[string][]hook{}
-	var h hook
+	found := map[string][]repositoryWebhook{}
+	var h repositoryWebhook
 	var sealed schema.Sealed
 	_, err = pgx.ForEachRow(rows, []any{&h.repository, &h.url, &h.version, &sealed.Recipient, &sealed.Info, &sealed.Data}, func() error {
 		u, err := giturl.Parse(h.url)
@@ -117,19 +121,19 @@ WHERE c.purpose = $1 ORDER BY r.id`, pki.RepositoryHook, s.config.Key.Fingerprin
 			}
 			h.secret = string(plaintext)
 		}
-		found[hookKey(u)] = append(found[hookKey(u)], h)
+		found[repositoryLookupKey(u)] = append(found[repositoryLookupKey(u)], h)
 		sealed.Data = nil
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("load hooks: %w", err)
+		return nil, fmt.Errorf("load webhook secrets: %w", err)
 	}
 	return found, nil
 }
 
 // scheduleRefresh requests a poll of the repository, or defers it if the last request was less than
 // minRefreshInterval ago. Deferred requests are merged into one poll that follows all of them.
-func (s *Service) scheduleRefresh(ctx context.Context, h hook) error {
+func (s *Service) scheduleRefresh(ctx context.Context, h repositoryWebhook) error {
 	b := s.hooks
 	b.mu.Lock()
 	if time.Since(b.lastRefresh[h.repository]) < minRefreshInterval {
@@ -148,7 +152,7 @@ func (s *Service) scheduleRefresh(ctx context.Context, h hook) error {
 	return nil
 }
 
-func (s *Service) requestRefresh(ctx context.Context, h hook) error {
+func (s *Service) requestRefresh(ctx context.Context, h repositoryWebhook) error {
 	s.log.Info("received push webhook", "repository", h.url)
 	if _, err := s.pool.Exec(ctx, `SELECT catalogue.request_refresh_repository($1)`, h.url); err != nil {
 		return fmt.Errorf("request refresh of %s: %w", h.url, err)
@@ -156,9 +160,9 @@ func (s *Service) requestRefresh(ctx context.Context, h hook) error {
 	return nil
 }
 
-// flushHooksLoop sends deferred refreshes and stores webhook counts until ctx is cancelled. It runs no
-// queries while idle.
-func (s *Service) flushHooksLoop(ctx context.Context) {
+// flushWebhookStateLoop periodically writes rate-limited poll requests and webhook counts to the database,
+// until ctx is cancelled. It runs no queries while idle.
+func (s *Service) flushWebhookStateLoop(ctx context.Context) {
 	for backoff.Sleep(ctx, hookFlushInterval) {
 		for _, h := range s.hooks.takeDueRefreshes() {
 			if err := s.scheduleRefresh(ctx, h); err != nil && ctx.Err() == nil {
@@ -166,18 +170,18 @@ func (s *Service) flushHooksLoop(ctx context.Context) {
 				s.hooks.deferRefresh(h)
 			}
 		}
-		s.flushCounts(ctx)
+		s.flushWebhookCounts(ctx)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	s.flushCounts(ctx)
+	s.flushWebhookCounts(ctx)
 }
 
-// takeDueRefreshes removes and returns the deferred refreshes that may now be requested.
-func (b *hookState) takeDueRefreshes() []hook {
+// takeDueRefreshes removes and returns the delayed poll requests for which minRefreshInterval has passed.
+func (b *webhookState) takeDueRefreshes() []repositoryWebhook {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var list []hook
+	var list []repositoryWebhook
 	for id, at := range b.lastRefresh {
 		if time.Since(at) < minRefreshInterval {
 			continue
@@ -193,7 +197,7 @@ func (b *hookState) takeDueRefreshes() []hook {
 	return list
 }
 
-func (b *hookState) deferRefresh(h hook) {
+func (b *webhookState) deferRefresh(h repositoryWebhook) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.deferred[h.repository] = h

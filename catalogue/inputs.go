@@ -10,14 +10,15 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// loadInputUsers returns the directories that are or contain a module with inputs. They must be
-// read at every commit, because such a module can change while its own tree does not.
-func (s *Service) loadInputUsers(ctx context.Context, id int64) (map[string]bool, error) {
+// loadDirsWithExternalInputs returns the directories of modules whose module.json lists "inputs" (paths
+// elsewhere in the repository), and their parent directories. They must be read at every commit, because such
+// a module can change while its own directory does not.
+func (s *Service) loadDirsWithExternalInputs(ctx context.Context, repositoryID int64) (map[string]bool, error) {
 	rows, err := s.pool.Query(ctx, `
 SELECT path FROM catalogue.sources
-WHERE repository_id = $1 AND state <> 'removed' AND (document -> 'inputs' IS NOT NULL OR strpos(error, $2) > 0)`, id, git.ErrNoInput.Error())
+WHERE repository_id = $1 AND state <> 'removed' AND (document -> 'inputs' IS NOT NULL OR strpos(error, $2) > 0)`, repositoryID, git.ErrNoInput.Error())
 	if err != nil {
-		return nil, fmt.Errorf("load modules with inputs: %w", err)
+		return nil, fmt.Errorf("list modules that have \"inputs\" in module.json: %w", err)
 	}
 	directories := map[string]bool{}
 	var at string
@@ -28,7 +29,7 @@ WHERE repository_id = $1 AND state <> 'removed' AND (document -> 'inputs' IS NOT
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("load modules with inputs: %w", err)
+		return nil, fmt.Errorf("list modules that have \"inputs\" in module.json: %w", err)
 	}
 	return directories, nil
 }

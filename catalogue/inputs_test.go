@@ -28,14 +28,14 @@ func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 	}{{"go.work", "1", true}, {"libs/other", "1", false}, {"libs/words/a", "2", true}, {"go.work", "2", true}} {
 		repo.Write(step.file, step.content)
 		commit := repo.Commit("change")
-		r.refresh(repo.URL())
+		r.requestRefresh(repo.URL())
 		r.waitForCommit(repo.URL(), commit)
-		if got := r.behindReasons("web", built); (len(got) > 0) != step.behind || (r.sourceOf("web").Commit == commit) != step.behind {
-			t.Errorf("after changing %s: reasons = %v, source = %+v, want behind = %t", step.file, got, r.sourceOf("web"), step.behind)
+		if got := r.behindReasons("web", built); (len(got) > 0) != step.behind || (r.loadModuleSource("web").Commit == commit) != step.behind {
+			t.Errorf("after changing %s: reasons = %v, source = %+v, want behind = %t", step.file, got, r.loadModuleSource("web"), step.behind)
 		}
 		built = r.simulateBuild("web")
 	}
-	if s, tree := r.sourceOf("parent"), repo.Run("rev-parse", "HEAD:apps"); s.Commit != first || s.Tree != tree {
+	if s, tree := r.loadModuleSource("parent"), repo.Run("rev-parse", "HEAD:apps"); s.Commit != first || s.Tree != tree {
 		t.Errorf("module without inputs = %+v, want commit %s and tree %s", s, first, tree)
 	}
 }
@@ -48,8 +48,8 @@ func TestModuleRefusedByOlderRulesIsReadAgain(t *testing.T) {
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), commit)
-	r.exec(`UPDATE catalogue.sources SET state = 'invalid', document = NULL, error = 'unknown field'`)
-	r.exec(`UPDATE catalogue.repositories SET reader = 1`)
-	r.refresh(repo.URL())
-	r.eventually("the module is valid", func() (bool, string) { return r.sourceOf("web").State == "ok", r.sourceOf("web").Error })
+	r.execSQL(`UPDATE catalogue.sources SET state = 'invalid', document = NULL, error = 'unknown field'`)
+	r.execSQL(`UPDATE catalogue.repositories SET reader = 1`)
+	r.requestRefresh(repo.URL())
+	r.eventually("the module is valid", func() (bool, string) { return r.loadModuleSource("web").State == "ok", r.loadModuleSource("web").Error })
 }

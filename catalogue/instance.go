@@ -11,7 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// instanceRetention is how long secrets are still sealed to an instance after its last heartbeat.
+// instanceRetention is how long a catalogue instance stays registered after its last heartbeat. Until then,
+// repository secrets are also sealed to its key.
 const instanceRetention = "30 days"
 
 // registerInstance publishes this instance's public key and webhook URL.
@@ -26,8 +27,8 @@ ON CONFLICT (fingerprint) DO UPDATE SET hooks_url = excluded.hooks_url, poll = e
 	return nil
 }
 
-// acquireLeadership blocks until it holds the leader lock on conn. It registers the instance first and again
-// at every interval, so that a standby that only serves webhooks does not expire.
+// acquireLeadership blocks until it holds the leader lock on conn. While waiting, it renews this instance's
+// registration at every interval, so that a standby that only serves webhooks is not pruned as expired.
 func (s *Service) acquireLeadership(ctx context.Context, conn *pgx.Conn, interval time.Duration) error {
 	if _, err := conn.Exec(ctx, `SELECT set_config('lock_timeout', $1, false)`, strconv.FormatInt(interval.Milliseconds(), 10)); err != nil {
 		return fmt.Errorf("set leader lock timeout: %w", err)
@@ -49,7 +50,8 @@ func (s *Service) acquireLeadership(ctx context.Context, conn *pgx.Conn, interva
 // lockNotAvailable is the SQLSTATE of a lock timeout.
 const lockNotAvailable = "55P03"
 
-// recordHeartbeat records that the leader is running. One row covers all repositories.
+// recordHeartbeat records that the leading catalogue instance is running. It writes a single row, not one per
+// repository.
 func (s *Service) recordHeartbeat(ctx context.Context) error {
 	_, err := s.pool.Exec(ctx, `
 UPDATE catalogue.instances SET led_at = catalogue.mesh_now(), seen_at = catalogue.mesh_now() WHERE fingerprint = $1`, s.config.Key.Fingerprint)

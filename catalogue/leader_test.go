@@ -26,7 +26,7 @@ func TestStandbyRenewsRegistration(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer service.git.Close()
-	leader, waiting := connect(t, url), connect(t, url)
+	leader, waiting := connectDatabase(t, url), connectDatabase(t, url)
 	if err := service.acquireLeadership(t.Context(), leader, time.Minute); err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestStandbyRenewsRegistration(t *testing.T) {
 	readSeenAt()
 	acquired := make(chan error, 1)
 	go func() { acquired <- service.acquireLeadership(t.Context(), waiting, 20*time.Millisecond) }()
-	for range 3 { // the first registration precedes the wait
+	for range 3 { // expect several seen_at updates, because the first happens before the wait for the lock
 		for before := seen; !seen.After(before); {
 			select {
 			case err := <-acquired:
@@ -56,7 +56,7 @@ func TestStandbyRenewsRegistration(t *testing.T) {
 	}
 }
 
-func connect(t *testing.T, url string) *pgx.Conn {
+func connectDatabase(t *testing.T, url string) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), url)
 	if err != nil {

@@ -10,15 +10,17 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// meshFile is the mesh.json at the root of a commit. Blob is empty if the file does not exist.
+// meshFile is the mesh.json at the root of a commit. Blob is its git hash, or empty if the file does not
+// exist.
 type meshFile struct {
 	Blob     string
 	Document json.RawMessage
 	Error    string
 }
 
-// readMeshFile finds a commit's mesh.json, and parses it only if repo is the repository selected to define
-// the mesh. In any other repository the file is unused and could be crafted to parse slowly.
+// readMeshFile finds a commit's mesh.json. It parses the file only if an operator has selected repo as the
+// source of the mesh's desired state. In any other repository the file is unused, and could be crafted to
+// parse slowly.
 func readMeshFile(repo repository, snapshot *source.Snapshot) (meshFile, error) {
 	found, err := snapshot.MeshFile()
 	if err != nil || found == nil {
@@ -30,8 +32,8 @@ func readMeshFile(repo repository, snapshot *source.Snapshot) (meshFile, error) 
 	return parseMeshFile(snapshot, *found), nil
 }
 
-// parseMeshFile reads and validates a mesh.json. Errors are reported in the result and do not fail the
-// commit.
+// parseMeshFile reads and validates a mesh.json. Errors go into the result's Error field, so that the rest of
+// the git commit is still recorded.
 func parseMeshFile(snapshot *source.Snapshot, found source.File) meshFile {
 	file := meshFile{Blob: found.Blob}
 	if found.Problem != "" {
@@ -48,7 +50,7 @@ func parseMeshFile(snapshot *source.Snapshot, found source.File) meshFile {
 		file.Document, err = json.Marshal(mesh)
 	}
 	if err != nil {
-		file.Error = storableText(err.Error())
+		file.Error = sanitizeForTextColumn(err.Error())
 	}
 	return file
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// recordedMeshFile returns a repository's recorded mesh.json as "commit document error", or "" if there is
-// none.
-func (r *fixture) recordedMeshFile(url string) string {
+// recordedMeshFile returns the commit, JSON content and error stored for a repository's mesh.json, joined by
+// spaces. It returns "" if none is stored.
+func (r *catalogueFixture) recordedMeshFile(url string) string {
 	r.t.Helper()
 	var text string
 	err := r.pool.QueryRow(r.t.Context(), `
@@ -40,27 +40,27 @@ func TestMeshFileIsParsedOnlyInSelectedRepository(t *testing.T) {
 			return strings.HasPrefix(got, want), fmt.Sprintf("%q, want %q", got, want)
 		})
 	}
-	r.exec(`SELECT catalogue.request_decide_repository($1, true)`, repo.URL())
+	r.execSQL(`SELECT catalogue.request_decide_repository($1, true)`, repo.URL())
 	waitForMeshFile("mesh.json is parsed once the repository is selected", first+` {"schema": 1, "assignments": []} `)
 
-	// An unrelated commit does not change the document's recorded commit.
+	// A commit that does not touch mesh.json does not change the commit hash stored for that file.
 	repo.Write("README", "elsewhere")
 	second := repo.Commit("second")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), second)
 	waitForMeshFile("mesh.json keeps its commit", first+` {"schema"`)
 
 	repo.Write("mesh.json", `{"schema": 1, "assignment": []}`)
 	third := repo.Commit("third")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	waitForMeshFile("mesh.json is invalid", third+` - mesh.json:1:15: assignment: not a field of mesh.json; did you mean "assignments"?`)
 
 	repo.Run("rm", "mesh.json")
-	r.waitForCommit(repo.URL(), func() string { hash := repo.Commit("fourth"); r.refresh(repo.URL()); return hash }())
+	r.waitForCommit(repo.URL(), func() string { hash := repo.Commit("fourth"); r.requestRefresh(repo.URL()); return hash }())
 	if got := r.recordedMeshFile(repo.URL()); got != "" {
 		t.Errorf("deleted mesh.json = %q, want no record", got)
 	}
-	r.exec(`SELECT catalogue.request_remove_repository($1)`, repo.URL())
+	r.execSQL(`SELECT catalogue.request_remove_repository($1)`, repo.URL())
 	var decides bool
 	if err := r.pool.QueryRow(t.Context(), `SELECT bool_or(decides) FROM catalogue.repositories`).Scan(&decides); err != nil || decides {
 		t.Errorf("a removed repository is still selected (error: %v)", err)

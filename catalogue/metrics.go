@@ -36,7 +36,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) countRepositories(list []repository) {
+func (m *metrics) updateRepositoryGauges(list []repository) {
 	states := map[string]float64{}
 	for _, r := range list {
 		switch {

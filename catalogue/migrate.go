@@ -20,14 +20,14 @@ var grants string
 // Migrations returns the migrations of the catalogue's schema, in order.
 func Migrations() []store.Migration { return store.Embedded(migrations, Schema) }
 
-// Migrate brings the schema up to date and lets the role mesh_controller, where it exists,
-// read the tables and call the request functions.
+// Migrate brings the database schema up to date. If the role mesh_controller exists, Migrate allows it to
+// read the tables and to call the catalogue.request_* SQL functions.
 func Migrate(ctx context.Context, pool *store.Pool) error {
 	if err := store.Migrate(ctx, pool, Schema, Migrations()); err != nil {
 		return err
 	}
 	if _, err := pool.Exec(ctx, grants); err != nil {
-		return fmt.Errorf("grant catalogue to mesh_controller: %w", err)
+		return fmt.Errorf("grant role mesh_controller access to the catalogue schema: %w", err)
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// listClaimants returns the rows that have a module's name but do not own it.
-func (r *fixture) listClaimants(module string) []sourceRow {
+// listConflictingSources returns the catalogue.sources rows that use a module name owned by another row.
+func (r *catalogueFixture) listConflictingSources(module string) []sourceRow {
 	var list []sourceRow
 	for _, s := range r.listSources() {
 		if s.Module == module && !s.Holder {
@@ -31,13 +31,13 @@ func TestNameConflictKeepsHolderAndReportsBothPaths(t *testing.T) {
 	r := startCatalogue(t)
 	r.addRepository(one.URL(), "")
 	r.waitForCommit(one.URL(), first)
-	holder := r.sourceOf("db")
+	holder := r.loadModuleSource("db")
 	r.addRepository(two.URL(), "")
 	r.waitForCommit(two.URL(), second)
-	if s := r.sourceOf("db"); s != holder {
+	if s := r.loadModuleSource("db"); s != holder {
 		t.Errorf("holder = %+v, want it unchanged", s)
 	}
-	claims := r.listClaimants("db")
+	claims := r.listConflictingSources("db")
 	if len(claims) != 1 || claims[0].State != "conflict" {
 		t.Fatalf("claimants = %+v, want one conflict", claims)
 	}
@@ -46,29 +46,29 @@ func TestNameConflictKeepsHolderAndReportsBothPaths(t *testing.T) {
 			t.Errorf("error = %q, want it to contain %q", claims[0].Error, part)
 		}
 	}
-	if s := r.sourceOf("fine"); s.State != "ok" {
+	if s := r.loadModuleSource("fine"); s.State != "ok" {
 		t.Errorf("unrelated module = %+v, want ok", s)
 	}
 
-	// The conflict does not block updates to the holder.
+	// Despite the name conflict, the module that owns the name still receives updates.
 	one.Write("modules/db/file", "x")
 	third := one.Commit("second")
-	r.refresh(one.URL())
+	r.requestRefresh(one.URL())
 	r.waitForCommit(one.URL(), third)
-	if s := r.sourceOf("db"); s.Commit != third || s.URL != one.URL() {
+	if s := r.loadModuleSource("db"); s.Commit != third || s.URL != one.URL() {
 		t.Errorf("holder = %+v, want the new commit of the first repository", s)
 	}
 
-	// When the holder is deleted, the claimant takes over the name.
+	// When the module that owns the name is deleted, the conflicting module takes over the name.
 	one.Run("rm", "-r", "--quiet", "modules/db")
 	fourth := one.Commit("third")
-	r.refresh(one.URL())
+	r.requestRefresh(one.URL())
 	r.waitForCommit(one.URL(), fourth)
-	if s := r.sourceOf("db"); s.State != "ok" || s.URL != two.URL() || s.Path != "other" || s.Error != "" {
+	if s := r.loadModuleSource("db"); s.State != "ok" || s.URL != two.URL() || s.Path != "other" || s.Error != "" {
 		t.Errorf("holder = %+v, want the former claimant", s)
 	}
-	if len(r.listClaimants("db")) != 0 {
-		t.Errorf("claimants = %+v, want none", r.listClaimants("db"))
+	if len(r.listConflictingSources("db")) != 0 {
+		t.Errorf("claimants = %+v, want none", r.listConflictingSources("db"))
 	}
 }
 
@@ -79,20 +79,20 @@ func TestMovedModuleKeepsIdentity(t *testing.T) {
 	repo.Commit("first")
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "")
-	r.waitForState(repo.URL(), "ok")
-	tree := r.sourceOf("m0").Tree
+	r.waitForRepositoryState(repo.URL(), "ok")
+	tree := r.loadModuleSource("m0").Tree
 	repo.Run("mv", "modules/m0", "moved")
 	hash := repo.Commit("moved")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if s := r.sourceOf("m0"); s.Path != "moved" || s.State != "ok" || s.Tree != tree {
+	if s := r.loadModuleSource("m0"); s.Path != "moved" || s.State != "ok" || s.Tree != tree {
 		t.Errorf("m0 = %+v, want ok at the new path with the same tree", s)
 	}
 	if len(r.listSources()) != 2 {
 		t.Errorf("sources = %+v, want 2", r.listSources())
 	}
 	var moved []string
-	if _ = json.Unmarshal(r.lastChange("sources")["moved"], &moved); !slices.Equal(moved, []string{"m0"}) {
+	if _ = json.Unmarshal(r.lastChangeEvent("sources")["moved"], &moved); !slices.Equal(moved, []string{"m0"}) {
 		t.Errorf("moved modules = %v, want m0", moved)
 	}
 
@@ -100,19 +100,19 @@ func TestMovedModuleKeepsIdentity(t *testing.T) {
 	repo.Write("moved/module.json", moduleJSON("m1"))
 	repo.Write("modules/m1/module.json", moduleJSON("m0"))
 	hash = repo.Commit("swapped")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if a, b := r.sourceOf("m0"), r.sourceOf("m1"); a.Path != "modules/m1" || b.Path != "moved" || a.State != "ok" || b.State != "ok" {
+	if a, b := r.loadModuleSource("m0"), r.loadModuleSource("m1"); a.Path != "modules/m1" || b.Path != "moved" || a.State != "ok" || b.State != "ok" {
 		t.Errorf("m0 = %+v, m1 = %+v, want both ok with swapped paths", a, b)
 	}
 	repo.Write("moved/module.json", moduleJSON("renamed"))
 	hash = repo.Commit("renamed")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if s := r.sourceOf("renamed"); s.State != "ok" || s.Path != "moved" {
+	if s := r.loadModuleSource("renamed"); s.State != "ok" || s.Path != "moved" {
 		t.Errorf("renamed module = %+v, want ok at the same path", s)
 	}
-	if s := r.sourceOf("m1"); s.State != "removed" || !strings.Contains(s.Error, `"renamed"`) {
+	if s := r.loadModuleSource("m1"); s.State != "removed" || !strings.Contains(s.Error, `"renamed"`) {
 		t.Errorf("m1 = %+v, want removed with the new name in the error", s)
 	}
 }
@@ -124,45 +124,45 @@ func TestDeletedModuleIsOnlyMarkedRemoved(t *testing.T) {
 	repo.Commit("first")
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "main")
-	r.waitForState(repo.URL(), "ok")
-	before := []sourceRow{r.sourceOf("m1"), r.sourceOf("m2")}
+	r.waitForRepositoryState(repo.URL(), "ok")
+	before := []sourceRow{r.loadModuleSource("m1"), r.loadModuleSource("m2")}
 	repo.Remove("modules/m0")
 	hash := repo.Commit("second")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if s := r.sourceOf("m0"); s.State != "removed" || !strings.Contains(s.Error, hash[:12]) {
+	if s := r.loadModuleSource("m0"); s.State != "removed" || !strings.Contains(s.Error, hash[:12]) {
 		t.Errorf("m0 = %+v, want removed with the commit in the error", s)
 	}
-	if after := []sourceRow{r.sourceOf("m1"), r.sourceOf("m2")}; !slices.Equal(before, after) {
+	if after := []sourceRow{r.loadModuleSource("m1"), r.loadModuleSource("m2")}; !slices.Equal(before, after) {
 		t.Errorf("other modules = %+v, want them unchanged", after)
 	}
 	if reasons := r.behindReasons("m0", nil); len(reasons) > 0 {
 		t.Errorf("reasons for a removed module = %v, want none", reasons)
 	}
 	var removed []string
-	if _ = json.Unmarshal(r.lastChange("sources")["removed"], &removed); !slices.Equal(removed, []string{"m0"}) {
+	if _ = json.Unmarshal(r.lastChangeEvent("sources")["removed"], &removed); !slices.Equal(removed, []string{"m0"}) {
 		t.Errorf("removed modules = %v, want m0", removed)
 	}
 
-	// Deleting the branch changes the repository's state but not its sources.
+	// Deleting the branch changes the repository's state, but not the modules recorded from it.
 	sources := r.listSources()
 	repo.Run("branch", "other")
 	repo.Run("symbolic-ref", "HEAD", "refs/heads/other")
 	repo.Run("branch", "--delete", "--force", "main")
-	r.refresh(repo.URL())
-	r.waitForState(repo.URL(), "RefNotFound")
+	r.requestRefresh(repo.URL())
+	r.waitForRepositoryState(repo.URL(), "RefNotFound")
 	if after := r.listSources(); !slices.Equal(sources, after) {
 		t.Errorf("sources = %+v, want them unchanged", after)
 	}
 
-	// A restored module regains its name.
+	// A deleted module that is added again owns its name again.
 	repo.Run("branch", "main")
 	repo.Run("symbolic-ref", "HEAD", "refs/heads/main")
 	repo.Write("modules/m0/module.json", moduleJSON("m0"))
 	hash = repo.Commit("third")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if s := r.sourceOf("m0"); s.State != "ok" || len(r.listSources()) != 3 {
+	if s := r.loadModuleSource("m0"); s.State != "ok" || len(r.listSources()) != 3 {
 		t.Errorf("m0 = %+v, sources = %+v, want m0 ok and 3 sources", s, r.listSources())
 	}
 }
@@ -175,17 +175,17 @@ func TestRemoveRepositoryMarksModulesRemoved(t *testing.T) {
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), hash)
-	r.exec(`SELECT catalogue.request_remove_repository($1)`, repo.URL())
+	r.execSQL(`SELECT catalogue.request_remove_repository($1)`, repo.URL())
 	r.eventually("m1 is removed", func() (bool, string) {
-		s := r.sourceOf("m1")
+		s := r.loadModuleSource("m1")
 		return s.State == "removed", s.State + ": " + s.Error
 	})
-	if s := r.sourceOf("m0"); s.State != "removed" || !strings.Contains(s.Error, "no longer watched") {
+	if s := r.loadModuleSource("m0"); s.State != "removed" || !strings.Contains(s.Error, "no longer watched") {
 		t.Errorf("m0 = %+v, want removed as no longer watched", s)
 	}
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), hash)
-	if s := r.sourceOf("m0"); s.State != "ok" || len(r.listSources()) != 2 {
+	if s := r.loadModuleSource("m0"); s.State != "ok" || len(r.listSources()) != 2 {
 		t.Errorf("m0 = %+v, sources = %+v, want m0 ok and 2 sources", s, r.listSources())
 	}
 }

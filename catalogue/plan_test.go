@@ -17,13 +17,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// fakeTable is an in-memory catalogue.sources table.
-type fakeTable struct {
+// fakeSourcesTable is an in-memory catalogue.sources table.
+type fakeSourcesTable struct {
 	rows   []*sourceRow
 	lastID int64
 }
 
-func (m *fakeTable) applyCommit(c commit, files []moduleFile) {
+func (m *fakeSourcesTable) applyCommit(c commit, files []moduleFile) {
 	var rows []*sourceRow
 	for _, r := range m.rows {
 		copied := *r
@@ -48,8 +48,8 @@ func (m *fakeTable) applyCommit(c commit, files []moduleFile) {
 	slices.SortFunc(m.rows, func(a, b *sourceRow) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-func (m *fakeTable) clone() *fakeTable {
-	c := &fakeTable{lastID: m.lastID}
+func (m *fakeSourcesTable) clone() *fakeSourcesTable {
+	c := &fakeSourcesTable{lastID: m.lastID}
 	for _, r := range m.rows {
 		copied := *r
 		c.rows = append(c.rows, &copied)
@@ -57,7 +57,7 @@ func (m *fakeTable) clone() *fakeTable {
 	return c
 }
 
-func drawModuleFiles(t *rapid.T) []moduleFile {
+func generateModuleFiles(t *rapid.T) []moduleFile {
 	var files []moduleFile
 	for _, place := range []string{"", "a", "b", "c"} {
 		switch rapid.IntRange(0, 3).Draw(t, "kind") {
@@ -72,19 +72,19 @@ func drawModuleFiles(t *rapid.T) []moduleFile {
 	return files
 }
 
-// For any sequence of commits to two repositories: a name has at most one holder, a path has at most one
-// source, every valid file's name has a holder, a holder keeps its name while its file exists, and applying a
-// commit twice changes nothing.
+// After any sequence of commits to two repositories, catalogue.sources must satisfy these rules: at most one
+// row owns each module name; each path has at most one row; some row owns the name of every valid
+// module.json; a row keeps its name while its file exists; and applying a commit twice changes nothing.
 func TestPlanSourcesInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := &fakeTable{}
+		table := &fakeSourcesTable{}
 		for i := range rapid.IntRange(1, 8).Draw(t, "commits") {
 			id := rapid.Int64Range(1, 2).Draw(t, "repository")
 			c := commit{Repository: id, URL: fmt.Sprintf("r%d", id), Hash: fmt.Sprint(i)}
-			files := drawModuleFiles(t)
+			files := generateModuleFiles(t)
 			before := table.clone()
 			table.applyCommit(c, files)
-			checkTable(t, before, table, c, files)
+			checkTableInvariants(t, before, table, c, files)
 			again := table.clone()
 			again.applyCommit(c, files)
 			if !slices.EqualFunc(again.rows, table.rows, func(a, b *sourceRow) bool { return reflect.DeepEqual(a, b) }) {
@@ -94,7 +94,7 @@ func TestPlanSourcesInvariants(t *testing.T) {
 	})
 }
 
-func checkTable(t *rapid.T, before, after *fakeTable, c commit, files []moduleFile) {
+func checkTableInvariants(t *rapid.T, before, after *fakeSourcesTable, c commit, files []moduleFile) {
 	holders, places := map[string]*sourceRow{}, map[string]bool{}
 	for _, r := range after.rows {
 		if r.Holder {
@@ -138,7 +138,7 @@ func formatRows(rows []*sourceRow) string {
 }
 
 func TestUnchangedDirectoryKeepsNestedModules(t *testing.T) {
-	table := &fakeTable{}
+	table := &fakeSourcesTable{}
 	c := commit{Repository: 1, URL: "r", Hash: "1"}
 	doc := json.RawMessage(`{}`)
 	table.applyCommit(c, []moduleFile{
@@ -168,8 +168,8 @@ func TestBehindReasons(t *testing.T) {
 		recipe    string
 		codes     []string
 		state     string
-		buildable bool // included by build --behind
-		retry     bool // included by build --behind --retry
+		buildable bool // whether `mesh build --behind` builds the module
+		retry     bool // whether `mesh build --behind --retry` builds the module
 	}{
 		"current":                       {source, current, nil, "r", nil, StateOK, false, false},
 		"current though a build failed": {source, current, failed, "r", nil, StateOK, false, false},
@@ -209,7 +209,8 @@ func TestBehindReasons(t *testing.T) {
 	}
 }
 
-// After an overflow of events every repository may have moved, and watches may be stale.
+// When the fsnotify event queue overflows, events are lost: any repository may have new commits, and
+// directory watches may be stale.
 func TestWatcherRescansAfterOverflow(t *testing.T) {
 	root := t.TempDir()
 	for _, dir := range []string{"one/objects", "one/refs/heads", "two/objects", "two/refs"} {

@@ -43,7 +43,8 @@ func (s *Service) pollLoop(ctx context.Context, p *poller, watcher *watcher) {
 		}
 		pause := s.pollDelay(failures)
 		if spread && failures == 0 {
-			// All loops start together, so randomise the first delay to spread them over the interval.
+			// The poll loops of all repositories start together, so randomise the first delay to spread them
+			// over the poll interval.
 			spread, pause = false, time.Duration((0.1+0.9*rand.Float64())*float64(s.config.Poll))
 		}
 		timer := time.NewTimer(pause)
@@ -57,7 +58,7 @@ func (s *Service) pollLoop(ctx context.Context, p *poller, watcher *watcher) {
 }
 
 // pollDelay returns the poll interval with exponential backoff, capped at MaxBackoff. Backoff starts at the
-// third failure, so that a server restart costs only one or two intervals.
+// third failure, so that a restart of the git server delays polling by only one or two intervals.
 func (s *Service) pollDelay(failures int) time.Duration {
 	return backoff.Jitter(backoff.Exponential(s.config.Poll, s.config.MaxBackoff, failures-2), 0.9, 1.1)
 }
@@ -71,20 +72,21 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 	limits := s.gitLimitsFor(repo)
 	auth, err := s.loadCredential(ctx, repo)
 	if err != nil {
-		return s.recordFailure(ctx, repo, err)
+		return s.recordPollFailure(ctx, repo, err)
 	}
 	head, err := s.lsRemote(ctx, repo, auth, limits)
 	if err != nil {
-		return s.recordFailure(ctx, repo, err)
+		return s.recordPollFailure(ctx, repo, err)
 	}
-	// head.Ref is empty for a commit that no ref points to; only a fetch finds its name.
+	// Skip the fetch if nothing has changed. An empty head.Ref is not a change: ls-remote returns no ref name
+	// for a commit that no ref points to.
 	if head.Commit == repo.Commit && (head.Ref == repo.HeadRef || head.Ref == "") && repo.Reader == readerVersion {
-		return s.recordUnchanged(ctx, repo)
+		return s.recordUnchangedPoll(ctx, repo)
 	}
 	start := time.Now()
-	err = s.fetchAndRecord(ctx, repo, auth, limits)
+	err = s.fetchAndRecordCommit(ctx, repo, auth, limits)
 	if err != nil {
-		return s.recordFailure(ctx, repo, err)
+		return s.recordPollFailure(ctx, repo, err)
 	}
 	s.metrics.read.Observe(time.Since(start).Seconds())
 	return nil
@@ -100,27 +102,28 @@ func (s *Service) lsRemote(ctx context.Context, repo repository, auth *git.Crede
 	return s.git.LsRemote(ctx, repo.URL, repo.Ref, auth)
 }
 
-// shouldUpdateLastChecked reports whether to record a poll that found no change. That happens every ten
-// intervals, and after a refresh request, whose caller waits for last_checked to advance.
+// shouldUpdateLastChecked reports whether to update last_checked after a poll that found no change. It is
+// updated every ten poll intervals, and after a refresh request, because the requester waits for last_checked
+// to advance.
 func (s *Service) shouldUpdateLastChecked(repo repository) bool {
 	return time.Since(repo.LastChecked) > 10*s.config.Poll || repo.Refresh.After(repo.LastChecked)
 }
 
-// recordUnchanged handles a poll that found no new commit. It writes only to clear a failure or to update
+// recordUnchangedPoll handles a poll that found no new commit. It writes only to clear a failure or to update
 // stale timestamps.
-func (s *Service) recordUnchanged(ctx context.Context, repo repository) error {
+func (s *Service) recordUnchangedPoll(ctx context.Context, repo repository) error {
 	if repo.State != StateOK {
-		return s.recordState(ctx, repo, StateOK, "", false)
+		return s.recordRepositoryState(ctx, repo, StateOK, "", false)
 	}
 	if s.shouldUpdateLastChecked(repo) {
-		return s.recordState(ctx, repo, StateOK, "", true)
+		return s.recordRepositoryState(ctx, repo, StateOK, "", true)
 	}
 	return nil
 }
 
-// recordFailure stores why the repository cannot be read and returns err. Errors that the repository did not
+// recordPollFailure stores why the repository cannot be read and returns err. Errors that the repository did not
 // cause, such as database errors and cancellation, are not stored.
-func (s *Service) recordFailure(ctx context.Context, repo repository, err error) error {
+func (s *Service) recordPollFailure(ctx context.Context, repo repository, err error) error {
 	reason := git.ReasonOf(err)
 	if reason == "" || ctx.Err() != nil {
 		return err
@@ -129,15 +132,15 @@ func (s *Service) recordFailure(ctx context.Context, repo repository, err error)
 	errors.As(err, &gitErr)
 	changed := repo.State != string(reason)
 	if changed || s.shouldUpdateLastChecked(repo) {
-		if recordErr := s.recordState(ctx, repo, string(reason), gitErr.Message, !changed); recordErr != nil {
+		if recordErr := s.recordRepositoryState(ctx, repo, string(reason), gitErr.Message, !changed); recordErr != nil {
 			return errors.Join(err, recordErr)
 		}
 	}
 	return err
 }
 
-// fetchAndRecord fetches the commit, parses its changed modules and records the result.
-func (s *Service) fetchAndRecord(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) error {
+// fetchAndRecordCommit fetches the commit, parses its changed modules and records the result.
+func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) error {
 	if !acquireSlot(ctx, limits.fetch) {
 		return ctx.Err()
 	}
@@ -152,7 +155,8 @@ func (s *Service) fetchAndRecord(ctx context.Context, repo repository, auth *git
 	if err = errors.Join(err, snapshot.Close()); err != nil {
 		return err
 	}
-	// The snapshot is not used below, so its objects can be freed while the commit is recorded.
+	// Copy these fields so that the snapshot's git objects can be garbage collected during the database
+	// transaction.
 	head, at := snapshot.Head, snapshot.CommittedAt
 	changes, err := s.recordCommit(ctx, repo, head, at, found)
 	if err != nil {
@@ -163,27 +167,28 @@ func (s *Service) fetchAndRecord(ctx context.Context, repo repository, auth *git
 	return nil
 }
 
-// commitDiff is the difference between a commit and its repository's recorded sources.
+// commitDiff is the difference between the modules in a git commit and those recorded for its repository.
 type commitDiff struct {
 	files        []moduleFile
-	changedPaths []string // only the rows at these paths are loaded and written
+	changedPaths []string // added, changed or removed module directories; only their rows are loaded and written
 	modules      int      // number of modules in the commit
 	meshFile     meshFile
 }
 
-// diffCommit parses the module files that differ from the recorded sources. The result is relative to
-// repo.Commit, which lockRepository checks again before recording.
+// diffCommit parses the module.json of each module that differs from catalogue.sources. The result is valid
+// only while repo.Commit is the repository's recorded commit, which lockRepository checks before the result
+// is stored.
 func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *source.Snapshot) (commitDiff, error) {
-	trees, err := s.loadTrees(ctx, repo.ID)
+	trees, err := s.loadModuleTreeHashes(ctx, repo.ID)
 	if err != nil {
 		return commitDiff{}, err
 	}
-	inputUsers, err := s.loadInputUsers(ctx, repo.ID)
+	inputUsers, err := s.loadDirsWithExternalInputs(ctx, repo.ID)
 	if err != nil {
 		return commitDiff{}, err
 	}
 	files, err := snapshot.Walk(ctx, func(at, tree string) bool {
-		return repo.Reader == readerVersion && trees[storablePath(at)] == tree && !inputUsers[at]
+		return repo.Reader == readerVersion && trees[quotePathIfInvalidUTF8(at)] == tree && !inputUsers[at]
 	})
 	if err != nil {
 		return commitDiff{}, err
@@ -191,7 +196,7 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 	c := commitDiff{files: make([]moduleFile, 0, len(files)), modules: len(trees)}
 	for _, f := range files {
 		if f.Known {
-			c.files = append(c.files, moduleFile{Path: storablePath(f.Path), Known: true})
+			c.files = append(c.files, moduleFile{Path: quotePathIfInvalidUTF8(f.Path), Known: true})
 			continue
 		}
 		if err := ctx.Err(); err != nil {
@@ -218,10 +223,10 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 	return c, nil
 }
 
-// parseModuleFile reads and validates one module.json. Errors are reported in the result, so that an invalid
-// file does not fail the whole commit.
+// parseModuleFile reads and validates one module.json. Errors go into the result's Error field, so that the
+// commit's other modules are still recorded.
 func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
-	r := moduleFile{Path: storablePath(f.Path), Tree: f.Tree, Blob: f.Blob}
+	r := moduleFile{Path: quotePathIfInvalidUTF8(f.Path), Tree: f.Tree, Blob: f.Blob}
 	name := path.Join(r.Path, source.FileName)
 	if f.Problem != "" {
 		r.Error = name + ": " + f.Problem
@@ -238,12 +243,13 @@ func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
 	}
 	module, err := schema.ParseModule(name, data)
 	if err != nil {
-		r.Module, r.Error = guessModuleName(data), storableText(err.Error())
+		r.Module, r.Error = guessModuleName(data), sanitizeForTextColumn(err.Error())
 		return r
 	}
 	if r.Tree, err = git.SourceHash(snapshot.Objects, snapshot.Tree, f.Tree, module.Inputs); err != nil {
-		// Record the root tree instead, so that the error is refreshed at the next commit.
-		r.Tree, r.Module, r.Error = snapshot.Tree.String(), module.Name, storableText(name+": "+err.Error())
+		// The module's source hash is unknown. Store the repository's root tree hash in its place, so that
+		// the module counts as changed and is checked again at the next commit.
+		r.Tree, r.Module, r.Error = snapshot.Tree.String(), module.Name, sanitizeForTextColumn(name+": "+err.Error())
 		return r
 	}
 	document, err := json.Marshal(module)
@@ -266,7 +272,7 @@ func guessModuleName(data []byte) string {
 	if json.Unmarshal(data, &named) != nil || len(named.Name) > 63 {
 		return ""
 	}
-	return storableText(named.Name)
+	return sanitizeForTextColumn(named.Name)
 }
 
 // checkStorableJSON rejects valid JSON that PostgreSQL cannot store.
@@ -281,11 +287,11 @@ func checkStorableJSON(document []byte) error {
 		switch v := token.(type) {
 		case string:
 			if strings.ContainsRune(v, 0) {
-				return errors.New("a string contains a NUL character")
+				return errors.New("a JSON string contains a NUL character, which PostgreSQL cannot store")
 			}
 		case json.Number:
 			if f, err := strconv.ParseFloat(v.String(), 64); err != nil || math.IsInf(f, 0) {
-				return fmt.Errorf("the number %.40s is out of range", v)
+				return fmt.Errorf("JSON number %.40s is out of range for a 64-bit float", v)
 			}
 		}
 	}
@@ -293,7 +299,7 @@ func checkStorableJSON(document []byte) error {
 
 const maxTextBytes = 8 << 10
 
-func storableText(s string) string {
+func sanitizeForTextColumn(s string) string {
 	s = strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\x00", "\uFFFD")
 	if len(s) > maxTextBytes {
 		s = strings.ToValidUTF8(s[:maxTextBytes], "") + "…"
@@ -301,12 +307,12 @@ func storableText(s string) string {
 	return s
 }
 
-// storablePath quotes a path that is not valid UTF-8. Git allows such paths, but text columns do not.
-func storablePath(at string) string {
-	if utf8.ValidString(at) {
-		return at
+// quotePathIfInvalidUTF8 quotes a path that is not valid UTF-8. Git allows such paths, but text columns do not.
+func quotePathIfInvalidUTF8(dir string) string {
+	if utf8.ValidString(dir) {
+		return dir
 	}
-	return strconv.Quote(at)
+	return strconv.Quote(dir)
 }
 
 func acquireSlot(ctx context.Context, slots chan struct{}) bool {

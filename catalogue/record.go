@@ -18,8 +18,8 @@ import (
 // may change, so that every repository is read again.
 const readerVersion = 2
 
-// changeRetention is how long rows of catalogue.changes are retained. A consumer that lags further must read
-// the tables instead.
+// changeRetention is how long the events in catalogue.changes are retained. A consumer that has missed older
+// events must read the current state from the other catalogue tables.
 const changeRetention = "90 days"
 
 // stateNew is the state of a repository that has not been polled yet.
@@ -41,7 +41,7 @@ type repository struct {
 	Refresh     time.Time
 	Suspended   bool
 	Removed     bool
-	Decides     bool // its mesh.json defines the desired state of the mesh
+	Decides     bool // this repository's mesh.json defines the desired state of the mesh
 }
 
 const repositoryColumns = `id, url, ref, watch, state, message, coalesce(head_ref, ''), coalesce(commit, ''), reader,
@@ -54,7 +54,8 @@ func scanRepository(r pgx.Row) (repository, error) {
 	return x, err
 }
 
-// loadRepositories returns the watched repositories, and removed ones that still have sources.
+// loadRepositories returns the watched repositories, and the removed ones whose modules are not yet marked as
+// removed.
 func (s *Service) loadRepositories(ctx context.Context) ([]repository, error) {
 	rows, err := s.pool.Query(ctx, `SELECT `+repositoryColumns+` FROM catalogue.repositories r
 WHERE NOT removed OR EXISTS (SELECT FROM catalogue.sources s WHERE s.repository_id = r.id AND s.state <> 'removed')
@@ -77,11 +78,11 @@ func (s *Service) loadRepository(ctx context.Context, id int64) (repository, err
 	return r, nil
 }
 
-// loadTrees returns the recorded tree hash of each module in a repository, by path.
-func (s *Service) loadTrees(ctx context.Context, id int64) (map[string]string, error) {
-	rows, err := s.pool.Query(ctx, `SELECT path, tree FROM catalogue.sources WHERE repository_id = $1 AND state <> 'removed'`, id)
+// loadModuleTreeHashes returns the recorded tree hash of each module in a repository, by path.
+func (s *Service) loadModuleTreeHashes(ctx context.Context, repositoryID int64) (map[string]string, error) {
+	rows, err := s.pool.Query(ctx, `SELECT path, tree FROM catalogue.sources WHERE repository_id = $1 AND state <> 'removed'`, repositoryID)
 	if err != nil {
-		return nil, fmt.Errorf("load sources of repository %d: %w", id, err)
+		return nil, fmt.Errorf("load sources of repository %d: %w", repositoryID, err)
 	}
 	trees := map[string]string{}
 	var path, tree string
@@ -90,7 +91,7 @@ func (s *Service) loadTrees(ctx context.Context, id int64) (map[string]string, e
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("load sources of repository %d: %w", id, err)
+		return nil, fmt.Errorf("load sources of repository %d: %w", repositoryID, err)
 	}
 	return trees, nil
 }
@@ -113,10 +114,10 @@ func lockRepository(ctx context.Context, tx pgx.Tx, repo repository) error {
 	return err
 }
 
-// recordCommit stores the sources, the conflicts, the repository's commit and the change event in one
-// transaction, so that the commit never advances without the rest.
-func (s *Service) recordCommit(ctx context.Context, repo repository, head git.Head, at time.Time, diff commitDiff) (report, error) {
-	var changes report
+// recordCommit stores a git commit's modules, their name conflicts, the commit hash and the change event in
+// one transaction, so that the recorded commit hash always matches the recorded modules.
+func (s *Service) recordCommit(ctx context.Context, repo repository, head git.Head, committedAt time.Time, diff commitDiff) (changeSummary, error) {
+	var changes changeSummary
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockRepository(ctx, tx, repo); err != nil {
 			return err
@@ -125,8 +126,8 @@ func (s *Service) recordCommit(ctx context.Context, repo repository, head git.He
 		if err != nil {
 			return err
 		}
-		c := commit{Repository: repo.ID, URL: repo.URL, Hash: head.Commit, CommittedAt: at, Now: now}
-		if changes, err = applyPlan(ctx, tx, c, diff); err != nil {
+		c := commit{Repository: repo.ID, URL: repo.URL, Hash: head.Commit, CommittedAt: committedAt, Now: now}
+		if changes, err = writeSourceChanges(ctx, tx, c, diff); err != nil {
 			return err
 		}
 		if err := recordMeshFile(ctx, tx, c, diff.meshFile); err != nil {
@@ -134,14 +135,14 @@ func (s *Service) recordCommit(ctx context.Context, repo repository, head git.He
 		}
 		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = 'ok', message = '', head_ref = $2, commit = $3,
 committed_at = $4, reader = $5, last_checked = $6, last_success = $6, modules = $7 WHERE id = $1`,
-			repo.ID, head.Ref, head.Commit, at, readerVersion, now, diff.modules); err != nil {
+			repo.ID, head.Ref, head.Commit, committedAt, readerVersion, now, diff.modules); err != nil {
 			return err
 		}
 		return publishChange(ctx, tx, "sources", repo.URL, struct {
 			From   string `json:"from,omitempty"`
 			Commit string `json:"commit"`
 			Ref    string `json:"ref"`
-			report
+			changeSummary
 		}{repo.Commit, head.Commit, head.Ref, changes})
 	})
 	if err != nil {
@@ -150,9 +151,10 @@ committed_at = $4, reader = $5, last_checked = $6, last_success = $6, modules = 
 	return changes, nil
 }
 
-// recordUnwatched marks the sources of a removed repository as removed, and nothing else.
-func (s *Service) recordUnwatched(ctx context.Context, repo repository) error {
-	trees, err := s.loadTrees(ctx, repo.ID)
+// markRepositoryModulesRemoved marks the modules of a repository that is no longer watched as removed. It
+// does not affect running modules.
+func (s *Service) markRepositoryModulesRemoved(ctx context.Context, repo repository) error {
+	trees, err := s.loadModuleTreeHashes(ctx, repo.ID)
 	if err != nil {
 		return err
 	}
@@ -165,7 +167,7 @@ func (s *Service) recordUnwatched(ctx context.Context, repo repository) error {
 		if err != nil {
 			return err
 		}
-		changes, err := applyPlan(ctx, tx, commit{Repository: repo.ID, URL: repo.URL, Now: now, Unwatched: true}, all)
+		changes, err := writeSourceChanges(ctx, tx, commit{Repository: repo.ID, URL: repo.URL, Now: now, Unwatched: true}, all)
 		if err != nil {
 			return err
 		}
@@ -175,14 +177,14 @@ func (s *Service) recordUnwatched(ctx context.Context, repo repository) error {
 		return publishChange(ctx, tx, "sources", repo.URL, changes)
 	})
 	if err != nil {
-		return fmt.Errorf("record removal of %s: %w", repo.URL, err)
+		return fmt.Errorf("record removal of repository %s: %w", repo.URL, err)
 	}
 	return nil
 }
 
-// recordState stores a repository's state and timestamps. It also publishes a change event, unless
+// recordRepositoryState stores a repository's state and timestamps. It also publishes a change event, unless
 // timestampsOnly is set.
-func (s *Service) recordState(ctx context.Context, repo repository, state, message string, timestampsOnly bool) error {
+func (s *Service) recordRepositoryState(ctx context.Context, repo repository, state, message string, timestampsOnly bool) error {
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error {
 		tag, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = $2, message = $3, last_checked = catalogue.mesh_now(),
 last_success = CASE WHEN $2 = 'ok' THEN catalogue.mesh_now() ELSE last_success END
@@ -193,12 +195,13 @@ WHERE id = $1 AND ref = $4 AND NOT removed`, repo.ID, state, message, repo.Ref)
 		return publishChange(ctx, tx, "repository", repo.URL, map[string]string{"state": state, "message": message})
 	})
 	if err != nil {
-		return fmt.Errorf("record state of %s: %w", repo.URL, err)
+		return fmt.Errorf("record state of repository %s: %w", repo.URL, err)
 	}
 	return nil
 }
 
-// publishChange appends a row to catalogue.changes. The NOTIFY only reduces latency.
+// publishChange appends an event to catalogue.changes. It also sends a PostgreSQL NOTIFY, which only reduces
+// latency and may be lost.
 func publishChange(ctx context.Context, tx pgx.Tx, kind, subject string, data any) error {
 	encoded, err := json.Marshal(data)
 	if err != nil {
@@ -221,9 +224,9 @@ func databaseNow(ctx context.Context, tx pgx.Tx) (time.Time, error) {
 const sourceColumns = `s.id, s.module, s.holder, s.repository_id, r.url, s.path, s.commit, s.tree, s.blob, s.document, s.error, s.state,
   coalesce(s.committed_at, 'epoch'), s.seen_at`
 
-// loadSources loads the rows that [planSources] needs. Their number depends on the size of the change, not of
-// the repository.
-func loadSources(ctx context.Context, tx pgx.Tx, id int64, diff commitDiff) ([]*sourceRow, error) {
+// loadAffectedSources loads the catalogue.sources rows that [planSources] needs for diff. Their number grows
+// with the size of the diff, not with the size of the repository.
+func loadAffectedSources(ctx context.Context, tx pgx.Tx, repositoryID int64, diff commitDiff) ([]*sourceRow, error) {
 	names := []string{}
 	for _, r := range diff.files {
 		if r.Module != "" {
@@ -237,7 +240,7 @@ wanted AS (
   UNION SELECT id FROM catalogue.sources WHERE module = ANY ($3)
   UNION SELECT namesake.id FROM places p JOIN catalogue.sources namesake ON namesake.module = p.module AND p.module <> '')
 SELECT `+sourceColumns+` FROM wanted JOIN catalogue.sources s USING (id) JOIN catalogue.repositories r ON r.id = s.repository_id
-ORDER BY s.id`, id, diff.changedPaths, names)
+ORDER BY s.id`, repositoryID, diff.changedPaths, names)
 	if err != nil {
 		return nil, err
 	}
@@ -249,12 +252,13 @@ ORDER BY s.id`, id, diff.changedPaths, names)
 	})
 }
 
-// applyPlan plans and writes the source changes. Updated rows are deleted and reinserted with the same ID,
-// because updating in place could violate a unique index when two paths swap names.
-func applyPlan(ctx context.Context, tx pgx.Tx, c commit, diff commitDiff) (report, error) {
-	rows, err := loadSources(ctx, tx, c.Repository, diff)
+// writeSourceChanges updates catalogue.sources to match a git commit. Updated rows are deleted and reinserted
+// with the same ID, because updating in place could violate a unique index when two directories swap module
+// names.
+func writeSourceChanges(ctx context.Context, tx pgx.Tx, c commit, diff commitDiff) (changeSummary, error) {
+	rows, err := loadAffectedSources(ctx, tx, c.Repository, diff)
 	if err != nil {
-		return report{}, err
+		return changeSummary{}, err
 	}
 	planned := planSources(c, rows, diff.files)
 	ids := planned.Delete
@@ -265,19 +269,19 @@ func applyPlan(ctx context.Context, tx pgx.Tx, c commit, diff commitDiff) (repor
 	}
 	if len(ids) > 0 {
 		if _, err := tx.Exec(ctx, `DELETE FROM catalogue.sources WHERE id = ANY ($1)`, ids); err != nil {
-			return report{}, err
+			return changeSummary{}, err
 		}
 	}
 	for rows := range slices.Chunk(planned.Write, insertBatchSize) {
 		if err := insertSources(ctx, tx, rows); err != nil {
-			return report{}, err
+			return changeSummary{}, err
 		}
 	}
 	return planned.Report, nil
 }
 
-// insertBatchSize limits the rows encoded at once. A repository's first commit may contain ten thousand
-// modules.
+// insertBatchSize limits the rows in one batch of INSERTs, which is encoded in memory. A repository's first
+// commit may contain ten thousand modules.
 const insertBatchSize = 500
 
 func insertSources(ctx context.Context, tx pgx.Tx, rows []*sourceRow) error {
@@ -292,10 +296,10 @@ VALUES (coalesce(nullif($1::bigint, 0), nextval(pg_get_serial_sequence('catalogu
 	return tx.SendBatch(ctx, batch).Close()
 }
 
-func (s *Service) pruneHistory(ctx context.Context) error {
+func (s *Service) pruneEventsAndWebhookCounts(ctx context.Context) error {
 	_, err := s.pool.Exec(ctx, `DELETE FROM catalogue.changes WHERE at < catalogue.mesh_now() - $1::interval`, changeRetention)
 	if err != nil {
-		return fmt.Errorf("prune changes: %w", err)
+		return fmt.Errorf("delete expired rows of catalogue.changes: %w", err)
 	}
 	if _, err = s.pool.Exec(ctx, `DELETE FROM catalogue.hooks WHERE last_at < catalogue.mesh_now() - $1::interval`, webhookCountRetention); err != nil {
 		return fmt.Errorf("prune webhook counts: %w", err)

@@ -26,33 +26,33 @@ func TestBranchDeletedAndRecreatedAcrossRestart(t *testing.T) {
 	repo.Run("branch", "live")
 	database := migrated.Database(t)
 	url := repo.URL()
-	r := startOnDatabase(t, database)
+	r := startCatalogueOnDatabase(t, database)
 	r.addRepository(url, "live")
 	r.waitForCommit(url, first)
 	repo.Run("branch", "-D", "live")
-	r.refresh(url)
-	if x := r.waitForState(url, "RefNotFound"); x.Commit != first || x.LastSuccess.Year() == 1970 {
+	r.requestRefresh(url)
+	if x := r.waitForRepositoryState(url, "RefNotFound"); x.Commit != first || x.LastSuccess.Year() == 1970 {
 		t.Errorf("repository = %+v, want its last commit and success time retained", x)
 	}
 	r.stop()
 	repo.Remove("modules/m1")
 	repo.Write("modules/m0/file", "two")
 	second := repo.Commit("second")
-	r = startOnDatabase(t, database)
-	r.refresh(url)
-	r.waitForState(url, "RefNotFound")
+	r = startCatalogueOnDatabase(t, database)
+	r.requestRefresh(url)
+	r.waitForRepositoryState(url, "RefNotFound")
 	for _, module := range []string{"m0", "m1"} {
-		if s := r.sourceOf(module); s.State != "ok" || s.Commit != first {
+		if s := r.loadModuleSource(module); s.State != "ok" || s.Commit != first {
 			t.Errorf("after deleting the branch, %s = %+v, want ok at the first commit", module, s)
 		}
 	}
 	repo.Run("branch", "live")
-	r.refresh(url)
+	r.requestRefresh(url)
 	r.waitForCommit(url, second)
-	if s := r.sourceOf("m0"); s.State != "ok" || s.Commit != second {
+	if s := r.loadModuleSource("m0"); s.State != "ok" || s.Commit != second {
 		t.Errorf("m0 = %+v, want ok at the second commit", s)
 	}
-	if s := r.sourceOf("m1"); s.State != "removed" {
+	if s := r.loadModuleSource("m1"); s.State != "removed" {
 		t.Errorf("m1 = %+v, want removed", s)
 	}
 }
@@ -72,8 +72,8 @@ func TestTagsAndCommitsAsRefs(t *testing.T) {
 	r.addRepository(tagged, "v1")
 	r.setCredential(tagged, server.Credential())
 	r.waitForCommit(tagged, first)
-	r.exec(`SELECT catalogue.request_remove_repository($1)`, tagged)
-	r.eventually("m0 is removed", func() (bool, string) { s := r.sourceOf("m0"); return s.State == "removed", fmt.Sprint(s) })
+	r.execSQL(`SELECT catalogue.request_remove_repository($1)`, tagged)
+	r.eventually("m0 is removed", func() (bool, string) { s := r.loadModuleSource("m0"); return s.State == "removed", fmt.Sprint(s) })
 	r.addRepository(pinned, first)
 	r.waitForCommit(pinned, first)
 	if x := r.loadRepository(pinned); x.HeadRef != "refs/tags/v1" {
@@ -81,9 +81,9 @@ func TestTagsAndCommitsAsRefs(t *testing.T) {
 	}
 	repo.Run("tag", "--delete", "v1")
 	fetched, polls := r.counterValue("mesh_git_fetch_total"), r.counterValue("mesh_git_ls_remote_total")
-	r.refresh(pinned)
+	r.requestRefresh(pinned)
 	r.eventually("another poll", func() (bool, string) { return r.counterValue("mesh_git_ls_remote_total") > polls, "not yet" })
-	r.refresh(pinned)
+	r.requestRefresh(pinned)
 	r.eventually("a second poll", func() (bool, string) { return r.counterValue("mesh_git_ls_remote_total") > polls+1, "not yet" })
 	if n := r.counterValue("mesh_git_fetch_total"); n != fetched {
 		t.Errorf("pinned commit was fetched %d more times, want 0", n-fetched)
@@ -93,8 +93,8 @@ func TestTagsAndCommitsAsRefs(t *testing.T) {
 	r.waitForCommit(tagged, second)
 }
 
-// Each failure during a credential rotation gets its own state, recovery needs no restart, and no token
-// appears in the log or the database.
+// While a git credential is rotated, the repository's state identifies each kind of failure, recovery needs
+// no restart, and no token appears in the log or the database.
 func TestCredentialRotation(t *testing.T) {
 	t.Parallel()
 	const old, rotated = "canary-old-token", "canary-new-token"
@@ -128,19 +128,19 @@ func TestCredentialRotation(t *testing.T) {
 	r.addRepository(healthy.URL(), "")
 	r.waitForCommit(url, first)
 	accepted.Store(rotated)
-	r.refresh(url)
-	if x := r.waitForState(url, "AuthenticationFailed"); x.Commit != first {
+	r.requestRefresh(url)
+	if x := r.waitForRepositoryState(url, "AuthenticationFailed"); x.Commit != first {
 		t.Errorf("repository = %+v, want the first commit retained", x)
 	}
 	down.Store(true)
-	r.refresh(url)
-	r.waitForState(url, "Unreachable")
-	if s := r.sourceOf("m0"); s.State != "ok" {
+	r.requestRefresh(url)
+	r.waitForRepositoryState(url, "Unreachable")
+	if s := r.loadModuleSource("m0"); s.State != "ok" {
 		t.Errorf("m0 = %+v, want ok", s)
 	}
 	healthy.Write("modules/h/file", "x")
 	healthyCommit := healthy.Commit("while the other is down")
-	r.refresh(healthy.URL())
+	r.requestRefresh(healthy.URL())
 	r.waitForCommit(healthy.URL(), healthyCommit)
 	repo.Write("modules/m0/file", "two")
 	second := repo.Commit("second")
@@ -156,7 +156,7 @@ func TestCredentialRotation(t *testing.T) {
 }
 
 // setCredential seals and stores a repository's credential, as the controller does.
-func (r *fixture) setCredential(url string, credential *git.Credential) {
+func (r *catalogueFixture) setCredential(url string, credential *git.Credential) {
 	r.t.Helper()
 	plaintext, err := json.Marshal(credential)
 	if err != nil {
@@ -165,7 +165,7 @@ func (r *fixture) setCredential(url string, credential *git.Credential) {
 	r.setSealedSecret(url, pki.RepositoryCredential, plaintext)
 }
 
-func (r *fixture) setSealedSecret(url, purpose string, plaintext []byte) {
+func (r *catalogueFixture) setSealedSecret(url, purpose string, plaintext []byte) {
 	r.t.Helper()
 	var version int64
 	if err := r.pool.QueryRow(r.t.Context(), `SELECT catalogue.request_secret_version()`).Scan(&version); err != nil {
@@ -175,11 +175,11 @@ func (r *fixture) setSealedSecret(url, purpose string, plaintext []byte) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.exec(`SELECT catalogue.request_set_secret($1, $2, 'kind', $3, $4)`, url, purpose, version, []schema.Sealed{sealed})
+	r.execSQL(`SELECT catalogue.request_set_secret($1, $2, 'kind', $3, $4)`, url, purpose, version, []schema.Sealed{sealed})
 }
 
 // assertNotStored fails the test if text appears in the catalogue's tables.
-func (r *fixture) assertNotStored(text string) {
+func (r *catalogueFixture) assertNotStored(text string) {
 	r.t.Helper()
 	for _, table := range []string{"repositories", "sources", "changes", "secrets", "sealed", "hooks"} {
 		var n int
@@ -192,8 +192,9 @@ func (r *fixture) assertNotStored(text string) {
 	}
 }
 
-// One repository is watched over every transport while its branches, tags and history change. The first
-// transport's source owns the module name, and the others are in conflict.
+// One repository is watched under one URL per git transport while its branches, tags and history change. Its
+// module is therefore found several times: the first URL owns the module name, and the others report a name
+// conflict.
 func TestRepositoryChangesOverEveryTransport(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
@@ -202,18 +203,18 @@ func TestRepositoryChangesOverEveryTransport(t *testing.T) {
 	for _, remote := range remotes {
 		r.addRepository(remote.URL, "")
 		if remote.Credential != nil {
-			r.waitForState(remote.URL, "AuthenticationFailed")
+			r.waitForRepositoryState(remote.URL, "AuthenticationFailed")
 			r.setCredential(remote.URL, remote.Credential)
 		}
 	}
 	refreshEach := func(check func(url string)) {
 		t.Helper()
 		for _, remote := range remotes {
-			r.refresh(remote.URL)
+			r.requestRefresh(remote.URL)
 			check(remote.URL)
 		}
 	}
-	refreshEach(func(url string) { r.waitForState(url, "EmptyRepository") })
+	refreshEach(func(url string) { r.waitForRepositoryState(url, "EmptyRepository") })
 
 	writeModules(repo, 1)
 	first := repo.Commit("the first push")
@@ -244,7 +245,7 @@ func TestRepositoryChangesOverEveryTransport(t *testing.T) {
 	})
 	repo.Run("symbolic-ref", "HEAD", "refs/heads/gone")
 	refreshEach(func(url string) {
-		if x := r.waitForState(url, "RefNotFound"); x.Commit != forced || !strings.Contains(x.Message, "HEAD") {
+		if x := r.waitForRepositoryState(url, "RefNotFound"); x.Commit != forced || !strings.Contains(x.Message, "HEAD") {
 			t.Errorf("dangling HEAD: repository = %+v, want the last commit and a message about HEAD", x)
 		}
 	})

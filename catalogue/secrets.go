@@ -50,8 +50,9 @@ type pendingSeal struct {
 	Public     []byte
 }
 
-// resealSecrets seals secrets to the recipients that lack them: credentials to other catalogues and builders,
-// and webhook secrets to other catalogues. It skips secrets that this instance cannot decrypt.
+// resealSecrets encrypts a copy of each repository secret for every recipient that has none yet. Git
+// credentials go to other catalogue instances and builders; webhook secrets go only to catalogue instances.
+// It skips secrets that this instance cannot decrypt.
 func (s *Service) resealSecrets(ctx context.Context) error {
 	rows, err := s.pool.Query(ctx, `
 SELECT r.id, r.url, c.purpose, c.version, mine.recipient, mine.info, mine.data, t.public_key

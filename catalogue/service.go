@@ -32,8 +32,8 @@ type Config struct {
 	Source source.Config
 	// Key decrypts repository secrets; see [LoadKey]. The default is an ephemeral key.
 	Key Key
-	// HooksURL is the external URL of [Service.Hooks], or [HooksPath] if the host name is unknown. It is
-	// empty if this instance does not serve webhooks.
+	// HooksURL is the URL at which forges reach [Service.Hooks], or just the path [HooksPath] if the external
+	// hostname is unknown. It is empty if this instance does not serve webhooks.
 	HooksURL string
 	Registry prometheus.Registerer
 	Log      *slog.Logger
@@ -73,9 +73,10 @@ type Service struct {
 	git     *source.Client
 	metrics *metrics
 	log     *slog.Logger
-	// Healthy, new and failing repositories have separate limits, so that no group delays another.
+	// Healthy, new and failing repositories have separate concurrency limits, so that no group delays
+	// another.
 	healthy, fresh, failing gitLimits
-	hooks                   *hookState
+	hooks                   *webhookState
 	leading                 atomic.Bool
 	connected               atomic.Bool
 }
@@ -103,7 +104,7 @@ func New(pool *store.Pool, config Config) (*Service, error) {
 	return &Service{
 		config: config, pool: pool, git: git, log: config.Log,
 		metrics: newMetrics(config.Registry),
-		hooks:   newHookState(),
+		hooks:   newWebhookState(),
 		healthy: newGitLimits(config.Asks, config.Fetches),
 		fresh:   newGitLimits(max(config.Asks/4, 1), max(config.Fetches/2, 1)),
 		failing: newGitLimits(max(config.Asks/4, 1), max(config.Fetches/2, 1)),
@@ -139,7 +140,7 @@ func (s *Service) Run(ctx context.Context) error {
 	defer s.git.Close()
 	var flusher sync.WaitGroup
 	defer flusher.Wait()
-	flusher.Go(func() { s.flushHooksLoop(ctx) })
+	flusher.Go(func() { s.flushWebhookStateLoop(ctx) })
 	pause := minReconnectDelay
 	for {
 		start := time.Now()
@@ -178,7 +179,7 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 	}
 	s.leading.Store(true)
 	s.log.Info("became leader")
-	if err := errors.Join(s.pruneHistory(ctx), s.pruneInstances(ctx)); err != nil {
+	if err := errors.Join(s.pruneEventsAndWebhookCounts(ctx), s.pruneInstances(ctx)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -190,7 +191,7 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 	loops.Go(func() { pollers.watcher.run(ctx) })
 	var lastHeartbeat, lastSync time.Time
 	for {
-		// Resync periodically in case a notification was lost.
+		// Reload the repository list periodically, in case a PostgreSQL notification was lost.
 		if time.Since(lastSync) >= s.config.Poll {
 			if err := errors.Join(pollers.syncPollers(ctx), s.resealSecrets(ctx)); err != nil {
 				return err
@@ -275,7 +276,7 @@ func (c *pollerSet) syncPollers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.service.metrics.countRepositories(list)
+	c.service.metrics.updateRepositoryGauges(list)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wanted := map[int64]bool{}
@@ -283,7 +284,7 @@ func (c *pollerSet) syncPollers(ctx context.Context) error {
 		switch {
 		case r.Removed:
 			c.stopPoller(r.ID)
-			if err := c.service.recordUnwatched(ctx, r); err != nil && !errors.Is(err, errRepositoryChanged) {
+			if err := c.service.markRepositoryModulesRemoved(ctx, r); err != nil && !errors.Is(err, errRepositoryChanged) {
 				c.service.log.Warn("failed to record repository removal", "repository", r.URL, "error", err)
 			}
 		case r.Suspended:
@@ -300,12 +301,12 @@ func (c *pollerSet) syncPollers(ctx context.Context) error {
 	return nil
 }
 
-// refreshRepository handles a refresh notification for one repository. Removal and suspension are left to
-// syncPollers.
+// refreshRepository handles a PostgreSQL notification that requests an immediate poll of one repository. It
+// ignores removed and suspended repositories, whose pollers syncPollers stops.
 func (c *pollerSet) refreshRepository(ctx context.Context, id string) error {
 	number, err := strconv.ParseInt(id, 10, 64)
 	if err != nil {
-		return nil //nolint:nilerr // Mesh did not send this notification
+		return nil //nolint:nilerr // ignore a payload that is not a repository ID: Mesh did not send it
 	}
 	r, err := c.service.loadRepository(ctx, number)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -331,31 +332,31 @@ func (c *pollerSet) ensurePoller(ctx context.Context, r repository) {
 		p.refresh = r.Refresh
 		p.triggerPoll()
 	}
-	if directory := watchDirectory(r); directory != p.watch {
+	if directory := directoryToWatch(r); directory != p.watch {
 		p.watch = directory
 		c.watcher.setDirectory(r.ID, directory)
 	}
 }
 
-func (c *pollerSet) stopPoller(id int64) {
-	if p := c.byID[id]; p != nil {
+func (c *pollerSet) stopPoller(repositoryID int64) {
+	if p := c.byID[repositoryID]; p != nil {
 		p.stop()
-		c.watcher.setDirectory(id, "")
-		delete(c.byID, id)
+		c.watcher.setDirectory(repositoryID, "")
+		delete(c.byID, repositoryID)
 	}
 }
 
-func (c *pollerSet) wakePoller(id int64) {
+func (c *pollerSet) wakePoller(repositoryID int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p := c.byID[id]; p != nil {
+	if p := c.byID[repositoryID]; p != nil {
 		p.triggerPoll()
 	}
 }
 
-// watchDirectory returns the directory to watch for ref changes: the configured one, or else the repository
+// directoryToWatch returns the directory to watch for ref changes: the configured one, or else the repository
 // itself if it is local.
-func watchDirectory(r repository) string {
+func directoryToWatch(r repository) string {
 	if r.Watch != "" {
 		return r.Watch
 	}

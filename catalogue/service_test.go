@@ -43,16 +43,16 @@ func TestPollFailureReasonsAndRecovery(t *testing.T) {
 		"ssh://git@127.0.0.1:1/x.git": "AuthenticationFailed",
 	} {
 		r.addRepository(url, "")
-		if x := r.waitForState(url, reason); x.Message == "" {
+		if x := r.waitForRepositoryState(url, reason); x.Message == "" {
 			t.Errorf("%s: no message", url)
 		}
 	}
 	r.addRepository(repo.URL(), "later")
-	if x := r.waitForState(repo.URL(), "RefNotFound"); !strings.Contains(x.Message, `"later"`) {
+	if x := r.waitForRepositoryState(repo.URL(), "RefNotFound"); !strings.Contains(x.Message, `"later"`) {
 		t.Errorf("message = %q, want it to contain the ref", x.Message)
 	}
 	repo.Run("branch", "later")
-	r.refresh(repo.URL())
+	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
 }
 
@@ -85,13 +85,13 @@ func TestSilentServerTimesOut(t *testing.T) {
 	r := startCatalogue(t, func(c *catalogue.Config) { c.AskTimeout = 200 * time.Millisecond })
 	url := fmt.Sprintf("http://%s/silent.git", silent.Addr())
 	r.addRepository(url, "")
-	if x := r.waitForState(url, "Unreachable"); !strings.Contains(x.Message, ": timed out") {
+	if x := r.waitForRepositoryState(url, "Unreachable"); !strings.Contains(x.Message, ": timed out") {
 		t.Errorf("message = %q, want a timeout", x.Message)
 	}
 }
 
-// Failing and new repositories hang until the test ends. If they could take the slots of the
-// healthy repository, its commits would never be read.
+// The git servers of the failing and new repositories hang until the test ends. If those repositories shared
+// a concurrency limit with the healthy one, its commits would never be read.
 func TestHangingServersDoNotBlockHealthyRepository(t *testing.T) {
 	t.Parallel()
 	var hangs atomic.Bool
@@ -113,18 +113,18 @@ func TestHangingServersDoNotBlockHealthyRepository(t *testing.T) {
 	url := func(kind string, i int) string { return fmt.Sprintf("%s/%s-%d.git", server.URL, kind, i) }
 	for i := range 6 {
 		r.addRepository(url("failing", i), "")
-		r.waitForState(url("failing", i), "Unreachable")
+		r.waitForRepositoryState(url("failing", i), "Unreachable")
 	}
 	hangs.Store(true)
 	for i := range 6 {
-		r.refresh(url("failing", i))
+		r.requestRefresh(url("failing", i))
 		r.addRepository(url("new", i), "")
 	}
 	testenv.Eventually(t, testenv.Timeout, "two requests hang", func() bool { return hanging.Load() >= 2 })
 	for i := range 3 {
 		repo.Write("modules/m0/file", fmt.Sprint(i))
 		hash := repo.Commit("next")
-		r.refresh(repo.URL())
+		r.requestRefresh(repo.URL())
 		r.waitForCommit(repo.URL(), hash)
 	}
 }
@@ -150,17 +150,17 @@ func TestStalledFetchDoesNotBlockOthers(t *testing.T) {
 	})
 	r := startCatalogue(t)
 	r.addRepository(url, "")
-	r.waitForState(url, "ok")
+	r.waitForRepositoryState(url, "ok")
 	r.addRepository(good.URL(), "")
-	r.waitForState(good.URL(), "ok")
+	r.waitForRepositoryState(good.URL(), "ok")
 	hangs.Store(true)
 	bad.Commit("second")
-	r.refresh(url)
+	r.requestRefresh(url)
 	<-hanging
 	for i := range 3 {
 		good.Write("modules/m0/file", fmt.Sprint(i))
 		hash := good.Commit("next")
-		r.refresh(good.URL())
+		r.requestRefresh(good.URL())
 		r.waitForCommit(good.URL(), hash)
 	}
 	if len(hanging) > 0 {
@@ -168,7 +168,7 @@ func TestStalledFetchDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-// The poll interval is an hour, so only the watch can detect these commits.
+// The poll interval is an hour, so only the file system watch can detect the test's commits.
 func TestDirectoryWatchDetectsCommits(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
@@ -177,7 +177,7 @@ func TestDirectoryWatchDetectsCommits(t *testing.T) {
 	r := startCatalogue(t)
 	local := "file://" + repo.Bare
 	r.addRepository(local, "main")
-	r.exec(`SELECT catalogue.request_add_repository($1, 'main', $2)`, repo.URL(), repo.Bare)
+	r.execSQL(`SELECT catalogue.request_add_repository($1, 'main', $2)`, repo.URL(), repo.Bare)
 	r.waitForCommit(local, hash)
 	r.waitForCommit(repo.URL(), hash)
 	commit := func(message string) {
@@ -191,8 +191,8 @@ func TestDirectoryWatchDetectsCommits(t *testing.T) {
 	repo.Run("pack-refs", "--all", "--prune")
 	commit("after packing, the loose ref is a new file")
 	repo.Run("checkout", "--quiet", "-b", "a/b/c")
-	r.exec(`SELECT catalogue.request_add_repository($1, 'a/b/c', '')`, local)
-	r.exec(`SELECT catalogue.request_add_repository($1, 'a/b/c', $2)`, repo.URL(), repo.Bare)
+	r.execSQL(`SELECT catalogue.request_add_repository($1, 'a/b/c', '')`, local)
+	r.execSQL(`SELECT catalogue.request_add_repository($1, 'a/b/c', $2)`, repo.URL(), repo.Bare)
 	commit("in directories that did not exist")
 	repo.Run("gc", "--quiet", "--prune=now")
 	commit("after everything was packed")
@@ -218,7 +218,8 @@ func TestReplacedDirectoryIsWatchedAgain(t *testing.T) {
 		if err := os.Rename(replacement, repo.Bare); err != nil {
 			t.Fatal(err)
 		}
-		// The rename event may reveal the first commit. Only a watch on the new directory reveals the second.
+		// Commit twice. The poll triggered by renaming the directory may find the first commit, but the
+		// second is found only if the new directory is watched.
 		for range 2 {
 			repo.Write("modules/m0/file", fmt.Sprint(i, time.Now().UnixNano()))
 			r.waitForCommit(local, repo.Commit("into the replacement"))
@@ -227,11 +228,11 @@ func TestReplacedDirectoryIsWatchedAgain(t *testing.T) {
 	if err := os.Rename(repo.Bare, repo.Bare+"-gone"); err != nil {
 		t.Fatal(err)
 	}
-	r.waitForState(local, "Unreachable")
+	r.waitForRepositoryState(local, "Unreachable")
 	if err := os.Rename(repo.Bare+"-gone", repo.Bare); err != nil {
 		t.Fatal(err)
 	}
-	r.waitForState(local, "ok")
+	r.waitForRepositoryState(local, "ok")
 }
 
 func TestPollingDetectsCommitWithoutWatch(t *testing.T) {
@@ -256,20 +257,20 @@ func TestSuspendedRepositoryIsNotPolled(t *testing.T) {
 	r.addRepository(suspended.URL(), "")
 	r.addRepository(clock.URL(), "")
 	r.waitForCommit(suspended.URL(), first)
-	r.exec(`SELECT catalogue.request_suspend_repository($1, true)`, suspended.URL())
+	r.execSQL(`SELECT catalogue.request_suspend_repository($1, true)`, suspended.URL())
 	r.eventually("suspended repositories", func() (bool, string) {
 		n := r.gaugeValue("mesh_catalogue_repositories", "suspended")
 		return n == 1, fmt.Sprint(n)
 	})
 	second := suspended.Commit("second")
-	for i := range 3 { // use the other repository's polls to wait for several intervals
+	for i := range 3 { // let several poll intervals pass, by waiting for commits to an unsuspended repository
 		clock.Write("file", fmt.Sprint(i))
 		r.waitForCommit(clock.URL(), clock.Commit("next"))
 	}
 	if x := r.loadRepository(suspended.URL()); x.Commit != first {
 		t.Errorf("suspended repository = %+v, want the first commit", x)
 	}
-	r.exec(`SELECT catalogue.request_suspend_repository($1, false)`, suspended.URL())
+	r.execSQL(`SELECT catalogue.request_suspend_repository($1, false)`, suspended.URL())
 	r.waitForCommit(suspended.URL(), second)
 }
 
@@ -279,7 +280,7 @@ func TestStandbyTakesOverFromFailedLeader(t *testing.T) {
 	writeModules(repo, 1)
 	first := repo.Commit("first")
 	url := migrated.Database(t)
-	a, b := startOnDatabase(t, url), startOnDatabase(t, url)
+	a, b := startCatalogueOnDatabase(t, url), startCatalogueOnDatabase(t, url)
 	a.addRepository(repo.URL(), "")
 	a.waitForCommit(repo.URL(), first)
 	if n := a.counterValue("mesh_git_fetch_total") + b.counterValue("mesh_git_fetch_total"); n != 1 {
@@ -289,12 +290,12 @@ func TestStandbyTakesOverFromFailedLeader(t *testing.T) {
 	if b.counterValue("mesh_git_fetch_total") == 1 {
 		leader, standby = b, a
 	}
-	leader.exec(`SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted
+	leader.execSQL(`SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted
 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`)
 	repo.Write("modules/m0/file", "two")
 	second := repo.Commit("second")
 	leader.eventually("a new leader records the commit", func() (bool, string) {
-		leader.refresh(repo.URL())
+		leader.requestRefresh(repo.URL())
 		return leader.loadRepository(repo.URL()).Commit == second, "not recorded"
 	})
 	if n := standby.counterValue("mesh_git_ls_remote_total"); n == 0 {
@@ -312,7 +313,7 @@ func TestCatalogueRecoversFromPostgresRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	repos := make([]*testenv.Repo, 5)
-	r := startOnDatabase(t, url, withPollInterval(time.Second))
+	r := startCatalogueOnDatabase(t, url, withPollInterval(time.Second))
 	for i := range repos {
 		repos[i] = testenv.Git(t)
 		repos[i].Write("m/module.json", moduleJSON(fmt.Sprintf("r%d", i)))
@@ -329,13 +330,13 @@ func TestCatalogueRecoversFromPostgresRestart(t *testing.T) {
 	server.start()
 	for i, repo := range repos {
 		r.waitForCommit(repo.URL(), hashes[i])
-		if s := r.sourceOf(fmt.Sprintf("r%d", i)); s.Commit != hashes[i] || s.State != "ok" {
+		if s := r.loadModuleSource(fmt.Sprintf("r%d", i)); s.Commit != hashes[i] || s.State != "ok" {
 			t.Errorf("source = %+v, want ok at the second commit", s)
 		}
 	}
-	// Database notifications must also work again.
+	// LISTEN/NOTIFY must also work again after the PostgreSQL restart.
 	r.addRepository("/does/not/exist", "")
-	r.waitForState("/does/not/exist", "Unreachable")
+	r.waitForRepositoryState("/does/not/exist", "Unreachable")
 }
 
 // postgres is a dedicated server that a test can restart.
@@ -400,11 +401,12 @@ func (p *postgres) stop() {
 	}
 }
 
-// The controller may read the catalogue's tables and call its request functions, but not write.
+// The controller's database role may read the catalogue's tables and call the catalogue.request_* SQL
+// functions, but may not write to the tables.
 func TestControllerRolePermissions(t *testing.T) {
 	t.Parallel()
 	r := startCatalogue(t)
-	r.exec(`DO $$ BEGIN
+	r.execSQL(`DO $$ BEGIN
 IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_controller') THEN CREATE ROLE mesh_controller LOGIN; END IF;
 IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_stranger') THEN CREATE ROLE mesh_stranger LOGIN; END IF; END $$`)
 	if err := catalogue.Migrate(t.Context(), r.pool); err != nil {

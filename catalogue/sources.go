@@ -37,13 +37,13 @@ type moduleFile struct {
 	Tree     string
 	Blob     string
 	Known    bool // the directory and everything below it are unchanged
-	Same     bool // parsed again and unchanged; nested modules may differ
+	Same     bool // the module was parsed again and is unchanged, but modules in its subdirectories may have changed
 	Module   string
 	Document json.RawMessage
 	Error    string
 }
 
-// commit identifies the commit being recorded.
+// commit identifies the git commit whose modules are being written to the database.
 type commit struct {
 	Repository  int64
 	URL         string
@@ -54,36 +54,38 @@ type commit struct {
 	Unwatched bool
 }
 
-// sourcePlan is the result of [planSources]: rows to insert or replace, IDs to delete, and a summary.
-type sourcePlan struct {
+// sourceRowChanges is the result of [planSources]: rows to insert or replace, IDs to delete, and a summary.
+type sourceRowChanges struct {
 	Write  []*sourceRow
 	Delete []int64
-	Report report
+	Report changeSummary
 }
 
-// report is the summary stored in catalogue.changes. Its fields are sorted lists of module names.
-type report struct {
+// changeSummary lists the modules that a git commit affected, and is stored in catalogue.changes. Its fields
+// are sorted lists of module names.
+type changeSummary struct {
 	Changed   []string `json:"changed,omitempty"`
 	Removed   []string `json:"removed,omitempty"`
 	Moved     []string `json:"moved,omitempty"`
 	Conflicts []string `json:"conflicts,omitempty"`
-	Invalid   []string `json:"invalid,omitempty"` // paths instead of names
+	Invalid   []string `json:"invalid,omitempty"` // directories with an invalid module.json, which may have no module name
 }
 
-// planner holds the state of one [planSources] call.
-type planner struct {
+// sourceChangePlanner holds the state of one [planSources] call.
+type sourceChangePlanner struct {
 	commit  commit
 	rows    map[*sourceRow]bool // all loaded rows; true if the row must be written
 	deleted []int64
-	names   map[string]bool // module names whose holder must be resolved again
-	report  report
+	names   map[string]bool // module names for which the owning row must be chosen again
+	report  changeSummary
 }
 
-// planSources computes the changes that a commit makes to catalogue.sources. files must list all module files
-// of the commit, including unchanged ones. rows must contain the repository's rows at every changed path, and
-// the rows of any repository that share a name with those or with files. It does no I/O but may modify rows.
-func planSources(c commit, rows []*sourceRow, files []moduleFile) sourcePlan {
-	p := &planner{commit: c, rows: map[*sourceRow]bool{}, names: map[string]bool{}}
+// planSources computes the changes that a git commit makes to catalogue.sources. files must list every
+// module.json of the commit, including unchanged ones. rows must contain the repository's rows at every
+// changed path, plus every row, from any repository, whose module name appears in those rows or in files. It
+// does no I/O but may modify rows.
+func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChanges {
+	p := &sourceChangePlanner{commit: c, rows: map[*sourceRow]bool{}, names: map[string]bool{}}
 	byPath := map[string]*sourceRow{}
 	for _, r := range rows {
 		p.rows[r] = false
@@ -93,7 +95,7 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourcePlan {
 	}
 	for _, file := range files {
 		if !file.Known && !file.Same {
-			p.applyFile(byPath[file.Path], file)
+			p.updateRowFromFile(byPath[file.Path], file)
 		}
 	}
 	for _, dir := range removedPaths(sortedKeys(byPath), files) {
@@ -106,9 +108,9 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourcePlan {
 		}
 	}
 	for _, name := range sortedKeys(p.names) {
-		p.resolveHolder(name, byName[name])
+		p.resolveNameOwner(name, byName[name])
 	}
-	return p.buildPlan()
+	return p.collectChanges()
 }
 
 // removedPaths returns the recorded paths that no longer have a module file: they are neither in files nor
@@ -138,32 +140,32 @@ func isBelowAny(dir string, directories map[string]bool) bool {
 	return false
 }
 
-func (p *planner) applyFile(r *sourceRow, found moduleFile) {
-	if r != nil && r.Holder && found.Document != nil && r.Module != found.Module {
-		p.markRemoved(r, fmt.Sprintf("%s: module was renamed to %q", p.moduleFilePath(r.Path), found.Module))
+func (p *sourceChangePlanner) updateRowFromFile(r *sourceRow, file moduleFile) {
+	if r != nil && r.Holder && file.Document != nil && r.Module != file.Module {
+		p.markRemoved(r, fmt.Sprintf("%s: module was renamed to %q", p.moduleFilePath(r.Path), file.Module))
 		r = nil
 	}
 	if r == nil {
-		r = &sourceRow{Repository: p.commit.Repository, URL: p.commit.URL, Path: found.Path}
+		r = &sourceRow{Repository: p.commit.Repository, URL: p.commit.URL, Path: file.Path}
 	}
 	if r.Module != "" {
 		p.names[r.Module] = true
 	}
 	r.Commit, r.CommittedAt, r.SeenAt = p.commit.Hash, p.commit.CommittedAt, p.commit.Now
-	r.Tree, r.Blob, r.Document, r.Error = found.Tree, found.Blob, found.Document, found.Error
+	r.Tree, r.Blob, r.Document, r.Error = file.Tree, file.Blob, file.Document, file.Error
 	switch {
-	case found.Document == nil:
+	case file.Document == nil:
 		r.State = StateInvalid
 		if !r.Holder {
-			r.Module = found.Module
+			r.Module = file.Module
 		}
 		p.report.Invalid = append(p.report.Invalid, r.Path)
 	case r.Holder:
 		r.State = StateOK
 		p.report.Changed = append(p.report.Changed, r.Module)
-	default: // a claimant until resolveHolder runs
+	default: // the row does not own the module name yet; resolveNameOwner decides whether it will
 		r.State = StateConflict
-		r.Module = found.Module
+		r.Module = file.Module
 	}
 	if r.Module != "" {
 		p.names[r.Module] = true
@@ -171,10 +173,12 @@ func (p *planner) applyFile(r *sourceRow, found moduleFile) {
 	p.rows[r] = true
 }
 
-func (p *planner) moduleFilePath(at string) string { return path.Join(at, source.FileName) }
+func (p *sourceChangePlanner) moduleFilePath(moduleDir string) string {
+	return path.Join(moduleDir, source.FileName)
+}
 
 // handleMissingFile updates a row whose module.json no longer exists.
-func (p *planner) handleMissingFile(r *sourceRow) {
+func (p *sourceChangePlanner) handleMissingFile(r *sourceRow) {
 	if r.Module != "" {
 		p.names[r.Module] = true
 	}
@@ -191,7 +195,7 @@ func (p *planner) handleMissingFile(r *sourceRow) {
 }
 
 // markRemoved turns r into a tombstone for its module.
-func (p *planner) markRemoved(r *sourceRow, message string) {
+func (p *sourceChangePlanner) markRemoved(r *sourceRow, message string) {
 	p.names[r.Module] = true
 	r.State, r.Error = StateRemoved, message
 	r.SeenAt = p.commit.Now
@@ -201,16 +205,17 @@ func (p *planner) markRemoved(r *sourceRow, message string) {
 	p.rows[r] = true
 }
 
-func (p *planner) deleteRow(r *sourceRow) {
+func (p *sourceChangePlanner) deleteRow(r *sourceRow) {
 	if r.ID != 0 {
 		p.deleted = append(p.deleted, r.ID)
 	}
 	delete(p.rows, r)
 }
 
-// resolveHolder decides which row owns a module name. The current holder keeps it while its file exists.
-// Otherwise the oldest claimant wins, preferring those in the previous holder's repository.
-func (p *planner) resolveHolder(name string, rows []*sourceRow) {
+// resolveNameOwner decides which row owns a module name. The current owner keeps it while its module.json
+// exists. Otherwise the oldest other row with that name takes over, preferring rows in the previous owner's
+// repository.
+func (p *sourceChangePlanner) resolveNameOwner(name string, rows []*sourceRow) {
 	var holder *sourceRow
 	var claims []*sourceRow
 	for _, r := range rows {
@@ -221,7 +226,7 @@ func (p *planner) resolveHolder(name string, rows []*sourceRow) {
 			claims = append(claims, r)
 		}
 	}
-	slices.SortFunc(claims, func(a, b *sourceRow) int { return p.compareClaimants(holder, a, b) })
+	slices.SortFunc(claims, func(a, b *sourceRow) int { return p.compareNameOwnerCandidates(holder, a, b) })
 	if (holder == nil || holder.State == StateRemoved) && len(claims) > 0 {
 		successor := claims[0]
 		claims = claims[1:]
@@ -247,9 +252,9 @@ func (p *planner) resolveHolder(name string, rows []*sourceRow) {
 	}
 }
 
-func (p *planner) compareClaimants(last, a, b *sourceRow) int {
-	if last != nil && (a.Repository == last.Repository) != (b.Repository == last.Repository) {
-		if a.Repository == last.Repository {
+func (p *sourceChangePlanner) compareNameOwnerCandidates(previousOwner, a, b *sourceRow) int {
+	if previousOwner != nil && (a.Repository == previousOwner.Repository) != (b.Repository == previousOwner.Repository) {
+		if a.Repository == previousOwner.Repository {
 			return -1
 		}
 		return 1
@@ -263,8 +268,8 @@ func (p *planner) compareClaimants(last, a, b *sourceRow) int {
 	return cmp.Or(cmp.Compare(a.ID, b.ID), strings.Compare(a.Path, b.Path))
 }
 
-func (p *planner) buildPlan() sourcePlan {
-	o := sourcePlan{Delete: p.deleted, Report: p.report}
+func (p *sourceChangePlanner) collectChanges() sourceRowChanges {
+	o := sourceRowChanges{Delete: p.deleted, Report: p.report}
 	for r, write := range p.rows {
 		if write {
 			o.Write = append(o.Write, r)

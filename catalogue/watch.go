@@ -31,22 +31,23 @@ type watcher struct {
 	repos    map[int64]*watchedRepo
 }
 
-// watchedRepo holds the watches of one repository.
+// watchedRepo holds the file system watches of one repository.
 type watchedRepo struct {
-	root string // the configured directory
+	root string // the repository directory passed to setDirectory
 	// target is the git directory, which may not exist yet. Its parent is watched only to detect its creation
 	// or removal.
 	target string
-	// directories records the identity of each directory at the time its watch was added.
+	// directories holds each watched directory's file info from when its watch was added, to detect that the
+	// directory was replaced.
 	directories map[string]fs.FileInfo
 }
 
-// isAffectedBy reports whether an event for the path name may mean that a ref moved.
-func (v *watchedRepo) isAffectedBy(name string) bool {
-	if name == v.target || name == v.root {
+// isAffectedBy reports whether a file system event at eventPath may mean that a git ref has moved.
+func (v *watchedRepo) isAffectedBy(eventPath string) bool {
+	if eventPath == v.target || eventPath == v.root {
 		return true
 	}
-	directory := filepath.Dir(name)
+	directory := filepath.Dir(eventPath)
 	_, watched := v.directories[directory]
 	return watched && directory != filepath.Dir(v.target)
 }
@@ -81,7 +82,7 @@ func (w *watcher) run(ctx context.Context) {
 			}
 			w.log.Warn("directory watch failed", "error", err)
 			if errors.Is(err, fsnotify.ErrEventOverflow) {
-				w.rescan()
+				w.rescanAllRepositories()
 			}
 		}
 	}
@@ -100,21 +101,21 @@ func (w *watcher) handleEvent(event fsnotify.Event) {
 	}
 }
 
-// affectedRepositories returns the IDs of the repositories affected by an event for the path name.
-func (w *watcher) affectedRepositories(name string) []int64 {
+// affectedRepositories returns the IDs of the repositories affected by a file system event at eventPath.
+func (w *watcher) affectedRepositories(eventPath string) []int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var ids []int64
 	for id, v := range w.repos {
-		if v.isAffectedBy(name) {
+		if v.isAffectedBy(eventPath) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// rescan updates the watches of every repository and reports each as changed.
-func (w *watcher) rescan() {
+// rescanAllRepositories updates the watches of every repository and reports each as changed.
+func (w *watcher) rescanAllRepositories() {
 	w.mu.Lock()
 	ids := slices.Collect(maps.Keys(w.repos))
 	w.mu.Unlock()
@@ -125,30 +126,30 @@ func (w *watcher) rescan() {
 }
 
 // setDirectory sets the directory to watch for a repository. An empty root stops watching.
-func (w *watcher) setDirectory(id int64, root string) {
+func (w *watcher) setDirectory(repositoryID int64, root string) {
 	w.mu.Lock()
-	v := w.repos[id]
+	v := w.repos[repositoryID]
 	switch {
 	case root == "" && v != nil:
-		delete(w.repos, id)
+		delete(w.repos, repositoryID)
 		for name := range v.directories {
 			w.unwatch(name)
 		}
 	case root == "":
 	case v == nil:
-		w.repos[id] = &watchedRepo{root: filepath.Clean(root), directories: map[string]fs.FileInfo{}}
+		w.repos[repositoryID] = &watchedRepo{root: filepath.Clean(root), directories: map[string]fs.FileInfo{}}
 	default:
 		v.root = filepath.Clean(root)
 	}
 	w.mu.Unlock()
-	w.syncWatches(id)
+	w.syncWatches(repositoryID)
 }
 
 // syncWatches updates a repository's watches to match the directories that currently exist.
-func (w *watcher) syncWatches(id int64) {
+func (w *watcher) syncWatches(repositoryID int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	v := w.repos[id]
+	v := w.repos[repositoryID]
 	if v == nil || w.events == nil {
 		return
 	}
@@ -172,35 +173,35 @@ func (w *watcher) syncWatches(id int64) {
 }
 
 // unwatch removes a directory's watch unless another repository uses it. The caller must hold mu.
-func (w *watcher) unwatch(name string) {
+func (w *watcher) unwatch(dir string) {
 	for _, v := range w.repos {
-		if _, ok := v.directories[name]; ok {
+		if _, ok := v.directories[dir]; ok {
 			return
 		}
 	}
 	if w.events != nil {
-		_ = w.events.Remove(name) // deleting the directory has already removed the watch
+		_ = w.events.Remove(dir) // fails if the directory was deleted, which also removes its watch
 	}
 }
 
 // refDirectories returns the directories to watch for ref changes: the git directory (for HEAD and
 // packed-refs), every directory below refs, and the parent, to detect a replaced repository.
-func refDirectories(root string) (target string, found map[string]fs.FileInfo) {
-	found = map[string]fs.FileInfo{}
+func refDirectories(root string) (gitDir string, watchDirs map[string]fs.FileInfo) {
+	watchDirs = map[string]fs.FileInfo{}
 	add := func(name string) {
 		if info, err := os.Stat(name); err == nil && info.IsDir() {
-			found[name] = info
+			watchDirs[name] = info
 		}
 	}
-	target, err := git.Directory(root)
+	gitDir, err := git.Directory(root)
 	if err != nil {
 		add(root)
 		add(filepath.Dir(root))
-		return root, found
+		return root, watchDirs
 	}
-	add(target)
-	add(filepath.Dir(target))
-	common := git.CommonDirectory(target)
+	add(gitDir)
+	add(filepath.Dir(gitDir))
+	common := git.CommonDirectory(gitDir)
 	add(common)
 	_ = filepath.WalkDir(filepath.Join(common, "refs"), func(name string, entry fs.DirEntry, err error) error {
 		// Ignore errors: a directory removed during the walk triggers its own event.
@@ -209,5 +210,5 @@ func refDirectories(root string) (target string, found map[string]fs.FileInfo) {
 		}
 		return nil
 	})
-	return target, found
+	return gitDir, watchDirs
 }

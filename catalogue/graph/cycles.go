@@ -28,24 +28,24 @@ type tarjan struct {
 	cycles  [][]string
 }
 
-func (t *tarjan) visit(m string) {
-	t.index[m], t.low[m] = len(t.index), len(t.index)
-	t.stack = append(t.stack, m)
-	t.onStack[m] = true
+func (t *tarjan) visit(module string) {
+	t.index[module], t.low[module] = len(t.index), len(t.index)
+	t.stack = append(t.stack, module)
+	t.onStack[module] = true
 	selfLoop := false
-	for _, next := range t.graph.dependencies(m) {
-		selfLoop = selfLoop || next == m
+	for _, next := range t.graph.dependencies(module) {
+		selfLoop = selfLoop || next == module
 		if _, visited := t.index[next]; !visited {
 			t.visit(next)
-			t.low[m] = min(t.low[m], t.low[next])
+			t.low[module] = min(t.low[module], t.low[next])
 		} else if t.onStack[next] {
-			t.low[m] = min(t.low[m], t.index[next])
+			t.low[module] = min(t.low[module], t.index[next])
 		}
 	}
-	if t.low[m] != t.index[m] {
+	if t.low[module] != t.index[module] {
 		return
 	}
-	at := slices.Index(t.stack, m)
+	at := slices.Index(t.stack, module)
 	component := slices.Clone(t.stack[at:])
 	t.stack = t.stack[:at]
 	for _, member := range component {

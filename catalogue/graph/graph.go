@@ -10,19 +10,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Module is a node of the graph.
+// Module is a vertex of the dependency graph.
 type Module struct {
 	Name     string
 	Provides []schema.Provision
 	Requires []schema.Requirement
 }
 
-// OfModule returns the graph node for a module's source.
+// OfModule returns the graph vertex for a parsed module.json.
 func OfModule(m *schema.Module) Module {
 	return Module{Name: m.Name, Provides: m.Provides, Requires: m.Requires}
 }
 
-// OfManifest returns the graph node for a built module.
+// OfManifest returns the graph vertex for a built module.
 func OfManifest(m *schema.Manifest) Module {
 	return Module{Name: m.Module, Provides: m.Provides, Requires: m.Requires}
 }
@@ -30,7 +30,7 @@ func OfManifest(m *schema.Manifest) Module {
 // Graph is an immutable dependency graph of modules.
 type Graph struct {
 	modules   map[string]Module
-	providers map[string][]string // provision -> modules, sorted
+	providers map[string][]string // sorted names of the providing modules, by provision name
 }
 
 // New builds a graph. If two modules have the same name, the later one wins.
@@ -63,7 +63,8 @@ type Need struct {
 	Module    string
 	Provision string
 	Optional  bool
-	// Providers lists the candidates: none if unresolved, several if ambiguous.
+	// Providers lists the modules that offer the provision. It is empty if the requirement is unresolved, and
+	// has several entries if it is ambiguous.
 	Providers []string
 }
 
@@ -74,7 +75,7 @@ type Closure struct {
 	Modules []string
 	// Bound maps each module's requirement to the provider chosen for it.
 	Bound map[Edge]string
-	// Unresolved and Ambiguous list the requirements with no provider and with several.
+	// Unresolved lists the requirements that no module provides. Ambiguous lists those that several do.
 	Unresolved []Need
 	Ambiguous  []Need
 	// Unknown lists the requested modules that are not in the graph.
@@ -85,10 +86,10 @@ type Closure struct {
 type Edge struct{ Module, Provision string }
 
 // Closure resolves the requirements of modules transitively. bindings maps a provision to its provider.
-// Without a binding, a provider listed in modules is preferred, and then the only provider. An optional
-// requirement is resolved only by a binding or a listed module.
+// Without a binding, Closure prefers a provider listed in modules, and otherwise uses the graph's provider if
+// there is exactly one. An optional requirement is resolved only by a binding or a listed module.
 func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
-	w := &closureWalker{graph: g, bindings: bindings, requested: map[string]bool{}, visited: map[string]bool{}}
+	w := &dependencyWalker{graph: g, bindings: bindings, requested: map[string]bool{}, visited: map[string]bool{}}
 	w.closure.Bound = map[Edge]string{}
 	wanted := slices.Sorted(slices.Values(modules))
 	wanted = slices.Compact(wanted)
@@ -107,7 +108,7 @@ func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
 	return w.closure
 }
 
-type closureWalker struct {
+type dependencyWalker struct {
 	graph     *Graph
 	bindings  map[string]string
 	requested map[string]bool
@@ -115,7 +116,7 @@ type closureWalker struct {
 	closure   Closure
 }
 
-func (w *closureWalker) visit(module string) {
+func (w *dependencyWalker) visit(module string) {
 	if w.visited[module] {
 		return
 	}
@@ -136,7 +137,7 @@ func (w *closureWalker) visit(module string) {
 	w.closure.Modules = append(w.closure.Modules, module)
 }
 
-func (w *closureWalker) chooseProvider(module string, r schema.Requirement) (string, Need) {
+func (w *dependencyWalker) chooseProvider(module string, r schema.Requirement) (string, Need) {
 	providers := w.graph.providers[r.Name]
 	need := Need{module, r.Name, r.Optional, slices.Clone(providers)}
 	if bound, ok := w.bindings[r.Name]; ok {

@@ -17,19 +17,19 @@ import (
 const (
 	GitHub  = "github"
 	GitLab  = "gitlab"
-	Gitea   = "gitea" // and Forgejo
+	Gitea   = "gitea" // also used for Forgejo
 	Generic = "generic"
 )
 
 // Notice is a parsed incoming webhook.
 type Notice struct {
 	Forge string
-	// Push is true for push events, the only ones that trigger a poll.
+	// Push is true for git push events, the only ones that trigger a poll of the repository.
 	Push bool
 	// Repositories lists the valid repository URLs in the payload.
 	Repositories []giturl.URL
 
-	proofs proofs
+	proofs webhookAuth
 }
 
 // Errors returned by [Read]. They are safe to show to an unauthenticated sender.
@@ -74,7 +74,7 @@ func Read(header http.Header, body []byte) (*Notice, error) {
 	if err := json.Unmarshal(document, &p); err != nil {
 		return nil, fmt.Errorf("%w: %s is not JSON", ErrMalformed, header.Get("Content-Type"))
 	}
-	n.Push = p.isPush(n.Forge, header)
+	n.Push = p.isGitPushEvent(n.Forge, header)
 	n.Repositories = p.repositoryURLs()
 	if len(n.Repositories) == 0 {
 		return nil, ErrMalformed
@@ -82,17 +82,17 @@ func Read(header http.Header, body []byte) (*Notice, error) {
 	return n, nil
 }
 
-// payload holds the webhook fields that Mesh uses. GitLab calls a repository a project, and sends both fields
-// in a push event.
+// payload holds the webhook fields that Mesh uses. GitLab calls a repository a project, and sends both
+// "repository" and "project" in a push event.
 type payload struct {
 	Repository repository `json:"repository"`
 	Project    repository `json:"project"`
-	ObjectKind string     `json:"object_kind"` // GitLab
-	EventName  string     `json:"event_name"`  // GitLab's system hooks
+	ObjectKind string     `json:"object_kind"` // event type in GitLab's project webhooks
+	EventName  string     `json:"event_name"`  // event type in GitLab's system hooks
 }
 
-// isPush reports whether the event may have moved a ref.
-func (p payload) isPush(forge string, header http.Header) bool {
+// isGitPushEvent reports whether the event may have moved a ref.
+func (p payload) isGitPushEvent(forge string, header http.Header) bool {
 	pushes := func(kinds ...string) bool {
 		return slices.ContainsFunc(kinds, func(kind string) bool { return kind == "push" || kind == "tag_push" })
 	}
@@ -118,10 +118,10 @@ func (r *repository) UnmarshalJSON(data []byte) error {
 		return nil
 	}
 	var object struct {
-		CloneURL   string `json:"clone_url"` // GitHub, Gitea
+		CloneURL   string `json:"clone_url"` // sent by GitHub and Gitea
 		SSHURL     string `json:"ssh_url"`
 		HTMLURL    string `json:"html_url"`
-		GitHTTPURL string `json:"git_http_url"` // GitLab
+		GitHTTPURL string `json:"git_http_url"` // sent by GitLab
 		GitSSHURL  string `json:"git_ssh_url"`
 		WebURL     string `json:"web_url"`
 		URL        string `json:"url"`

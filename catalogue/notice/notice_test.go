@@ -15,7 +15,7 @@ var app = noticetest.Addresses{
 	Clone: "https://forge.example/team/app.git", SSH: "git@forge.example:team/app.git", HTML: "https://forge.example/team/app",
 }
 
-func mustRead(t *testing.T, d noticetest.Delivery) *notice.Notice {
+func mustParseWebhook(t *testing.T, d noticetest.Delivery) *notice.Notice {
 	t.Helper()
 	n, err := notice.Read(d.Header, d.Body)
 	if err != nil {
@@ -28,7 +28,7 @@ func TestProvedByAcceptsOnlyCorrectSecret(t *testing.T) {
 	t.Parallel()
 	secret := notice.NewSecret()
 	for name, d := range noticetest.Pushes(app, secret) {
-		n := mustRead(t, d)
+		n := mustParseWebhook(t, d)
 		if !n.Push || n.Forge != strings.Fields(strings.Replace(name, "forgejo", "gitea", 1))[0] {
 			t.Errorf("%s: Read = %+v, want a push from that forge", name, n)
 		}
@@ -53,7 +53,7 @@ func TestProvedByRejectsTamperedRequest(t *testing.T) {
 	secret := notice.NewSecret()
 	for name, d := range noticetest.Pushes(app, secret) {
 		if name == "gitlab token" {
-			continue // a token does not cover the body
+			continue // unlike a signature, a token cannot detect a modified body
 		}
 		altered := noticetest.Delivery{Header: d.Header, Body: []byte(strings.Replace(string(d.Body), "app", "zap", 1))}
 		if n, err := notice.Read(altered.Header, altered.Body); err == nil && n.Verify(secret) {
@@ -80,18 +80,18 @@ func TestProvedByChecksTokenAndSignature(t *testing.T) {
 	secret := notice.NewSecret()
 	d := noticetest.Pushes(app, secret)["gitlab both"]
 	d.Header.Set("X-Gitlab-Token", notice.NewSecret())
-	if mustRead(t, d).Verify(secret) {
+	if mustParseWebhook(t, d).Verify(secret) {
 		t.Error("valid signature with a wrong token was accepted")
 	}
 	d = noticetest.Pushes(app, secret)["gitlab both"]
 	d.Header.Set("webhook-timestamp", "0")
-	if mustRead(t, d).Verify(secret) {
+	if mustParseWebhook(t, d).Verify(secret) {
 		t.Error("valid token with a wrong signature was accepted")
 	}
 	// During key rotation, Standard Webhooks sends several signatures, of which one must match.
 	d = noticetest.Pushes(app, secret)["generic standard"]
 	d.Header.Set("webhook-signature", "v1a,x "+d.Header.Get("webhook-signature")+" v1,AAAA")
-	if !mustRead(t, d).Verify(secret) {
+	if !mustParseWebhook(t, d).Verify(secret) {
 		t.Error("valid signature in a list was rejected")
 	}
 }
@@ -99,17 +99,17 @@ func TestProvedByChecksTokenAndSignature(t *testing.T) {
 func TestReadDetectsPushEvents(t *testing.T) {
 	t.Parallel()
 	secret := notice.NewSecret()
-	if n := mustRead(t, noticetest.GitHub("ping", app, secret)); n.Push || !n.Verify(secret) {
+	if n := mustParseWebhook(t, noticetest.GitHub("ping", app, secret)); n.Push || !n.Verify(secret) {
 		t.Errorf("ping = %+v, want an authenticated non-push event", n)
 	}
 	d := noticetest.GitLab(app, secret)
 	d.Body = []byte(strings.ReplaceAll(strings.ReplaceAll(string(d.Body), `"object_kind": "push"`, `"object_kind": "issue"`),
 		`"event_name": "push"`, `"event_name": "issue"`))
-	if n := mustRead(t, d); n.Push {
+	if n := mustParseWebhook(t, d); n.Push {
 		t.Errorf("issue event = %+v, want Push false", n)
 	}
 	d.Body = []byte(strings.ReplaceAll(string(d.Body), `"event_name": "issue"`, `"event_name": "tag_push"`))
-	if n := mustRead(t, d); !n.Push {
+	if n := mustParseWebhook(t, d); !n.Push {
 		t.Errorf("system hook tag_push = %+v, want Push true", n)
 	}
 }

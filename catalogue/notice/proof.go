@@ -10,17 +10,17 @@ import (
 	"strings"
 )
 
-// proofs holds the signatures and token that authenticate a request.
-type proofs struct {
-	signatures         [][]byte // HMAC-SHA256 of one of the signed messages; malformed values never match
+// webhookAuth holds the signatures and token that authenticate a request.
+type webhookAuth struct {
+	signatures         [][]byte // from the headers; each must be the HMAC-SHA256 of an entry of signed, so a malformed one fails
 	signed             [][]byte
 	token              *string
-	standardMessage    []byte // nil without Standard Webhooks headers
+	standardMessage    []byte // the signed "<id>.<timestamp>.<body>"; nil without Standard Webhooks headers
 	standardSignatures [][]byte
 }
 
-func parseAuthHeaders(header http.Header, body, document []byte) proofs {
-	p := proofs{signed: [][]byte{body, document}}
+func parseAuthHeaders(header http.Header, body, jsonPayload []byte) webhookAuth {
+	p := webhookAuth{signed: [][]byte{body, jsonPayload}}
 	for _, name := range []string{"X-Hub-Signature-256", "X-Gitea-Signature", "X-Forgejo-Signature"} {
 		if value := header.Get(name); value != "" {
 			signature, _ := hex.DecodeString(strings.TrimPrefix(value, "sha256="))
@@ -42,7 +42,7 @@ func parseAuthHeaders(header http.Header, body, document []byte) proofs {
 	return p
 }
 
-func (p proofs) hasSignatureOrToken() bool {
+func (p webhookAuth) hasSignatureOrToken() bool {
 	return len(p.signatures) > 0 || p.token != nil || p.standardMessage != nil
 }
 

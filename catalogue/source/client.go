@@ -12,11 +12,11 @@ import (
 
 // Config configures a [Client]. Zero fields use their defaults.
 type Config struct {
-	// Dir holds packs too large for memory, see [git.Config]. Default: a directory below the
-	// system's temporary one.
+	// Dir holds git packfiles that are too large for memory; see [git.Config]. The default is a subdirectory
+	// of the system's temporary directory.
 	Dir         string
 	MemoryBytes int64 // memory limit for unpacked objects; see [git.Config]
-	MaxBytes    int64 // maximum pack size
+	MaxBytes    int64 // maximum size of a fetched git packfile
 	// Registry, if not nil, registers the client's metrics.
 	Registry prometheus.Registerer
 }
@@ -27,7 +27,7 @@ type Client struct {
 	metrics *metrics
 }
 
-// New creates a client and removes packs that an earlier process left in its directory.
+// New creates a client and removes the git packfiles that an earlier process left in config.Dir.
 func New(config Config) (*Client, error) {
 	if config.Dir == "" {
 		config.Dir = filepath.Join(os.TempDir(), "mesh-catalogue")

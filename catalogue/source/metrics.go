@@ -6,7 +6,8 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// metrics counts requests to remotes. The outcome label is "ok" or a [git.Reason], never an address.
+// metrics counts requests to git remotes. The outcome label is "ok" or a [git.Reason]; it never contains a
+// repository URL.
 type metrics struct {
 	lsRemote *prometheus.CounterVec
 	fetch    *prometheus.CounterVec

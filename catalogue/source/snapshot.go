@@ -31,19 +31,19 @@ const (
 	maxEntries       = 4 << 20
 )
 
-// Snapshot is one commit, readable until it is closed.
+// Snapshot gives read access to the files of one git commit, until it is closed.
 type Snapshot struct{ *git.Commit }
 
 // File locates a module.json in a commit. Path is the module's directory, or "" for the root.
 type File struct {
 	Path string
-	Tree string // hash of the path's tree
-	Blob string // hash of the file
+	Tree string // git tree hash of the module's directory
+	Blob string // git blob hash of the file
 	Size int64
 	// Problem explains why the entry cannot be read. It is empty for a readable file.
 	Problem string
-	// Known is true if the caller already has this path with the same tree hash. Nothing below it can have
-	// changed, so the directory was skipped.
+	// Known is true if the caller of [Snapshot.Walk] has already recorded this directory with the same tree
+	// hash. Nothing below it can have changed, so Walk skipped it.
 	Known bool
 }
 

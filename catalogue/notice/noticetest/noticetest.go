@@ -23,7 +23,7 @@ var payloads embed.FS
 // Addresses holds the URLs that a forge reports for a repository.
 type Addresses struct{ Clone, SSH, HTML string }
 
-// Of derives all three URLs from one address.
+// Of derives a repository's clone, SSH and web URLs from one address.
 func Of(address string) Addresses {
 	return Addresses{Clone: address, SSH: address, HTML: strings.TrimSuffix(address, ".git")}
 }
@@ -44,7 +44,7 @@ func (d Delivery) Request(ctx context.Context, address string) *http.Request {
 	return request
 }
 
-// Pushes returns a push event in every supported format, keyed by the format's name.
+// Pushes returns a git push webhook in every supported format, keyed by the format's name.
 func Pushes(a Addresses, secret string) map[string]Delivery {
 	return map[string]Delivery{
 		"github":           GitHub("push", a, secret),
@@ -69,50 +69,50 @@ func GitHub(event string, a Addresses, secret string) Delivery {
 	return d
 }
 
-// githubFormPush returns a form-encoded push. GitHub signs the encoded form.
+// githubFormPush returns a form-encoded git push webhook. GitHub signs the encoded form.
 func githubFormPush(a Addresses, secret string) Delivery {
 	d := encodeAsForm(GitHub("push", a, secret))
 	d.Header.Set("X-Hub-Signature-256", "sha256="+hexHMAC([]byte(secret), d.Body))
 	return d
 }
 
-// GitLab returns a GitLab push authenticated with a secret token.
+// GitLab returns a GitLab push webhook authenticated with a secret token.
 func GitLab(a Addresses, secret string) Delivery {
 	return newDelivery("application/json", renderPayload("gitlab-push", a),
 		"User-Agent", "GitLab/18.2.0", "X-Gitlab-Event", "Push Hook", "X-Gitlab-Instance", "https://forge.example",
 		"X-Gitlab-Webhook-UUID", "13792a34-cac6-4fda-95a8-c58e00a3954e", "Idempotency-Key", "f5e57e6a-0b2b-4f4e-b0a0-8c4c5f4b2a10", "X-Gitlab-Token", secret)
 }
 
-func gitlabSignedPush(a Addresses, secret string, token bool) Delivery {
+func gitlabSignedPush(a Addresses, secret string, withToken bool) Delivery {
 	d := GitLab(a, secret)
-	if !token {
+	if !withToken {
 		d.Header.Del("X-Gitlab-Token")
 	}
 	return signStandardWebhooks(d, secret)
 }
 
-// giteaPush returns a Gitea or Forgejo push, including their Gogs and GitHub compatibility headers.
-func giteaPush(name string, a Addresses, secret string) Delivery {
+// giteaPush returns a Gitea or Forgejo push webhook, including their Gogs and GitHub compatibility headers.
+func giteaPush(forge string, a Addresses, secret string) Delivery {
 	d := newDelivery("application/json", renderPayload("gitea-push", a))
-	for _, prefix := range []string{name, "Gitea", "Gogs", "GitHub"} {
+	for _, prefix := range []string{forge, "Gitea", "Gogs", "GitHub"} {
 		d.Header.Set("X-"+prefix+"-Event", "push")
 		d.Header.Set("X-"+prefix+"-Event-Type", "push")
 		d.Header.Set("X-"+prefix+"-Delivery", "f6266f16-1bf3-46a5-9ea4-602e06ead473")
 	}
 	signature := hexHMAC([]byte(secret), d.Body)
-	d.Header.Set("X-"+name+"-Signature", signature)
+	d.Header.Set("X-"+forge+"-Signature", signature)
 	d.Header.Set("X-Gitea-Signature", signature)
 	d.Header.Set("X-Gogs-Signature", signature)
 	d.Header.Set("X-Hub-Signature-256", "sha256="+signature)
 	return d
 }
 
-// giteaFormPush returns a form-encoded push. Gitea signs the JSON, not the form.
+// giteaFormPush returns a form-encoded git push webhook. Gitea signs the JSON, not the form.
 func giteaFormPush(a Addresses, secret string) Delivery {
 	return encodeAsForm(giteaPush("Gitea", a, secret))
 }
 
-// Generic returns a minimal push, such as a script would send.
+// Generic returns a minimal git push webhook, such as a script would send.
 func Generic(address, secret string) Delivery {
 	body, err := json.Marshal(map[string]string{"repository": address})
 	if err != nil {

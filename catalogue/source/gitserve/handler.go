@@ -26,10 +26,10 @@ import (
 
 const (
 	service         = "git-upload-pack"
-	maxRequestBytes = 8 << 20 // limits the wants and haves in one request
+	maxRequestBytes = 8 << 20 // limits an upload-pack request body, which lists git "want" and "have" lines
 )
 
-// readOnlyMessage is shown to clients that push or use the dumb HTTP protocol.
+// readOnlyMessage is shown to clients that attempt a git push or use git's dumb HTTP protocol.
 const readOnlyMessage = "this server is read-only: push to the repository's directory on the machine that serves it"
 
 // GoProxy is the name of an optional directory below [Handler.Root] that holds Go modules in GOPROXY layout,
@@ -73,7 +73,7 @@ func (h *Handler) serveRepository(w http.ResponseWriter, r *http.Request, name s
 	repository := openRepository(dir)
 	defer repository.Close()
 	w.Header().Set("Cache-Control", "no-cache")
-	tracked := &trackedWriter{ResponseWriter: w}
+	tracked := &writeTrackingResponseWriter{ResponseWriter: w}
 	if err := handle(tracked, r, repository); err != nil {
 		if h.Log != nil {
 			h.Log.Warn("failed to serve repository", "repository", name, "error", err)
@@ -139,12 +139,12 @@ func requestBody(r *http.Request) (io.Reader, error) {
 	return io.LimitReader(unpacked, maxRequestBytes), nil
 }
 
-type trackedWriter struct {
+type writeTrackingResponseWriter struct {
 	http.ResponseWriter
 	wrote bool
 }
 
-func (w *trackedWriter) Write(p []byte) (int, error) {
+func (w *writeTrackingResponseWriter) Write(p []byte) (int, error) {
 	w.wrote = true
 	return w.ResponseWriter.Write(p)
 }

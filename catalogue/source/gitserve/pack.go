@@ -17,13 +17,14 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem"
 )
 
-// selection holds the objects to send, in order, and the client's new shallow boundary.
-type selection struct {
+// packContents holds the git objects to send, in order, and the commits at which the client's shallow history
+// will end.
+type packContents struct {
 	objects []plumbing.Hash
 	shallow packp.ShallowUpdate
 }
 
-// history holds the commits and tags reachable from a set of tips.
+// history holds the git commits and tags reachable from a set of starting objects, such as branch tips.
 type history struct {
 	commits  []*object.Commit
 	tags     []plumbing.Hash
@@ -56,7 +57,7 @@ func walkHistory(repository *filesystem.Storage, tips []plumbing.Hash, depth int
 	return h, nil
 }
 
-// addObject records an object. For a commit, or a tag of one, it returns the commit's parents.
+// addObject adds a git object to the history. For a commit, or a tag of one, it returns the commit's parents.
 func (h *history) addObject(repository *filesystem.Storage, hash plumbing.Hash) ([]plumbing.Hash, error) {
 	if h.seen[hash] {
 		return nil, nil
@@ -71,14 +72,14 @@ func (h *history) addObject(repository *filesystem.Storage, hash plumbing.Hash) 
 		return h.addObject(repository, tag.Target)
 	}
 	if err := repository.HasEncodedObject(hash); err != nil {
-		return nil, fmt.Errorf("object %s: %w", hash, err)
+		return nil, fmt.Errorf("read git object %s: %w", hash, err)
 	}
 	h.others = append(h.others, hash)
 	return nil, nil
 }
 
 // selectObjects returns the objects that the client wants and does not have.
-func selectObjects(repository *filesystem.Storage, n *negotiation) (*selection, error) {
+func selectObjects(repository *filesystem.Storage, n *uploadPackRequest) (*packContents, error) {
 	shallows := map[plumbing.Hash]bool{}
 	for _, hash := range n.Shallows {
 		shallows[hash] = true
@@ -86,7 +87,7 @@ func selectObjects(repository *filesystem.Storage, n *negotiation) (*selection, 
 	depth, _ := n.Depth.(packp.DepthCommits)
 	stopAt := shallows
 	if depth > 0 {
-		stopAt = nil // only the depth limits the history
+		stopAt = nil // a fetch with a depth may go past the client's current shallow commits
 	}
 	wanted, err := walkHistory(repository, n.Wants, int(depth), stopAt)
 	if err != nil {
@@ -96,9 +97,9 @@ func selectObjects(repository *filesystem.Storage, n *negotiation) (*selection, 
 	if err != nil {
 		return nil, err
 	}
-	s := &selection{}
+	s := &packContents{}
 	if depth > 0 {
-		s.shallow = shallowUpdate(wanted, shallows)
+		s.shallow = computeShallowUpdate(wanted, shallows)
 	}
 	w := &treeWalk{repository: repository, seen: map[plumbing.Hash]bool{}}
 	for _, commit := range common.commits {
@@ -124,15 +125,15 @@ func selectObjects(repository *filesystem.Storage, n *negotiation) (*selection, 
 	return s, nil
 }
 
-func shallowUpdate(wanted *history, shallows map[plumbing.Hash]bool) packp.ShallowUpdate {
+func computeShallowUpdate(requested *history, clientShallows map[plumbing.Hash]bool) packp.ShallowUpdate {
 	var update packp.ShallowUpdate
-	for hash := range wanted.boundary {
-		if !shallows[hash] {
+	for hash := range requested.boundary {
+		if !clientShallows[hash] {
 			update.Shallows = append(update.Shallows, hash)
 		}
 	}
-	for hash := range maps.Keys(shallows) {
-		if wanted.seen[hash] && !wanted.boundary[hash] {
+	for hash := range maps.Keys(clientShallows) {
+		if requested.seen[hash] && !requested.boundary[hash] {
 			update.Unshallows = append(update.Unshallows, hash)
 		}
 	}
@@ -154,7 +155,7 @@ func (w *treeWalk) walkTree(hash plumbing.Hash) error {
 	w.found = append(w.found, hash)
 	tree, err := object.GetTree(w.repository, hash)
 	if err != nil {
-		return fmt.Errorf("tree %s: %w", hash, err)
+		return fmt.Errorf("read git tree %s: %w", hash, err)
 	}
 	for _, entry := range tree.Entries {
 		switch {
@@ -189,7 +190,7 @@ func writePack(ctx context.Context, w io.Writer, repository *filesystem.Storage,
 			return err
 		}
 		if err := writeObject(out, deflate, repository, hash); err != nil {
-			return fmt.Errorf("object %s: %w", hash, err)
+			return fmt.Errorf("write git object %s to pack: %w", hash, err)
 		}
 	}
 	_, err = w.Write(sum.Sum(nil))
@@ -215,7 +216,7 @@ func writeObject(out io.Writer, deflate *zlib.Writer, repository *filesystem.Sto
 		return err
 	}
 	if n != o.Size() {
-		return fmt.Errorf("read %d bytes, expected %d", n, o.Size())
+		return fmt.Errorf("git object size mismatch: read %d bytes, expected %d", n, o.Size())
 	}
 	return deflate.Close()
 }

@@ -96,20 +96,21 @@ func advertiseHead(repository *filesystem.Storage, refs *packp.AdvRefs) error {
 	return nil
 }
 
-// negotiation is a parsed upload-pack request: the client's wants, haves and shallow commits.
-type negotiation struct {
+// uploadPackRequest is a parsed upload-pack request: the client's wants, haves and shallow commits.
+type uploadPackRequest struct {
 	packp.UploadRequest
-	haves []plumbing.Hash // only those that also exist in this repository
+	haves []plumbing.Hash // the client's "have" commits that also exist in this repository
 	done  bool
-	// expectsAck is true if any line followed the wants. A deepening client first sends only its wants to
-	// learn the shallow boundary, and fails if the response contains anything more.
+	// expectsAck is true if any line followed the request's "want" lines. A client that fetches with a depth
+	// first sends only those lines, to learn where its shallow history will end, and fails if that response
+	// also contains an ACK or NAK.
 	expectsAck bool
 }
 
 var errProtocol = errors.New("invalid upload-pack request")
 
-func readNegotiation(r io.Reader, repository *filesystem.Storage) (*negotiation, error) {
-	n := &negotiation{UploadRequest: *packp.NewUploadRequest()}
+func readUploadPackRequest(r io.Reader, repository *filesystem.Storage) (*uploadPackRequest, error) {
+	n := &uploadPackRequest{UploadRequest: *packp.NewUploadRequest()}
 	if err := n.Decode(r); err != nil {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
@@ -141,7 +142,7 @@ func serveUploadPack(w http.ResponseWriter, r *http.Request, repository *filesys
 	if err != nil {
 		return err
 	}
-	n, err := readNegotiation(content, repository)
+	n, err := readUploadPackRequest(content, repository)
 	if err != nil {
 		return err
 	}
@@ -179,8 +180,9 @@ func serveUploadPack(w http.ResponseWriter, r *http.Request, repository *filesys
 	return lines.Flush()
 }
 
-// packBand writes pack data to its side band. go-git's sideband.Muxer does not count a line's
-// length prefix, so it fails on any write that fills a line.
+// packBand writes packfile data to the data channel of git's side-band protocol. It replaces go-git's
+// sideband.Muxer, which does not count a pkt-line's length prefix and so fails on any write that fills a
+// line.
 type packBand struct{ lines *pktline.Encoder }
 
 func (b packBand) Write(p []byte) (written int, err error) {
@@ -193,11 +195,11 @@ func (b packBand) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
-// maxAncestorSearch limits the commits visited when a wanted commit is not the tip of a ref.
+// maxAncestorSearch limits the commits visited to check that a requested commit is reachable from a ref.
 const maxAncestorSearch = 10_000
 
-// checkWantsReachable rejects wants that no ref reaches, such as commits removed by a force push. It allows
-// ancestors of tips, because a ref may have advanced since it was advertised.
+// checkWantsReachable rejects requested commits (git "wants") that no ref reaches, such as those removed by a
+// force push. It allows ancestors of a ref's tip, because the ref may have advanced since it was advertised.
 func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) error {
 	refs, err := advertisedRefs(repository)
 	if err != nil {
