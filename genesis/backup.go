@@ -16,10 +16,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup"
 )
 
-// storeInstallation copies this machine's keys and configuration into the database, so that a controller on
+// storeInstallationFilesInDatabase copies this machine's keys and configuration into the database, so that a controller on
 // any node can write a complete backup.
-func (in *Installer) storeInstallation(ctx context.Context) error {
-	installation, err := in.readInstallation()
+func (in *Installer) storeInstallationFilesInDatabase(ctx context.Context) error {
+	installation, err := in.readInstallationFiles()
 	if err != nil {
 		return fmt.Errorf("read installation files for backups: %w", err)
 	}
@@ -31,9 +31,9 @@ func (in *Installer) storeInstallation(ctx context.Context) error {
 	return pool.Tx(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.Declaration, installation) })
 }
 
-// readInstallation reads the files that a restore cannot recreate: keys, ports, foundation and image choices,
-// and the node's identity.
-func (in *Installer) readInstallation() (backup.Installation, error) {
+// readInstallationFiles reads the files that a restore cannot recreate: the keys, the node's identity, and
+// the records of which ports, kind of foundation and server images the installer chose.
+func (in *Installer) readInstallationFiles() (backup.Installation, error) {
 	l := in.layout()
 	installation := backup.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}
 	read := func(name string, into map[string][]byte, as string) error {
@@ -63,9 +63,9 @@ func (in *Installer) readInstallation() (backup.Installation, error) {
 	return installation, errors.Join(problems...)
 }
 
-// writeInstallation writes the backed-up files into the installation directory. It does not overwrite
+// restoreInstallationFiles writes the backed-up files into the installation directory. It does not overwrite
 // existing files.
-func writeInstallation(l layout.Layout, installation backup.Installation) error {
+func restoreInstallationFiles(l layout.Layout, installation backup.Installation) error {
 	writeIfMissing := func(name string, text []byte) error {
 		if fsutil.Exists(name) {
 			return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/internal/carried"
 )
 
-// importCarried imports the images and Go modules from the carried directory (the air-gap bundle). If that
-// has no images, it assembles them from this machine's packages.
+// importCarried imports the container images and Go modules shipped with the installer (--carried). If none
+// of the images were shipped, it builds them from this machine's installed packages.
 func (in *Installer) importCarried(ctx context.Context) (string, error) {
 	all, err := carried.ReadIndex(in.carriedDirectory())
 	fromBundle := len(all) > 0
@@ -37,7 +37,7 @@ func (in *Installer) importCarried(ctx context.Context) (string, error) {
 	}
 	in.toolchains = images.Toolchains(all)
 	in.machineGoProxy = environment.GoProxy(ctx)
-	in.adoptedGoProxy = in.urlForSetting(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
+	in.builderGoProxy = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
 	modules := filepath.Join(in.carriedDirectory(), gitserve.GoProxy)
 	if fsutil.Exists(modules) {
 		if err := fsutil.CopyChangedFiles(modules, in.layout().NodePath(layout.Repositories+"/"+gitserve.GoProxy)); err != nil {
@@ -51,14 +51,15 @@ func (in *Installer) carriedDirectory() string {
 	return cmp.Or(in.Carried, in.layout().Path("carried"))
 }
 
-// assembleImages creates the images from this machine's packages.
+// assembleImages builds the base, toolchain and server container images from this machine's installed
+// packages.
 func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error) {
 	makers, err := carried.Toolchains(append([]string{"go"}, in.Toolchains...)...)
 	if err != nil {
 		return nil, err
 	}
 	makers = append(makers, carried.Busybox, carried.BuildKit(in.Out))
-	if !in.layout().HandedOver() { // a running mesh keeps its servers
+	if !in.layout().HandedOver() { // only for a new mesh: an upgrade must not replace the foundation's images
 		makers = append(makers, carried.Postgres, carried.Registry(in.layout().ProgramFile("mesh-registry")))
 		if in.Foundation == FoundationContainers {
 			makers = append(makers, carried.Broker)

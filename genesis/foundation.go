@@ -25,7 +25,7 @@ const (
 	FoundationContainers = "containers"
 )
 
-// startFoundation starts the registry, PostgreSQL and the broker under the host, and waits for them.
+// startFoundation has mesh-host start the registry, PostgreSQL and the broker, and waits until they respond.
 func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 	hasDeclaration, err := in.startHost(ctx)
 	if err != nil {
@@ -40,12 +40,12 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if err := in.host().ApplyFoundation(ctx, in.keys.Declaration, declaration); err != nil {
+		if err := in.localNodeHost().ApplyFoundation(ctx, in.keys.Declaration, declaration); err != nil {
 			return "", err
 		}
 	}
 	if err := in.servers.WaitReady(ctx); err != nil {
-		return "", in.host().WithProblems(err)
+		return "", in.localNodeHost().WithProblems(err)
 	}
 	in.servers.StopBootstrapRegistry()
 	// A broker that has just started may still drop a connection, so retry.
@@ -57,8 +57,9 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 	return "registry, PostgreSQL and broker are running, supervised by the host", nil
 }
 
-// activeRegistry returns a client for the registry that the mesh currently uses, which may have moved since
-// installation. node is where the registry module runs, or "" for a process foundation's registry.
+// activeRegistry returns a client for the registry that the mesh currently uses, which may have moved to
+// another node since installation. node is where the registry module runs, or "" if the registry runs as a
+// plain process.
 func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *registry.Client, _ error) {
 	if !in.layout().HandedOver() {
 		store, err := in.servers.RegistryClient()
@@ -70,7 +71,7 @@ func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *regist
 	defer cancel()
 	list, err := retry.Do(ctx, func() (api.RegistryListOut, error) { return api.RegistryList.Do(ctx, client, api.None{}) })
 	if err != nil {
-		return "", nil, in.host().WithProblems(fmt.Errorf("list the mesh's registries: %w", err))
+		return "", nil, in.localNodeHost().WithProblems(fmt.Errorf("list the mesh's registries: %w", err))
 	}
 	for _, r := range list.Registries {
 		if r.InUse {
@@ -88,18 +89,19 @@ func (in *Installer) startHost(ctx context.Context) (hasDeclaration bool, err er
 		return false, fmt.Errorf("configure host: %w", err)
 	}
 	public, _ := in.keys.Declaration.Public().(ed25519.PublicKey)
-	return in.host().Start(ctx, host.Config{
+	return in.localNodeHost().Start(ctx, host.Config{
 		Mesh: in.Mesh, Node: in.Node, Address: in.Address, DeclarationKey: public, Engine: in.Engine, ProxyPort: in.ports.Proxy,
 		Broker: &schema.Credential{URL: in.servers.BrokerURL(bus.NodeName(in.Node), in.keys.NodeAccount), Fingerprint: fingerprint},
 	})
 }
 
-func (in *Installer) host() localnode.Host {
+func (in *Installer) localNodeHost() localnode.Host {
 	return localnode.Host{Layout: in.layout(), Env: in.environment}
 }
 
-// ensureRegistry provides the registry that all later phases need: the foundation's if the host already has a
-// declaration, and otherwise the bootstrap registry.
+// ensureRegistry makes a registry available to the later installation phases. It uses the permanent registry
+// if an earlier run already gave the host a declaration, and otherwise starts the temporary bootstrap
+// registry.
 func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
 	if fsutil.Exists(in.layout().Host().ConfigFile()) {
 		hasDeclaration, err := in.startHost(ctx)
@@ -119,8 +121,9 @@ func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
 	return "temporary registry at " + in.servers.PublishURL(), nil
 }
 
-// useKeys completes the description of the foundation. The options and ports must be final.
-func (in *Installer) useKeys(k *keys.Set) {
+// initFoundationConfig sets in.keys and builds in.servers. It copies the installer's options and ports, so
+// they must not change afterwards.
+func (in *Installer) initFoundationConfig(k *keys.Set) {
 	in.keys = k
 	in.servers = servers.Foundation{
 		Layout: in.layout(), Mesh: in.Mesh, Node: in.Node, Address: in.Address, Ports: in.ports, Keys: k,

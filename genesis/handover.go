@@ -29,15 +29,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// handOver stores the initial state in the database, applies the first declaration, and waits for the
-// controller to respond.
-func (in *Installer) handOver(ctx context.Context) (string, error) {
+// handOverToController transfers control of the mesh from the installer to the controller. It stores the
+// initial state in the database, applies the first declaration, and waits for the controller to respond.
+func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 	if !in.layout().HandedOver() {
 		if err := in.bootstrapControlPlane(ctx); err != nil {
 			return "", err
 		}
 	}
-	if err := in.storeInstallation(ctx); err != nil {
+	if err := in.storeInstallationFilesInDatabase(ctx); err != nil {
 		return "", err
 	}
 	client := in.apiClient()
@@ -46,7 +46,7 @@ func (in *Installer) handOver(ctx context.Context) (string, error) {
 	defer cancel()
 	info, err := retry.Do(ctx, func() (api.VersionInfo, error) { return api.SystemVersion.Do(ctx, client, api.None{}) })
 	if err != nil {
-		return "", in.host().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.controllerURL(), err))
+		return "", in.localNodeHost().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.controllerURL(), err))
 	}
 	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), nil
 }
@@ -61,7 +61,7 @@ func (in *Installer) bootstrapControlPlane(ctx context.Context) error {
 	if err := catalogue.Migrate(ctx, pool); err != nil {
 		return err
 	}
-	input, err := in.adoptInput(ctx)
+	input, err := in.buildInitialControllerState(ctx)
 	if err != nil {
 		return err
 	}
@@ -77,18 +77,19 @@ func (in *Installer) bootstrapControlPlane(ctx context.Context) error {
 	return in.applyFirstDeclaration(ctx, out)
 }
 
-// applyFirstDeclaration applies the controller's first declaration and marks the hand-over as complete.
+// applyFirstDeclaration applies the controller's first declaration, and records on disk that the controller
+// has taken over from the installer.
 func (in *Installer) applyFirstDeclaration(ctx context.Context, first reconcile.AdoptOutput) error {
 	if err := servers.BlockedError(first.Blocked); err != nil {
 		return err
 	}
-	if err := in.host().Apply(ctx, "first.json", first.Declaration); err != nil {
+	if err := in.localNodeHost().Apply(ctx, "first.json", first.Declaration); err != nil {
 		return err
 	}
 	return fsutil.WriteJSON(in.layout().HandOverFile(), map[string]any{"generation": first.Declaration.Generation, "hash": first.Declaration.Hash})
 }
 
-func (in *Installer) adoptInput(ctx context.Context) (reconcile.AdoptInput, error) {
+func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile.AdoptInput, error) {
 	input := reconcile.AdoptInput{
 		Operator: "operator", Token: in.keys.Token, SigningKey: in.keys.InitBuilder.Public().(ed25519.PublicKey),
 		Repository: &api.RepositoryAddIn{URL: in.sourceURL(), Ref: "refs/heads/main", Watch: layout.Repositories + "/mesh.git"},
@@ -200,8 +201,8 @@ func (in *Installer) apiClient() *apiclient.Client {
 	})
 }
 
-// assignBuilder issues a builder account for this node, assigns the module and pushes. It does so only once,
-// because a later push would also deploy pending changes that the operator has not pushed.
+// assignBuilder creates a builder account for this node, assigns the builder module and pushes. A later run
+// of the installer skips these steps, because another push would also deploy the operator's pending changes.
 func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()

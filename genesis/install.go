@@ -24,34 +24,36 @@ type Installer struct {
 	Dir      string // installation directory
 	Mesh     string // name of the mesh; default "mesh"
 	Node     string // node name of this machine; default "n1"
-	Address  string // IP address at which containers and other machines reach this one; default is the engine's bridge
+	Address  string // IP address at which containers and other machines reach this one; default is that of the container bridge network
 	Engine   string // container engine socket as unix:///path; default is Docker's
 	Source   string // path or URL of a Mesh checkout, or of a repository created by [AssembleSource]
 	Programs string // directory that contains the Mesh binaries
-	Carried  string // air-gap bundle, and cache of locally assembled images; default Dir/carried
+	Carried  string // directory of images and Go modules for air-gapped installs; also caches locally built images; default Dir/carried
 	Port     int    // lowest port to use; default 7400
 	Out      io.Writer
 	// Foundation selects how the registry, PostgreSQL and the broker run: FoundationProcesses or
 	// FoundationContainers. The default is containers if their images were carried, and processes otherwise.
 	Foundation string
-	// Marks tags every child of this process, so that the next run can terminate any that outlive it. It
-	// affects the whole process, so set it only in a dedicated installer program.
+	// Marks makes every child of this process inherit an open marker file, so that the next installer run can
+	// find and terminate orphaned children. It affects the whole process, so set it only in a dedicated
+	// installer program.
 	Marks bool
-	// Offline also maps locally assembled images to their public names, such as busybox:1.35. Installing from
-	// a carried directory implies it.
+	// Offline makes public image names, such as busybox:1.35, resolve to the images built from this machine's
+	// packages, so that they are not pulled from upstream. Installing from carried images implies it.
 	Offline bool
-	// Toolchains lists the languages besides Go whose images are assembled from this machine's packages.
+	// Toolchains lists the languages, besides Go, for which a toolchain image is built from this machine's
+	// packages.
 	Toolchains []string
 
-	environment []string // for the Mesh programs that the installer runs; nil inherits this process's
+	environment []string // environment variables of the Mesh programs that the installer runs; nil inherits the installer's
 
 	ports   ports.Set
 	keys    *keys.Set
-	servers servers.Foundation // set by useKeys
+	servers servers.Foundation // configuration of the registry, PostgreSQL and the broker; set by initFoundationConfig
 
 	toolchains     map[string]string // imported toolchain images, by language
-	machineGoProxy string            // for the installer's own builds
-	adoptedGoProxy string            // for the builder's setting: machineGoProxy, unless it contains credentials
+	machineGoProxy string            // this machine's GOPROXY, used for the installer's own builds
+	builderGoProxy string            // GOPROXY for the builder module's settings: machineGoProxy, or "" if that contains credentials
 }
 
 func (in *Installer) layout() layout.Layout { return layout.Layout{Dir: in.Dir} }
@@ -68,10 +70,10 @@ func (in *Installer) Install(ctx context.Context) error {
 	if err := errors.Join(in.applyDefaults(), in.chooseFoundation()); err != nil {
 		return err
 	}
-	if err := in.checkBeforeFirstRun(ctx); err != nil {
+	if err := in.preflightNewInstallation(ctx); err != nil {
 		return err
 	}
-	unlock, err := in.startRun(ctx)
+	unlock, err := in.prepareAndLockDirectory(ctx)
 	if err != nil {
 		return err
 	}
@@ -87,10 +89,10 @@ func (in *Installer) phases() []journal.Phase {
 		{Name: "registry", Run: in.ensureRegistry},
 		{Name: "carry", Run: in.importCarried},
 		{Name: "source", Run: in.fetchSource},
-		{Name: "init build", Run: in.initBuild},
+		{Name: "init build", Run: in.buildInitialModules},
 		{Name: "foundation", Run: in.startFoundation},
 		{Name: "database", Run: in.servers.PrepareDatabase},
-		{Name: "hand-over", Run: in.handOver},
+		{Name: "hand-over", Run: in.handOverToController},
 		{Name: "watch", Run: in.awaitCatalogue},
 		{Name: "builder", Run: in.assignBuilder},
 		{Name: "proof", Run: in.verifyImages},
@@ -103,7 +105,7 @@ func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	in.useKeys(k)
+	in.initFoundationConfig(k)
 	if in.Foundation == FoundationContainers {
 		if err := k.IssueModuleCertificates(in.Node, in.servers.ListenIPs()); err != nil {
 			return "", err
@@ -120,11 +122,11 @@ func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 	if err := os.MkdirAll(l.NodePath(layout.Repositories), 0o755); err != nil {
 		return "", err
 	}
-	return "CA, declaration key, operator credential (operator.json)", in.writeAddresses()
+	return "CA, declaration key, operator credential (operator.json)", in.writeAddressesScript()
 }
 
-// writeAddresses writes the installation's addresses and ports to addresses.sh, for scripts to source.
-func (in *Installer) writeAddresses() error {
+// writeAddressesScript writes the installation's addresses and ports to addresses.sh, for scripts to source.
+func (in *Installer) writeAddressesScript() error {
 	text := fmt.Sprintf("address=%s\ngit_url=%s\nrepositories='%s'\ncontroller_port=%d\nproxy_port=%d\n",
 		in.Address, in.gitURL(), in.layout().NodePath(layout.Repositories), in.ports.Controller, in.ports.Proxy)
 	return fsutil.WriteFile(in.layout().Path("addresses.sh"), []byte(text), 0o644)
@@ -146,9 +148,9 @@ func (in *Installer) controllerURL() string {
 // Phases returns the names of the installation phases, in order.
 func Phases() []string { return journal.Names((&Installer{}).phases()) }
 
-// startRun creates and locks the installation directory, and terminates processes left by an earlier run. The
+// prepareAndLockDirectory creates and locks the installation directory, and terminates processes left by an earlier run. The
 // caller must call unlock when it is done.
-func (in *Installer) startRun(ctx context.Context) (unlock func(), err error) {
+func (in *Installer) prepareAndLockDirectory(ctx context.Context) (unlock func(), err error) {
 	l := in.layout()
 	created, err := fsutil.CreateDirectories(in.Dir)
 	if err != nil {

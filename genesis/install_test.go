@@ -50,8 +50,8 @@ func traversableTempDir(t *testing.T) string {
 	return dir
 }
 
-// processesMentioning lists the processes whose command line contains dir.
-func processesMentioning(t *testing.T, dir string) []string {
+// processesWithDirInCommandLine lists the processes whose command line contains dir.
+func processesWithDirInCommandLine(t *testing.T, dir string) []string {
 	t.Helper()
 	var found []string
 	names, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -86,7 +86,8 @@ func TestPreflightReportsEverythingAtOnce(t *testing.T) {
 	}
 }
 
-// A Mesh checkout has directories with the same names as an installation's.
+// A Mesh source checkout has subdirectories with the same names as those that the installer creates. Install
+// and uninstall must not overwrite or remove them.
 func TestInstallAndUninstallLeaveUnrelatedFiles(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"genesis/install.go", "registry/registry.go", "programs/mine"} {

@@ -64,9 +64,9 @@ func (i *installation) readJournal() []journalEntry {
 	return records
 }
 
-// killInPhase runs the installer and kills it the given time after the phase starts. It reports whether the
+// killInstallerInPhase runs the installer and kills it the given time after the phase starts. It reports whether the
 // phase was still in progress.
-func (i *installation) killInPhase(phase string, after time.Duration) bool {
+func (i *installation) killInstallerInPhase(phase string, after time.Duration) bool {
 	i.t.Helper()
 	before := len(i.readJournal())
 	cmd := i.command(filepath.Join(i.bin, "mesh-genesis"), append([]string{"install", "--dir", i.dir}, i.installFlags()...)...)
@@ -86,7 +86,7 @@ func (i *installation) killInPhase(phase string, after time.Duration) bool {
 	lastSize := int64(-1)
 	phaseStarted := func() bool {
 		info, err := os.Stat(i.journalFile())
-		if err != nil || info.Size() == lastSize { // skip an unchanged file: constant reading would slow the installer
+		if err != nil || info.Size() == lastSize { // reread the journal only when it grows: constant reading would slow the installer
 			return false
 		}
 		lastSize = info.Size()
@@ -105,7 +105,7 @@ func (i *installation) killInPhase(phase string, after time.Duration) bool {
 	case <-exited:
 	case <-time.After(after):
 	}
-	_ = cmd.Process.Kill() // nsenter has exec'd the installer
+	_ = cmd.Process.Kill() // this kills the installer itself, because nsenter replaced itself with it through exec
 	<-exited
 	records := i.readJournal()
 	return records[len(records)-1] == journalEntry{Phase: phase, Begun: true}
@@ -126,13 +126,13 @@ func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 	for _, phase := range genesis.Phases() {
 		start, hits := time.Now(), 0
 		for _, after := range testenv.Scale([]time.Duration{delays[random.IntN(2)]}, delays) {
-			if !i.killInPhase(phase, after) {
+			if !i.killInstallerInPhase(phase, after) {
 				break
 			}
 			hits++
 		}
-		for tries := 0; hits == 0 && tries < 10; tries++ { // the phase finished before the signal arrived
-			if i.killInPhase(phase, 0) {
+		for tries := 0; hits == 0 && tries < 10; tries++ { // retry without delay if the phase always ended before the kill
+			if i.killInstallerInPhase(phase, 0) {
 				hits++
 			}
 		}
@@ -142,7 +142,7 @@ func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 		t.Logf("%-11s killed %d times in %s", phase, hits, time.Since(start).Round(100*time.Millisecond))
 	}
 	i.install()
-	i.checkVerifyPasses()
+	i.checkVerifyCommandSucceeds()
 	i.checkSnapshotDetectsMesh(before)
 	if output, err := i.runGenesis("status"); err != nil || !strings.Contains(output, "mesh status") || strings.Contains(output, "interrupted") {
 		t.Errorf("status: %v\n%s", err, output)
@@ -151,12 +151,12 @@ func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 	if output, err := i.runGenesis("uninstall", "--keep-data"); err != nil {
 		t.Fatalf("uninstall: %v\n%s", err, output)
 	}
-	if left := processesMentioning(t, i.dir); len(left) > 0 {
+	if left := processesWithDirInCommandLine(t, i.dir); len(left) > 0 {
 		t.Errorf("still running after uninstall --keep-data: %v", left)
 	}
 	oldEntries := len(i.readJournal())
 	i.install()
-	i.checkVerifyPasses()
+	i.checkVerifyCommandSucceeds()
 	for _, r := range i.readJournal()[oldEntries:] {
 		if r.Error != "" {
 			t.Errorf("reinstall with existing data: phase failed: %+v", r)
@@ -168,7 +168,7 @@ func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 	if output, err := i.runGenesis("uninstall", "--yes"); err == nil || !strings.Contains(output, "containers, images and volumes of node k1 were not removed") {
 		t.Errorf("uninstall without an engine: err = %v, want a failure that lists the leftovers\n%s", err, output)
 	}
-	if left := processesMentioning(t, i.dir); len(left) > 0 {
+	if left := processesWithDirInCommandLine(t, i.dir); len(left) > 0 {
 		t.Errorf("still running after uninstall without an engine: %v", left)
 	}
 	i.startEngine()
@@ -184,7 +184,7 @@ func TestInstallStopsBeforeBuildingIfRegistryFails(t *testing.T) {
 	i := newInstallation(t)
 	before := i.takeSnapshot()
 	broken := "#!/bin/sh\necho the disk of the registry is broken >&2\nexit 3\n"
-	if err := os.WriteFile(filepath.Join(i.bin, "mesh-registry"), []byte(broken), 0o755); err != nil { //nolint:gosec // a program
+	if err := os.WriteFile(filepath.Join(i.bin, "mesh-registry"), []byte(broken), 0o755); err != nil { //nolint:gosec // must be executable
 		t.Fatal(err)
 	}
 	output, err := i.runGenesis("install", i.installFlags()...)
@@ -215,7 +215,7 @@ func TestInstallStopsBeforeBuildingIfRegistryFails(t *testing.T) {
 
 // checkSnapshotDetectsMesh checks that a snapshot shows every kind of object that an installation creates.
 // Otherwise, checkUnchanged could pass vacuously.
-func (i *installation) checkSnapshotDetectsMesh(before snapshot) {
+func (i *installation) checkSnapshotDetectsMesh(before machineSnapshot) {
 	i.t.Helper()
 	kinds := map[string]bool{}
 	for line := range i.takeSnapshot() {
@@ -231,7 +231,7 @@ func (i *installation) checkSnapshotDetectsMesh(before snapshot) {
 	}
 }
 
-func (i *installation) checkVerifyPasses() {
+func (i *installation) checkVerifyCommandSucceeds() {
 	i.t.Helper()
 	output, err := i.runGenesis("verify")
 	if err != nil {

@@ -43,9 +43,9 @@ func newMachine(t *testing.T) *machine {
 	m := &machine{t: t, dir: traversableTempDir(t)}
 	name := "gen" + strings.ToLower(rand.Text()[:8])
 	m.netns = "/run/netns/" + name
-	m.runChecked(exec.Command("ip", "netns", "add", name))
-	t.Cleanup(func() { m.runChecked(exec.Command("ip", "netns", "delete", name)) })
-	m.runChecked(m.command("ip", "link", "set", "lo", "up"))
+	m.mustRun(exec.Command("ip", "netns", "add", name))
+	t.Cleanup(func() { m.mustRun(exec.Command("ip", "netns", "delete", name)) })
+	m.mustRun(m.command("ip", "link", "set", "lo", "up"))
 	m.startEngine()
 	t.Cleanup(func() {
 		m.stopEngine()
@@ -54,7 +54,7 @@ func newMachine(t *testing.T) *machine {
 		}
 	})
 	// The machine has no internet access, so download the Go modules in advance.
-	m.fetchModules()
+	m.downloadGoModules()
 	return m
 }
 
@@ -72,7 +72,7 @@ func (m *machine) commandContext(ctx context.Context, name string, args ...strin
 
 func (m *machine) tempDir() string { return filepath.Join(m.dir, "tmp") }
 
-func (m *machine) runChecked(cmd *exec.Cmd) string {
+func (m *machine) mustRun(cmd *exec.Cmd) string {
 	m.t.Helper()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -127,7 +127,7 @@ func (m *machine) mountPoints() []string {
 	return found
 }
 
-func (m *machine) fetchModules() {
+func (m *machine) downloadGoModules() {
 	m.t.Helper()
 	if _, err := pinned.Program(m.t.Context(), "buildkitd", os.Stderr); err != nil {
 		m.t.Fatal(err)
@@ -146,7 +146,7 @@ func (m *machine) fetchModules() {
 		}
 		cmd := exec.Command("go", "mod", "download")
 		cmd.Dir = filepath.Dir(path)
-		m.runChecked(cmd)
+		m.mustRun(cmd)
 		return nil
 	})
 	if err != nil {
@@ -154,10 +154,10 @@ func (m *machine) fetchModules() {
 	}
 }
 
-// snapshot is a set of lines that describe all machine state that an installation could change.
-type snapshot map[string]bool
+// machineSnapshot is a set of lines that describe all machine state that an installation could change.
+type machineSnapshot map[string]bool
 
-func (p snapshot) addLines(kind, lines string) {
+func (p machineSnapshot) addLines(kind, lines string) {
 	for line := range strings.Lines(lines) {
 		p[kind+": "+strings.TrimSpace(line)] = true
 	}
@@ -165,9 +165,9 @@ func (p snapshot) addLines(kind, lines string) {
 
 // takeSnapshot records files (including users, units and crontabs), processes, ports, network configuration,
 // firewall rules and the engine's objects.
-func (m *machine) takeSnapshot() snapshot {
+func (m *machine) takeSnapshot() machineSnapshot {
 	m.t.Helper()
-	p := snapshot{}
+	p := machineSnapshot{}
 	for _, root := range []string{"/etc", "/usr/local", "/opt", "/srv", "/lib/systemd", "/var/spool", m.dir} {
 		p.addFiles(m, root, 100)
 	}
@@ -177,19 +177,19 @@ func (m *machine) takeSnapshot() snapshot {
 	for kind, list := range map[string][]string{
 		"containers": {"ps", "-aq"}, "images": {"images", "-aq"}, "volumes": {"volume", "ls", "-q"}, "networks": {"network", "ls", "--format", "{{.Name}}"},
 	} {
-		p.addLines(kind, m.runChecked(exec.Command("docker", append([]string{"--host", m.engine}, list...)...)))
+		p.addLines(kind, m.mustRun(exec.Command("docker", append([]string{"--host", m.engine}, list...)...)))
 	}
 	var rules bytes.Buffer
-	for line := range strings.Lines(m.runChecked(m.command("iptables-save"))) {
-		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, ":") { // dates and counters
+	for line := range strings.Lines(m.mustRun(m.command("iptables-save"))) {
+		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, ":") { // skip the firewall dump's timestamps and packet counters
 			rules.WriteString(line)
 		}
 	}
 	p.addLines("firewall", rules.String())
-	p.addLines("route", m.runChecked(m.command("ip", "route")))
-	p.addLines("address", m.runChecked(m.command("ip", "-brief", "address")))
-	p.addLines("port", m.runChecked(m.command("ss", "-Hlntu")))
-	for _, process := range processesMentioning(m.t, m.dir) {
+	p.addLines("route", m.mustRun(m.command("ip", "route")))
+	p.addLines("address", m.mustRun(m.command("ip", "-brief", "address")))
+	p.addLines("port", m.mustRun(m.command("ss", "-Hlntu")))
+	for _, process := range processesWithDirInCommandLine(m.t, m.dir) {
 		if !strings.Contains(process, "dockerd") && !strings.Contains(process, "containerd") {
 			p.addLines("process", process)
 		}
@@ -197,19 +197,20 @@ func (m *machine) takeSnapshot() snapshot {
 	return p
 }
 
-func (p snapshot) addFiles(m *machine, root string, depth int) {
+func (p machineSnapshot) addFiles(m *machine, root string, depth int) {
 	_ = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return nil //nolint:nilerr // removed during the walk
 		}
-		// The e2e tests run at the same time, and their tunnel creates /run/wireguard.
+		// Skip the container engine's data, and /run/wireguard, which end-to-end tests running at the same
+		// time may create.
 		if path == filepath.Join(m.dir, "engine") || path == "/run/wireguard" {
 			return fs.SkipDir
 		}
 		relative, _ := filepath.Rel(root, path)
 		info, err := entry.Info()
 		if err != nil {
-			return nil //nolint:nilerr // as above
+			return nil //nolint:nilerr // the file was removed during the walk
 		}
 		text := fmt.Sprintf("%s %s", path, info.Mode())
 		if info.Mode().IsRegular() && depth > 1 {
@@ -224,14 +225,14 @@ func (p snapshot) addFiles(m *machine, root string, depth int) {
 }
 
 // checkUnchanged fails the test for each difference between the machine and an earlier snapshot.
-func (m *machine) checkUnchanged(before snapshot) {
+func (m *machine) checkUnchanged(before machineSnapshot) {
 	m.t.Helper()
 	after := m.takeSnapshot()
 	for line := range after {
 		if !before[line] {
 			m.t.Errorf("added: %s", line)
 			if id, image := strings.CutPrefix(line, "images: "); image {
-				m.t.Log(m.runChecked(exec.Command("docker", "--host", m.engine, "image", "inspect", "--format", "{{json .}}", id)))
+				m.t.Log(m.mustRun(exec.Command("docker", "--host", m.engine, "image", "inspect", "--format", "{{json .}}", id)))
 			}
 		}
 	}

@@ -62,7 +62,7 @@ func (in *Installer) chooseFoundation() error {
 		return fmt.Errorf("the installation in %s uses --foundation %s, not %s: uninstall it first, or choose another --dir", in.Dir, text, in.Foundation)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
-	case in.Foundation == "" && !fsutil.Exists(in.layout().PortsFile()): // with only a ports file, it is an older process foundation
+	case in.Foundation == "" && !fsutil.Exists(in.layout().PortsFile()): // older installers wrote a ports file but no foundation file, and used processes
 		images, err := carried.ReadIndex(in.carriedDirectory())
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func (in *Installer) chooseFoundation() error {
 	return nil
 }
 
-func (in *Installer) detectAddress() {
+func (in *Installer) setDefaultAddress() {
 	if in.Address != "" {
 		return
 	}
@@ -109,7 +109,7 @@ func (in *Installer) loadInstallation() (err error) {
 	if err := errors.Join(in.loadSavedOptions(), in.chooseFoundation()); err != nil {
 		return err
 	}
-	in.detectAddress()
+	in.setDefaultAddress()
 	if in.ports, err = ports.Read(in.layout()); err != nil {
 		return err
 	}
@@ -117,6 +117,6 @@ func (in *Installer) loadInstallation() (err error) {
 	if err != nil {
 		return err
 	}
-	in.useKeys(k)
+	in.initFoundationConfig(k)
 	return nil
 }

@@ -49,7 +49,7 @@ func (in *Installer) Preflight(ctx context.Context) ([]Check, error) {
 	if err := errors.Join(in.applyDefaults(), in.chooseFoundation()); err != nil {
 		return nil, err
 	}
-	in.detectAddress()
+	in.setDefaultAddress()
 	var checks []Check
 	for _, c := range preflight.Run(ctx, in.preflightTarget()) {
 		checks = append(checks, Check{Name: c.Name, Level: Level(c.Level), Message: c.Message, Fix: c.Fix})
@@ -65,9 +65,10 @@ func (in *Installer) preflightTarget() preflight.Target {
 	}
 }
 
-// runPreflight is the preflight phase. It runs the checks, then records the ports and the foundation.
+// runPreflight is the first installation phase. It checks the machine, then saves the chosen ports and kind
+// of foundation.
 func (in *Installer) runPreflight(ctx context.Context) (string, error) {
-	if err := in.requireChecks(ctx, in.Out); err != nil {
+	if err := in.requirePreflightSuccess(ctx, in.Out); err != nil {
 		return "", err
 	}
 	if err := in.recordPortsAndFoundation(); err != nil {
@@ -76,8 +77,8 @@ func (in *Installer) runPreflight(ctx context.Context) (string, error) {
 	return fmt.Sprintf("node %s at %s, ports from %d", in.Node, in.Address, in.ports.Registry), nil
 }
 
-// requireChecks runs the preflight checks, prints the warnings, and returns all failures as one error.
-func (in *Installer) requireChecks(ctx context.Context, warnings io.Writer) error {
+// requirePreflightSuccess runs the preflight checks, prints the warnings, and returns all failures as one error.
+func (in *Installer) requirePreflightSuccess(ctx context.Context, warnings io.Writer) error {
 	checks, err := in.Preflight(ctx)
 	if err != nil {
 		return err
@@ -95,21 +96,22 @@ func (in *Installer) requireChecks(ctx context.Context, warnings io.Writer) erro
 	return errors.Join(problems...)
 }
 
-// checkBeforeFirstRun runs the checks before anything is written, so that a rejected installation leaves no
-// files.
-func (in *Installer) checkBeforeFirstRun(ctx context.Context) error {
+// preflightNewInstallation runs the preflight checks before anything is written, so that a rejected
+// installation leaves no files.
+func (in *Installer) preflightNewInstallation(ctx context.Context) error {
 	if fsutil.Exists(in.layout().JournalFile()) {
 		return nil
 	}
-	if err := in.requireChecks(ctx, io.Discard); err != nil {
+	if err := in.requirePreflightSuccess(ctx, io.Discard); err != nil {
 		return fmt.Errorf("preflight failed, nothing was changed: %w", err)
 	}
 	return nil
 }
 
-// recordPortsAndFoundation determines the address and ports, and writes the ports and foundation files.
+// recordPortsAndFoundation chooses the address and ports, and saves the ports and the kind of foundation
+// (processes or containers) in the installation directory.
 func (in *Installer) recordPortsAndFoundation() (err error) {
-	in.detectAddress()
+	in.setDefaultAddress()
 	isTaken := func(port *int) bool { return *port != 0 && !ports.IsFree(in.Address, *port) }
 	if recorded, err := ports.Read(in.layout()); err == nil && !in.layout().PortsAreFinal() && slices.ContainsFunc(recorded.All(), isTaken) {
 		if err := os.Remove(in.layout().PortsFile()); err != nil {

@@ -29,7 +29,10 @@ func installationWithBusyPort(t *testing.T) (in *Installer, port int) {
 	}
 	in = &Installer{Dir: t.TempDir(), Mesh: "gen", Node: "g1", Address: "127.0.0.1", Engine: "unix:///nonexistent.sock"}
 	config := host.Config{Mesh: "gen", Node: "g1", DeclarationKey: make([]byte, 32)}
-	if err := errors.Join(fsutil.WriteJSON(in.layout().PortsFile(), ports.Set{Registry: port}), host.SaveConfig(in.layout().Host().ConfigFile(), config)); err != nil {
+	if err := errors.Join(
+		fsutil.WriteJSON(in.layout().PortsFile(), ports.Set{Registry: port}),
+		host.SaveConfig(in.layout().Host().ConfigFile(), config),
+	); err != nil {
 		t.Fatal(err)
 	}
 	return in, port
@@ -38,7 +41,7 @@ func installationWithBusyPort(t *testing.T) (in *Installer, port int) {
 func TestCheckPortsNamesConflictingProcess(t *testing.T) {
 	t.Parallel()
 	in, port := installationWithBusyPort(t)
-	checks := checksNamed(t, in, "ports")
+	checks := preflightChecksNamed(t, in, "ports")
 	want := "(process " + strconv.Itoa(os.Getpid()) + ")"
 	if len(checks) != 1 || checks[0].Level != Fail || !strings.Contains(checks[0].Message, strconv.Itoa(port)) || !strings.Contains(checks[0].Message, want) {
 		t.Errorf("checks = %+v, want port %d in use by %s", checks, port, want)
@@ -52,7 +55,7 @@ func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	if err := os.Remove(in.layout().Host().ConfigFile()); err != nil {
 		t.Fatal(err)
 	}
-	if checks := checksNamed(t, in, "ports"); len(checks) != 1 || checks[0].Level != OK {
+	if checks := preflightChecksNamed(t, in, "ports"); len(checks) != 1 || checks[0].Level != OK {
 		t.Errorf("checks = %+v, want one ok", checks)
 	}
 	if err := in.recordPortsAndFoundation(); err != nil || in.ports.Registry == port || in.ports.Registry == 0 {
@@ -60,7 +63,8 @@ func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	}
 }
 
-// Some of these addresses can be bound, although they do not belong to the machine.
+// The invalid options include IP addresses that a socket can bind to although they do not belong to the
+// machine.
 func TestPreflightRejectsInvalidOptions(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
@@ -85,7 +89,8 @@ func TestPreflightRejectsInvalidOptions(t *testing.T) {
 		}
 		failing, _, _ := strings.Cut(name, " ")
 		for _, check := range checks {
-			if slices.Contains([]string{"address", "node", "source"}, check.Name) && (check.Level == Fail) != (check.Name == failing) || check.Name == failing && check.Level != Fail {
+			if slices.Contains([]string{"address", "node", "source"}, check.Name) && (check.Level == Fail) != (check.Name == failing) ||
+				check.Name == failing && check.Level != Fail {
 				t.Errorf("%q: unexpected level in check %+v", name, check)
 			}
 		}
@@ -114,8 +119,8 @@ func TestPreflightChangesNothing(t *testing.T) {
 	}
 }
 
-// checksNamed runs the preflight checks and returns those with the given name.
-func checksNamed(t *testing.T, in *Installer, name string) []Check {
+// preflightChecksNamed runs the preflight checks and returns those with the given name.
+func preflightChecksNamed(t *testing.T, in *Installer, name string) []Check {
 	t.Helper()
 	checks, err := in.Preflight(t.Context())
 	if err != nil {

@@ -88,7 +88,8 @@ func TestRenewPreservesKeys(t *testing.T) {
 	if err != nil || pki.Fingerprint(authority) != pki.Fingerprint(ca.Cert) || !authority.NotAfter.After(ca.Cert.NotAfter) {
 		t.Errorf("CA expires %s, %v; want it renewed with the same key", authority.NotAfter, err)
 	}
-	// If an earlier run was interrupted before it updated the server, the next run does so.
+	// Simulate a renewal that was interrupted before the broker received its new certificate. The next
+	// renewal must install it.
 	write("broker/server.crt", []byte("old certificate"))
 	if err := genesis.Renew(t.Context(), dir, time.Now().Add(19*year), t.Output()); err != nil {
 		t.Fatal(err)

@@ -26,7 +26,8 @@ type Restorer struct {
 	Installer // Mesh, Node and the default Address come from the backup
 	File      string
 	Key       archive.Key
-	// Plugins is needed only if the backup lacks the migrations of a controller plugin.
+	// Plugins configures how the data of controller plugins is restored. It is needed only if the backup
+	// lacks a plugin's database migrations.
 	Plugins reconcile.PluginOptions
 
 	backup       archive.Summary
@@ -57,10 +58,10 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	if r.Address == "" && ports.IsLocalAddress(r.backup.Address) {
 		r.Address = r.backup.Address
 	}
-	if err := r.checkBeforeFirstRun(ctx); err != nil {
+	if err := r.preflightNewInstallation(ctx); err != nil {
 		return err
 	}
-	unlock, err := r.startRun(ctx)
+	unlock, err := r.prepareAndLockDirectory(ctx)
 	if err != nil {
 		return err
 	}
@@ -70,8 +71,8 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	}
 	defer r.servers.StopBootstrapRegistry()
 	if err = journal.Run(ctx, r.layout(), r.Out, r.phases()); err == nil {
-		r.printReport()
-		if err := r.reportMissing(ctx); err != nil {
+		r.printRestoreSummary()
+		if err := r.printMissingArtifacts(ctx); err != nil {
 			fmt.Fprintf(r.Out, "warning: could not check for missing images (run mesh doctor): %v\n", err)
 		}
 	}
@@ -95,7 +96,7 @@ func (r *Restorer) phases() []journal.Phase {
 		{Name: "hand-over", Run: r.resumeControlPlane},
 		{Name: "watch", Run: r.awaitCatalogue},
 		{Name: "builder", Run: r.awaitBuilder},
-		{Name: "proof", Run: r.verifyAfterReport},
+		{Name: "proof", Run: r.verifyImagesAfterHostReport},
 	}
 }
 
@@ -124,7 +125,8 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	if err := files.ReadJSON(r.layout().RestoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
 		return nil
 	}
-	// A journal alone is allowed: that run was interrupted before it wrote the restore state.
+	// Reject a directory that holds another installation. A journal file alone is allowed: it is left by a
+	// restore that was interrupted before it wrote restore.json.
 	for _, name := range append([]string{"genesis/restore.json", "genesis/ports.json", "genesis/keys", "programs"}, layout.DataPaths...) {
 		if fsutil.Exists(r.layout().Path(name)) {
 			return fmt.Errorf("restore: %s is not empty: it contains %s from another installation; "+
@@ -141,7 +143,8 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	return nil
 }
 
-// resolveMigrations applies the plugin options, and checks that every migration of the backup is available.
+// resolveMigrations applies r.Plugins, and checks that every database migration that the backup needs is
+// available.
 func (r *Restorer) resolveMigrations() (err error) {
 	if len(r.Plugins.Migrations) > 0 && len(r.backup.Checksums) == 0 {
 		fmt.Fprintln(r.Out, "      warning: this backup has no checksums, so the restored controller verifies the migration files when it starts.\n"+
@@ -194,7 +197,8 @@ func (r *Restorer) withBackupFile(fn func(*os.File) error) error {
 	return fn(file)
 }
 
-// withArchive calls fn with an archive reader positioned after the summary.
+// withArchive calls fn with a reader of the backup archive, positioned after the summary at the start of the
+// archive.
 func (r *Restorer) withArchive(fn func(*archive.Reader) error) error {
 	return r.withBackupFile(func(file *os.File) error {
 		entries, err := archive.Open(file, r.Key)

@@ -26,7 +26,7 @@ import (
 )
 
 func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
-	if err := writeInstallation(r.layout(), r.installation); err != nil {
+	if err := restoreInstallationFiles(r.layout(), r.installation); err != nil {
 		return "", err
 	}
 	if _, err := r.installKeysAndPrograms(ctx); err != nil {
@@ -54,17 +54,18 @@ func (r *Restorer) loadDatabase(ctx context.Context) (string, error) {
 	}
 	err := r.withArchive(func(entries *archive.Reader) error {
 		return reconcile.LoadBackup(ctx, databases, r.backup, func(ctx context.Context, tx pgx.Tx) error {
-			if err := r.loadRows(ctx, tx, entries); err != nil {
+			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err
 			}
-			return catalogue.RewriteRepositoryURLs(ctx, tx, r.oldGitURL()+"/", r.gitURL()+"/")
+			return catalogue.RewriteRepositoryURLs(ctx, tx, r.gitURLAtBackupTime()+"/", r.gitURL()+"/")
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
 }
 
-// loadRows loads the backup's rows, and lists the tables of discarded plugins.
-func (r *Restorer) loadRows(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
+// restoreDatabaseRows loads the backup's rows into the database. It skips the tables of the plugins in
+// r.Plugins.Discard, and prints their names.
+func (r *Restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
 	if len(r.Plugins.Discard) == 0 {
 		return backup.Load(ctx, tx, entries)
 	}
@@ -75,7 +76,7 @@ func (r *Restorer) loadRows(ctx context.Context, tx pgx.Tx, entries *archive.Rea
 	return err
 }
 
-func (r *Restorer) oldGitURL() string {
+func (r *Restorer) gitURLAtBackupTime() string {
 	return "http://" + net.JoinHostPort(r.backup.Address, strconv.Itoa(r.ports.Git))
 }
 
@@ -88,8 +89,10 @@ func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer client.Close()
-	defer os.Remove(r.spoolFile())
-	err = r.withArchive(func(entries *archive.Reader) error { return backup.Artifacts(ctx, entries, client, r.spoolBlob) })
+	defer os.Remove(r.blobTempPath())
+	err = r.withArchive(func(entries *archive.Reader) error {
+		return backup.Artifacts(ctx, entries, client, r.spoolBlobToTempFile)
+	})
 	if err != nil {
 		return "", err
 	}
@@ -97,7 +100,8 @@ func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
 		if !release.Current {
 			continue
 		}
-		// Other modules' FROM instructions find the image by this tag.
+		// Tag the manifest as the module's newest. Dockerfiles that use this module as a base image resolve
+		// it through that tag.
 		if err := client.SetNewest(ctx, release.Module, release.Digest); err != nil {
 			return "", err
 		}
@@ -116,11 +120,11 @@ func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
 	return strings.Join(names, ", "), nil
 }
 
-func (r *Restorer) spoolFile() string { return filepath.Join(r.layout().TempDir(), "blob") }
+func (r *Restorer) blobTempPath() string { return filepath.Join(r.layout().TempDir(), "blob") }
 
-// spoolBlob writes content to a temporary file, because an upload may have to read it twice.
-func (r *Restorer) spoolBlob(content io.Reader) (func() (io.ReadCloser, error), error) {
-	name := r.spoolFile()
+// spoolBlobToTempFile writes content to a temporary file, because an upload may have to read it twice.
+func (r *Restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser, error), error) {
+	name := r.blobTempPath()
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -132,7 +136,7 @@ func (r *Restorer) spoolBlob(content io.Reader) (func() (io.ReadCloser, error), 
 // resumeControlPlane starts the new epoch and applies the control plane's declaration.
 func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 	if !r.layout().HandedOver() {
-		input, err := r.resumeInput(ctx)
+		input, err := r.buildControllerResumeInput(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -144,10 +148,10 @@ func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	return r.handOver(ctx)
+	return r.handOverToController(ctx)
 }
 
-func (r *Restorer) resumeInput(ctx context.Context) (reconcile.ResumeInput, error) {
+func (r *Restorer) buildControllerResumeInput(ctx context.Context) (reconcile.ResumeInput, error) {
 	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address}
 	var err error
 	if input.Config, err = r.controllerConfig(); err != nil {
@@ -176,9 +180,9 @@ func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
 	return controlplane.AwaitBuilderConnected(ctx, client, r.Node)
 }
 
-// verifyAfterReport waits for the host's report and then verifies the running images. A backup does not
+// verifyImagesAfterHostReport waits for the host's report and then verifies the running images. A backup does not
 // record which resources are running.
-func (r *Restorer) verifyAfterReport(ctx context.Context) (string, error) {
+func (r *Restorer) verifyImagesAfterHostReport(ctx context.Context) (string, error) {
 	client := r.apiClient()
 	defer client.Close()
 	waitCtx, cancel := context.WithTimeout(ctx, controlplane.Timeout)

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-// printReport lists the restored data and the steps that remain for the operator.
-func (r *Restorer) printReport() {
+// printRestoreSummary lists the restored data and the steps that remain for the operator.
+func (r *Restorer) printRestoreSummary() {
 	printf := func(format string, arguments ...any) { fmt.Fprintf(r.Out, format+"\n", arguments...) }
 	printf("\nmesh %s is running at %s, restored to %s", r.Mesh, r.controllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
 	printf("restored  database, keys, identity of %s; %s", r.Node, strings.Join(moduleNames(r.backup.Held), ", "))
@@ -27,7 +27,7 @@ func (r *Restorer) printReport() {
 	}
 	served := map[string]bool{}
 	for _, m := range slices.Concat(r.backup.Rebuilt, r.backup.Included) {
-		if rest, ok := strings.CutPrefix(m.Repository, r.oldGitURL()+"/"); ok && rest != "mesh.git" {
+		if rest, ok := strings.CutPrefix(m.Repository, r.gitURLAtBackupTime()+"/"); ok && rest != "mesh.git" {
 			served[rest] = true
 		}
 	}
@@ -48,11 +48,12 @@ func (r *Restorer) printReport() {
 	printf("data      module data on %s is not part of a mesh backup", r.Node)
 }
 
-// reportMissing lists the mapped images and pinned releases that were not restored.
-func (r *Restorer) reportMissing(ctx context.Context) error {
+// printMissingArtifacts prints the imported images and pinned manifests that the mesh had before the backup
+// but that were not restored.
+func (r *Restorer) printMissingArtifacts(ctx context.Context) error {
 	client := r.apiClient()
 	defer client.Close()
-	if len(r.backup.Mappings) > 0 { // an older controller has neither this list nor the method
+	if len(r.backup.Mappings) > 0 { // an older controller backs up no image mappings, and lacks the ImageMappings API
 		now, err := api.ImageMappings.Do(ctx, client, api.None{})
 		if err != nil {
 			return err

@@ -24,7 +24,7 @@ import (
 type shell struct {
 	t         *testing.T
 	work, bin string
-	docPaths  *strings.Replacer // rewrites the paths in documented commands
+	docPaths  *strings.Replacer // replaces the example paths in commands from the docs with the test's paths
 }
 
 func newShell(t *testing.T, engine, base string) *shell {
@@ -40,7 +40,9 @@ func newShell(t *testing.T, engine, base string) *shell {
 			t.Fatal(err)
 		}
 	}
-	script := fmt.Sprintf("#!/bin/sh\nverb=$1; shift\ncase $verb in install|restore) set -- \"$@\" --engine %s --source %s --programs %s --carried %s;; esac\nexec %s/mesh-genesis $verb \"$@\"\n",
+	script := fmt.Sprintf("#!/bin/sh\nverb=$1; shift\n"+
+		"case $verb in install|restore) set -- \"$@\" --engine %s --source %s --programs %s --carried %s;; esac\n"+
+		"exec %s/mesh-genesis $verb \"$@\"\n",
 		engine, checkoutWithPlugin(t, checkout), programs, filepath.Join(checkout, ".cache", "carried"), programs)
 	if err := os.WriteFile(filepath.Join(s.bin, "mesh-genesis"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
@@ -48,8 +50,8 @@ func newShell(t *testing.T, engine, base string) *shell {
 	return s
 }
 
-// checkoutWithPlugin returns a copy of the checkout whose controller has the example plugin. The installer that the
-// test runs is built without it.
+// checkoutWithPlugin returns a copy of the Mesh checkout in which the controller includes the example plugin.
+// The installer under test is built without that plugin.
 func checkoutWithPlugin(t *testing.T, checkout string) string {
 	t.Helper()
 	const script = `set -eo pipefail
@@ -67,8 +69,8 @@ git init -q && git -c user.name=you -c user.email=you@localhost commit -q --allo
 	return cmd.Dir
 }
 
-func (s *shell) command(ctx context.Context, text string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "bash", "-c", "set -e\n"+text)
+func (s *shell) command(ctx context.Context, script string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "bash", "-c", "set -e\n"+script)
 	cmd.Dir = s.work
 	cmd.Env = append(os.Environ(), "PATH="+s.bin+":"+os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null",
 		"GIT_AUTHOR_NAME=you", "GIT_AUTHOR_EMAIL=you@localhost", "GIT_COMMITTER_NAME=you", "GIT_COMMITTER_EMAIL=you@localhost")
@@ -76,25 +78,25 @@ func (s *shell) command(ctx context.Context, text string) *exec.Cmd {
 }
 
 // tryRun runs a script and returns its combined output.
-func (s *shell) tryRun(text string) (string, error) {
-	out, err := s.command(s.t.Context(), text).CombinedOutput()
+func (s *shell) tryRun(script string) (string, error) {
+	out, err := s.command(s.t.Context(), script).CombinedOutput()
 	return string(out), err
 }
 
-func (s *shell) run(text string) string {
+func (s *shell) run(script string) string {
 	s.t.Helper()
-	out, err := s.tryRun(text)
+	out, err := s.tryRun(script)
 	if err != nil {
-		s.t.Fatalf("%s\n%v\n%s", text, err, out)
+		s.t.Fatalf("%s\n%v\n%s", script, err, out)
 	}
 	return out
 }
 
-// documentedCommand returns the page's code block from the line that starts with first, with the test's
-// paths.
-func (s *shell) documentedCommand(page, first string) string {
+// commandFromDocs returns a code block of a documentation page, starting at the line that begins with
+// linePrefix. Example paths are replaced with the test's paths.
+func (s *shell) commandFromDocs(page, linePrefix string) string {
 	s.t.Helper()
-	typed, err := testenv.CodeBlockFrom(page, first)
+	typed, err := testenv.CodeBlockFrom(page, linePrefix)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -172,9 +174,9 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 	if out, err := s.tryRun(useMesh(first) + "mesh backup -o none"); err == nil || !strings.Contains(out, "mesh backup key") {
 		t.Errorf("backup without a key: err = %v, output %q; want a hint to run mesh backup key", err, out)
 	}
-	s.run(useMesh(first) + s.documentedCommand(backupPage, "(umask"))
-	s.run(useMesh(first) + s.documentedCommand(backupPage, "mesh backup -o"))
-	s.run(s.documentedCommand(backupPage, "mesh backup verify"))
+	s.run(useMesh(first) + s.commandFromDocs(backupPage, "(umask"))
+	s.run(useMesh(first) + s.commandFromDocs(backupPage, "mesh backup -o"))
+	s.run(s.commandFromDocs(backupPage, "mesh backup verify"))
 	s.runScheduledBackups(useMesh(first))
 	exportBefore := s.run(useMesh(first) + "mesh export")
 	// Give the second node a generation that is newer than the backup.
@@ -189,13 +191,13 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 
 	s.checkInvalidRestores(second)
 	s.killRestoreInEachPhase(second)
-	output := s.run(s.documentedCommand(backupPage, "mesh-genesis restore"))
+	output := s.run(s.commandFromDocs(backupPage, "mesh-genesis restore"))
 	for _, want := range []string{"rebuild   ", "notes", "repository notes.git was hosted on the old machine", "ok    controller"} {
 		if !strings.Contains(output, want) {
 			t.Errorf("restore output does not contain %q:\n%s", want, output)
 		}
 	}
-	if again := s.run(s.documentedCommand(backupPage, "mesh-genesis restore")); !strings.Contains(again, "skipped: already restored") {
+	if again := s.run(s.commandFromDocs(backupPage, "mesh-genesis restore")); !strings.Contains(again, "skipped: already restored") {
 		t.Errorf("a repeated restore did not skip the completed phases:\n%s", again)
 	}
 
@@ -204,7 +206,7 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 		return strings.Contains(s.run(useMesh(second)+"mesh call plugins/acme/widgets/count tenantId=a"), `"widgets": 3`)
 	})
 	s.run(useMesh(second) + serve)
-	s.run(s.documentedCommand(backupPage, "export MESH_CONTEXT"))
+	s.run(s.commandFromDocs(backupPage, "export MESH_CONTEXT"))
 	if exportAfter := s.run(useMesh(second) + "mesh export"); exportAfter != exportBefore {
 		t.Errorf("export after restore:\n%s\nwant:\n%s", exportAfter, exportBefore)
 	}
@@ -225,16 +227,18 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 }
 
 // runScheduledBackups runs the documented cron and systemd commands.
-func (s *shell) runScheduledBackups(useMesh string) {
+func (s *shell) runScheduledBackups(setupScript string) {
 	s.t.Helper()
-	replacer := strings.NewReplacer(s.docPaths.Replace("/srv/mesh/operator.json"), "$MESH_CONTEXT", "/mnt/backups", ".", "/usr/local/bin/", "", `\%`, "%", "$$", "$", "%%", "%")
-	_, cron, _ := strings.Cut(s.documentedCommand(backupPage, "17 3 * * *"), " root ")
-	s.run(useMesh + replacer.Replace(cron))
-	_, unit, _ := strings.Cut(s.documentedCommand(backupPage, "[Service]"), "ExecStart=")
-	s.run(useMesh + "rm mesh-*.backup\n" + replacer.Replace(unit) + "\nls mesh-*.backup")
+	replacer := strings.NewReplacer(s.docPaths.Replace("/srv/mesh/operator.json"), "$MESH_CONTEXT",
+		"/mnt/backups", ".", "/usr/local/bin/", "", `\%`, "%", "$$", "$", "%%", "%")
+	_, cron, _ := strings.Cut(s.commandFromDocs(backupPage, "17 3 * * *"), " root ")
+	s.run(setupScript + replacer.Replace(cron))
+	_, unit, _ := strings.Cut(s.commandFromDocs(backupPage, "[Service]"), "ExecStart=")
+	s.run(setupScript + "rm mesh-*.backup\n" + replacer.Replace(unit) + "\nls mesh-*.backup")
 }
 
-// checkInvalidRestores checks that each invalid restore is explained and changes nothing.
+// checkInvalidRestores checks that each invalid restore attempt fails with a helpful message and changes
+// nothing.
 func (s *shell) checkInvalidRestores(dir string) {
 	s.t.Helper()
 	file, err := os.ReadFile(filepath.Join(s.work, "mesh.backup"))
@@ -276,7 +280,7 @@ func (s *shell) checkInvalidRestores(dir string) {
 // killRestoreInEachPhase kills a restore at a random point in each phase.
 func (s *shell) killRestoreInEachPhase(dir string) {
 	s.t.Helper()
-	restore := s.documentedCommand(backupPage, "mesh-genesis restore")
+	restore := s.commandFromDocs(backupPage, "mesh-genesis restore")
 	before, random := "backup", testenv.Rand(s.t)
 	for _, phase := range genesis.RestorePhases() {
 		output := filepath.Join(s.work, "output")
@@ -299,8 +303,8 @@ func (s *shell) killRestoreInEachPhase(dir string) {
 			case <-time.After(time.Millisecond):
 			}
 		}
-		time.Sleep(time.Duration(random.IntN(500)) * time.Millisecond) // pick a random point
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)            // the whole group, as when a terminal closes
+		time.Sleep(time.Duration(random.IntN(500)) * time.Millisecond) // kill at a random point in the phase
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)            // the whole process group, as when a terminal closes
 		<-exited
 		before = phase
 	}

@@ -32,7 +32,7 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 		}
 	}
 	for _, name := range []string{"http-proxy", "npm-registry", "python-index"} {
-		settings[name] = in.urlForSetting(module, name, settings[name])
+		settings[name] = in.omitURLWithCredentials(module, name, settings[name])
 	}
 	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
 	maps.Copy(settings, in.machineSettings()[module])
@@ -46,18 +46,19 @@ func (in *Installer) machineSettings() map[string]map[string]string {
 		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.servers.BrokerAddress()},
 		"catalogue":  {"serve-port": strconv.Itoa(in.ports.Git), "metrics-port": strconv.Itoa(in.ports.Metrics)},
 		controlplane.BuilderModule: {
-			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxy(in.adoptedGoProxy),
+			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxy(in.builderGoProxy),
 			"metrics-port": strconv.Itoa(in.ports.Builder),
 		},
 	}
 }
 
-// urlCredentials matches user information in a URL or a GOPROXY list. A user name alone is often a token.
+// urlCredentials matches the user:password@ part of a URL, also in a GOPROXY list. It matches a user name
+// without a password too, because that is often a token.
 var urlCredentials = regexp.MustCompile(`(^|://|[,|])[^/]*@`)
 
-// urlForSetting returns the machine's URL for a setting. If it contains credentials, urlForSetting prints how
-// to set it and returns "", because settings are not secret.
-func (in *Installer) urlForSetting(module, setting, url string) string {
+// omitURLWithCredentials returns url for use as a module setting. Settings are not secret, so if url contains
+// credentials, it returns "" and prints how the operator can set the value.
+func (in *Installer) omitURLWithCredentials(module, setting, url string) string {
 	if !urlCredentials.MatchString(url) {
 		return url
 	}
@@ -67,11 +68,11 @@ func (in *Installer) urlForSetting(module, setting, url string) string {
 	return ""
 }
 
-// goProxy returns the GOPROXY value for builds, or "" for Go's default. Carried Go modules, which the
-// catalogue serves next to its repositories, take precedence over upstream.
-func (in *Installer) goProxy(upstream string) string {
+// goProxy returns the GOPROXY value for builds, or "" for Go's default. If Go modules were shipped with the
+// installer, the catalogue serves them and takes precedence over externalProxy.
+func (in *Installer) goProxy(externalProxy string) string {
 	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
-		return upstream
+		return externalProxy
 	}
-	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(upstream, environment.DefaultGoProxy)
+	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
 }

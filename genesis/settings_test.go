@@ -34,7 +34,7 @@ func TestURLsWithCredentialsAreNotAdopted(t *testing.T) {
 	var out strings.Builder
 	in := &Installer{Node: "n1", Out: &out}
 	got := in.initialSettings(t.Context(), controlplane.BuilderModule)
-	got["go-proxy"] = in.urlForSetting(controlplane.BuilderModule, "go-proxy", "https://a.test/go,https://user:hidden@b.test")
+	got["go-proxy"] = in.omitURLWithCredentials(controlplane.BuilderModule, "go-proxy", "https://a.test/go,https://user:hidden@b.test")
 	for _, name := range []string{"http-proxy", "python-index", "go-proxy"} {
 		if got[name] != "" || !strings.Contains(out.String(), "mesh assign builder --node n1 --set "+name+"=URL") {
 			t.Errorf("%s = %q, output = %q; want no value and the command", name, got[name], out.String())

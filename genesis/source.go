@@ -44,8 +44,8 @@ func (in *Installer) gitURL() string { return fmt.Sprintf("http://%s:%d", in.Add
 
 func (in *Installer) sourceURL() string { return in.gitURL() + "/mesh.git" }
 
-// initBuild builds and publishes Mesh's own modules, unless the mesh is already running.
-func (in *Installer) initBuild(ctx context.Context) (string, error) {
+// buildInitialModules builds and publishes Mesh's own modules, unless the mesh is already running.
+func (in *Installer) buildInitialModules(ctx context.Context) (string, error) {
 	if in.layout().HandedOver() {
 		return "skipped: the mesh now builds its own modules", nil
 	}

@@ -39,7 +39,8 @@ func TestStatusShowsRestorePhases(t *testing.T) {
 	}
 }
 
-// Install would otherwise create a new mesh from the restored keys and a partly loaded database.
+// If Install accepted an unfinished restore, it would create a new mesh from the restored keys and a partly
+// loaded database.
 func TestInstallRejectsUnfinishedRestore(t *testing.T) {
 	t.Parallel()
 	in := interruptedRestore(t, "database")

@@ -28,7 +28,7 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	)
 }
 
-// ImportImages is [Installer.Upgrade] without the source.
+// ImportImages is like [Installer.Upgrade], but does not import Mesh's source code.
 func (in *Installer) ImportImages(ctx context.Context) error {
 	return in.rerunPhases(ctx,
 		journal.Phase{Name: "carry", Run: in.importCarried},
@@ -36,8 +36,8 @@ func (in *Installer) ImportImages(ctx context.Context) error {
 	)
 }
 
-// rerunPhases repeats phases in a running mesh. They stay out of the journal, which describes the
-// installation.
+// rerunPhases runs the given installation phases again in a running mesh. It does not record them in the
+// journal, which tracks only the progress of the installation.
 func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) error {
 	if err := in.resolveDir(); err != nil {
 		return err
@@ -45,7 +45,7 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 	if !in.layout().HandedOver() {
 		return fmt.Errorf("no mesh is installed in %s: check --dir, or run mesh-genesis install", in.Dir)
 	}
-	unlock, err := in.startRun(ctx)
+	unlock, err := in.prepareAndLockDirectory(ctx)
 	if err != nil {
 		return err
 	}
@@ -63,14 +63,16 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 	return nil
 }
 
-// checkToolchain reports whether the builders' Go can compile this release, and how to replace it otherwise.
+// checkToolchain returns a message that says whether the builders' Go toolchain is new enough for this Mesh
+// version and, if not, how to upgrade it.
 func (in *Installer) checkToolchain(ctx context.Context) (string, error) {
 	_, client, err := in.activeRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer client.Close()
-	// A builder keeps the first image that a tag resolved to, so the command names the digest.
+	// The suggested upgrade command must name the toolchain image by digest, because a builder keeps using
+	// the first image that a tag resolved to.
 	image := in.toolchains["go"]
 	if image == "" {
 		return "no Go toolchain was carried; builders need " + runtime.Version(), nil
@@ -79,19 +81,20 @@ func (in *Installer) checkToolchain(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	built, _ := client.Newest(ctx, controlplane.BuilderModule) // an unknown version counts as too old
-	return toolchainAdvice(built.Artifacts["program"].Toolchain, runtime.Version(), in.Node, image+"@"+digest), nil
+	built, _ := client.Newest(ctx, controlplane.BuilderModule) // on error the Go version is unknown, which counts as too old
+	return goUpgradeAdvice(built.Artifacts["program"].Toolchain, runtime.Version(), in.Node, image+"@"+digest), nil
 }
 
-func toolchainAdvice(have, want, node, image string) string {
-	if version.Compare(have, want) >= 0 {
-		return "the mesh compiles with " + have
+func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string {
+	if version.Compare(currentVersion, requiredVersion) >= 0 {
+		return "the mesh compiles with " + currentVersion
 	}
 	return fmt.Sprintf("this release uses %s, and the mesh was built with %s. Before you build, run this for each builder:\n"+
-		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", want, cmp.Or(have, "an unknown version"), node, image)
+		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image)
 }
 
-// InstallationOf returns the directory of the mesh that builds itself from the bare repository, if any.
+// InstallationOf reports whether bare is the path of an installation's repository of Mesh source code, and
+// returns that installation's directory.
 func InstallationOf(bare string) (dir string, ok bool) {
 	bare, err := filepath.Abs(bare)
 	if err != nil {

@@ -18,9 +18,9 @@ import (
 // component identifies a control plane container. The container has the same name as its artifact.
 type component struct{ module, artifact, node string }
 
-// components returns the parts of the control plane that run as containers and as processes. registryNode is
+// controlPlaneComponents returns the parts of the control plane that run as containers and as processes. registryNode is
 // the node of the active registry module, or "" if the registry is a process.
-func (in *Installer) components(registryNode string) (containers []component, processes []string) {
+func (in *Installer) controlPlaneComponents(registryNode string) (containers []component, processes []string) {
 	containers = []component{{"controller", "server", in.Node}, {"catalogue", "server", in.Node}, {controlplane.BuilderModule, "program", in.Node}}
 	if registryNode != "" {
 		containers = append(containers, component{"registry", "server", registryNode})
@@ -33,8 +33,8 @@ func (in *Installer) components(registryNode string) (containers []component, pr
 	return containers, append(processes, "postgres", "broker")
 }
 
-// Verify checks that the control plane installed in dir runs images from the mesh's own registry. It repeats
-// the installer's proof phase, and changes nothing.
+// Verify checks that the control plane installed in dir runs images from the mesh's own registry. The
+// installer runs the same check as its last phase. Verify changes nothing.
 func Verify(ctx context.Context, dir string, out io.Writer) error {
 	in := &Installer{Dir: dir, Out: out}
 	if err := in.resolveDir(); err != nil {
@@ -50,12 +50,12 @@ func Verify(ctx context.Context, dir string, out io.Writer) error {
 	return err
 }
 
-// reportTimeout limits the wait for a node's report. The controller's data about a node that has just started
-// may be stale.
+// reportTimeout limits the wait for a fresh report from a node. Until one arrives, the controller's data
+// about a node that has just started may be stale.
 const reportTimeout = 30 * time.Second
 
-// verifyImages checks that each component's running digest resolves to a manifest in the mesh's registry. A
-// local image ID looks like a digest, but does not resolve.
+// verifyImages checks that the image digest of each running control plane container exists in the mesh's
+// registry. This detects images that exist only locally, whose IDs also look like digests.
 func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()
@@ -64,10 +64,10 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer store.Close()
-	containers, processes := in.components(registryNode)
+	containers, processes := in.controlPlaneComponents(registryNode)
 	waitCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	verified, err := retry.Do(waitCtx, func() ([]string, error) { return resolveImages(ctx, client, store, containers) })
+	verified, err := retry.Do(waitCtx, func() ([]string, error) { return findRunningImagesInRegistry(ctx, client, store, containers) })
 	for _, line := range verified {
 		fmt.Fprintln(in.Out, line)
 	}
@@ -80,11 +80,11 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%d components run images from the mesh's own registry", len(containers)), nil
 }
 
-// resolveImages returns an output line for each running image that is in the registry, and an error for the
-// rest.
-func resolveImages(ctx context.Context, client *apiclient.Client, store *registry.Client, components []component) (verified []string, err error) {
+// findRunningImagesInRegistry looks up each component's running images in the registry. It returns a line to
+// print for each image found, and an error that lists the others.
+func findRunningImagesInRegistry(ctx context.Context, client *apiclient.Client, store *registry.Client, parts []component) (verified []string, err error) {
 	var problems []error
-	for _, c := range components {
+	for _, c := range parts {
 		images, err := runningImages(ctx, client, c)
 		if err != nil {
 			return nil, err

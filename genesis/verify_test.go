@@ -19,17 +19,18 @@ import (
 func TestComponentsIncludesRegistryModule(t *testing.T) {
 	t.Parallel()
 	in := &Installer{Node: "n1"}
-	containers, processes := in.components("")
+	containers, processes := in.controlPlaneComponents("")
 	if len(containers) != 3 || !slices.Equal(processes, []string{"registry", "postgres", "broker"}) {
 		t.Errorf("containers = %v, processes = %v; want three of each, with the registry as a process", containers, processes)
 	}
-	containers, processes = in.components("n2")
+	containers, processes = in.controlPlaneComponents("n2")
 	if !slices.Contains(containers, component{"registry", "server", "n2"}) || !slices.Equal(processes, []string{"postgres", "broker"}) {
 		t.Errorf("containers = %v, processes = %v; want the registry as a container on n2", containers, processes)
 	}
 }
 
-// Verify takes no lock, and a new key would not match the running mesh.
+// Verify must not write, not even to recreate a missing key: it does not lock the installation, and a new key
+// would not match the running mesh.
 func TestVerifyWritesNothing(t *testing.T) {
 	t.Parallel()
 	l := layout.Layout{Dir: t.TempDir()}

@@ -28,7 +28,7 @@ func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL str
 			if repository.URL != sourceURL {
 				continue
 			}
-			if repository.State == "ok" || repository.State == "suspended" { // a restored mesh may have it suspended
+			if repository.State == "ok" || repository.State == "suspended" { // after a restore, the repository may be suspended and so never read
 				return repository, nil
 			}
 			return repository, fmt.Errorf("catalogue has not read repository %s: state %s: %s", repository.URL, repository.State, repository.Message)
@@ -74,7 +74,7 @@ func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) er
 			continue
 		}
 		for _, node := range watched.Nodes {
-			if node.State == "waiting" { // the host reports within seconds of the controller's start
+			if node.State == "waiting" { // no report from the host yet; one arrives within seconds of the controller's start
 				waiting = true
 				continue
 			}

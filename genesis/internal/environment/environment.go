@@ -13,19 +13,22 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 )
 
-// Proxy returns this machine's proxy as a URL. The variables may omit the scheme; the builder may not.
+// Proxy returns the URL of this machine's HTTP proxy. It adds a scheme if the proxy environment variable has
+// none, because the builder requires one.
 func Proxy() string {
-	proxy := firstEnv("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy")
+	proxy := firstNonEmptyEnv("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy")
 	if proxy != "" && !strings.Contains(proxy, "://") {
 		return "http://" + proxy
 	}
 	return proxy
 }
 
-// MountedCertificates is the directory of the machine that the control plane's containers can read.
+// MountedCertificates is this machine's CA certificate directory, which is mounted into the control plane's
+// containers.
 const MountedCertificates = "/etc/ssl/certs"
 
-// CABundle returns SSL_CERT_FILE if the containers can read it, or "" for the modules' default.
+// CABundle returns $SSL_CERT_FILE if it is inside [MountedCertificates], where the control plane's containers
+// can read it. Otherwise it returns "", and they use their default CA bundle.
 func CABundle() string {
 	file, _ := filepath.EvalSymlinks(os.Getenv("SSL_CERT_FILE"))
 	if filepath.Dir(file) != MountedCertificates {
@@ -36,23 +39,24 @@ func CABundle() string {
 
 // PackageMirrors returns the builder's settings for the mirrors that this machine's package managers use.
 func PackageMirrors(ctx context.Context) map[string]string {
-	npm := cmp.Or(firstEnv("npm_config_registry", "NPM_CONFIG_REGISTRY"), toolSetting(ctx, "npm", "config", "get", "registry"))
+	npm := cmp.Or(firstNonEmptyEnv("npm_config_registry", "NPM_CONFIG_REGISTRY"), queryToolConfig(ctx, "npm", "config", "get", "registry"))
 	if strings.TrimSuffix(npm, "/") == "https://registry.npmjs.org" {
 		npm = ""
 	}
 	return map[string]string{
 		"npm-registry": npm,
-		"python-index": cmp.Or(os.Getenv("PIP_INDEX_URL"), toolSetting(ctx, "pip3", "config", "get", "global.index-url")),
-		"go-private":   cmp.Or(os.Getenv("GOPRIVATE"), toolSetting(ctx, "go", "env", "GOPRIVATE")),
+		"python-index": cmp.Or(os.Getenv("PIP_INDEX_URL"), queryToolConfig(ctx, "pip3", "config", "get", "global.index-url")),
+		"go-private":   cmp.Or(os.Getenv("GOPRIVATE"), queryToolConfig(ctx, "go", "env", "GOPRIVATE")),
 	}
 }
 
 // DefaultGoProxy is Go's default for GOPROXY.
 const DefaultGoProxy = "https://proxy.golang.org,direct"
 
-// GoProxy returns this machine's GOPROXY, also one set by go env -w, or "" if it is Go's default.
+// GoProxy returns this machine's GOPROXY, whether set in the environment or by `go env -w`. It returns "" if
+// the value is Go's default.
 func GoProxy(ctx context.Context) string {
-	if proxy := cmp.Or(os.Getenv("GOPROXY"), toolSetting(ctx, "go", "env", "GOPROXY")); proxy != DefaultGoProxy {
+	if proxy := cmp.Or(os.Getenv("GOPROXY"), queryToolConfig(ctx, "go", "env", "GOPROXY")); proxy != DefaultGoProxy {
 		return proxy
 	}
 	return ""
@@ -67,15 +71,16 @@ func SystemCABundle() string {
 	return debian
 }
 
-// NoProxy returns the hosts that this machine reaches without its proxy.
-func NoProxy() string { return firstEnv("NO_PROXY", "no_proxy") }
+// NoProxy returns NO_PROXY: the hostnames that this machine reaches without its HTTP proxy.
+func NoProxy() string { return firstNonEmptyEnv("NO_PROXY", "no_proxy") }
 
-// toolSetting returns what a command prints, or "" if the tool is missing or has no such setting.
-func toolSetting(ctx context.Context, tool string, args ...string) string {
+// queryToolConfig runs a command that prints a configuration value, such as `go env GOPROXY`, and returns the
+// value. It returns "" if the tool is missing or the value is unset.
+func queryToolConfig(ctx context.Context, tool string, args ...string) string {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, tool, args...)
-	cmd.Dir = "/" // away from any project's configuration
+	cmd.Dir = "/" // so that the tool does not read a project's configuration from the working directory
 	cmd.Env = append(os.Environ(), "npm_config_logs_max=0", "npm_config_cache=/dev/null", "npm_config_update_notifier=false")
 	out, err := cmd.Output()
 	if err != nil {
@@ -84,7 +89,7 @@ func toolSetting(ctx context.Context, tool string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func firstEnv(names ...string) string {
+func firstNonEmptyEnv(names ...string) string {
 	for _, name := range names {
 		if value := os.Getenv(name); value != "" {
 			return value

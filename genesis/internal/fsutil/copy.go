@@ -41,8 +41,9 @@ func CopyFile(from, to string) error {
 	return os.WriteFile(to, text, mode)
 }
 
-// CopyChangedFiles atomically copies each file that is missing or different in to. Comparing contents repairs
-// files that came from a damaged or incomplete source.
+// CopyChangedFiles copies the directory from to the directory to, skipping identical files. Each file is
+// written atomically. It compares contents, so a repeated call repairs files that were copied from a damaged
+// or incomplete source.
 func CopyChangedFiles(from, to string) error {
 	return mirrorTree(from, to, func(path, target string, _ fs.DirEntry) error {
 		if same, err := sameContent(path, target); same || err != nil {

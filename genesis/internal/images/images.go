@@ -19,15 +19,16 @@ import (
 // Importer imports images into the registry of one installation.
 type Importer struct {
 	Layout  layout.Layout
-	Offline bool      // also map the images to their public names
+	Offline bool      // also make public names, such as busybox:1.35, resolve to the imported images
 	Out     io.Writer // receives warnings
 }
 
-// Import pushes the images under Mesh's own names, and under their public names for an offline mesh.
-// In a running mesh, the public names and the servers' names keep their meaning.
+// Import uploads each image to the registry under its [carried.Image.LocalName]. For an offline mesh it also
+// adds the image's public name, such as busybox:1.35, as an alias. Existing aliases are never changed, so a
+// running mesh keeps its base, PostgreSQL and broker images.
 func (im Importer) Import(ctx context.Context, client *registry.Client, images []carried.Image, fromBundle bool) error {
 	running := im.Layout.HandedOver()
-	record, err := im.recordImages(images, im.Offline || fromBundle && !running)
+	record, err := im.updateImageRecord(images, im.Offline || fromBundle && !running)
 	if err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 			return err
 		}
 		if im.Offline || record.PublicNames && !running {
-			if _, err := aliasOnce(ctx, client, image.LocalName(), image.Reference); err != nil {
+			if _, err := addAliasIfUnused(ctx, client, image.LocalName(), image.Reference); err != nil {
 				return err
 			}
 		}
@@ -44,22 +45,26 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 	return im.aliasServerImages(ctx, client, record, images)
 }
 
-// imageRecord holds the choices that an upgrade or a restore must not change.
+// imageRecord is the content of [layout.ImageRecordFile]. It records the image aliases chosen at
+// installation, which an upgrade or a restore must not change.
 type imageRecord struct {
-	// PublicNames is set if locally assembled images are also mapped to their public names.
+	// PublicNames is true if public names, such as busybox:1.35, resolve to the images built from this
+	// machine's packages.
 	PublicNames bool `json:"publicNames"`
 	// Servers maps names such as [carried.InstalledPostgres] to the image that the mesh was installed with.
 	Servers map[string]string `json:"servers"`
 }
 
-// legacyServers are the images of installations that predate the record. Those always mapped public names.
+// legacyServers lists the PostgreSQL and broker images of installations created before
+// [layout.ImageRecordFile] existed. Those installations always stored images under their public names.
 var legacyServers = map[string]string{
 	carried.InstalledPostgres: carried.PostgresReference,
 	carried.InstalledBroker:   carried.BrokerReference,
 }
 
-// recordImages reads the record, adds the choices that are still open, and writes it.
-func (im Importer) recordImages(images []carried.Image, offline bool) (imageRecord, error) {
+// updateImageRecord updates [layout.ImageRecordFile] and returns its content. It records an image for each
+// foundation server that has none yet, and sets PublicNames if offline is true.
+func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imageRecord, error) {
 	file := im.Layout.Path(layout.ImageRecordFile)
 	record := imageRecord{Servers: map[string]string{}}
 	switch err := files.ReadJSON(file, &record); {
@@ -77,11 +82,12 @@ func (im Importer) recordImages(images []carried.Image, offline bool) (imageReco
 	return record, fsutil.WriteJSON(file, record)
 }
 
-// aliasServerImages points the image names that Mesh's own modules use at the recorded images. It leaves a
-// name unset rather than point it at another version.
+// aliasServerImages points the image names used by the postgres and broker modules at the images in record.
+// If a recorded image is missing from the registry, it creates no alias, because another server version may
+// be unable to read the existing data.
 func (im Importer) aliasServerImages(ctx context.Context, client *registry.Client, record imageRecord, images []carried.Image) error {
 	for name, recorded := range record.Servers {
-		named, err := aliasOnce(ctx, client, recorded, name)
+		named, err := addAliasIfUnused(ctx, client, recorded, name)
 		if err != nil {
 			return err
 		}
@@ -95,12 +101,13 @@ func (im Importer) aliasServerImages(ctx context.Context, client *registry.Clien
 	return nil
 }
 
-// aliasOnce gives an image a second name, unless the name is taken. It reports whether the name exists now.
-func aliasOnce(ctx context.Context, client *registry.Client, image, name string) (bool, error) {
-	if taken, err := client.IsCarried(ctx, name); taken || err != nil {
+// addAliasIfUnused gives an image a second name in the registry, unless that name is taken. It reports
+// whether the name exists afterwards.
+func addAliasIfUnused(ctx context.Context, client *registry.Client, image, alias string) (bool, error) {
+	if taken, err := client.IsCarried(ctx, alias); taken || err != nil {
 		return taken, err
 	}
-	return client.Alias(ctx, image, name)
+	return client.Alias(ctx, image, alias)
 }
 
 // Toolchains returns the names of the toolchain images, by language.

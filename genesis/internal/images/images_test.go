@@ -63,12 +63,13 @@ func (f *imageFixture) importImage(reference string) string {
 	return digest
 }
 
-func (f *imageFixture) markRunning() {
+func (f *imageFixture) markMeshInstalled() {
 	f.must(errors.Join(fsutil.WriteFile(f.importer.Layout.HandOverFile(), nil, 0o600), fsutil.WriteFile(f.importer.Layout.Host().ConfigFile(), nil, 0o600)))
 }
 
-// wantMapping checks the digest that name resolves to; "" means that it is not mapped.
-func (f *imageFixture) wantMapping(name, digest string) {
+// assertImageResolvesTo checks that an image name resolves to digest in the registry. An empty digest means
+// that the name must not resolve.
+func (f *imageFixture) assertImageResolvesTo(name, digest string) {
 	f.Helper()
 	got := ""
 	mapped, err := f.client.IsCarried(f.Context(), name)
@@ -84,28 +85,28 @@ func TestPublicNamesAreMappedOnlyOffline(t *testing.T) {
 	t.Parallel()
 	online := newImageFixture(t)
 	digest := online.importImage(postgres17)
-	online.wantMapping("local.mesh/postgres:17", digest)
-	online.wantMapping(carried.InstalledPostgres, digest)
-	online.wantMapping(postgres17, "")
+	online.assertImageResolvesTo("local.mesh/postgres:17", digest)
+	online.assertImageResolvesTo(carried.InstalledPostgres, digest)
+	online.assertImageResolvesTo(postgres17, "")
 
 	offline := newImageFixture(t)
 	offline.importer.Offline = true
-	offline.wantMapping(postgres17, offline.importImage(postgres17))
-	offline.wantMapping(carried.PostgresReference, "")
+	offline.assertImageResolvesTo(postgres17, offline.importImage(postgres17))
+	offline.assertImageResolvesTo(carried.PostgresReference, "")
 }
 
 func TestUpgradeKeepsMappingsAndTheServersImage(t *testing.T) {
 	t.Parallel()
 	f := newImageFixture(t)
 	image, before := f.newImage(carried.PostgresReference)
-	_, err := f.client.PushLayout(t.Context(), image.Dir, image.Reference) // as the previous release did
+	_, err := f.client.PushLayout(t.Context(), image.Dir, image.Reference) // older installers uploaded images directly under their public names
 	f.must(err)
-	f.markRunning()
+	f.markMeshInstalled()
 	for _, reference := range []string{postgres17, carried.PostgresReference} {
 		f.importImage(reference)
-		f.wantMapping(carried.PostgresReference, before)
-		f.wantMapping(carried.InstalledPostgres, before)
-		f.wantMapping(postgres17, "")
+		f.assertImageResolvesTo(carried.PostgresReference, before)
+		f.assertImageResolvesTo(carried.InstalledPostgres, before)
+		f.assertImageResolvesTo(postgres17, "")
 	}
 }
 
@@ -117,9 +118,9 @@ func TestRestoreDoesNotChangeTheServersMajorVersion(t *testing.T) {
 	restored.must(errors.Join(err, fsutil.WriteFile(restored.importer.Layout.Path(layout.ImageRecordFile), record, 0o600)))
 
 	restored.importImage(postgres17)
-	restored.wantMapping(carried.InstalledPostgres, "")
+	restored.assertImageResolvesTo(carried.InstalledPostgres, "")
 	if out := restored.out.String(); !strings.Contains(out, "mesh registry import") {
 		t.Errorf("output = %q, want a warning with the remedy", out)
 	}
-	restored.wantMapping(carried.InstalledPostgres, restored.importImage(carried.PostgresReference))
+	restored.assertImageResolvesTo(carried.InstalledPostgres, restored.importImage(carried.PostgresReference))
 }

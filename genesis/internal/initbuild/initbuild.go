@@ -30,17 +30,17 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Build configures the init build.
+// Build configures the installer's initial build of Mesh's own modules.
 type Build struct {
 	Layout     layout.Layout
 	Node       string
 	Engine     string // container engine socket, used if Go is not installed
 	GoImage    string // toolchain image, used if Go is not installed
-	GoProxy    string // GOPROXY inside that image
+	GoProxy    string // GOPROXY for builds that run in GoImage
 	GitAddress string // host and port on which to serve the carried Go modules
 	SourceURL  string // repository URL to record in the manifests
 	Registry   *registry.Client
-	SigningKey ed25519.PrivateKey // signs the provenance
+	SigningKey ed25519.PrivateKey // signs the provenance statement of each build
 	Out        io.Writer
 }
 
@@ -95,7 +95,8 @@ func (b Build) Run(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%d of %d modules built, the rest unchanged", built, total), nil
 }
 
-// buildModule builds a module unless its stored result is current, and records it in the journal.
+// buildModule builds a module, unless an earlier installer run already built the same source. Either way, it
+// records the module in the installation journal.
 func (b Build) buildModule(ctx context.Context, compiler toolchain.Toolchain, module string) (schema.Result, error) {
 	previous, err := b.Layout.ReadResult(module)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -122,7 +123,8 @@ func (b Build) buildModule(ctx context.Context, compiler toolchain.Toolchain, mo
 		return result, fmt.Errorf("build module %s: %s: %s\n%s", module, result.Error.Reason, result.Error.Message, output.Tail([]byte(result.Log)))
 	}
 	if result.Outcome == schema.OutcomeUnchanged {
-		return result, journal.RecordModule(b.Layout, "init build", module, previous.Digest) // an earlier run may have been killed before recording it
+		// An earlier run may have been killed after building the module but before writing the journal entry.
+		return result, journal.RecordModule(b.Layout, "init build", module, previous.Digest)
 	}
 	if err := fsutil.WriteJSON(b.Layout.ResultFile(module), result); err != nil {
 		return result, err

@@ -25,15 +25,16 @@ func (b Build) goToolchain(ctx context.Context) (toolchain.Toolchain, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Name the caches after the node, so that its builder starts with them warm.
+	// Name the build caches after the node, so that the builder module later installed on this node reuses
+	// them.
 	return &toolchain.Container{
 		Language: compile.Go, Engine: e, Registry: b.Registry, Owner: b.Node, Image: b.GoImage,
 		Work: b.Layout.TempDir(), Proxy: b.GoProxy, CABundle: environment.SystemCABundle(),
 	}, nil
 }
 
-// localGoToolchain returns the current user's Go with its caches and module proxy, to reuse the packages that
-// were downloaded and compiled for this program.
+// localGoToolchain returns the current user's Go toolchain with its caches and module proxy, to reuse the
+// packages that were downloaded and compiled when mesh-genesis itself was built.
 func localGoToolchain(ctx context.Context) (toolchain.Host, error) {
 	program, err := toolchain.Find(ctx, compile.Go)
 	if err != nil {

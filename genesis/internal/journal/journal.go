@@ -18,13 +18,14 @@ import (
 // Entry is one line of the journal. It records the start or end of a phase, or a built module.
 type Entry struct {
 	Phase  string    `json:"phase"`
-	Begun  bool      `json:"begun,omitempty"` // marks the start; the phase was interrupted if no end entry follows
+	Begun  bool      `json:"begun,omitempty"` // true in a phase's start entry; the phase was interrupted if no end entry follows
 	At     time.Time `json:"at"`              // start time
 	Millis int64     `json:"millis"`
 	Note   string    `json:"note,omitempty"`
 	Error  string    `json:"error,omitempty"`
 	Made   []string  `json:"made,omitempty"` // directories that the installer created, outermost first
-	// Module and Manifest identify a module that the installer built, rather than the running mesh.
+	// Module and Manifest are the name and manifest digest of a module that the installer built. Later builds
+	// by the mesh's builders are not journaled.
 	Module   string `json:"module,omitempty"`
 	Manifest string `json:"manifest,omitempty"`
 }

@@ -24,9 +24,9 @@ type Set struct {
 	CAPEM, caKeyPEM                []byte
 	Declaration                    ed25519.PrivateKey
 	Registry                       ed25519.PrivateKey
-	InitBuilder                    ed25519.PrivateKey // signs the provenance of init builds
+	InitBuilder                    ed25519.PrivateKey // signs the provenance of the modules that the installer builds
 	Token                          string             // the operator's API token
-	ControllerRole                 string             // database password, like the next two fields
+	ControllerRole                 string             // PostgreSQL password, as are CatalogueRole and Superuser
 	CatalogueRole                  string
 	Superuser                      string
 	BrokerAdmin                    string
@@ -136,7 +136,7 @@ func ReadSigningKey(path string) (ed25519.PrivateKey, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, fmt.Errorf("%s is not PEM", path)
+		return nil, fmt.Errorf("signing key file %s is not PEM", path)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {

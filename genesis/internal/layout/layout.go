@@ -13,14 +13,15 @@ import (
 // Repositories is the directory of bare repositories the catalogue serves and watches.
 const Repositories = "/var/lib/mesh/repositories"
 
-// ImageRecordFile is relative to the installation, and is part of backups.
+// ImageRecordFile records which server images the mesh was installed with. The path is relative to the
+// installation directory, and backups include the file.
 const ImageRecordFile = "genesis/images.json"
 
 // Programs are the binaries copied into the installation.
 var Programs = []string{"mesh-host", "mesh-registry", "mesh-genesis"}
 
-// Paths that the installer creates, in order of removal. The journal marks the directory as an installation,
-// so it is removed after all of them.
+// Paths that the installer creates, in the order in which uninstall removes them. The journal file is not
+// listed: it marks the directory as an installation, so it is removed last.
 var (
 	DisposablePaths = []string{"programs", "addresses.sh", "carried", "genesis/build", "genesis/tmp", "genesis/mark"} // every install recreates these
 	DataPaths       = []string{"broker", "registry", "postgres", "operator.json", "node"}
@@ -40,7 +41,7 @@ func (l Layout) KeyFile(name string) string { return l.Path("genesis", "keys", n
 // JournalFile returns the path of the journal, whose presence marks the directory as an installation.
 func (l Layout) JournalFile() string { return l.Path("genesis", "journal.jsonl") }
 
-// PortsFile returns the path of the recorded ports.
+// PortsFile returns the path of the file that records the installation's TCP ports.
 func (l Layout) PortsFile() string { return l.Path("genesis", "ports.json") }
 
 // ProgramFile returns the path of an installed binary.
@@ -62,20 +63,22 @@ func (l Layout) OperatorFile() string { return l.Path("operator.json") }
 // detaches, so it and its servers are not affected.
 func (l Layout) MarkerFile() string { return l.Path("genesis", "mark") }
 
-// TempDir returns the directory for temporary files. Each run empties it first.
+// TempDir returns the directory for temporary files. The installer empties it at the start of each run.
 func (l Layout) TempDir() string { return l.Path("genesis", "tmp") }
 
 // RestoreStateFile returns the path of a file that exists only if the installation comes from a backup.
 func (l Layout) RestoreStateFile() string { return l.Path("genesis", "restore.json") }
 
-// HandOverFile returns the path of the file that marks the hand-over as complete. Once it exists, the mesh
-// builds and pushes its own modules and the installer no longer does.
+// HandOverFile returns the path of the file that records that the controller has taken over from the
+// installer. Once it exists, the mesh builds and pushes its own modules and the installer no longer does.
 func (l Layout) HandOverFile() string { return l.Path("genesis", "adopted.json") }
 
-// FoundationFile returns the path of the file that records the kind of foundation.
+// FoundationFile returns the path of the file that records whether the foundation runs as processes or as
+// containers.
 func (l Layout) FoundationFile() string { return l.Path("genesis", "foundation") }
 
-// ResultFile returns the path where a module's init build result is stored until the hand-over.
+// ResultFile returns the path of the result of the installer's build of a module. The file holds the result
+// until it can be stored in the controller's database.
 func (l Layout) ResultFile(module string) string {
 	return l.Path("genesis", "results", module+".json")
 }
@@ -88,13 +91,14 @@ func (l Layout) SourceDir() string {
 // Host returns the layout of the host's files.
 func (l Layout) Host() host.Layout { return host.NewLayout(l.NodeRoot()) }
 
-// PortsAreFinal reports whether the host's configuration or the nodes of a restored mesh depend on the
-// recorded ports. Until then, they are chosen again if another program takes one.
+// PortsAreFinal reports whether the ports in [Layout.PortsFile] can no longer change, because the host is
+// configured with them or the nodes of a restored mesh expect them. Until then, the installer chooses new
+// ports if another program binds one.
 func (l Layout) PortsAreFinal() bool {
 	return fsutil.Exists(l.Host().ConfigFile()) || fsutil.Exists(l.RestoreStateFile())
 }
 
-// HandedOver reports whether the hand-over is complete.
+// HandedOver reports whether the controller has taken over the mesh from the installer.
 func (l Layout) HandedOver() bool { return fsutil.Exists(l.HandOverFile()) }
 
 // ReadResult reads the build result in [Layout.ResultFile].

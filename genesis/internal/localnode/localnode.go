@@ -25,8 +25,8 @@ type Host struct {
 	Env    []string // environment of the process; nil inherits the installer's
 }
 
-// Epoch and generation of the foundation-only declaration. The epoch precedes the controller's first, so
-// every declaration from the controller supersedes it.
+// Epoch and generation of the installer's declaration, which runs only the foundation. The epoch is lower
+// than any that the controller uses, so every declaration from the controller supersedes this one.
 const (
 	foundationEpoch      = 0
 	foundationGeneration = 1
@@ -62,7 +62,7 @@ func Report(ctx context.Context, hostLayout host.Layout) (schema.Report, error) 
 	return report, err
 }
 
-// WithProblems appends the resource problems that the host reports to err.
+// WithProblems returns err joined with an error for each resource that the host reports a problem with.
 func (h Host) WithProblems(err error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
@@ -79,7 +79,8 @@ func (h Host) WithProblems(err error) error {
 	return errors.Join(problems...)
 }
 
-// ApplyFoundation numbers, signs and applies the foundation-only declaration.
+// ApplyFoundation sets the epoch and generation of the declaration that runs the foundation, then signs and
+// applies it.
 func (h Host) ApplyFoundation(ctx context.Context, key ed25519.PrivateKey, declaration schema.Declaration) (err error) {
 	declaration.Epoch, declaration.Generation = foundationEpoch, foundationGeneration
 	if declaration.Hash, err = schema.HashDeclaration(declaration); err != nil {
@@ -111,7 +112,8 @@ func (h Host) runProgram(ctx context.Context, program string, args ...string) er
 	}
 	defer os.Remove(out.Name())
 	defer out.Close()
-	// Use a file, because a detached child process would keep a pipe open.
+	// Capture the output in a file. With a pipe, waiting for the command would block for as long as a
+	// detached child process holds the pipe open.
 	command.Stdout, command.Stderr = out, out
 	if err := command.Run(); err != nil {
 		text, _ := os.ReadFile(out.Name())

@@ -44,7 +44,8 @@ func Read(l layout.Layout) (Set, error) {
 	return p, err
 }
 
-// ReadByName returns the recorded ports by service name. It is empty before the first run.
+// ReadByName returns the recorded ports by service name. The map is empty if the installer has not chosen
+// ports yet.
 func ReadByName(l layout.Layout) (map[string]int, error) {
 	recorded := map[string]int{}
 	if err := files.ReadJSON(l.PortsFile(), &recorded); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -53,8 +54,9 @@ func ReadByName(l layout.Layout) (map[string]int, error) {
 	return recorded, nil
 }
 
-// Choose reads the recorded ports and assigns the lowest free port to each unset one; an earlier release
-// may have recorded fewer. A new installation starts from fixed.
+// Choose returns the installation's ports. It starts from the recorded ports, or from fixed in a new
+// installation, and assigns the lowest free port to each unset field. Recorded ports can be incomplete if an
+// older Mesh version wrote them.
 func Choose(l layout.Layout, address string, first int, fixed *Set) (Set, error) {
 	p, err := Read(l)
 	if errors.Is(err, os.ErrNotExist) {

@@ -112,7 +112,10 @@ func (t Target) checkImages() Check {
 		return Check{Level: Fail, Message: err.Error(), Fix: "correct --toolchains"}
 	}
 	if err := carried.CheckPackages(t.Containers); err != nil {
-		return Check{Level: Fail, Message: "images cannot be assembled: " + err.Error(), Fix: "install it, or supply images with --carried"}
+		return Check{
+			Level: Fail, Message: "images cannot be assembled: " + err.Error(),
+			Fix: "install the missing package, or supply images with --carried",
+		}
 	}
 	return okCheck("will be assembled from this machine's packages")
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// checkLeftovers checks for files and containers of another installation that would conflict with this one.
-func (t Target) checkLeftovers(ctx context.Context) []Check {
+// checkOtherInstallations checks for files and containers of another installation that would conflict with this one.
+func (t Target) checkOtherInstallations(ctx context.Context) []Check {
 	l := t.Layout
 	var found []Check
 	config, err := host.LoadConfig(host.NewLayout(l.NodeRoot()).ConfigFile())
@@ -49,8 +49,9 @@ func (t Target) checkLeftovers(ctx context.Context) []Check {
 	return found
 }
 
-// checkConflictingFiles returns a failed check and true if Dir has no installation but contains paths that
-// one would overwrite and later remove. A Mesh checkout has several such paths.
+// checkConflictingFiles returns a failed check and true if the target directory is not an installation, yet
+// contains paths that install would overwrite and uninstall would remove. A Mesh source checkout has several
+// such paths.
 func (t Target) checkConflictingFiles() (Check, bool) {
 	l := t.Layout
 	found := slices.DeleteFunc(slices.Concat(layout.DisposablePaths, layout.DataPaths), func(name string) bool { return !fsutil.Exists(l.Path(name)) })
@@ -72,7 +73,7 @@ func (t Target) checkConflictingFiles() (Check, bool) {
 func (t Target) checkConflictingContainers(ctx context.Context) []Check {
 	e, err := engine.Open(t.Engine)
 	if err != nil {
-		return nil // checkEngine reports this
+		return nil // checkEngine reports an unreachable container engine
 	}
 	defer e.Close()
 	all, err := e.List(ctx, map[string]string{engine.LabelNode: t.Node})

@@ -22,7 +22,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-func checkRoot(uid int) Check {
+func checkRunningAsRoot(uid int) Check {
 	if uid == 0 {
 		return okCheck("root")
 	}
@@ -112,10 +112,10 @@ func checkClock() Check {
 	return checkClockAgainstBuild(time.Now(), info.ModTime())
 }
 
-// checkClockAgainstBuild checks that now is within ten years after the build time. No release is used, and no
-// certificate is valid, for longer than that.
+// checkClockAgainstBuild checks that now is within ten years after this program's build time. A later time
+// suggests a wrong clock: no Mesh version is in use, and no certificate is valid, for that long.
 func checkClockAgainstBuild(now, built time.Time) Check {
-	const slack = 25 * time.Hour // the file's time may be from another time zone
+	const slack = 25 * time.Hour // the binary's modification time may be from another time zone
 	if now.After(built.Add(-slack)) && now.Before(built.AddDate(10, 0, 0)) {
 		return okCheck("%s", now.UTC().Format("2006-01-02 15:04 UTC"))
 	}
@@ -130,7 +130,7 @@ func checkClockAgainstBuild(now, built time.Time) Check {
 var machineIDPattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 // checkMachineID checks that file contains a machine ID, which distinguishes machines cloned from one disk.
-// Template images do not have one yet.
+// In a VM template image, the ID has not been generated yet.
 func checkMachineID(file string) Check {
 	text, err := os.ReadFile(file)
 	id := string(bytes.TrimSpace(text))
@@ -143,8 +143,8 @@ func checkMachineID(file string) Check {
 	return okCheck("%s", id)
 }
 
-// checkNameResolution checks that localhost, which is part of the broker's node name, resolves to 127.0.0.1,
-// and that the Go module proxy resolves.
+// checkNameResolution checks that localhost resolves to 127.0.0.1, which RabbitMQ needs for its Erlang node
+// name, and that the hostname of the Go module proxy resolves.
 func (t Target) checkNameResolution(ctx context.Context) Check {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -182,7 +182,8 @@ func goProxyHost(ctx context.Context) string {
 	return address.Hostname()
 }
 
-// checkCABundle warns about certificates that the installer trusts and the mesh will not.
+// checkCABundle warns if SSL_CERT_FILE is outside the directory mounted into the control plane's containers.
+// The installer would then trust CA certificates that those containers do not.
 func checkCABundle() []Check {
 	file := os.Getenv("SSL_CERT_FILE")
 	if file == "" || environment.CABundle() != "" {

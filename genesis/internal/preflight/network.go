@@ -50,11 +50,11 @@ func (t Target) checkAddressChange() (Check, bool) {
 	}, true
 }
 
-// checkPorts checks the ports recorded by an earlier run. On a first run, it reports where the free ports
-// start.
+// checkPorts checks that no other program uses the ports that an earlier installer run chose. On a first run,
+// it reports the lowest free port.
 func (t Target) checkPorts(ctx context.Context) []Check {
 	if !ports.IsLocalAddress(t.Address) {
-		return nil // checkAddress reports this
+		return nil // checkAddress reports the unusable address
 	}
 	recorded, err := ports.ReadByName(t.Layout)
 	if !t.Layout.PortsAreFinal() {

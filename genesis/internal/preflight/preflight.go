@@ -18,8 +18,8 @@ type Target struct {
 	Engine     string   // container engine socket
 	Source     string   // path or URL of Mesh's source
 	Programs   string   // directory of the Mesh binaries
-	Carried    string   // directory of the air-gap bundle
-	Toolchains []string // languages besides Go
+	Carried    string   // directory of the images and Go modules for an air-gapped install
+	Toolchains []string // languages, besides Go, that need a toolchain image
 	Port       int      // lowest port to use; 0 means the default
 	Containers bool     // whether the foundation runs in containers
 }
@@ -45,7 +45,7 @@ type Check struct {
 // Run performs all checks.
 func Run(ctx context.Context, t Target) []Check {
 	checks := []Check{
-		checkRoot(os.Getuid()).withName("rights"),
+		checkRunningAsRoot(os.Getuid()).withName("rights"),
 		t.checkDisk().withName("disk"),
 		checkMemory(meminfoBytes("MemAvailable")).withName("memory"),
 		t.checkAddress().withName("address"),
@@ -63,7 +63,7 @@ func Run(ctx context.Context, t Target) []Check {
 	for _, check := range t.checkPorts(ctx) {
 		checks = append(checks, check.withName("ports"))
 	}
-	for _, check := range t.checkLeftovers(ctx) {
+	for _, check := range t.checkOtherInstallations(ctx) {
 		checks = append(checks, check.withName("remains"))
 	}
 	return checks
@@ -78,7 +78,8 @@ func (c Check) withName(name string) Check {
 	return c
 }
 
-// checkNodeName validates the node name early. The controller would reject it only at the hand-over.
+// checkNodeName validates the node name early. Otherwise an invalid name would be rejected only near the end
+// of the installation, when the node is registered.
 func (t Target) checkNodeName() Check {
 	if err := inventory.CheckName(t.Node); err != nil {
 		return Check{Level: Fail, Message: err.Error(), Fix: "choose another name with --node"}

@@ -62,15 +62,19 @@ func TestCheckLeftoversNamesOtherMesh(t *testing.T) {
 	t.Parallel()
 	target := Target{Layout: layout.Layout{Dir: t.TempDir()}, Mesh: "gen", Node: "g1", Engine: "unix:///nonexistent.sock"}
 	config := host.Config{Mesh: "old", Node: "o7", DeclarationKey: make([]byte, 32)}
-	if err := errors.Join(journal.Append(target.Layout, journal.Entry{Phase: "preflight", Begun: true}), host.SaveConfig(target.Layout.Host().ConfigFile(), config)); err != nil {
+	err := errors.Join(
+		journal.Append(target.Layout, journal.Entry{Phase: "preflight", Begun: true}),
+		host.SaveConfig(target.Layout.Host().ConfigFile(), config),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
-	found := target.checkLeftovers(t.Context())
+	found := target.checkOtherInstallations(t.Context())
 	if found[0].Level != Fail || !strings.Contains(found[0].Message, "node o7 of mesh old") || !strings.Contains(found[0].Fix, "--node o7") {
 		t.Errorf("checks = %+v, want a failure that names node o7 of mesh old", found)
 	}
 	target.Mesh, target.Node = "old", "o7"
-	if again := target.checkLeftovers(t.Context()); again[0].Level == Fail {
+	if again := target.checkOtherInstallations(t.Context()); again[0].Level == Fail {
 		t.Errorf("same mesh and node: checks = %+v, want no failure", again)
 	}
 }

@@ -37,7 +37,8 @@ func Acquire(ctx context.Context, l layout.Layout) (*os.File, error) {
 	return lockFile, nil
 }
 
-// OpenMarker opens the marker file so that every child process inherits it.
+// OpenMarker opens [layout.Layout.MarkerFile] so that every child process inherits the descriptor. The next
+// installer run uses it to find orphaned children.
 func OpenMarker(l layout.Layout) error {
 	fd, err := syscall.Open(l.MarkerFile(), syscall.O_CREAT|syscall.O_RDONLY, 0o600) // no O_CLOEXEC: children must inherit it
 	if err != nil {
@@ -47,8 +48,9 @@ func OpenMarker(l layout.Layout) error {
 	return nil
 }
 
-// killOrphans terminates the processes that have the marker open. It sends SIGTERM first, so that git can
-// remove its lock files, and SIGKILL after a grace period.
+// killOrphans terminates the children of an earlier installer run, which it recognises by their open
+// [layout.Layout.MarkerFile]. It sends SIGTERM first, so that git can remove its lock files, and SIGKILL
+// after a grace period.
 func killOrphans(ctx context.Context, l layout.Layout) error {
 	const gracePeriod = 3 * time.Second
 	signalled := map[int]bool{}
@@ -78,7 +80,7 @@ func killOrphans(ctx context.Context, l layout.Layout) error {
 }
 
 // processesWithOpenFile returns the PIDs of other processes that have the file open. It compares inodes,
-// because a file in another mount namespace, such as a lab machine's, can have the same path.
+// because a different file in another mount namespace can have the same path.
 func processesWithOpenFile(name string) []int {
 	var pids []int
 	name, err := filepath.EvalSymlinks(name)

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// Lab machines run on the real machine, and may install into a directory with the same path.
+// The machines that tests simulate are namespaces on one real machine, so they can see different files at the
+// same installation path.
 func TestProcessesWithOpenFileIgnoresOtherMountNamespaces(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -17,9 +17,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// containerFoundation runs the registry, PostgreSQL and the broker as ordinary modules, composed from the
-// results of the init build. The controller's first declaration describes them identically, so the hand-over
-// does not restart them.
+// containerFoundation runs the registry, PostgreSQL and the broker as ordinary modules, from the manifests
+// that the installer built. The controller's first declaration describes them identically, so they are not
+// restarted when the controller takes over.
 type containerFoundation struct{ *Foundation }
 
 // foundationModules are the modules that make up a container foundation.
@@ -38,7 +38,7 @@ func (f containerFoundation) registryURL() string {
 }
 
 func (f containerFoundation) BrokerAdmin() bus.Admin {
-	fingerprint, _ := f.Fingerprint(keys.BrokerServer) // the keys phase already created the certificate
+	fingerprint, _ := f.Fingerprint(keys.BrokerServer) // cannot fail: the installer's "keys" phase already created the certificate
 	return bus.Admin{
 		URL:  fmt.Sprintf("https://%s:%d", f.Address, brokerManagementPort),
 		User: "admin", Password: f.Keys.BrokerAdmin, Fingerprints: []string{fingerprint},
@@ -76,8 +76,8 @@ func (f containerFoundation) foundationSecrets() ([]reconcile.GivenSecret, error
 	}, err
 }
 
-// Declaration composes the foundation modules without a database, by the same rules as any other declaration.
-// The host pulls their images from the bootstrap registry.
+// Declaration composes a declaration that runs the foundation modules. It follows the same rules as the
+// controller but needs no database. The host pulls the images from the installer's temporary registry.
 func (f containerFoundation) Declaration(_ context.Context, report schema.Report) (schema.Declaration, error) {
 	identity, err := host.LoadIdentity(f.Layout.Host())
 	if err != nil {
@@ -117,7 +117,7 @@ func (f containerFoundation) Declaration(_ context.Context, report schema.Report
 	if err != nil {
 		return schema.Declaration{}, err
 	}
-	record, err := f.registryRecord(f.bootstrapRegistryURL())
+	record, err := f.registryDatabaseRecord(f.bootstrapRegistryURL())
 	if err != nil {
 		return schema.Declaration{}, err
 	}
@@ -129,7 +129,7 @@ func (f containerFoundation) Declaration(_ context.Context, report schema.Report
 	return out.Declaration, BlockedError(out.Blocked)
 }
 
-func (f containerFoundation) registryRecord(url string) (inventory.Registry, error) {
+func (f containerFoundation) registryDatabaseRecord(url string) (inventory.Registry, error) {
 	fingerprint, err := f.Fingerprint(keys.RegistryServer)
 	if err != nil {
 		return inventory.Registry{}, err
@@ -150,7 +150,7 @@ func (f containerFoundation) waitReady(ctx context.Context) error {
 		return fmt.Errorf("wait for broker: %w", err)
 	}
 	if f.Layout.HandedOver() {
-		return nil // the registry may have moved since the hand-over
+		return nil // do not wait for the registry: an installed mesh may have moved it to another node
 	}
 	if err := f.waitRegistry(ctx); err != nil {
 		return fmt.Errorf("wait for registry: %w", err)
@@ -163,6 +163,6 @@ func (f containerFoundation) DatabaseRecords(context.Context) (Records, error) {
 	if err != nil {
 		return Records{}, err
 	}
-	registry, err := f.registryRecord(f.registryURL())
+	registry, err := f.registryDatabaseRecord(f.registryURL())
 	return Records{Registry: registry, Assignments: f.assignments(), Secrets: secrets}, err
 }

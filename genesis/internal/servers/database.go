@@ -50,7 +50,7 @@ GRANT CONNECT, CREATE, TEMPORARY ON DATABASE mesh TO mesh_controller, mesh_catal
 	return "database mesh, with roles for the controller and the catalogue", nil
 }
 
-// ensureRole creates the role, or resets its password to the one in the key file. CREATE ROLE accepts no
+// ensureRole creates a PostgreSQL role, or resets its password if it exists. CREATE ROLE accepts no bind
 // parameters, so the password is inlined; it is URL-safe base64 and needs no escaping.
 func ensureRole(ctx context.Context, pool *store.Pool, role, password string) error {
 	if strings.ContainsAny(password, `'\`) {

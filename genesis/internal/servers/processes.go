@@ -65,8 +65,8 @@ func (f processFoundation) BrokerAdmin() bus.Admin {
 	return bus.Admin{URL: url, User: brokerAdministrator, Password: f.Keys.BrokerAdmin}
 }
 
-// Declaration declares the servers as services. It stops the bootstrap registry, whose port the registry
-// service takes over.
+// Declaration returns a declaration that runs the registry, PostgreSQL and the broker as services. It also
+// stops the installer's temporary registry, because the permanent one uses the same port.
 func (f processFoundation) Declaration(ctx context.Context, _ schema.Report) (schema.Declaration, error) {
 	declaration := compose.Empty(f.Node)
 	resources, err := f.prepareServices(ctx)
@@ -141,7 +141,7 @@ func (f processFoundation) prepareServices(ctx context.Context) ([]schema.Resour
 		serviceResource("registry", registryCommand, f.Ports.Registry),
 		serviceResource("postgres", postgresCommand, f.Ports.Postgres),
 		serviceResource("broker", brokerCommand, f.Ports.Broker),
-		serviceResource("certificates", f.renewalCommand(), 0),
+		serviceResource("certificates", f.certificateRenewalCommand(), 0),
 	}, nil
 }
 

@@ -33,7 +33,8 @@ func (f *Foundation) bootstrapRegistryURL() string {
 	return fmt.Sprintf("https://%s:%d", f.Address, f.Ports.Registry)
 }
 
-// StartBootstrapRegistry starts the bootstrap registry, waits for it, and switches publishing to it.
+// StartBootstrapRegistry starts the installer's temporary registry, waits until it responds, and makes it the
+// registry that the installer publishes to.
 func (f *Foundation) StartBootstrapRegistry(ctx context.Context) error {
 	f.publishURL = f.bootstrapRegistryURL()
 	command, err := f.registryCommand()
@@ -49,7 +50,8 @@ func (f *Foundation) StartBootstrapRegistry(ctx context.Context) error {
 	go func() {
 		defer close(child.exited)
 		defer log.Close()
-		// Pdeathsig fires when the starting thread exits, so keep that thread alive.
+		// Linux sends Pdeathsig to the child when the OS thread that started it exits, so keep that thread
+		// alive.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		process := exec.CommandContext(processCtx, command.Exec, command.Args...)
@@ -73,7 +75,7 @@ func (f *Foundation) StartBootstrapRegistry(ctx context.Context) error {
 		select {
 		case <-child.exited:
 			text, _ := os.ReadFile(log.Name())
-			err = fmt.Errorf("process exited: %w: %s", child.exitErr, output.Tail(text))
+			err = fmt.Errorf("mesh-registry process exited: %w: %s", child.exitErr, output.Tail(text))
 		default:
 		}
 	}
@@ -137,7 +139,8 @@ func (f *Foundation) registryToken(actions ...string) string {
 	})
 }
 
-// registryCommand returns the mesh-registry command for the bootstrap registry and for a process foundation.
+// registryCommand returns the command that runs mesh-registry outside a container, either temporarily during
+// installation or as the permanent registry service.
 func (f *Foundation) registryCommand() (foundation.Command, error) {
 	l := f.Layout
 	if _, _, err := f.Keys.EnsureCertificate("registry", f.ListenIPs()...); err != nil {

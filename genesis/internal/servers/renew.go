@@ -17,7 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// Renew renews the certificates of the CA and the servers that are due, and reports each server's on out.
+// Renew renews the certificates of the CA and the foundation servers if they are due for renewal. It prints a
+// line to out for each renewed server certificate.
 func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -40,7 +41,7 @@ func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error 
 		if !fsutil.Exists(server.file) {
 			continue // the installation stopped before creating this server
 		}
-		expiry, err := server.renewIfDue(ctx, l, ca, now)
+		expiry, err := server.renewCertificateIfDue(ctx, l, ca, now)
 		if err != nil {
 			problems = append(problems, fmt.Errorf("renew %s certificate: %w", server.name, err))
 		} else if !expiry.IsZero() {
@@ -54,7 +55,7 @@ func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error 
 type tlsServer struct {
 	name    string
 	file    string                              // the certificate file that the server reads
-	install func(context.Context, []byte) error // makes the server present a new chain
+	install func(context.Context, []byte) error // makes the running server use a new PEM certificate chain
 }
 
 func tlsServers(l layout.Layout) ([]tlsServer, error) {
@@ -64,7 +65,7 @@ func tlsServers(l layout.Layout) ([]tlsServer, error) {
 	}
 	broker, postgres := baseBrokerConfig(l, p), basePostgresConfig(l)
 	return []tlsServer{
-		// The registry checks the file on every connection, so it needs no reload.
+		// The registry checks its certificate file for changes on every connection, so it needs no reload.
 		{"registry", l.KeyFile("registry.pem"), func(context.Context, []byte) error { return nil }},
 		{"broker", filepath.Join(broker.Dir, "server.crt"), broker.ReplaceCertificate},
 		{"postgres", filepath.Join(postgres.Dir, "data", "server.crt"), func(_ context.Context, chain []byte) error {
@@ -73,9 +74,10 @@ func tlsServers(l layout.Layout) ([]tlsServer, error) {
 	}, nil
 }
 
-// renewIfDue renews the server's certificate if it is due, and returns the new expiry or the zero time. It
-// updates the copy in the key directory first, so that the next call retries a failed install.
-func (s tlsServer) renewIfDue(ctx context.Context, l layout.Layout, ca *pki.CA, now time.Time) (expiry time.Time, err error) {
+// renewCertificateIfDue renews the server's certificate if it is due. It returns the new expiry, or the zero
+// time if nothing changed. The certificate is saved in the installer's key directory before s.install is
+// called, so that the next call can retry if s.install fails.
+func (s tlsServer) renewCertificateIfDue(ctx context.Context, l layout.Layout, ca *pki.CA, now time.Time) (expiry time.Time, err error) {
 	stored := l.KeyFile(s.name + ".pem")
 	chain, err := os.ReadFile(stored)
 	if err != nil {
@@ -104,8 +106,8 @@ func (s tlsServer) renewIfDue(ctx context.Context, l layout.Layout, ca *pki.CA, 
 	return cert.NotAfter, s.install(ctx, chain)
 }
 
-// renewalCommand returns the command of the service that renews the foundation's certificates.
-func (f *Foundation) renewalCommand() foundation.Command {
+// certificateRenewalCommand returns the command of the service that renews the foundation's certificates.
+func (f *Foundation) certificateRenewalCommand() foundation.Command {
 	l := f.Layout
 	return foundation.Command{Exec: l.ProgramFile("mesh-genesis"), Args: []string{"renew", "--keep", "--dir", l.Dir}, Dir: l.Dir}
 }

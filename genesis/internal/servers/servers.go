@@ -36,17 +36,20 @@ type Foundation struct {
 
 // Backend runs the registry, PostgreSQL and the broker, either as processes or as containers.
 type Backend interface {
-	// Declaration returns a declaration that runs the servers. The caller numbers and signs it.
+	// Declaration returns a declaration that runs the foundation servers. The caller sets its epoch and
+	// generation, and signs it.
 	Declaration(ctx context.Context, host schema.Report) (schema.Declaration, error)
-	// waitReady blocks until all three servers respond.
+	// waitReady blocks until the registry, PostgreSQL and the broker respond.
 	waitReady(ctx context.Context) error
-	// DatabaseRecords returns the data about the servers that the hand-over stores.
+	// DatabaseRecords returns the description of the foundation that the installer stores in the controller's
+	// database.
 	DatabaseRecords(ctx context.Context) (Records, error)
 	registryURL() string
 	BrokerAdmin() bus.Admin
 }
 
-// Backend returns the implementation for this kind of foundation.
+// Backend returns the container implementation if f.Containers is set, and the process implementation
+// otherwise.
 func (f *Foundation) Backend() Backend {
 	if f.Containers {
 		return containerFoundation{f}
@@ -73,7 +76,8 @@ func FixedPorts(containers bool) *ports.Set {
 // ReadyTimeout limits the wait for a foundation server to respond.
 const ReadyTimeout = 90 * time.Second
 
-// WaitReady waits for the foundation's servers, and switches publishing to its registry.
+// WaitReady waits until the foundation's servers respond. From then on, the installer publishes to the
+// permanent registry instead of the temporary one.
 func (f *Foundation) WaitReady(ctx context.Context) error {
 	f.publishURL = f.Backend().registryURL()
 	return f.Backend().waitReady(ctx)

@@ -16,8 +16,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Assemble commits a self-contained copy of each module of a checkout, except those in without, to the bare
-// repository. It returns the head commit. See docs/design/installer.md.
+// Assemble commits a self-contained copy of each module of a Mesh checkout to the bare git repository at
+// bare, and returns the head commit. It omits the modules named in without. See docs/design/installer.md.
 func Assemble(ctx context.Context, checkout, bare string, without ...string) (string, error) {
 	bare, err := filepath.Abs(bare)
 	if err != nil {
@@ -32,7 +32,7 @@ func Assemble(ctx context.Context, checkout, bare string, without ...string) (st
 	if err != nil {
 		return "", fmt.Errorf("assemble source: %s is not a Mesh checkout: %w", checkout, err)
 	}
-	var programs []program
+	var programs []mainPackage
 	for _, entry := range entries {
 		dir := filepath.Join("modules", entry.Name())
 		if !entry.IsDir() || slices.Contains(without, entry.Name()) || !fsutil.Exists(filepath.Join(checkout, dir, "module.json")) {
@@ -44,7 +44,7 @@ func Assemble(ctx context.Context, checkout, bare string, without ...string) (st
 		}
 		programs = append(programs, found...)
 	}
-	if err := copyPrograms(ctx, checkout, programs); err != nil {
+	if err := copyMainPackageSources(ctx, checkout, programs); err != nil {
 		return "", fmt.Errorf("assemble source: %w", err)
 	}
 	when, err := runGit(ctx, checkout, "log", "-1", "--format=%cI")
@@ -54,13 +54,13 @@ func Assemble(ctx context.Context, checkout, bare string, without ...string) (st
 	return commitTree(ctx, work, bare, when)
 }
 
-// program is a main package, such as ./cmd/x, and the directory that its sources are copied to.
-type program struct{ name, to string }
+// mainPackage is a main package, such as ./cmd/x, and the directory that its sources are copied to.
+type mainPackage struct{ name, to string }
 
-// assembleModule copies a module's directory, and returns the programs whose sources must still be copied
-// into it.
-func assembleModule(checkout, dir, work string) ([]program, error) {
-	if err := fsutil.CopyTree(filepath.Join(checkout, dir), filepath.Join(work, dir)); err != nil {
+// assembleModule copies a module's directory from the checkout into workTree. It returns the module's Go main
+// packages, whose source files the caller must still copy.
+func assembleModule(checkout, dir, workTree string) ([]mainPackage, error) {
+	if err := fsutil.CopyTree(filepath.Join(checkout, dir), filepath.Join(workTree, dir)); err != nil {
 		return nil, err
 	}
 	text, err := os.ReadFile(filepath.Join(checkout, dir, "module.json"))
@@ -71,11 +71,11 @@ func assembleModule(checkout, dir, work string) ([]program, error) {
 	if err != nil {
 		return nil, err
 	}
-	var programs []program
+	var programs []mainPackage
 	for _, artifact := range module.Artifacts {
-		at := filepath.Join(work, dir, artifact.Path)
+		at := filepath.Join(workTree, dir, artifact.Path)
 		if artifact.Kind == schema.KindBundle && artifact.Language == "go" && !fsutil.Exists(filepath.Join(at, "go.mod")) {
-			programs = append(programs, program{artifact.Package, at})
+			programs = append(programs, mainPackage{artifact.Package, at})
 		}
 	}
 	return programs, nil
@@ -88,9 +88,9 @@ type goPackage struct {
 	Module                    *struct{ Main bool }
 }
 
-// copyPrograms copies the source files of each program. It runs go list once for all programs, which is as
-// fast as for one.
-func copyPrograms(ctx context.Context, checkout string, programs []program) error {
+// copyMainPackageSources copies the source files that each main package needs. It runs `go list` once for all
+// of them, which is as fast as for one.
+func copyMainPackageSources(ctx context.Context, checkout string, programs []mainPackage) error {
 	if len(programs) == 0 {
 		return nil
 	}
@@ -98,14 +98,14 @@ func copyPrograms(ctx context.Context, checkout string, programs []program) erro
 	if err != nil {
 		return err
 	}
-	packages, err := listPackages(ctx, checkout, programs)
+	packages, err := listDependencyPackages(ctx, checkout, programs)
 	if err != nil {
 		return err
 	}
 	for _, program := range programs {
 		files := []string{filepath.Join(checkout, "go.mod"), filepath.Join(checkout, "go.sum"), filepath.Join(checkout, "LICENSE")}
 		for _, main := range packages {
-			if at, err := relativeTo(main.Dir, checkout, root); err != nil || at != filepath.Clean(program.name) {
+			if at, err := relativeToContainingRoot(main.Dir, checkout, root); err != nil || at != filepath.Clean(program.name) {
 				continue
 			}
 			for _, name := range append(main.Deps, main.ImportPath) {
@@ -115,7 +115,7 @@ func copyPrograms(ctx context.Context, checkout string, programs []program) erro
 			}
 		}
 		for _, file := range files {
-			relative, err := relativeTo(file, checkout, root)
+			relative, err := relativeToContainingRoot(file, checkout, root)
 			if err != nil {
 				return err
 			}
@@ -127,8 +127,8 @@ func copyPrograms(ctx context.Context, checkout string, programs []program) erro
 	return nil
 }
 
-// listPackages returns the checkout's packages that the programs depend on, by import path.
-func listPackages(ctx context.Context, checkout string, programs []program) (map[string]goPackage, error) {
+// listDependencyPackages returns the checkout's packages that the programs depend on, by import path.
+func listDependencyPackages(ctx context.Context, checkout string, programs []mainPackage) (map[string]goPackage, error) {
 	args := []string{"list", "-deps", "-json=ImportPath,Dir,GoFiles,EmbedFiles,Deps,Module"}
 	for _, program := range programs {
 		args = append(args, program.name)
@@ -155,7 +155,7 @@ func listPackages(ctx context.Context, checkout string, programs []program) (map
 	return packages, nil
 }
 
-func relativeTo(file string, roots ...string) (string, error) {
+func relativeToContainingRoot(file string, roots ...string) (string, error) {
 	for _, root := range roots {
 		if absolute, err := filepath.Abs(root); err == nil {
 			root = absolute
@@ -167,5 +167,5 @@ func relativeTo(file string, roots ...string) (string, error) {
 			return relative, nil
 		}
 	}
-	return "", fmt.Errorf("%s is outside the checkout", file)
+	return "", fmt.Errorf("source file %s is outside the checkout", file)
 }

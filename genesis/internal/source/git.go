@@ -12,31 +12,31 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 )
 
-// commitTree commits the files in work to main in bare. A new repository is created atomically, because git
-// can neither use nor reinitialise a partial one.
-func commitTree(ctx context.Context, work, bare, when string) (string, error) {
-	if fsutil.Exists(filepath.Join(bare, "HEAD")) {
-		return commitInto(ctx, work, bare, when)
+// commitTree commits the files in workTree to the main branch of bareRepo. If the repository does not exist,
+// it is created atomically, because git can neither use nor reinitialise a partial one.
+func commitTree(ctx context.Context, workTree, bareRepo, commitDate string) (string, error) {
+	if fsutil.Exists(filepath.Join(bareRepo, "HEAD")) {
+		return commitToRepository(ctx, workTree, bareRepo, commitDate)
 	}
-	part := bare + ".part"
+	part := bareRepo + ".part"
 	if err := os.RemoveAll(part); err != nil {
 		return "", err
 	}
 	if _, err := runGit(ctx, "", "init", "-q", "--bare", "--initial-branch=main", part); err != nil {
 		return "", err
 	}
-	commit, err := commitInto(ctx, work, part, when)
+	commit, err := commitToRepository(ctx, workTree, part, commitDate)
 	if err != nil {
 		return "", errors.Join(err, os.RemoveAll(part))
 	}
-	return commit, os.Rename(part, bare)
+	return commit, os.Rename(part, bareRepo)
 }
 
-func commitInto(ctx context.Context, work, bare, when string) (string, error) {
-	index := filepath.Join(work, ".index")
+func commitToRepository(ctx context.Context, workTree, bareRepo, commitDate string) (string, error) {
+	index := filepath.Join(workTree, ".index")
 	git := func(args ...string) (string, error) {
-		env := []string{"GIT_DIR=" + bare, "GIT_WORK_TREE=" + work, "GIT_INDEX_FILE=" + index, "GIT_AUTHOR_DATE=" + when, "GIT_COMMITTER_DATE=" + when}
-		return runGitWithEnv(ctx, env, work, args...)
+		env := []string{"GIT_DIR=" + bareRepo, "GIT_WORK_TREE=" + workTree, "GIT_INDEX_FILE=" + index, "GIT_AUTHOR_DATE=" + commitDate, "GIT_COMMITTER_DATE=" + commitDate}
+		return runGitWithEnv(ctx, env, workTree, args...)
 	}
 	if _, err := git("add", "--force", "--all", "modules"); err != nil {
 		return "", err

@@ -19,7 +19,8 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// RequiredTools returns the programs needed to import a source.
+// RequiredTools returns the programs that [Import] needs to import Mesh's source code from the given path or
+// URL.
 func RequiredTools(from string) []string {
 	switch {
 	case strings.Contains(from, "://"):
@@ -43,10 +44,11 @@ func Import(ctx context.Context, l layout.Layout, from string, without ...string
 	return importLocal(ctx, l, from, without)
 }
 
-// importLocal assembles the source from a checkout, or copies an already assembled repository.
-func importLocal(ctx context.Context, l layout.Layout, from string, without []string) (commit string, err error) {
+// importLocal imports Mesh's source code from a local path. It runs [Assemble] on a checkout, and copies a
+// repository that Assemble created earlier.
+func importLocal(ctx context.Context, l layout.Layout, from string, excludedModules []string) (commit string, err error) {
 	if fsutil.Exists(filepath.Join(from, "go.mod")) {
-		return Assemble(ctx, from, l.SourceDir(), without...)
+		return Assemble(ctx, from, l.SourceDir(), excludedModules...)
 	}
 	bare, err := git.Directory(from)
 	if err != nil {
@@ -55,21 +57,21 @@ func importLocal(ctx context.Context, l layout.Layout, from string, without []st
 	return copyRepository(ctx, l, bare)
 }
 
-// copyRepository copies a repository's objects and then updates main. This order keeps the copy valid for
-// concurrent readers.
-func copyRepository(ctx context.Context, l layout.Layout, bare string) (string, error) {
+// copyRepository copies a bare git repository into the installation. It copies the objects before it updates
+// the main branch, so that the copy stays valid for concurrent readers.
+func copyRepository(ctx context.Context, l layout.Layout, bareRepo string) (string, error) {
 	reader, err := git.New(git.Config{Dir: l.Path("genesis", "fetch")})
 	if err != nil {
 		return "", err
 	}
 	defer reader.Close()
-	head, err := reader.LsRemote(ctx, bare, "refs/heads/main", nil)
+	head, err := reader.LsRemote(ctx, bareRepo, "refs/heads/main", nil)
 	if err != nil {
 		return "", err
 	}
 	to := l.SourceDir()
-	if err := fsutil.CopyChangedFiles(filepath.Join(bare, "objects"), filepath.Join(to, "objects")); err != nil {
-		return "", fmt.Errorf("copy %s: %w", bare, err)
+	if err := fsutil.CopyChangedFiles(filepath.Join(bareRepo, "objects"), filepath.Join(to, "objects")); err != nil {
+		return "", fmt.Errorf("copy %s: %w", bareRepo, err)
 	}
 	if err := os.MkdirAll(filepath.Join(to, "refs", "heads"), 0o755); err != nil {
 		return "", err

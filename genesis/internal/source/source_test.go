@@ -64,7 +64,8 @@ func TestImportRepairsDamagedObjects(t *testing.T) {
 	}
 }
 
-// A run that is killed while it creates the repository leaves only a .part directory.
+// An installer that is killed while it creates the repository leaves only a temporary .part directory, which
+// the next run must replace.
 func TestCommitTreeReplacesPartialRepository(t *testing.T) {
 	t.Parallel()
 	work, bare := t.TempDir(), filepath.Join(t.TempDir(), "mesh.git")

@@ -50,9 +50,9 @@ func Print(ctx context.Context, dir string, installPhases, restorePhases []strin
 	statuses := phaseStatuses(phases, entries)
 	printPhases(out, statuses)
 	report, hostErr := localnode.Report(ctx, l.Host())
-	printRunning(out, l, config, report, hostErr)
+	printHostStatus(out, l, config, report, hostErr)
 	printLocations(out, l, config)
-	fmt.Fprintln(out, "\nnext: "+nextStep(l, verb, statuses, report, hostErr))
+	fmt.Fprintln(out, "\nnext: "+nextStepAdvice(l, verb, statuses, report, hostErr))
 	return nil
 }
 
@@ -70,8 +70,8 @@ const (
 	phaseDone        = "done"
 )
 
-// phaseStatuses returns the latest state of each phase. Every run repeats all phases, so older entries do not
-// matter.
+// phaseStatuses returns the latest state of each installation phase. Every installer run repeats all phases,
+// so older journal entries do not matter.
 func phaseStatuses(phases []string, entries []journal.Entry) []phaseStatus {
 	var statuses []phaseStatus
 	for _, name := range phases {
@@ -119,9 +119,9 @@ func dashIfEmpty(text string) string {
 	return text
 }
 
-func printRunning(out io.Writer, l layout.Layout, config host.Config, report schema.Report, err error) {
+func printHostStatus(out io.Writer, l layout.Layout, config host.Config, report schema.Report, hostErr error) {
 	fmt.Fprintln(out)
-	if err != nil {
+	if hostErr != nil {
 		fmt.Fprintln(out, "the host is not responding; its services may still be running")
 		return
 	}
@@ -153,11 +153,12 @@ func printLocations(out io.Writer, l layout.Layout, config host.Config) {
 	}
 }
 
-// nextStep returns advice for the operator. verb is the subcommand that resumes an interrupted run.
-func nextStep(l layout.Layout, verb string, statuses []phaseStatus, report schema.Report, hostErr error) string {
+// nextStepAdvice tells the operator what to do next. resumeCommand is the mesh-genesis subcommand that
+// resumes an interrupted run.
+func nextStepAdvice(l layout.Layout, resumeCommand string, statuses []phaseStatus, report schema.Report, hostErr error) string {
 	for _, s := range statuses {
 		if s.state != phaseDone {
-			return fmt.Sprintf("phase %s is not done (%s); run mesh-genesis %s again with the same options to resume", s.name, s.state, verb)
+			return fmt.Sprintf("phase %s is not done (%s); run mesh-genesis %s again with the same options to resume", s.name, s.state, resumeCommand)
 		}
 	}
 	if hostErr != nil {

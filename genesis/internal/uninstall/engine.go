@@ -26,21 +26,22 @@ Start the engine and run uninstall again. If the engine's data no longer exists,
 		ErrEngineGone, config.Engine, config.Node)
 }
 
-// clearEngineWithRetry retries clearEngine after timeouts. Removing large build caches is slow, and the
-// engine continues after a request times out.
-func clearEngineWithRetry(ctx context.Context, config host.Config) error {
+// removeImagesAndCachesWithRetry retries removeImagesAndCaches after timeouts. Removing large build caches is
+// slow, and the container engine continues the removal after a request times out.
+func removeImagesAndCachesWithRetry(ctx context.Context, config host.Config) error {
 	const retryLimit = 2 * time.Minute
 	for start := time.Now(); ; {
-		err := clearEngine(ctx, config)
+		err := removeImagesAndCaches(ctx, config)
 		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || time.Since(start) > retryLimit {
 			return err
 		}
 	}
 }
 
-// clearEngine removes the host's images and the builder's objects from the engine. The images are identified
-// by the registry address in their names, and the builder's objects by the node name.
-func clearEngine(ctx context.Context, config host.Config) error {
+// removeImagesAndCaches removes from the container engine the images that the host pulled, and everything
+// that the builder created, such as build caches. It recognises the former by the registry address in their
+// names, and the latter by the node name.
+func removeImagesAndCaches(ctx context.Context, config host.Config) error {
 	hostEngine, err := hostengine.Open(config.Engine)
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// engineFixture creates and inspects images and volumes in an engine.
+// engineFixture creates and inspects images and volumes in a container engine.
 type engineFixture struct {
 	t   *testing.T
 	api *client.Client
@@ -83,21 +83,22 @@ func TestClearEngineRemovesOnlyMeshObjects(t *testing.T) {
 		t.Cleanup(func() { _ = api.Close() })
 		s := engineFixture{t, api}
 		node := strings.ToLower(rand.Text())
-		// The engine is shared, so use a proxy port that no other mesh or test has.
+		// Uninstall recognises a node's images by the registry proxy port in their names. The container
+		// engine is shared, so use a port that no other mesh or test has.
 		config := host.Config{Node: node, Engine: address, ProxyPort: testenv.FreePort(t)}
 		fetched, unrelated := config.ProxyAddress()+"/modules/"+node+"/server:1", "somebody/"+node+":1"
 		toolchain := "mesh-toolchain/" + node + ":go-0123456789ab"
 		if address == testenv.Podman(t) {
 			toolchain = "localhost/" + toolchain // Podman's prefix for loaded images
 		}
-		probe := "mesh-build/" + node + ".probe:probe" // left by a builder that was killed during start-up
+		probe := "mesh-build/" + node + ".probe:probe" // the image that a builder leaves behind if it is killed during start-up
 		if address == testenv.Podman(t) {
 			probe = "localhost/" + probe
 		}
 		s.createImage(fetched, unrelated, toolchain, probe)
 		s.createVolume("mesh-" + node + "-go-build")
 		s.createVolume("mesh-" + node + "-mine")
-		if err := clearEngine(t.Context(), config); err != nil {
+		if err := removeImagesAndCaches(t.Context(), config); err != nil {
 			t.Fatal(err)
 		}
 		if s.hasImage(fetched) || s.hasImage(toolchain) || s.hasImage(probe) || s.hasVolume("mesh-"+node+"-go-build") {
@@ -112,7 +113,7 @@ func TestClearEngineRemovesOnlyMeshObjects(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = clearEngine(t.Context(), config)
+		err = removeImagesAndCaches(t.Context(), config)
 		if _, removal := api.ContainerRemove(t.Context(), created.ID, client.ContainerRemoveOptions{}); removal != nil {
 			t.Error(removal)
 		}
@@ -160,7 +161,7 @@ func TestClearEngineRetriesAfterTimeout(t *testing.T) {
 	node := strings.ToLower(rand.Text())
 	volume := "mesh-" + node + "-go-build"
 	s.createVolume(volume)
-	if err := clearEngineWithRetry(t.Context(), host.Config{Node: node, Engine: startSlowEngineProxy(t, address), ProxyPort: testenv.FreePort(t)}); err != nil {
+	if err := removeImagesAndCachesWithRetry(t.Context(), host.Config{Node: node, Engine: startSlowEngineProxy(t, address), ProxyPort: testenv.FreePort(t)}); err != nil {
 		t.Error(err)
 	}
 	if s.hasVolume(volume) {

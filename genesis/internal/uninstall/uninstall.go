@@ -90,7 +90,7 @@ func tearDownNode(ctx context.Context, l layout.Layout, out io.Writer, keepData 
 	}
 	fmt.Fprintln(out, "stopped the host and its containers and services")
 	config.Engine = address
-	if err := clearEngineWithRetry(ctx, config); err != nil {
+	if err := removeImagesAndCachesWithRetry(ctx, config); err != nil {
 		fmt.Fprintf(out, "could not remove from the engine at %s:\n%v\n", config.Engine, err)
 	} else {
 		fmt.Fprintln(out, "removed the mesh's images and caches from the engine")
@@ -111,13 +111,13 @@ func stopHost(ctx context.Context, hostLayout host.Layout) error {
 	return err
 }
 
-// removeFiles removes the installation's files. If unfinished is set, it leaves the ones that the next run
-// needs to clean up the engine.
-func removeFiles(l layout.Layout, out io.Writer, keepData, unfinished bool) error {
+// removeFiles removes the installation's files. If engineCleanupPending is set, it leaves the files that the
+// next uninstall needs to clean up the container engine.
+func removeFiles(l layout.Layout, out io.Writer, keepData, engineCleanupPending bool) error {
 	names := slices.Clone(layout.DisposablePaths)
 	if !keepData {
 		names = append(names, layout.DataPaths...)
-		if !unfinished {
+		if !engineCleanupPending {
 			names = append(names, installerStatePaths(l)...)
 		}
 	}
@@ -130,7 +130,7 @@ func removeFiles(l layout.Layout, out io.Writer, keepData, unfinished bool) erro
 	for _, name := range names {
 		problems = append(problems, fsutil.RemoveTree(l.Path(name)))
 	}
-	if unfinished && !keepData {
+	if engineCleanupPending && !keepData {
 		problems = append(problems, fsutil.WriteFile(config, text, 0o600))
 	}
 	if err := errors.Join(problems...); err != nil {
@@ -144,8 +144,8 @@ func removeFiles(l layout.Layout, out io.Writer, keepData, unfinished bool) erro
 	return nil
 }
 
-// installerStatePaths lists the genesis directory for removal. The journal goes last, because an interrupted
-// uninstall cannot resume without it.
+// installerStatePaths returns the entries of the installation's genesis/ directory in the order of removal.
+// The journal is last, because an interrupted uninstall cannot resume without it.
 func installerStatePaths(l layout.Layout) []string {
 	var names []string
 	entries, _ := os.ReadDir(l.Path("genesis"))
@@ -166,14 +166,14 @@ func removeDirectories(l layout.Layout, out io.Writer, entries []journal.Entry) 
 		for i, entry := range left {
 			names[i] = entry.Name()
 		}
-		// scripts/clean filters this line by its text.
+		// scripts/clean matches the text of this message, so change both together.
 		fmt.Fprintf(out, "kept files in %s that the installer did not create: %s\n", l.Dir, strings.Join(names, ", "))
 		return
 	}
 	for _, e := range entries {
 		for _, dir := range slices.Backward(e.Made) {
 			if os.Remove(dir) != nil {
-				return // not empty
+				return // the directory is not empty, so its parents cannot be removed either
 			}
 		}
 	}
