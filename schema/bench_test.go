@@ -38,16 +38,17 @@ func cpuTime(b *testing.B) time.Duration {
 
 func BenchmarkFirstParse(b *testing.B) {
 	for b.Loop() {
-		newEngine().lookupDefinition("Module")
+		newCUEEngine().lookupDefinition("Module")
 	}
 }
 
-// Parse time is left to BenchmarkParse, because it varies more between machines than between versions.
+// This test checks only memory use. Parse time varies more between machines than between versions, so
+// BenchmarkParse measures it instead.
 func TestMemoryIsFlatOverManyManifests(t *testing.T) {
 	text := loadValidDocuments(t)["manifest"]["testdata/accepted/manifest-web.json"]
 	parse := func(from, to int) {
 		for i := from; i < to; i++ {
-			// Use a new label each time, because a CUE context retains every label.
+			// Use a new JSON key in each document, because a cue.Context retains every field name it sees.
 			data := bytes.ReplaceAll(text, []byte(`"TITLE"`), fmt.Appendf(nil, `"TITLE_%d"`, i))
 			if _, err := ParseManifest("manifest", data); err != nil {
 				t.Fatal(err)

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Job is one request to a builder. ID is the correlation id.
+// Job is a request to a builder to build one module. ID matches the job with its [Result].
 type Job struct {
 	Schema     int    `json:"schema"`
 	ID         string `json:"id"`
 	Repository string `json:"repository"`
 	Path       string `json:"path"`
-	Ref        string `json:"ref,omitempty"` // resolved by the builder when it builds; "" is the remote's HEAD
+	Ref        string `json:"ref,omitempty"` // git ref, resolved at build time; "" means the remote's HEAD
 	Module     string `json:"module,omitempty"`
 	// Credentials maps the name of each builder that may receive the job to a [RepositoryCredential] sealed
 	// to that builder. It is set for private repositories.
@@ -20,22 +20,23 @@ type Job struct {
 	Deadline    time.Time         `json:"deadline,omitzero"`
 	// Verify builds every artifact twice and compares the results.
 	Verify bool `json:"verify,omitempty"`
-	// Current identifies the module's current manifest. If the build's tree and recipe match it, the outcome
-	// is [OutcomeUnchanged].
+	// Current identifies the module's current manifest. If it was built from the same git tree and recipe as
+	// this job, the outcome is [OutcomeUnchanged].
 	Current *CurrentManifest `json:"current,omitempty"`
 	// NoCache bypasses the layer and mount caches.
 	NoCache bool `json:"noCache,omitempty"`
 	// Access is a [BuildAccess] sealed to each builder that may get the job, by builder name.
 	Access map[string]Sealed `json:"access,omitempty"`
-	// Platforms are those of the mesh's nodes, the default for upstream artifacts.
+	// Platforms lists the os/arch pairs of the mesh's nodes. It is the default for upstream artifacts that
+	// specify no platforms.
 	Platforms []string `json:"platforms,omitempty"`
 }
 
 // BuildAccess holds the credentials that one build may use. It is only ever sent sealed.
 type BuildAccess struct {
-	Registries map[string]RegistryLogin `json:"registries,omitempty"` // by registry host
+	Registries map[string]RegistryLogin `json:"registries,omitempty"` // logins for external image registries, by hostname
 	Secrets    map[string][]byte        `json:"secrets,omitempty"`    // the repository's build secrets, by name
-	Mirrors    map[string]string        `json:"mirrors,omitempty"`    // registry host to the address of its mirror
+	Mirrors    map[string]string        `json:"mirrors,omitempty"`    // mirror addresses, by registry hostname
 	Nodes      []string                 `json:"nodes,omitempty"`      // addresses of the mesh's nodes, which build steps must not reach
 }
 
@@ -109,7 +110,7 @@ type Result struct {
 	Provenance string `json:"provenance,omitempty"`
 	// Reproducible holds the result of building twice, by artifact name. It is nil unless Job.Verify was set.
 	Reproducible map[string]Reproduction `json:"reproducible,omitempty"`
-	Log          string                  `json:"log,omitempty"` // tail, at most 64 KiB
+	Log          string                  `json:"log,omitempty"` // end of the build log, at most 64 KiB
 	Error        *BuildError             `json:"error,omitempty"`
 	Builder      string                  `json:"builder"`
 	Started      time.Time               `json:"started"`
@@ -123,19 +124,19 @@ type Reproduction struct {
 	Difference string `json:"difference,omitempty"`
 }
 
-// DifferenceNetwork starts the Difference of an artifact that was built with a network.
-// Such a build is not expected to be reproducible.
+// DifferenceNetwork is the prefix of [Reproduction.Difference] for an artifact that was built with network
+// access. Such a build is not expected to be reproducible.
 const DifferenceNetwork = "built with network access: "
 
-// PhaseTime is one timed phase; Artifact is set in the build phase.
+// PhaseTime records how long one phase of a build took. Artifact is set only for [PhaseBuild].
 type PhaseTime struct {
 	Phase    Phase  `json:"phase"`
 	Artifact string `json:"artifact,omitempty"`
 	Millis   int64  `json:"millis"`
 }
 
-// ReasonBaseNotPublished is the [BuildError] reason for a base image that another module has not built yet.
-// The source is not at fault, and can be built once the base is published.
+// ReasonBaseNotPublished is the [BuildError] reason when a module's base image comes from another module that
+// has not been built yet. The same source can be built once the base image is published.
 const ReasonBaseNotPublished = "BaseNotPublished"
 
 // BuildError explains why a build failed and how to fix it. Reason is a code such as "RepositoryUnreachable".
@@ -160,10 +161,10 @@ type Report struct {
 	Schema       int                        `json:"schema"`
 	Node         string                     `json:"node"`
 	Epoch        int64                      `json:"epoch"`
-	Seen         int64                      `json:"seen"`    // last generation seen
-	Applied      int64                      `json:"applied"` // last generation applied
+	Seen         int64                      `json:"seen"`    // generation of the last declaration received
+	Applied      int64                      `json:"applied"` // generation of the last declaration applied
 	AppliedHash  string                     `json:"appliedHash,omitempty"`
-	Sequence     int64                      `json:"sequence"`          // monotonic
+	Sequence     int64                      `json:"sequence"`          // increases with each report
 	Outcome      string                     `json:"outcome,omitempty"` // result of the last apply: applied, rolled-back, failed or refused
 	Cause        string                     `json:"cause,omitempty"`   // first error of the last apply
 	Refused      int64                      `json:"refused,omitempty"` // generation that the host refused, if any
@@ -173,7 +174,7 @@ type Report struct {
 	Inventory    map[string]json.RawMessage `json:"inventory,omitempty"`
 }
 
-// InventoryMachine is the report inventory key for the sender's [Machine].
+// InventoryMachine is the key in [Report.Inventory] for the reporting node's [Machine].
 const InventoryMachine = "machine"
 
 // Machine distinguishes machines that share a node identity, for example because a disk was cloned.
@@ -184,8 +185,9 @@ type Machine struct {
 	Address  string `json:"address,omitempty"` // source address of the broker connection
 }
 
-// InventoryBroker is the inventory key for a [BrokerStatus]. It appears only in responses to local status
-// queries, because a report that reaches the controller already proves connectivity.
+// InventoryBroker is the key in [Report.Inventory] for a [BrokerStatus]. It appears only when the host's
+// status is queried on the node, because a report that reaches the controller already proves that the broker
+// is connected.
 const InventoryBroker = "broker"
 
 // BrokerStatus is the state of a host's broker connection. Fix suggests a remedy for Problem, if one is
@@ -196,10 +198,10 @@ type BrokerStatus struct {
 	Fix       string `json:"fix,omitempty"`
 }
 
-// InventoryDevices is the report inventory key for the machine's list of [Device] values.
+// InventoryDevices is the key in [Report.Inventory] for the machine's list of [Device] values.
 const InventoryDevices = "devices"
 
-// Device is an optional device node, such as a GPU, that can be passed to a container.
+// Device is a device file, such as a GPU's, that can be passed to a container.
 type Device struct {
 	// Class is gpu, nvidia, kvm, tun, fuse, serial, video or an operator-defined name.
 	Class string `json:"class"`
@@ -209,16 +211,16 @@ type Device struct {
 	// Links maps a link type, such as "nvlink", to the paths of the connected devices of the same class.
 	// Links are symmetric.
 	Links map[string][]string `json:"links,omitempty"`
-	// Sharing is the name of the sharing mode, as used in device requests. It is empty for an exclusive
-	// device.
+	// Sharing names the mode in which the device can be shared, and is matched against the mode in device
+	// requests. It is empty for a device that cannot be shared.
 	Sharing string `json:"sharing,omitempty"`
 }
 
-// InventoryCapacity is the report inventory key for the machine's [Capacity].
+// InventoryCapacity is the key in [Report.Inventory] for the machine's [Capacity].
 const InventoryCapacity = "capacity"
 
-// Capacity is a machine's total resources, including those in use. Zero means unknown. If the machine is
-// itself a container, the values are its limits.
+// Capacity is a machine's total CPU, memory and disk, including what is in use. Zero means unknown. If the
+// machine is itself a container, the values are that container's limits.
 type Capacity struct {
 	CPU    int64 `json:"cpu,omitempty"`    // thousandths of a core
 	Memory int64 `json:"memory,omitempty"` // bytes
@@ -227,9 +229,9 @@ type Capacity struct {
 	Disk int64 `json:"disk,omitempty"`
 }
 
-// InventoryImages is the report inventory key for the declared images (of containers and in site.cacheImages)
-// that are already pulled. The value is a sorted []string of references, spelled as in the declaration. The
-// key is absent while the container engine is unreachable.
+// InventoryImages is the key in [Report.Inventory] that lists which of the declaration's images the node has
+// already pulled. It covers container images and site.cacheImages. The value is a sorted []string of
+// references, spelled as in the declaration. The key is absent while the container engine is unreachable.
 const InventoryImages = "images"
 
 // CapabilityContainers is reported by a host while its container engine is reachable.
@@ -262,9 +264,9 @@ func (s ResourceStatus) Failing() bool { return s.Phase == "failing" || s.Phase 
 // Agent describes the host program and its machine. Memory and disk in bytes.
 type Agent struct {
 	Version    string    `json:"version"`
-	Schema     int       `json:"schema"` // newest supported schema version
+	Schema     int       `json:"schema"` // newest document schema version that the host supports
 	Clock      time.Time `json:"clock"`
-	Platform   string    `json:"platform"` // linux/amd64
+	Platform   string    `json:"platform"` // os/arch, such as linux/amd64
 	Address    string    `json:"address,omitempty"`
 	DiskFree   int64     `json:"diskFree,omitempty"`
 	MemoryFree int64     `json:"memoryFree,omitempty"`

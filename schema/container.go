@@ -1,12 +1,14 @@
 package schema
 
-// CapabilityApplications is reported by a host that supports the fields of [Resource.NewFields].
+// CapabilityApplications is reported by a host that supports the resource fields added after Mesh's first
+// release, such as "files" and "run-once". [Resource.NewFields] lists those that a resource uses.
 const CapabilityApplications = "applications"
 
-// EnvFileCompose is the env-file-format with Compose's quotes, comments and interpolation.
+// EnvFileCompose is the "env-file-format" value that parses env files as Docker Compose does, with quotes,
+// comments and interpolation.
 const EnvFileCompose = "compose"
 
-// MaxContainerFile is the size limit, in bytes, of the Source of a [ContainerFile].
+// MaxContainerFile is the size limit, in bytes, of the file that [ContainerFile.Source] names.
 const MaxContainerFile = 512 << 10
 
 // ContainerFile is a file that is part of a container's definition, so a change replaces the
@@ -14,9 +16,9 @@ const MaxContainerFile = 512 << 10
 // A file with neither Content nor Data is empty.
 type ContainerFile struct {
 	Target  string  `json:"target"`
-	Source  string  `json:"source,omitempty"`  // relative to the module
-	Content *string `json:"content,omitempty"` // references are expanded
-	Data    []byte  `json:"data,omitempty"`    // literal bytes
+	Source  string  `json:"source,omitempty"`  // path of the file to copy, relative to the module's directory
+	Content *string `json:"content,omitempty"` // inline text, in which ${…} references are expanded
+	Data    []byte  `json:"data,omitempty"`    // file content, used without expanding ${…} references
 	Mode    string  `json:"mode,omitempty"`
 	Owner   string  `json:"owner,omitempty"`
 }

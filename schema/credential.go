@@ -23,7 +23,8 @@ func (c Credential) ConnectionURL(provision string) string {
 		u.Path = "/" + c.Database
 	}
 	if provision == "postgresql" && c.CA == "" {
-		// The postgres module has no TLS, and some clients, such as lib/pq, require it by default.
+		// The postgres module does not enable TLS by default, but some clients, such as lib/pq, require TLS
+		// unless the URL disables it.
 		u.RawQuery = "sslmode=disable"
 	}
 	return u.String()

@@ -2,9 +2,9 @@ package schema
 
 import "encoding/json"
 
-// Declaration is the whole desired state of one node. Hash is over the canonical bytes
-// with epoch, generation, hash and signature left out; Signature is ed25519 over the
-// canonical bytes with only the signature left out.
+// Declaration is the complete desired state of one node. Hash is the digest of its canonical JSON without the
+// epoch, generation, hash and signature. Signature is the Ed25519 signature of its canonical JSON without
+// only the signature.
 type Declaration struct {
 	Schema     int               `json:"schema"`
 	Node       string            `json:"node"`
@@ -21,25 +21,28 @@ type Declaration struct {
 	Signature  []byte            `json:"signature,omitempty"`
 }
 
-// HostSection is the host configuration contributed by extensions, merged by key.
+// HostSection is the part of a declaration that configures the host. Controller extensions each contribute
+// entries, which are merged by key.
 type HostSection struct {
 	Config    map[string]json.RawMessage `json:"config"`
 	Telemetry map[string]json.RawMessage `json:"telemetry"`
 	Access    map[string]json.RawMessage `json:"access"`
 }
 
-// ConfigArtifactStore is the key of host.config whose value is an [ArtifactStore].
+// ConfigArtifactStore is the key in [HostSection.Config] whose value is an [ArtifactStore].
 const ConfigArtifactStore = "artifact-store"
 
-// ArtifactStore gives a host the address and credentials for [RegistryName].
+// ArtifactStore gives a host the real address and credentials of the mesh's registry, which image references
+// name with the placeholder [RegistryName].
 type ArtifactStore struct {
 	URL         string  `json:"url"` // https://host:port
-	CA          string  `json:"ca"`  // PEM
+	CA          string  `json:"ca"`  // the registry's CA certificate, in PEM format
 	Fingerprint string  `json:"fingerprint,omitempty"`
 	Token       *Sealed `json:"token,omitempty"` // bearer token, pull only
 }
 
-// DeviceSection holds assignments merged by allocationId, each a [DeviceAssignment].
+// DeviceSection is the part of a declaration that allocates devices. Each entry is a [DeviceAssignment];
+// entries are merged by their "allocationId" field.
 type DeviceSection struct {
 	Assignments []json.RawMessage `json:"assignments"`
 }
@@ -52,7 +55,8 @@ type DeviceAssignment struct {
 	Devices      []Device `json:"devices"`
 }
 
-// SiteSection holds site settings contributed by extensions, merged by field.
+// SiteSection is the "site" part of a declaration, which lists the images that the node should cache.
+// Contributions from controller extensions are merged by field.
 type SiteSection struct {
 	CacheImages []string `json:"cacheImages"`
 }
@@ -65,7 +69,7 @@ type Credential struct {
 	User        string `json:"user,omitempty"`
 	Password    string `json:"password,omitempty"`
 	Database    string `json:"database,omitempty"`
-	CA          string `json:"ca,omitempty"`          // PEM
+	CA          string `json:"ca,omitempty"`          // the server's CA certificate, in PEM format
 	Fingerprint string `json:"fingerprint,omitempty"` // sha256:<hex> of the server's public key
 }
 

@@ -44,21 +44,21 @@ func (e Errors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// finding is an error whose byte offset has not yet been converted to a line and column.
-type finding struct {
+// offsetError is an error whose byte offset has not yet been converted to a line and column.
+type offsetError struct {
 	offset  int
 	path    string
 	message string
 }
 
-// findings collects errors. It keeps only the first for each path, because errors from later steps are
-// consequences of that one.
-type findings struct {
-	list  []finding
+// errorCollector collects validation errors. It keeps only the first for each JSON path, because later errors
+// at the same path are consequences of the first.
+type errorCollector struct {
+	list  []offsetError
 	paths map[string]bool
 }
 
-func (f *findings) add(offset int, path, format string, args ...any) {
+func (f *errorCollector) add(offset int, path, format string, args ...any) {
 	if f.paths == nil {
 		f.paths = make(map[string]bool)
 	}
@@ -66,15 +66,15 @@ func (f *findings) add(offset int, path, format string, args ...any) {
 		return
 	}
 	f.paths[path] = true
-	f.list = append(f.list, finding{offset, path, fmt.Sprintf(format, args...)})
+	f.list = append(f.list, offsetError{offset, path, fmt.Sprintf(format, args...)})
 }
 
-// toErrors returns the findings as [Errors], or nil if there are none.
-func (f *findings) toErrors(file string, data []byte) error {
+// toErrors returns the collected errors with their lines and columns, or nil if there are none.
+func (f *errorCollector) toErrors(file string, data []byte) error {
 	if len(f.list) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(f.list, func(a, b finding) int {
+	slices.SortStableFunc(f.list, func(a, b offsetError) int {
 		return cmp.Or(cmp.Compare(a.offset, b.offset), cmp.Compare(a.path, b.path))
 	})
 	list := f.list[:min(len(f.list), MaxErrors)]
@@ -90,9 +90,9 @@ func (f *findings) toErrors(file string, data []byte) error {
 // lineCounter converts increasing byte offsets to lines and columns in one pass over the text.
 type lineCounter struct {
 	data  []byte
-	next  int // offset already counted
-	line  int // lines before next
-	start int // offset of the current line
+	next  int // byte offset up to which lines have been counted
+	line  int // number of newlines counted so far
+	start int // byte offset at which the current line starts
 }
 
 func (p *lineCounter) lineAndColumn(offset int) (line, column int) {

@@ -25,32 +25,32 @@ var resourceFields = map[string][]string{
 	TypeService: {"exec", "args", "env", "user", "directory", "restart", "restart-on", "stop-signal", "stop-timeout", "health"},
 }
 
-// payloadFields returns the fields that hold a resource's built or sealed content. They differ between
-// module.json, manifests and declarations.
-func payloadFields(doc document, kind string) []string {
+// payloadFields returns the names of the fields that supply a resource's content, such as "artifact", "image"
+// or "sealed". They differ between module.json, manifests and declarations.
+func payloadFields(doc documentKind, resourceType string) []string {
 	switch {
-	case doc == documentModule && (kind == TypeArchive || kind == TypeContainer):
+	case doc == documentModule && (resourceType == TypeArchive || resourceType == TypeContainer):
 		return []string{"artifact"}
-	case doc != documentModule && kind == TypeArchive:
+	case doc != documentModule && resourceType == TypeArchive:
 		return []string{"source", "digest"}
-	case doc == documentDeclaration && kind == TypeContainer:
+	case doc == documentDeclaration && resourceType == TypeContainer:
 		return []string{"image", "secrets"}
-	case doc != documentModule && kind == TypeContainer:
+	case doc != documentModule && resourceType == TypeContainer:
 		return []string{"image"}
-	case doc == documentDeclaration && kind == TypeFile:
+	case doc == documentDeclaration && resourceType == TypeFile:
 		return []string{"sealed"}
 	}
 	return nil
 }
 
-func containerFileFields(doc document) []string {
+func containerFileFields(doc documentKind) []string {
 	if doc == documentModule {
 		return []string{"target", "source", "content", "mode", "owner"}
 	}
 	return []string{"target", "data", "content", "mode", "owner"}
 }
 
-// artifactFields lists the fields of each artifact kind, other than kind itself.
+// artifactFields lists the JSON fields of each artifact kind, other than the "kind" field itself.
 var artifactFields = map[string][]string{
 	KindImage:    {"dockerfile", "context", "args", "target", "platforms", "secrets", "network"},
 	KindBundle:   {"path", "language", "package", "base", "entrypoint", "cgo", "files", "secrets", "network"},
@@ -68,8 +68,8 @@ var renamedFields = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Module](): {"needs": "own-secrets"},
 }
 
-// fieldHints maps common wrong field names to the intended field, where the spelling is too different to
-// match.
+// fieldHints maps common wrong field names to the intended field, for names that edit distance would not
+// find.
 var fieldHints = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Artifact](): {"type": "kind", "image": "reference", "directory": "path"},
 	reflect.TypeFor[Resource](): {"kind": "type", "name": "id", "volumes": "mounts", "environment": "env",
@@ -80,17 +80,19 @@ var fieldHints = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Module](): {"dependencies": "requires", "depends": "requires", "secret": "own-secrets"},
 }
 
-// fieldSet holds the fields allowed in one object, which depend on its type or kind and on the document.
+// fieldSet holds the fields allowed in one JSON object. They depend on the object's "type" or "kind" field,
+// and on the type of document.
 type fieldSet struct {
-	doc     document
+	doc     documentKind
 	goType  reflect.Type
-	noun    string   // "a container"
-	kind    string   // the discriminator's value
-	allowed []string // names in order
+	noun    string   // what error messages call the object, such as "a container"
+	kind    string   // value of the object's "type" or "kind" field
+	allowed []string // allowed field names, in the order that error messages list them
 }
 
-// allowedFields returns the fields that n may have. It records an error if n's type or kind is invalid.
-func (c *checker) allowedFields(n *node, s *shape, path string, doc document) fieldSet {
+// allowedFields returns the fields that the JSON object n may have. It records an error if n's "type" or
+// "kind" field is invalid.
+func (c *checker) allowedFields(n *jsonNode, s *jsonShape, path string, doc documentKind) fieldSet {
 	set := fieldSet{doc: doc, goType: s.goType, noun: s.noun, allowed: s.names}
 	switch s.goType {
 	case reflect.TypeFor[Resource]():
@@ -113,30 +115,30 @@ func (c *checker) allowedFields(n *node, s *shape, path string, doc document) fi
 	return set
 }
 
-func (c *checker) readDiscriminator(n *node, path, field, description string, values []string) string {
-	d := n.member(field)
+func (c *checker) readDiscriminator(n *jsonNode, path, field, description string, allowedValues []string) string {
+	d := n.objectField(field)
 	if d == nil {
-		c.found.add(n.start, joinPath(path, field), "missing; specify the %s: %s", description, joinWithOr(values))
+		c.found.add(n.start, appendJSONPath(path, field), "missing; specify the %s: %s", description, joinWithOr(allowedValues))
 		return ""
 	}
 	if d.kind != '"' {
-		return "" // checkShape reports this when it visits the field
+		return "" // checkShape reports the non-string value when it visits the field
 	}
-	if !slices.Contains(values, d.text) {
+	if !slices.Contains(allowedValues, d.text) {
 		hint := ""
-		if near := closestName(d.text, values); near != "" {
+		if near := closestName(d.text, allowedValues); near != "" {
 			hint = fmt.Sprintf("; did you mean %q?", near)
 		}
-		c.found.add(d.start, joinPath(path, field), "%s is not a valid %s: expected %s%s", quote(d.text), description, joinWithOr(values), hint)
+		c.found.add(d.start, appendJSONPath(path, field), "%s is not a valid %s: expected %s%s", quote(d.text), description, joinWithOr(allowedValues), hint)
 		d.dropped = true
 		return ""
 	}
 	return d.text
 }
 
-// unknownFieldMessage explains why name is not allowed and suggests a replacement. suggest returns the value
-// converted for the intended field, or "" if it needs no change. For "artifacts" it returns a single
-// artifact.
+// unknownFieldMessage explains why the field name is not allowed, and suggests the field that was probably
+// intended. The suggest callback returns the user's value rewritten for that field, or "" if the value needs
+// no change. suggest("artifacts") must return one artifact definition rather than a map.
 func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string) string) string {
 	if renamed := renamedFields[f.goType][name]; renamed != "" {
 		return fmt.Sprintf("is called %q now; rename it", renamed)
@@ -156,13 +158,13 @@ func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string)
 	}
 	message := "not a field of " + f.noun
 	if owners := f.typesWithField(name); len(owners) > 0 {
-		message += fmt.Sprintf(" (%s)", describeFieldOwners(owners))
+		message += fmt.Sprintf(" (%s)", describeTypesWithField(owners))
 	}
 	if hint := fieldHints[f.goType][name]; hint != "" && slices.Contains(f.allowed, hint) {
-		return message + didYouMean(hint, suggest(hint))
+		return message + didYouMeanSuffix(hint, suggest(hint))
 	}
 	if near := closestName(name, f.allowed); near != "" {
-		return message + didYouMean(near, suggest(near))
+		return message + didYouMeanSuffix(near, suggest(near))
 	}
 	if len(f.allowed) <= 14 {
 		return message + "; valid fields are " + strings.Join(f.allowed, ", ")
@@ -170,15 +172,15 @@ func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string)
 	return message
 }
 
-func didYouMean(field, suggestion string) string {
-	if suggestion != "" {
-		return fmt.Sprintf("; did you mean %q: %s?", field, suggestion)
+func didYouMeanSuffix(field, suggestedValue string) string {
+	if suggestedValue != "" {
+		return fmt.Sprintf("; did you mean %q: %s?", field, suggestedValue)
 	}
 	return fmt.Sprintf("; did you mean %q?", field)
 }
 
-// misplacedFieldMessage returns the message for a payload field that belongs in another document type, or ""
-// for any other field.
+// misplacedFieldMessage returns the error message for a resource field that belongs in another type of
+// document, such as "image" in a module.json. It returns "" for any other field.
 func (f fieldSet) misplacedFieldMessage(name string) string {
 	switch {
 	case f.doc == documentModule && slices.Contains([]string{"source", "digest", "image"}, name):
@@ -193,7 +195,7 @@ func (f fieldSet) misplacedFieldMessage(name string) string {
 	return ""
 }
 
-func unresolvedArtifactMessage(doc document) string {
+func unresolvedArtifactMessage(doc documentKind) string {
 	return fmt.Sprintf("%s must not contain \"artifact\": every artifact is replaced by its digest when it is built", nouns[documentTypes[doc]])
 }
 
@@ -234,15 +236,15 @@ func joinWithOr(values []string) string {
 	return strings.Join(values[:len(values)-1], ", ") + " or " + values[len(values)-1]
 }
 
-func describeFieldOwners(owners []string) string {
-	if len(owners) == 1 {
-		return owners[0] + " have it"
+func describeTypesWithField(pluralTypeNames []string) string {
+	if len(pluralTypeNames) == 1 {
+		return pluralTypeNames[0] + " have it"
 	}
-	return strings.Join(owners[:len(owners)-1], ", ") + " and " + owners[len(owners)-1] + " have it"
+	return strings.Join(pluralTypeNames[:len(pluralTypeNames)-1], ", ") + " and " + pluralTypeNames[len(pluralTypeNames)-1] + " have it"
 }
 
 // closestName returns the candidate with the smallest edit distance to name, up to a third of name's length.
-// Failing that, it returns a prefix match in either direction, or "".
+// Failing that, it returns a candidate that starts with name or is a prefix of name, or "".
 func closestName(name string, candidates []string) string {
 	if len(name) > 64 {
 		return ""

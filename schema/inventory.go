@@ -7,10 +7,11 @@ const InventoryVolumes = "volumes"
 // Volume is a module's volume on a node.
 type Volume struct {
 	Module string `json:"module"`
-	// Name is unique within the module: the name in a mount, or one that the host chose for an image's VOLUME.
+	// Name is unique within the module. It is the "volume" of a container's mount, or a name that the host
+	// generated for a Dockerfile VOLUME.
 	Name string `json:"name"`
-	// Resource and Target are set for an image's VOLUME only: the container's id in the declaration,
-	// "<module>/<id>", and the path in the container.
+	// Resource and Target are set only for a volume created by a Dockerfile VOLUME instruction. Resource is
+	// the container's ID in the declaration, "<module>/<id>". Target is the mount path in the container.
 	Resource string `json:"resource,omitempty"`
 	Target   string `json:"target,omitempty"`
 	// Path is the directory on the node that contains the data.

@@ -13,7 +13,7 @@ import (
 //go:embed jsonschema/*.schema.json
 var jsonSchemas embed.FS
 
-// jsonSchemaNames are the documents [JSONSchema] knows.
+// jsonSchemaNames lists the document types that [JSONSchema] accepts.
 var jsonSchemaNames = []string{"module", "manifest", "declaration", "job", "result", "report", "mesh"}
 
 // JSONSchema returns the JSON Schema (draft 2020-12) for module, manifest, declaration, job, result, report

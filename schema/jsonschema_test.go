@@ -19,7 +19,7 @@ import (
 // generateJSONSchema converts a document's CUE definition to indented JSON Schema.
 func generateJSONSchema(t *testing.T, doc string) []byte {
 	t.Helper()
-	e := newEngine(parser.ParseComments)
+	e := newCUEEngine(parser.ParseComments)
 	definition := e.lookupDefinition(strings.ToUpper(doc[:1]) + doc[1:])
 	expr, err := jsonschema.Generate(definition, &jsonschema.GenerateConfig{Version: jsonschema.VersionDraft2020_12})
 	if err != nil {
@@ -49,12 +49,12 @@ func TestJSONSchemasAreUpToDate(t *testing.T) {
 	}
 }
 
-// The published schema must accept the valid documents and reject unknown fields. The test imports it back
-// into CUE to validate them.
+// The published JSON Schema must accept the valid test documents and reject unknown fields. The test converts
+// the schema back to CUE, and uses CUE as the validator.
 func TestJSONSchemaAgreesWithTheParser(t *testing.T) {
 	t.Parallel()
 	for doc, texts := range loadValidDocuments(t) {
-		e := newEngine()
+		e := newCUEEngine()
 		text, err := JSONSchema(doc)
 		if err != nil {
 			t.Fatal(err)

@@ -1,7 +1,8 @@
 package schema
 
-// MediaTypeManifest is the artifactType, and MediaTypeConfig the config's media type, of a
-// published manifest. Its digest is the OCI manifest's.
+// Media types of a [Manifest] published as an OCI artifact. MediaTypeManifest is the OCI artifactType, and
+// MediaTypeConfig is the type of the config blob. A Mesh manifest is identified by the digest of that OCI
+// manifest.
 const (
 	MediaTypeManifest = "application/vnd.mesh.module.v1+json"
 	MediaTypeConfig   = "application/vnd.mesh.manifest.v1+json"
@@ -15,7 +16,7 @@ const RegistryName = "registry.mesh"
 // Manifest is the output of a build: the module.json with every artifact resolved to a digest. It contains no
 // timestamps, host names or builder names.
 type Manifest struct {
-	Schema       int                  `json:"schema"` // see [Version]
+	Schema       int                  `json:"schema"` // version of the document format; see [Version]
 	Module       string               `json:"module"`
 	Description  string               `json:"description,omitempty"`
 	Provides     []Provision          `json:"provides,omitempty"`
@@ -32,20 +33,20 @@ type Manifest struct {
 	Recipe       string               `json:"recipe"` // sha256:<hex> of the build inputs other than the source
 }
 
-// Source is where a manifest came from.
+// Source identifies the git repository, directory and commit that a manifest was built from.
 type Source struct {
-	Repository string `json:"repository"` // the watched URL, even if the builder cloned from elsewhere
-	Path       string `json:"path"`       // "" is the root
-	Ref        string `json:"ref"`        // full name, refs/heads/main
-	Commit     string `json:"commit"`     // 40 hex
-	Tree       string `json:"tree"`       // hash of the path's git tree, 40 hex
+	Repository string `json:"repository"` // the URL that the catalogue watches, even if the builder cloned from another
+	Path       string `json:"path"`       // the module's directory; "" is the repository root
+	Ref        string `json:"ref"`        // full git ref name, such as refs/heads/main
+	Commit     string `json:"commit"`     // git commit hash, 40 hex digits
+	Tree       string `json:"tree"`       // git tree hash of the module's directory, 40 hex digits
 }
 
 // Built describes a built artifact.
 type Built struct {
 	Kind      string   `json:"kind"`
-	Digest    string   `json:"digest"` // sha256:<hex>; of the blob, or of the image's manifest or index
-	Size      int64    `json:"size"`   // bytes of the blob, or of the image's manifest
+	Digest    string   `json:"digest"` // sha256:<hex> of the artifact's blob or, for an image, of its OCI manifest or index
+	Size      int64    `json:"size"`   // size in bytes of the artifact's blob or, for an image, of its OCI manifest
 	MediaType string   `json:"mediaType"`
 	Platforms []string `json:"platforms,omitempty"`
 	// Language of a bundle, and the version of the toolchain it was compiled with.

@@ -46,8 +46,8 @@ type MeshAssignment struct {
 	At       string            `json:"at,omitempty"`
 }
 
-// MeshPlacement asks the scheduler to choose nodes for a module's replicas. Omitted requirements are derived
-// from the module.
+// MeshPlacement asks the scheduler to choose nodes for a module's replicas. If it omits a requirement such as
+// CPUs or memory, the value is derived from the module's definition.
 type MeshPlacement struct {
 	Module       string            `json:"module"`
 	Pool         string            `json:"pool,omitempty"` // empty means [DefaultPool]
@@ -56,7 +56,7 @@ type MeshPlacement struct {
 	Replicas     int               `json:"replicas"`
 	Spread       string            `json:"spread,omitempty"`  // node label to spread replicas over
 	Where        map[string]string `json:"where,omitempty"`   // required node labels
-	Exclude      []string          `json:"exclude,omitempty"` // node names
+	Exclude      []string          `json:"exclude,omitempty"` // names of nodes that must not be chosen
 	Capabilities []string          `json:"capabilities,omitempty"`
 	CPUs         float64           `json:"cpus,omitzero"`
 	Memory       int64             `json:"memory,omitzero"` // bytes
@@ -69,10 +69,10 @@ type MeshPlacement struct {
 	To           time.Time         `json:"to,omitzero"`
 	Settings     map[string]string `json:"settings,omitempty"`
 	Bindings     map[string]string `json:"bindings,omitempty"`
-	At           string            `json:"at,omitempty"` // see [MeshAssignment]
+	At           string            `json:"at,omitempty"` // manifest digest to pin the module to; empty follows the newest
 }
 
-// MeshDevice asks for devices of a class.
+// MeshDevice is a placement's request for devices of one class, such as GPUs.
 type MeshDevice struct {
 	Class   string            `json:"class"`
 	Count   int               `json:"count"`
@@ -134,11 +134,12 @@ func writeSortedList[E any](out *bytes.Buffer, name string, list []E, order func
 	return nil
 }
 
-func (c *checker) checkMesh(m *Mesh) {
+func (c *checker) checkMeshFile(m *Mesh) {
 	checkUnique := c.newUniquenessCheck()
 	for i, r := range m.Repositories {
-		at := location{"repositories", i, "url"}
-		// Do not include the URL in the error, because it contains a secret.
+		at := jsonPath{"repositories", i, "url"}
+		// Reject a repository URL that contains credentials. The error omits the URL, so that they do not
+		// leak.
 		if scheme, rest, ok := strings.Cut(r.URL, "://"); ok {
 			user, _, hasUser := strings.Cut(strings.SplitN(rest, "/", 2)[0], "@")
 			if hasUser && (strings.HasPrefix(scheme, "http") || strings.Contains(user, ":")) {
@@ -149,26 +150,26 @@ func (c *checker) checkMesh(m *Mesh) {
 		checkUnique(at, r.URL)
 	}
 	for i, n := range m.Nodes {
-		checkUnique(location{"nodes", i, "name"}, n.Name)
+		checkUnique(jsonPath{"nodes", i, "name"}, n.Name)
 	}
 	for i, a := range m.Assignments {
-		checkUnique(location{"assignments", i}, a.Module+"@"+a.Node)
+		checkUnique(jsonPath{"assignments", i}, a.Module+"@"+a.Node)
 	}
 	for i, p := range m.Placements {
-		checkUnique(location{"placements", i}, p.Name())
+		checkUnique(jsonPath{"placements", i}, p.Name())
 	}
 	for i, module := range m.Suspended {
-		checkUnique(location{"suspended", i}, module)
+		checkUnique(jsonPath{"suspended", i}, module)
 	}
 }
 
 // newUniquenessCheck returns a function that records an error if a name appears twice in the same list.
-func (c *checker) newUniquenessCheck() func(at location, name string) {
+func (c *checker) newUniquenessCheck() func(at jsonPath, name string) {
 	first := map[[2]string]int{}
-	return func(at location, name string) {
+	return func(at jsonPath, name string) {
 		key := [2]string{at[0].(string), name}
 		if before, ok := first[key]; ok {
-			c.addError(at, "%s duplicates %s", quote(name), location{at[0], before}.path())
+			c.addError(at, "%s duplicates %s", quote(name), jsonPath{at[0], before}.format())
 			return
 		}
 		first[key] = at[1].(int)

@@ -13,10 +13,12 @@ func TestMeshTextIsCanonical(t *testing.T) {
 		t.Fatal(err)
 	}
 	m, err := ParseMesh("mesh.json", []byte(`{"suspended": ["motd"], "assignments": [
-{"node": "n2", "module": "shop", "bindings": {"postgresql": "postgres@n1"}, "at": "sha256:abababababababababababababababababababababababababababababababab", "settings": {}},
+{"node": "n2", "module": "shop", "bindings": {"postgresql": "postgres@n1"},
+ "at": "sha256:abababababababababababababababababababababababababababababababab", "settings": {}},
 {"node": "n1", "module": "postgres", "settings": {"max_connections": "200"}}],
 "placements": [
-{"module": "train", "pool": "gpus", "replicas": 1, "devices": [{"count": 2, "class": "gpu", "linked": "nvlink", "where": {"model": "a100"}}], "to": "2027-01-31T08:00:00Z"},
+{"module": "train", "pool": "gpus", "replicas": 1, "devices": [{"count": 2, "class": "gpu", "linked": "nvlink", "where": {"model": "a100"}}],
+ "to": "2027-01-31T08:00:00Z"},
 {"module": "motd", "settings": {"text": "hello"}, "memory": 268435456, "cpus": 0.5, "spread": "zone", "replicas": 3}],
 "nodes": [{"name": "n2"}, {"labels": {"zone": "north", "rack": "a"}, "name": "n1"}],
 "repositories": [{"ref": "refs/heads/main", "url": "https://git.example/team/shop.git"}, {"url": "git@git.example:team/private.git", "suspended": true}],

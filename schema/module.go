@@ -18,8 +18,8 @@ type Module struct {
 	Secrets map[string]string `json:"secrets,omitempty"`
 	// OwnSecrets declares, by name, the secrets that belong to the module rather than to a provision.
 	OwnSecrets map[string]OwnSecret `json:"own-secrets,omitempty"`
-	// Inputs are further paths, from the repository's root, that builds can read. A change
-	// in one makes the module behind.
+	// Inputs lists paths outside the module's directory that its builds can read, relative to the repository
+	// root. When one changes, the module needs a new build.
 	Inputs []string `json:"inputs,omitempty"`
 }
 
@@ -84,7 +84,8 @@ type Artifact struct {
 	// Base is the base image for a bundle that runs in a container: the name of one of the module's upstream
 	// artifacts, or [BaseScratch]. The default depends on the language.
 	Base string `json:"base,omitempty"`
-	// Entrypoint of a bundle used by a container; default is the one program built.
+	// Entrypoint is the command that starts a bundle in a container. The default is the bundle's executable,
+	// if the build produces exactly one.
 	Entrypoint []string `json:"entrypoint,omitempty"`
 	// Dockerfile, Context and Args describe an image build. Context defaults to the Dockerfile's directory.
 	Dockerfile string            `json:"dockerfile,omitempty"`
@@ -98,7 +99,7 @@ type Artifact struct {
 	Target string `json:"target,omitempty"`
 	// Secrets names the repository's build secrets that an image or bundle build can read.
 	Secrets []string `json:"secrets,omitempty"`
-	// Network of the build steps: [NetworkDefault] or [NetworkNone].
+	// Network controls the network access of the build steps: [NetworkDefault] or [NetworkNone].
 	Network string `json:"network,omitempty"`
 	// CGO enables cgo in a Go bundle.
 	CGO bool `json:"cgo,omitempty"`
@@ -112,13 +113,15 @@ const (
 	NetworkNone    = "none"
 )
 
-// BaseScratch is the Base that selects the empty image, unless an artifact has that name.
+// BaseScratch is the [Artifact.Base] value that selects an empty base image, unless the module has an
+// artifact named "scratch".
 const BaseScratch = "scratch"
 
 // OwnSecret declares a secret that belongs to the module. In module.json a bare string is short for {"path":
 // string}.
 type OwnSecret struct {
-	// Path is empty for a secret that is used only as ${secret.NAME}.
+	// Path is the file on the node that receives the secret. It is empty for a secret that is used only as
+	// ${secret.NAME}.
 	Path string `json:"path,omitempty"`
 	// Owner and Mode apply to the file at Path.
 	Owner string `json:"owner,omitempty"`

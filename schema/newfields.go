@@ -2,8 +2,9 @@ package schema
 
 import "slices"
 
-// The first release parses documents strictly. The functions here find the fields added
-// since, so that the controller sends them only to peers that support them.
+// Hosts and builders from Mesh's first release reject documents with unknown fields. The functions in this
+// file find uses of newer fields, so that the controller sends those only to hosts and builders that support
+// them.
 
 type fieldNames []string
 
@@ -13,8 +14,8 @@ func (f *fieldNames) addIf(name string, used bool) {
 	}
 }
 
-// NewFields returns the names of the fields in use that a builder of the first release
-// would refuse.
+// NewFields returns the module.json fields that m uses and that were added after Mesh's first release. A
+// builder from that release would reject them.
 func (m *Module) NewFields() []string {
 	var names fieldNames
 	names.addIf("inputs", len(m.Inputs) > 0)
@@ -38,7 +39,7 @@ func (m *Module) NewFields() []string {
 			names.addIf(name, true)
 		}
 		for _, value := range r.Env {
-			references, _ := References(value) // ParseModule has refused invalid ones
+			references, _ := References(value) // cannot fail: ParseModule has already rejected invalid ${…} references
 			names.addIf("secret values in env", slices.ContainsFunc(references, func(r Reference) bool { return r.SecretKey() != "" }))
 		}
 	}
@@ -46,8 +47,8 @@ func (m *Module) NewFields() []string {
 	return names
 }
 
-// NewFields returns the names of the fields in use that a host without
-// [CapabilityApplications] would refuse.
+// NewFields returns the fields that r uses and that were added after Mesh's first release. A host without
+// [CapabilityApplications] would reject them.
 func (r Resource) NewFields() []string {
 	var names fieldNames
 	names.addIf("mounts.volume", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Volume != "" }))

@@ -8,11 +8,11 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// document identifies the type of document being parsed.
-type document int
+// documentKind identifies the type of document being parsed.
+type documentKind int
 
 const (
-	documentModule document = iota
+	documentModule documentKind = iota
 	documentManifest
 	documentDeclaration
 	documentJob
@@ -49,7 +49,7 @@ func ParseJob(file string, data []byte) (*Job, error) {
 
 // ParseResult parses a build result. An embedded manifest is validated as by [ParseManifest].
 func ParseResult(file string, data []byte) (*Result, error) {
-	return parseDocument(file, data, documentResult, (*checker).checkResult)
+	return parseDocument(file, data, documentResult, (*checker).checkBuildResult)
 }
 
 // ParseReport reads a host's report.
@@ -59,17 +59,17 @@ func ParseReport(file string, data []byte) (*Report, error) {
 
 // ParseMesh reads a mesh.json.
 func ParseMesh(file string, data []byte) (*Mesh, error) {
-	return parseDocument(file, data, documentMesh, (*checker).checkMesh)
+	return parseDocument(file, data, documentMesh, (*checker).checkMeshFile)
 }
 
-// parseDocument runs the steps described in the package comment. Each step skips the values that earlier
-// steps rejected.
-func parseDocument[T any](file string, data []byte, doc document, validate func(*checker, *T)) (*T, error) {
-	limit := limits{maxDocumentBytes, maxItems}
+// parseDocument scans data, checks its structure and values, decodes it into a T, and calls validate for the
+// semantic checks. Each step skips the values that earlier steps rejected.
+func parseDocument[T any](file string, data []byte, doc documentKind, validate func(*checker, *T)) (*T, error) {
+	limit := scanLimits{maxDocumentBytes, maxItems}
 	if doc == documentModule {
-		limit = limits{maxModuleBytes, maxModuleItems}
+		limit = scanLimits{maxModuleBytes, maxModuleItems}
 	}
-	found := &findings{}
+	found := &errorCollector{}
 	root := scan(data, limit, found)
 	if root == nil {
 		return nil, found.toErrors(file, data)

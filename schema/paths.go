@@ -13,24 +13,24 @@ const (
 	PathGrants = "grants"
 )
 
-// OwnedPath is a path on a node that is managed by a directory, file or archive resource, a secret, or a
-// provision's grants directory. Owner describes it in error messages.
+// OwnedPath is a path that Mesh manages on a node: that of a directory, file or archive resource, a secret
+// file, or a provision's grants directory. Owner names that resource, secret or provision in error messages.
 type OwnedPath struct {
 	Path  string
 	Kind  string
 	Owner string
 }
 
-// PathConflict describes two entries with incompatible paths. First and Second are indexes into the checked
-// slice; the error should be reported at Second.
+// PathConflict describes two [OwnedPath] values that cannot coexist. First and Second are indexes into the
+// slice passed to [PathConflicts]; the error should be reported at Second.
 type PathConflict struct {
 	First, Second int
 	Message       string
 }
 
-// PathConflicts finds duplicate paths, paths inside an archive (which is replaced as a whole) and paths below
-// a file. As an exception, a grants directory may also be declared as a directory, to set its mode and owner.
-// Paths with unexpanded references are skipped.
+// PathConflicts finds duplicate paths, paths inside an unpacked archive (which is replaced as a whole) and
+// paths that have a file as an ancestor. As an exception, a provision's grants directory may also be declared
+// as a directory resource, to set its mode and owner. Paths with unexpanded ${…} references are skipped.
 func PathConflicts(paths []OwnedPath) []PathConflict {
 	order := make([]int, 0, len(paths))
 	for i, p := range paths {
@@ -70,7 +70,8 @@ func describeConflict(outer, inner OwnedPath) string {
 		}
 		return fmt.Sprintf("%s has two owners, %s and %s; a path can have only one", truncate(inner.Path), outer.Owner, inner.Owner)
 	case outer.Kind == TypeArchive:
-		return fmt.Sprintf("%s (%s) is inside %s, which %s replaces as a whole; move it outside the archive", truncate(inner.Path), inner.Owner, truncate(outer.Path), outer.Owner)
+		return fmt.Sprintf("%s (%s) is inside %s, which %s replaces as a whole; move it outside the archive",
+			truncate(inner.Path), inner.Owner, truncate(outer.Path), outer.Owner)
 	case outer.Kind == TypeFile, outer.Kind == PathSecret:
 		return fmt.Sprintf("%s (%s) is below %s, which is a file (%s)", truncate(inner.Path), inner.Owner, truncate(outer.Path), outer.Owner)
 	}

@@ -26,8 +26,9 @@ const (
 	RefSecret    RefKind = "secret"
 )
 
-// ModuleNodes is allowed only in file content. When the list changes, the controller searches file content
-// for this string to find the modules to update.
+// ModuleNodes is the reference that expands to the list of a module's nodes. It is allowed only in file
+// content. When that list changes, the controller searches file content for this string to find the modules
+// to update.
 const ModuleNodes = "${module.nodes}"
 
 // Reference is one ${…} in a resource's string value. Name is empty for node and module references. Field
@@ -65,8 +66,8 @@ func (r Reference) SecretKey() string {
 	return ""
 }
 
-// Escape returns a template that [Expand] turns into s. A reference cannot directly follow
-// text that ends in "$", because the two would read as an escape.
+// Escape escapes each "${" in s, so that [Expand] returns s unchanged. If s ends in "$", do not append a
+// ${…} reference to the result: Expand would read "$${" as an escape.
 func Escape(s string) string { return strings.ReplaceAll(s, "${", "$${") }
 
 // Expand replaces each ${…} in s with the result of value, and each "$${" with a literal "${". Substituted
@@ -106,7 +107,7 @@ func Expand(s string, value func(Reference) (string, error)) (string, error) {
 	}
 }
 
-// References lists the references of a string in order.
+// References returns the ${…} references in s, in order.
 func References(s string) ([]Reference, error) {
 	var list []Reference
 	_, err := Expand(s, func(r Reference) (string, error) {
@@ -116,14 +117,14 @@ func References(s string) ([]Reference, error) {
 	return list, err
 }
 
-func parseReference(inside string) (Reference, error) {
-	parts := strings.Split(inside, ".")
+func parseReference(textInBraces string) (Reference, error) {
+	parts := strings.Split(textInBraces, ".")
 	switch {
-	case len(parts) == 1 && inside != "":
-		return Reference{Kind: RefSetting, Name: inside}, nil
-	case inside == "node.name", inside == "node.address", inside == "node.private-address":
+	case len(parts) == 1 && textInBraces != "":
+		return Reference{Kind: RefSetting, Name: textInBraces}, nil
+	case textInBraces == "node.name", textInBraces == "node.address", textInBraces == "node.private-address":
 		return Reference{Kind: RefNode, Field: parts[1]}, nil
-	case inside == "module.commit", inside == "module.nodes":
+	case textInBraces == "module.commit", textInBraces == "module.nodes":
 		return Reference{Kind: RefModule, Field: parts[1]}, nil
 	case len(parts) == 2 && parts[0] == "secret":
 		return Reference{Kind: RefSecret, Name: parts[1]}, nil
@@ -134,5 +135,5 @@ func parseReference(inside string) (Reference, error) {
 	return Reference{}, fmt.Errorf("%s is not a valid reference: valid forms are ${<setting>}, ${node.name}, ${node.address}, ${node.private-address}, "+
 		"${module.commit}, ${module.nodes}, ${provision.<name>.host} (also .port, .url, .user, .password and .database), "+
 		"${secret.<name>} and ${secret.<name>.path}; write \"$${\" for a literal \"${\"",
-		quote("${"+inside+"}"))
+		quote("${"+textInBraces+"}"))
 }

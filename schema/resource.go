@@ -22,51 +22,51 @@ type Resource struct {
 	Type  string   `json:"type"`
 	After []string `json:"after,omitempty"` // IDs of the resources to apply first
 
-	Artifact string `json:"artifact,omitempty"` // module.json only
+	Artifact string `json:"artifact,omitempty"` // name of the artifact to use; only in module.json
 
-	Path  string `json:"path,omitempty"`  // directory, file, archive
-	Mode  string `json:"mode,omitempty"`  // directory, file: octal, "0644"
-	Owner string `json:"owner,omitempty"` // directory, file: "user" or "user:group" or numeric
+	Path  string `json:"path,omitempty"`  // for directories, files and archives: the path on the node
+	Mode  string `json:"mode,omitempty"`  // for directories and files: octal permissions, such as "0644"
+	Owner string `json:"owner,omitempty"` // for directories and files: "user" or "user:group", by name or ID
 
-	Content *string `json:"content,omitempty"` // file
-	Sealed  *Sealed `json:"sealed,omitempty"`  // file, declaration only
+	Content *string `json:"content,omitempty"` // for files: the text to write
+	Sealed  *Sealed `json:"sealed,omitempty"`  // for files: encrypted content; only in declarations
 
-	Source string `json:"source,omitempty"` // archive: https://registry.mesh/v2/modules/<m>/blobs/<digest>
-	Digest string `json:"digest,omitempty"` // archive: sha256:<hex> of the uncompressed tar
-	Strip  int    `json:"strip,omitempty"`  // archive: leading path components dropped
+	Source string `json:"source,omitempty"` // for archives: https://registry.mesh/v2/modules/<module>/blobs/<digest>
+	Digest string `json:"digest,omitempty"` // for archives: sha256:<hex> of the uncompressed tar
+	Strip  int    `json:"strip,omitempty"`  // for archives: number of leading path components to remove
 	// SyncTo is a persistent directory that the host updates from the archive. Files that
 	// containers wrote there are retained. It needs a host with [CapabilityApplications].
 	SyncTo string `json:"sync-to,omitempty"`
 
-	Image        string            `json:"image,omitempty"` // container: registry.mesh/<repository>@sha256:<hex>
+	Image        string            `json:"image,omitempty"` // for containers: registry.mesh/<repository>@sha256:<hex>
 	Command      []string          `json:"command,omitempty"`
 	Entrypoint   []string          `json:"entrypoint,omitempty"`
-	Env          map[string]string `json:"env,omitempty"`       // container, service
-	EnvFiles     []string          `json:"env-files,omitempty"` // container
+	Env          map[string]string `json:"env,omitempty"`       // for containers and services
+	EnvFiles     []string          `json:"env-files,omitempty"` // for containers only
 	Mounts       []Mount           `json:"mounts,omitempty"`
 	Ports        []Port            `json:"ports,omitempty"`
-	Networks     []string          `json:"networks,omitempty"` // "host", or names; default the engine's bridge
+	Networks     []string          `json:"networks,omitempty"` // network names, or "host"; default is the container engine's bridge
 	DNS          []string          `json:"dns,omitempty"`      // DNS server addresses, tried before the node's own
 	Devices      []string          `json:"devices,omitempty"`
 	Limits       *Limits           `json:"limits,omitempty"`
-	User         string            `json:"user,omitempty"` // container, service
+	User         string            `json:"user,omitempty"` // for containers and services
 	Capabilities []string          `json:"capabilities,omitempty"`
 	ReadOnly     bool              `json:"read-only,omitempty"`
-	Restart      string            `json:"restart,omitempty"` // container, service: "always" (default), "on-failure", "no"
+	Restart      string            `json:"restart,omitempty"` // for containers and services: "always" (default), "on-failure" or "no"
 	StopSignal   string            `json:"stop-signal,omitempty"`
 	StopTimeout  int               `json:"stop-timeout,omitempty"` // seconds
-	Health       *Health           `json:"health,omitempty"`       // container, service
+	Health       *Health           `json:"health,omitempty"`       // for containers and services
 	Labels       map[string]string `json:"labels,omitempty"`
 
 	// The container fields in this group need a host with [CapabilityApplications].
 	Files            []ContainerFile   `json:"files,omitempty"`
-	EnvFileFormat    string            `json:"env-file-format,omitempty"` // [EnvFileCompose]; by default values are literal
-	RunOnce          bool              `json:"run-once,omitempty"`        // dependants wait until it exits with 0
+	EnvFileFormat    string            `json:"env-file-format,omitempty"` // [EnvFileCompose], or empty to read env file values literally
+	RunOnce          bool              `json:"run-once,omitempty"`        // run to completion; dependent resources wait for exit code 0
 	Init             bool              `json:"init,omitempty"`
 	WorkingDir       string            `json:"working-dir,omitempty"`
 	Hostname         string            `json:"hostname,omitempty"`
-	Aliases          []string          `json:"aliases,omitempty"`     // further names on its networks
-	ExtraHosts       []string          `json:"extra-hosts,omitempty"` // "name:address"
+	Aliases          []string          `json:"aliases,omitempty"`     // additional DNS names on the container's networks
+	ExtraHosts       []string          `json:"extra-hosts,omitempty"` // /etc/hosts entries, as "name:address"
 	Tmpfs            []string          `json:"tmpfs,omitempty"`       // "path" or "path:options"
 	ShmSize          int64             `json:"shm-size,omitempty"`    // bytes
 	Ulimits          map[string]Ulimit `json:"ulimits,omitempty"`
@@ -82,10 +82,10 @@ type Resource struct {
 	// Files are templates that the host passes to [Expand]; otherwise they are literal.
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
 
-	Exec      string   `json:"exec,omitempty"` // service: absolute path of the program
-	Args      []string `json:"args,omitempty"` // service
+	Exec      string   `json:"exec,omitempty"` // for services: absolute path of the program
+	Args      []string `json:"args,omitempty"` // for services: the program's arguments
 	Directory string   `json:"directory,omitempty"`
-	RestartOn []string `json:"restart-on,omitempty"` // service: ids of resources whose change restarts it
+	RestartOn []string `json:"restart-on,omitempty"` // for services: restart when a resource with one of these IDs changes
 }
 
 // Mount attaches a path of the node (Source) or a volume of the module (Volume) to a container.
@@ -100,8 +100,8 @@ type Mount struct {
 	Create bool `json:"create,omitempty"`
 }
 
-// Port publishes a container's port on the node. Address is the node's address to listen
-// on, default all. Host 0 means the same number as Container.
+// Port publishes a container's port on the node. Address is the node address to listen on; the default is all
+// addresses. Host is the port number on the node; 0 means the same as Container.
 type Port struct {
 	Container int    `json:"container"`
 	Host      int    `json:"host,omitempty"`
@@ -128,13 +128,13 @@ type Health struct {
 	HTTP     string   `json:"http,omitempty"`   // URL to request
 	Status   []int    `json:"status,omitempty"` // healthy HTTP status codes; the default is any 2xx
 	TCP      string   `json:"tcp,omitempty"`    // host:port that must accept a connection and, for a container, keep it open
-	Exec     []string `json:"exec,omitempty"`   // exit 0 is healthy
+	Exec     []string `json:"exec,omitempty"`   // command to run; exit code 0 means healthy
 	Interval int      `json:"interval,omitempty"`
-	Window   int      `json:"window,omitempty"`  // how long it may take to become healthy
+	Window   int      `json:"window,omitempty"`  // seconds that the container or service may take to become healthy
 	Timeout  int      `json:"timeout,omitempty"` // timeout of a single check
-	Path     string   `json:"path,omitempty"`    // container: HTTP path, requested from the container directly
+	Path     string   `json:"path,omitempty"`    // for containers: HTTP path, requested from the container directly
 	Port     int      `json:"port,omitempty"`    // container port for Path; by default the first published or exposed one
-	Disable  bool     `json:"disable,omitempty"` // container: ignore the image's HEALTHCHECK
+	Disable  bool     `json:"disable,omitempty"` // for containers: ignore the image's HEALTHCHECK
 }
 
 // Sealed is data encrypted to a single recipient (HPKE, X25519, base mode). Info binds it to the mesh, node,

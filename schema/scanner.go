@@ -18,37 +18,37 @@ const (
 	maxModuleBytes   = 256 << 10
 	maxDocumentBytes = 16 << 20
 	maxDepth         = 64
-	maxModuleItems   = 4096    // in one list or object of a module.json
-	maxItems         = 100_000 // in one list or object of the other documents
+	maxModuleItems   = 4096    // maximum entries in one list or object of a module.json
+	maxItems         = 100_000 // maximum entries in one list or object of any document but module.json
 	maxSafeInteger   = 1<<53 - 1
 )
 
 // The largest documents that the parsers accept, in bytes. Callers need not read more.
 const (
-	MaxModuleBytes   = maxModuleBytes   // a module.json
-	MaxDocumentBytes = maxDocumentBytes // every other document
+	MaxModuleBytes   = maxModuleBytes   // size limit of a module.json
+	MaxDocumentBytes = maxDocumentBytes // size limit of any document but module.json
 )
 
-// limits holds the size limits for one document type.
-type limits struct {
+// scanLimits holds the size limits for one document type.
+type scanLimits struct {
 	bytes int
 	items int
 }
 
-// node is a JSON value and its position in the source text.
-type node struct {
+// jsonNode is a JSON value and its position in the source text.
+type jsonNode struct {
 	kind     jsontext.Kind // '{', '[', '"', '0', 't', 'f' or 'n'
 	start    int
 	end      int
 	key      string // member name, when the parent is an object
 	keyStart int
 	text     string // decoded string, or the number as written
-	children []*node
-	dropped  bool // already rejected, so later steps skip it
+	children []*jsonNode
+	dropped  bool // an error was recorded for this value, so later validation steps skip it
 }
 
-// member returns the value of the named object field, or nil.
-func (n *node) member(name string) *node {
+// objectField returns the value of the named object field, or nil.
+func (n *jsonNode) objectField(name string) *jsonNode {
 	if n == nil || n.kind != '{' {
 		return nil
 	}
@@ -62,12 +62,12 @@ func (n *node) member(name string) *node {
 
 // lookupPath follows field names and indexes from n. It returns the deepest node found and whether the full
 // path exists.
-func (n *node) lookupPath(steps ...any) (found *node, exists bool) {
+func (n *jsonNode) lookupPath(steps ...any) (found *jsonNode, exists bool) {
 	for _, step := range steps {
-		var next *node
+		var next *jsonNode
 		switch step := step.(type) {
 		case string:
-			next = n.member(step)
+			next = n.objectField(step)
 		case int:
 			if n.kind == '[' && step < len(n.children) {
 				next = n.children[step]
@@ -98,9 +98,9 @@ func kindName(kind jsontext.Kind) string {
 	return "null"
 }
 
-// joinPath appends a field name or index to path. Names with special characters are quoted.
-func joinPath(path string, step any) string {
-	switch step := step.(type) {
+// appendJSONPath appends a field name or index to path. Names with special characters are quoted.
+func appendJSONPath(path string, fieldOrIndex any) string {
+	switch step := fieldOrIndex.(type) {
 	case int:
 		return path + "[" + strconv.Itoa(step) + "]"
 	case string:
@@ -133,33 +133,33 @@ func truncate(s string) string {
 // quote truncates and quotes s for use in an error message.
 func quote(s string) string { return strconv.Quote(truncate(s)) }
 
-// scanner parses JSON into a tree of nodes. It is stricter than encoding/json.
+// scanner parses JSON into a tree of jsonNode values. It is stricter than encoding/json.
 type scanner struct {
 	data  []byte
 	dec   *jsontext.Decoder
-	limit limits
-	found *findings
+	limit scanLimits
+	found *errorCollector
 }
 
-// errStop aborts the scan after a finding has been recorded.
-var errStop = errors.New("stopped")
+// errStop aborts the scan after a validation error has been recorded.
+var errStop = errors.New("JSON scan stopped after a validation error")
 
-// scan parses exactly one JSON value. If the input is malformed or exceeds a limit, it records a finding and
-// returns nil.
-func scan(data []byte, limit limits, found *findings) *node {
+// scan parses exactly one JSON value. If the input is malformed or exceeds a limit, it adds an error to errs
+// and returns nil.
+func scan(data []byte, limit scanLimits, errs *errorCollector) *jsonNode {
 	if len(data) > limit.bytes {
-		found.add(limit.bytes, "", "the document has %d bytes; the limit is %d", len(data), limit.bytes)
+		errs.add(limit.bytes, "", "the document has %d bytes; the limit is %d", len(data), limit.bytes)
 		return nil
 	}
 	if bytes.HasPrefix(data, []byte("\xef\xbb\xbf")) {
-		found.add(0, "", "starts with a byte order mark; save the file as plain UTF-8")
+		errs.add(0, "", "starts with a byte order mark; save the file as plain UTF-8")
 		return nil
 	}
 	if encoding := detectWideEncoding(data); encoding != "" {
-		found.add(0, "", "is encoded as %s; save the file as plain UTF-8", encoding)
+		errs.add(0, "", "is encoded as %s; save the file as plain UTF-8", encoding)
 		return nil
 	}
-	s := &scanner{data: data, limit: limit, found: found,
+	s := &scanner{data: data, limit: limit, found: errs,
 		dec: jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true))}
 	root, err := s.scanValue("", 0)
 	if err == nil {
@@ -168,7 +168,7 @@ func scan(data []byte, limit limits, found *findings) *node {
 		}
 		if err == nil || !errors.Is(err, errStop) {
 			rest := s.skipSeparators(root.end)
-			found.add(rest, "", "there is %s", cmp.Or(describeConfusableChar(data[rest:]), "more text after the end of the document"))
+			errs.add(rest, "", "there is %s", cmp.Or(describeConfusableChar(data[rest:]), "more text after the end of the document"))
 			return nil
 		}
 	}
@@ -226,13 +226,13 @@ func isTrailingComma(rest []byte) bool {
 
 // scanValue reads one value. It returns errStop if a limit is exceeded, or the decoder's error for invalid
 // syntax.
-func (s *scanner) scanValue(path string, depth int) (*node, error) {
+func (s *scanner) scanValue(path string, depth int) (*jsonNode, error) {
 	start := s.skipSeparators(int(s.dec.InputOffset()))
 	token, err := s.dec.ReadToken()
 	if err != nil {
 		return nil, err
 	}
-	n := &node{kind: token.Kind(), start: start}
+	n := &jsonNode{kind: token.Kind(), start: start}
 	if depth > maxDepth {
 		s.found.add(start, path, "nested more than %d deep", maxDepth)
 		return nil, errStop
@@ -257,7 +257,7 @@ func (s *scanner) scanValue(path string, depth int) (*node, error) {
 
 // checkNumber rejects numbers that canonical JSON cannot represent, which other parsers would read
 // differently.
-func (s *scanner) checkNumber(n *node, path string) {
+func (s *scanner) checkNumber(n *jsonNode, path string) {
 	value, err := strconv.ParseFloat(n.text, 64)
 	if err != nil {
 		s.found.add(n.start, path, "%s is outside the supported number range", truncate(n.text))
@@ -268,8 +268,8 @@ func (s *scanner) checkNumber(n *node, path string) {
 	}
 }
 
-func (s *scanner) scanObject(n *node, path string, depth int) error {
-	var seen map[string]*node
+func (s *scanner) scanObject(n *jsonNode, path string, depth int) error {
+	var seen map[string]*jsonNode
 	for s.dec.PeekKind() != '}' {
 		keyStart := s.skipSeparators(int(s.dec.InputOffset()))
 		token, err := s.dec.ReadToken()
@@ -280,14 +280,14 @@ func (s *scanner) scanObject(n *node, path string, depth int) error {
 			return fmt.Errorf("expected a quoted field name")
 		}
 		key := token.String()
-		childPath := joinPath(path, key)
+		childPath := appendJSONPath(path, key)
 		child, err := s.scanValue(childPath, depth+1)
 		if err != nil {
 			return err
 		}
 		child.key, child.keyStart = key, keyStart
 		if seen == nil {
-			seen = make(map[string]*node, 8)
+			seen = make(map[string]*jsonNode, 8)
 		}
 		if first := seen[key]; first != nil {
 			line, _ := (&lineCounter{data: s.data}).lineAndColumn(first.keyStart)
@@ -308,9 +308,9 @@ func (s *scanner) scanObject(n *node, path string, depth int) error {
 	return err
 }
 
-func (s *scanner) scanList(n *node, path string, depth int) error {
+func (s *scanner) scanList(n *jsonNode, path string, depth int) error {
 	for i := 0; s.dec.PeekKind() != ']'; i++ {
-		child, err := s.scanValue(joinPath(path, i), depth+1)
+		child, err := s.scanValue(appendJSONPath(path, i), depth+1)
 		if err != nil {
 			return err
 		}

@@ -61,7 +61,7 @@ func TestShortFormsEncodeAsObjects(t *testing.T) {
 
 func TestFieldTablesMatchCUEDefinitions(t *testing.T) {
 	t.Parallel()
-	e := newEngine()
+	e := newCUEEngine()
 	fieldsOf := func(name string) []string {
 		var names []string
 		fields, err := e.lookupDefinition(name).Fields(cue.Optional(true))
@@ -82,8 +82,8 @@ func TestFieldTablesMatchCUEDefinitions(t *testing.T) {
 		}
 	}
 	for _, s := range shapes() {
-		var walk func(s *shape, seen map[*shape]bool)
-		walk = func(s *shape, seen map[*shape]bool) {
+		var walk func(s *jsonShape, seen map[*jsonShape]bool)
+		walk = func(s *jsonShape, seen map[*jsonShape]bool) {
 			if s == nil || seen[s] {
 				return
 			}
@@ -97,18 +97,18 @@ func TestFieldTablesMatchCUEDefinitions(t *testing.T) {
 				walk(field, seen)
 			}
 		}
-		walk(s, make(map[*shape]bool))
+		walk(s, make(map[*jsonShape]bool))
 	}
 	for _, kind := range artifactKinds {
-		n := &node{kind: '{', children: []*node{{kind: '"', key: "kind", text: kind}}}
+		n := &jsonNode{kind: '{', children: []*jsonNode{{kind: '"', key: "kind", text: kind}}}
 		checkFields(definitionNameFor(n, shapes()[documentModule].fields["artifacts"].elem, documentModule), append([]string{"kind"}, artifactFields[kind]...))
 	}
-	for _, doc := range []document{documentModule, documentManifest, documentDeclaration} {
+	for _, doc := range []documentKind{documentModule, documentManifest, documentDeclaration} {
 		for _, kind := range resourceTypes {
-			n := &node{kind: '{', children: []*node{{kind: '"', key: "type", text: kind}}}
+			n := &jsonNode{kind: '{', children: []*jsonNode{{kind: '"', key: "type", text: kind}}}
 			fields := slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, kind), resourceFields[kind])
 			if doc == documentManifest && kind == TypeContainer {
-				fields = append(fields, "secrets") // manifests share the declaration's definition
+				fields = append(fields, "secrets") // manifests and declarations share one CUE definition for containers, which has "secrets"
 			}
 			checkFields(definitionNameFor(n, shapes()[doc].fields["resources"].elem, doc), fields)
 		}

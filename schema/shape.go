@@ -11,16 +11,17 @@ import (
 	"time"
 )
 
-// A shape describes an object's fields and their JSON kinds. Shapes are derived from the Go types, so every
-// decodable field is covered. The CUE definitions constrain the values.
-type shape struct {
+// jsonShape describes the expected structure of a JSON value: its kind and, for an object, its fields. Shapes
+// are derived from the Go types, so every decodable field is covered. The CUE definitions constrain the
+// values.
+type jsonShape struct {
 	kind      shapeKind
-	noun      string            // "an artifact"
-	fields    map[string]*shape // set for objects
-	names     []string          // field names, in declaration order
-	elem      *shape            // set for lists and maps
-	shorthand bool              // a bare string is accepted as shorthand for the object
-	nullable  bool              // null is treated as empty, because Go encodes a nil list or map that way
+	noun      string                // what error messages call the value, such as "an artifact"
+	fields    map[string]*jsonShape // for objects: the shape of each field
+	names     []string              // JSON field names, in the order of the Go struct
+	elem      *jsonShape            // for lists and maps: the shape of the elements
+	shorthand bool                  // a bare string is accepted as shorthand for the object
+	nullable  bool                  // null is treated as empty, because Go encodes a nil list or map that way
 	goType    reflect.Type
 }
 
@@ -87,13 +88,13 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[MeshDevice]():      "a device",
 }
 
-// buildShape derives the shape of t, caching results in known.
-func buildShape(t reflect.Type, known map[reflect.Type]*shape) *shape {
-	if s := known[t]; s != nil {
+// buildShape derives the expected JSON structure of the Go type t. It stores its results in cache.
+func buildShape(t reflect.Type, cache map[reflect.Type]*jsonShape) *jsonShape {
+	if s := cache[t]; s != nil {
 		return s
 	}
-	s := &shape{goType: t}
-	known[t] = s
+	s := &jsonShape{goType: t}
+	cache[t] = s
 	switch {
 	case t == reflect.TypeFor[json.RawMessage]():
 		return s
@@ -103,8 +104,8 @@ func buildShape(t reflect.Type, known map[reflect.Type]*shape) *shape {
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		delete(known, t)
-		return buildShape(t.Elem(), known)
+		delete(cache, t)
+		return buildShape(t.Elem(), cache)
 	case reflect.String:
 		s.kind = shapeString
 	case reflect.Bool:
@@ -114,16 +115,16 @@ func buildShape(t reflect.Type, known map[reflect.Type]*shape) *shape {
 	case reflect.Float64:
 		s.kind = shapeNumber
 	case reflect.Slice:
-		s.kind, s.elem = shapeList, buildShape(t.Elem(), known)
+		s.kind, s.elem = shapeList, buildShape(t.Elem(), cache)
 	case reflect.Map:
-		s.kind, s.elem = shapeMap, buildShape(t.Elem(), known)
+		s.kind, s.elem = shapeMap, buildShape(t.Elem(), cache)
 	case reflect.Struct:
 		s.kind, s.noun = shapeObject, nouns[t]
 		s.shorthand = t == reflect.TypeFor[Requirement]() || t == reflect.TypeFor[Claim]() || t == reflect.TypeFor[OwnSecret]()
-		s.fields = make(map[string]*shape)
+		s.fields = make(map[string]*jsonShape)
 		for field := range t.Fields() {
 			name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-			fieldShape := buildShape(field.Type, known)
+			fieldShape := buildShape(field.Type, cache)
 			if !strings.Contains(options, "omit") && (fieldShape.kind == shapeList || fieldShape.kind == shapeMap) {
 				copied := *fieldShape
 				copied.nullable = true
@@ -138,10 +139,10 @@ func buildShape(t reflect.Type, known map[reflect.Type]*shape) *shape {
 	return s
 }
 
-// shapes returns the shape of every document type, computed on first use.
-var shapes = sync.OnceValue(func() map[document]*shape {
-	known := make(map[reflect.Type]*shape)
-	return map[document]*shape{
+// shapes returns the expected JSON structure of every document type, computed on first use.
+var shapes = sync.OnceValue(func() map[documentKind]*jsonShape {
+	known := make(map[reflect.Type]*jsonShape)
+	return map[documentKind]*jsonShape{
 		documentModule:      buildShape(reflect.TypeFor[Module](), known),
 		documentManifest:    buildShape(reflect.TypeFor[Manifest](), known),
 		documentDeclaration: buildShape(reflect.TypeFor[Declaration](), known),
@@ -154,15 +155,16 @@ var shapes = sync.OnceValue(func() map[document]*shape {
 
 // checker holds the validation state for one document.
 type checker struct {
-	document      document
-	found         *findings
-	root          *node
-	engine        *engine // set only during checkValues
-	fallbackError string  // raw CUE or decoding error, reported only if there are no findings
+	document      documentKind
+	found         *errorCollector
+	root          *jsonNode
+	engine        *cueEngine // evaluates the CUE definitions; set only during checkValues
+	fallbackError string     // raw CUE or decoding error, reported only if no other error was recorded
 }
 
-// checkShape recursively checks JSON kinds and field names. It marks rejected values as dropped.
-func (c *checker) checkShape(n *node, s *shape, path string, doc document) {
+// checkShape recursively checks JSON kinds and field names. It marks rejected values, so that later
+// validation steps skip them.
+func (c *checker) checkShape(n *jsonNode, s *jsonShape, path string, doc documentKind) {
 	if n.dropped || s.kind == shapeAny {
 		return
 	}
@@ -173,11 +175,11 @@ func (c *checker) checkShape(n *node, s *shape, path string, doc document) {
 	switch {
 	case n.kind == '[':
 		for i, child := range n.children {
-			c.checkShape(child, s.elem, joinPath(path, i), doc)
+			c.checkShape(child, s.elem, appendJSONPath(path, i), doc)
 		}
 	case s.kind == shapeMap && n.kind == '{':
 		for _, child := range n.children {
-			c.checkShape(child, s.elem, joinPath(path, child.key), doc)
+			c.checkShape(child, s.elem, appendJSONPath(path, child.key), doc)
 		}
 	case s.kind == shapeObject && n.kind == '{':
 		if s.goType == reflect.TypeFor[Manifest]() {
@@ -188,7 +190,7 @@ func (c *checker) checkShape(n *node, s *shape, path string, doc document) {
 			if child.dropped {
 				continue
 			}
-			childPath := joinPath(path, child.key)
+			childPath := appendJSONPath(path, child.key)
 			if !slices.Contains(fields.allowed, child.key) {
 				c.found.add(child.keyStart, childPath, "%s", fields.unknownFieldMessage(child.key, func(intended string) string {
 					if intended == "artifacts" {
@@ -205,7 +207,7 @@ func (c *checker) checkShape(n *node, s *shape, path string, doc document) {
 }
 
 // checkKind reports whether n has the JSON kind that s requires, and records an error if not.
-func (c *checker) checkKind(n *node, s *shape, path string) bool {
+func (c *checker) checkKind(n *jsonNode, s *jsonShape, path string) bool {
 	want, ok := s.kind.String(), s.kind.acceptsJSONKind(n.kind)
 	if s.shorthand {
 		want, ok = "a string or an object", ok || n.kind == '"'

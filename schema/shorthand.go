@@ -8,27 +8,27 @@ import (
 // In module.json, some objects can be abbreviated to a string that holds their main field. Encoding always
 // writes the full object.
 
-// UnmarshalJSON reads a requirement, or its name alone.
+// UnmarshalJSON accepts a requirement object, or a string that sets only Name.
 func (r *Requirement) UnmarshalJSON(data []byte) error {
 	type plain Requirement
-	return unmarshalShort(data, &r.Name, (*plain)(r))
+	return unmarshalStringOrObject(data, &r.Name, (*plain)(r))
 }
 
-// UnmarshalJSON reads a claim, or its role alone.
+// UnmarshalJSON accepts a claim object, or a string that sets only Role.
 func (c *Claim) UnmarshalJSON(data []byte) error {
 	type plain Claim
-	return unmarshalShort(data, &c.Role, (*plain)(c))
+	return unmarshalStringOrObject(data, &c.Role, (*plain)(c))
 }
 
-// UnmarshalJSON reads an own secret, or its path alone.
+// UnmarshalJSON accepts an "own-secrets" entry as an object, or as a string that sets only Path.
 func (s *OwnSecret) UnmarshalJSON(data []byte) error {
 	type plain OwnSecret
-	return unmarshalShort(data, &s.Path, (*plain)(s))
+	return unmarshalStringOrObject(data, &s.Path, (*plain)(s))
 }
 
-func unmarshalShort(data []byte, short *string, long any) error {
+func unmarshalStringOrObject(data []byte, stringTarget *string, objectTarget any) error {
 	if bytes.HasPrefix(bytes.TrimSpace(data), []byte(`"`)) {
-		return json.Unmarshal(data, short)
+		return json.Unmarshal(data, stringTarget)
 	}
-	return json.Unmarshal(data, long)
+	return json.Unmarshal(data, objectTarget)
 }

@@ -21,9 +21,9 @@ import (
 // maxSuggestionBytes limits the length of a suggestion in an error message.
 const maxSuggestionBytes = 300
 
-// suggestValue returns n rewritten as JSON of shape s. It returns "" if n already has that shape or no
-// conversion is known.
-func (c *checker) suggestValue(n *node, s *shape) string {
+// suggestValue rewrites n as JSON with the expected structure s, for an error message to suggest. It returns
+// "" if n already has that structure or no conversion is known.
+func (c *checker) suggestValue(n *jsonNode, s *jsonShape) string {
 	if c.document != documentModule || s == nil || matchesShape(n, s) && n.key != "test" {
 		return ""
 	}
@@ -33,13 +33,15 @@ func (c *checker) suggestValue(n *node, s *shape) string {
 	return fallbackExamples[s.goType]
 }
 
-// fallbackExamples are suggested for values that cannot be converted, such as a port range.
+// fallbackExamples holds the example that an error message shows when a Docker Compose value, such as a port
+// range, cannot be converted to module.json syntax.
 var fallbackExamples = map[reflect.Type]string{
 	reflect.TypeFor[Port]():  `for example {"container": 80, "host": 8080}`,
 	reflect.TypeFor[Mount](): `for example {"source": "/srv/web", "target": "/data"}`,
 }
 
-// identifierFields hold names, so quoting a number in one of them is not a useful suggestion.
+// identifierFields are the fields whose values are names. If one holds a number, the error does not suggest
+// putting it in quotes, because that would not make it a valid name.
 var identifierFields = []string{"name", "kind", "type", "id"}
 
 func formatSuggestion(value any) string {
@@ -61,8 +63,8 @@ func suggestionSuffix(suggestion string) string {
 	return "; write " + suggestion
 }
 
-// suggestRestartPolicy returns the module.json equivalent of a Compose restart policy, or "".
-func (c *checker) suggestRestartPolicy(n *node) string {
+// suggestRestartPolicy returns the module.json equivalent of a Docker Compose restart policy, or "".
+func (c *checker) suggestRestartPolicy(n *jsonNode) string {
 	if c.document != documentModule || n.key != "restart" {
 		return ""
 	}
@@ -70,12 +72,14 @@ func (c *checker) suggestRestartPolicy(n *node) string {
 }
 
 // matchesShape reports whether n and its elements have the JSON kinds that s requires.
-func matchesShape(n *node, s *shape) bool {
-	return s.kind.acceptsJSONKind(n.kind) && (s.elem == nil || !slices.ContainsFunc(n.children, func(child *node) bool { return !matchesShape(child, s.elem) }))
+func matchesShape(n *jsonNode, s *jsonShape) bool {
+	return s.kind.acceptsJSONKind(n.kind) &&
+		(s.elem == nil || !slices.ContainsFunc(n.children, func(child *jsonNode) bool { return !matchesShape(child, s.elem) }))
 }
 
-// convertToShape converts a Compose-style value to shape s. It returns nil if no conversion is known.
-func (c *checker) convertToShape(n *node, s *shape) any {
+// convertToShape converts a value in Docker Compose syntax to the JSON structure s. It returns nil if no
+// conversion is known.
+func (c *checker) convertToShape(n *jsonNode, s *jsonShape) any {
 	scalar := n.kind == '"' || n.kind == '0'
 	switch {
 	case scalar && s.goType == reflect.TypeFor[Port]():
@@ -106,9 +110,9 @@ func withDefaultTag(image string) string {
 	return image + ":latest"
 }
 
-// convertToList accepts a list of Compose-style items, a command line, a single item, or a depends_on map of
-// names to conditions.
-func (c *checker) convertToList(n *node, elem *shape) any {
+// convertToList converts a Docker Compose value to a module.json list. The value may be a list, a command
+// line, a single item, or a depends_on map of names to conditions.
+func (c *checker) convertToList(n *jsonNode, elem *jsonShape) any {
 	var list []any
 	switch {
 	case n.kind == '"' && elem.kind == shapeString:
@@ -152,13 +156,14 @@ func splitCommandLine(line string) any {
 }
 
 // convertToStringMap accepts a list of NAME=value entries, or an object with scalar values.
-func convertToStringMap(n *node) any {
+func convertToStringMap(n *jsonNode) any {
 	values := map[string]any{}
 	for _, child := range n.children {
 		name, value := child.key, convertToString(child)
 		if n.kind == '[' {
 			var hasValue bool
-			if name, value, hasValue = strings.Cut(child.text, "="); !hasValue { // a bare NAME inherits from the user's shell, which has no equivalent
+			// In Docker Compose, a NAME without a value inherits it from the shell. module.json has no equivalent.
+			if name, value, hasValue = strings.Cut(child.text, "="); !hasValue {
 				return nil
 			}
 		}
@@ -174,7 +179,7 @@ func convertToStringMap(n *node) any {
 }
 
 // convertToString returns a scalar as a string, or nil for any other value.
-func convertToString(n *node) any {
+func convertToString(n *jsonNode) any {
 	switch {
 	case n.key == "restart" && n.kind != '0':
 		return convertRestartPolicy(n)
@@ -186,9 +191,9 @@ func convertToString(n *node) any {
 	return nil
 }
 
-// convertRestartPolicy translates a Compose restart policy. It accepts false because YAML parses an unquoted
-// no that way.
-func convertRestartPolicy(n *node) any {
+// convertRestartPolicy translates a Docker Compose restart policy. It also accepts false, because YAML parses
+// an unquoted "no" as false.
+func convertRestartPolicy(n *jsonNode) any {
 	policy, _, _ := strings.Cut(n.text, ":")
 	switch {
 	case n.kind == 'f':

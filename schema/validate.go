@@ -12,38 +12,38 @@ import (
 
 var namePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`) })
 
-// location is a path into the document, as a sequence of field names and list indexes.
-type location []any
+// jsonPath is a path into the document, as a sequence of field names and list indexes.
+type jsonPath []any
 
-func (p location) child(steps ...any) location { return append(slices.Clip(p), steps...) }
+func (p jsonPath) child(steps ...any) jsonPath { return append(slices.Clip(p), steps...) }
 
 // addError records an error at the value at p, or at its closest existing ancestor.
-func (c *checker) addError(p location, format string, args ...any) {
+func (c *checker) addError(p jsonPath, format string, args ...any) {
 	if n, _ := c.root.lookupPath(p...); !c.alreadyRejected(p) {
-		c.found.add(n.start, p.path(), format, args...)
+		c.found.add(n.start, p.format(), format, args...)
 	}
 }
 
 // addKeyError is like addError but points at the field name instead of the value.
-func (c *checker) addKeyError(p location, format string, args ...any) {
+func (c *checker) addKeyError(p jsonPath, format string, args ...any) {
 	n, exists := c.root.lookupPath(p...)
 	offset := n.start
 	if exists && n.key != "" {
 		offset = n.keyStart
 	}
 	if !c.alreadyRejected(p) {
-		c.found.add(offset, p.path(), format, args...)
+		c.found.add(offset, p.format(), format, args...)
 	}
 }
 
-// alreadyRejected reports whether p is inside a value that an earlier step rejected.
-func (c *checker) alreadyRejected(p location) bool {
+// alreadyRejected reports whether p is inside a JSON value that an earlier validation step rejected.
+func (c *checker) alreadyRejected(p jsonPath) bool {
 	n := c.root
 	for _, step := range p {
 		at := -1
 		switch step := step.(type) {
 		case string:
-			at = slices.IndexFunc(n.children, func(child *node) bool { return child.key == step })
+			at = slices.IndexFunc(n.children, func(child *jsonNode) bool { return child.key == step })
 		case int:
 			at = step
 		}
@@ -57,10 +57,10 @@ func (c *checker) alreadyRejected(p location) bool {
 	return false
 }
 
-func (p location) path() string {
+func (p jsonPath) format() string {
 	path := ""
 	for _, step := range p {
-		path = joinPath(path, step)
+		path = appendJSONPath(path, step)
 	}
 	return path
 }
@@ -68,7 +68,7 @@ func (p location) path() string {
 // moduleChecker validates the fields that module.json and manifests share.
 type moduleChecker struct {
 	*checker
-	at         location
+	at         jsonPath
 	provides   []Provision
 	requires   []Requirement
 	claims     []Claim
@@ -80,9 +80,9 @@ type moduleChecker struct {
 
 func (c *checker) checkModule(m *Module) {
 	if m.Name == "artifact" {
-		c.addError(location{"name"}, `"artifact" is reserved and cannot be used as a module name`)
+		c.addError(jsonPath{"name"}, `"artifact" is reserved and cannot be used as a module name`)
 	}
-	c.visitArtifactKeys(c.root, nil, func(n *node, path string) {
+	c.visitArtifactKeys(c.root, nil, func(n *jsonNode, path string) {
 		if isResourceField := strings.HasPrefix(path, "resources[") && strings.Count(path, ".") == 1; !isResourceField {
 			c.found.add(n.keyStart, path, `"artifact" is reserved and cannot be used as a name`)
 		}
@@ -95,27 +95,29 @@ func (c *checker) checkModule(m *Module) {
 
 func (c *checker) checkManifest(m *Manifest) { c.checkManifestAt(nil, m) }
 
-func (c *checker) checkManifestAt(at location, m *Manifest) {
+func (c *checker) checkManifestAt(at jsonPath, m *Manifest) {
 	base, exists := c.root.lookupPath(at...)
 	if !exists {
 		return
 	}
-	c.visitArtifactKeys(base, at, func(n *node, path string) {
+	c.visitArtifactKeys(base, at, func(n *jsonNode, path string) {
 		c.found.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentManifest))
 	})
 	mc := moduleChecker{c, at, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
 	mc.checkAll()
 }
 
-// checkSourcePaths rejects paths outside the module's directory. If the module declares inputs, the builder
-// does this check instead, because only it knows where the module is in its repository.
+// checkSourcePaths rejects source paths outside the module's directory. If module.json lists "inputs" (paths
+// elsewhere in the repository), the builder does this check instead, because only the builder knows where the
+// module is in its repository.
 func (c *checker) checkSourcePaths(m *Module) {
 	if len(m.Inputs) > 0 {
 		return
 	}
 	check := func(path string, at ...any) {
 		if slices.Contains(strings.Split(path, "/"), "..") {
-			c.addError(at, `must be a path inside the module: relative, and without "..", not %s; to use other parts of the repository, list them under "inputs"`, quote(path))
+			c.addError(at, `must be a path inside the module: relative, and without "..", not %s; `+
+				`to use other parts of the repository, list them under "inputs"`, quote(path))
 		}
 	}
 	for name, a := range m.Artifacts {
@@ -131,13 +133,13 @@ func (c *checker) checkSourcePaths(m *Module) {
 }
 
 // visitArtifactKeys calls visit for every key named "artifact", at any depth.
-func (c *checker) visitArtifactKeys(n *node, at location, visit func(n *node, path string)) {
-	var walk func(n *node, path string)
-	walk = func(n *node, path string) {
+func (c *checker) visitArtifactKeys(n *jsonNode, at jsonPath, visit func(n *jsonNode, path string)) {
+	var walk func(n *jsonNode, path string)
+	walk = func(n *jsonNode, path string) {
 		for i, child := range n.children {
-			childPath := joinPath(path, i)
+			childPath := appendJSONPath(path, i)
 			if n.kind == '{' {
-				childPath = joinPath(path, child.key)
+				childPath = appendJSONPath(path, child.key)
 				if child.key == "artifact" {
 					visit(child, childPath)
 				}
@@ -145,14 +147,15 @@ func (c *checker) visitArtifactKeys(n *node, at location, visit func(n *node, pa
 			walk(child, childPath)
 		}
 	}
-	walk(n, at.path())
+	walk(n, at.format())
 }
 
 // checkArtifacts validates the artifact definitions and the resources' references to them.
 func (c *checker) checkArtifacts(m *Module) {
 	for _, name := range sortedKeys(m.Artifacts) {
 		if !namePattern().MatchString(name) || strings.HasSuffix(name, "-") {
-			c.addKeyError(location{"artifacts", name}, "%s is not a valid artifact name: use up to 63 lower-case letters, digits and dashes, starting with a letter and not ending with a dash", quote(name))
+			c.addKeyError(jsonPath{"artifacts", name}, "%s is not a valid artifact name: use up to 63 lower-case letters, digits and dashes, "+
+				"starting with a letter and not ending with a dash", quote(name))
 		}
 		base := m.Artifacts[name].Base
 		if base == "" {
@@ -161,9 +164,9 @@ func (c *checker) checkArtifacts(m *Module) {
 		switch baseArtifact, known := m.Artifacts[base]; {
 		case !known && base == BaseScratch:
 		case !known:
-			c.addError(location{"artifacts", name, "base"}, "unknown artifact %s%s", quote(base), c.suggestName(base, sortedKeys(m.Artifacts)))
+			c.addError(jsonPath{"artifacts", name, "base"}, "unknown artifact %s%s", quote(base), c.didYouMeanClosest(base, sortedKeys(m.Artifacts)))
 		case slices.Contains(artifactKinds, baseArtifact.Kind) && baseArtifact.Kind != KindUpstream:
-			c.addError(location{"artifacts", name, "base"}, "a bundle's base must be an upstream artifact; %s is %s", quote(base), withArticle(baseArtifact.Kind))
+			c.addError(jsonPath{"artifacts", name, "base"}, "a bundle's base must be an upstream artifact; %s is %s", quote(base), withArticle(baseArtifact.Kind))
 		}
 	}
 	allowedKinds := map[string][]string{TypeArchive: {KindArchive, KindBundle}, TypeContainer: {KindImage, KindUpstream, KindBundle}}
@@ -174,17 +177,17 @@ func (c *checker) checkArtifacts(m *Module) {
 		artifact, known := m.Artifacts[r.Artifact]
 		switch {
 		case !known:
-			c.addError(location{"resources", i, "artifact"}, "resource %s names the artifact %s, which is not under \"artifacts\"%s",
-				quote(r.ID), quote(r.Artifact), c.suggestName(r.Artifact, sortedKeys(m.Artifacts)))
+			c.addError(jsonPath{"resources", i, "artifact"}, "resource %s names the artifact %s, which is not under \"artifacts\"%s",
+				quote(r.ID), quote(r.Artifact), c.didYouMeanClosest(r.Artifact, sortedKeys(m.Artifacts)))
 		case slices.Contains(artifactKinds, artifact.Kind) && allowedKinds[r.Type] != nil && !slices.Contains(allowedKinds[r.Type], artifact.Kind):
-			c.addError(location{"resources", i, "artifact"}, "%s requires an artifact of kind %s; %s is %s",
+			c.addError(jsonPath{"resources", i, "artifact"}, "%s requires an artifact of kind %s; %s is %s",
 				withArticle(r.Type), joinWithOr(allowedKinds[r.Type]), quote(r.Artifact), withArticle(artifact.Kind))
 		}
 	}
 }
 
-func (c *checker) suggestName(name string, names []string) string {
-	if near := closestName(name, names); near != "" {
+func (c *checker) didYouMeanClosest(name string, candidates []string) string {
+	if near := closestName(name, candidates); near != "" {
 		return fmt.Sprintf("; did you mean %q?", near)
 	}
 	return ""
@@ -210,7 +213,8 @@ func (mc moduleChecker) checkAll() {
 	mc.checkSecrets(required)
 	for i, r := range mc.resources {
 		if r.ID != "" && !namePattern().MatchString(r.ID) {
-			mc.addError(mc.at.child("resources", i, "id"), "must be a name of up to 63 lower-case letters, digits and dashes, starting with a letter, not %s", quote(r.ID))
+			mc.addError(mc.at.child("resources", i, "id"),
+				"must be a name of up to 63 lower-case letters, digits and dashes, starting with a letter, not %s", quote(r.ID))
 		}
 	}
 	mc.checkResources(mc.at.child("resources"), mc.resources)
@@ -225,7 +229,7 @@ func (mc moduleChecker) checkClaims() {
 		n, _ := mc.root.lookupPath(at...)
 		kinds := 0
 		for _, kind := range []string{"role", "port", "device"} {
-			if n.member(kind) != nil {
+			if n.objectField(kind) != nil {
 				kinds++
 			}
 		}
@@ -233,7 +237,7 @@ func (mc moduleChecker) checkClaims() {
 			mc.addError(at, `a claim needs exactly one of "role", "port" and "device"; this has %d of them`, kinds)
 		}
 		for _, field := range []string{"count", "topology"} {
-			if n.member("device") == nil && n.member(field) != nil {
+			if n.objectField("device") == nil && n.objectField(field) != nil {
 				mc.addKeyError(at.child(field), "applies only to a device claim")
 			}
 		}
@@ -266,14 +270,15 @@ func (mc moduleChecker) checkSettings() {
 	}
 }
 
-func (mc moduleChecker) checkSecrets(required map[string]bool) {
+func (mc moduleChecker) checkSecrets(requiredProvisions map[string]bool) {
 	for _, name := range sortedKeys(mc.secrets) {
 		at := mc.at.child("secrets", name)
-		if !required[name] {
-			mc.addKeyError(at, "\"requires\" does not list %s: \"secrets\" sets the credential path of a required provision; declare other secrets under \"own-secrets\"%s",
-				quote(name), mc.suggestName(name, sortedKeys(required)))
+		if !requiredProvisions[name] {
+			mc.addKeyError(at, "\"requires\" does not list %s: \"secrets\" sets the credential path of a required provision; "+
+				"declare other secrets under \"own-secrets\"%s",
+				quote(name), mc.didYouMeanClosest(name, sortedKeys(requiredProvisions)))
 		}
-		mc.rejectReferences(at, mc.secrets[name])
+		mc.rejectTemplateReferences(at, mc.secrets[name])
 	}
 	for _, name := range sortedKeys(mc.ownSecrets) {
 		at := mc.at.child("own-secrets", name)
@@ -283,7 +288,7 @@ func (mc moduleChecker) checkSecrets(required map[string]bool) {
 		if _, both := mc.secrets[name]; both {
 			mc.addKeyError(at, `%s is also declared under "secrets"; ${secret.%s.path} would be ambiguous`, quote(name), name)
 		}
-		mc.rejectReferences(at, mc.ownSecrets[name].Path)
+		mc.rejectTemplateReferences(at, mc.ownSecrets[name].Path)
 		if s := mc.ownSecrets[name]; s.Path == "" && (s.Owner != "" || s.Mode != "") {
 			mc.addError(at, `"owner" and "mode" apply to a file; add a "path" or remove them`)
 		}
@@ -292,11 +297,11 @@ func (mc moduleChecker) checkSecrets(required map[string]bool) {
 		}
 	}
 	for i, p := range mc.provides {
-		mc.rejectReferences(mc.at.child("provides", i, "grants"), p.Grants)
+		mc.rejectTemplateReferences(mc.at.child("provides", i, "grants"), p.Grants)
 	}
 }
 
-func (c *checker) rejectReferences(at location, value string) {
+func (c *checker) rejectTemplateReferences(at jsonPath, value string) {
 	if strings.Contains(value, "${") {
 		c.addError(at, "${…} references are allowed only in resource values")
 	}

@@ -1,7 +1,7 @@
 package schema
 
 // checkContainer refuses combinations of container fields that contradict each other.
-func (c *checker) checkContainer(at location, r Resource) {
+func (c *checker) checkContainer(at jsonPath, r Resource) {
 	targets := make(map[string]bool)
 	for i, m := range r.Mounts {
 		if (m.Source == "") == (m.Volume == "") {
@@ -28,7 +28,7 @@ func (c *checker) checkContainer(at location, r Resource) {
 	}
 }
 
-func (c *checker) checkHealth(at location, r Resource) {
+func (c *checker) checkHealth(at jsonPath, r Resource) {
 	h := r.Health
 	if h == nil {
 		return
@@ -39,7 +39,8 @@ func (c *checker) checkHealth(at location, r Resource) {
 			checks++
 		}
 	}
-	// In a container, timings without a check apply to the image's HEALTHCHECK.
+	// Allow at most one kind of health check. Only a container may set interval, window or timeout without a
+	// check; they then apply to the image's HEALTHCHECK.
 	if checks > 1 || checks == 0 && r.Type != TypeContainer && (h.Interval != 0 || h.Window != 0 || h.Timeout != 0) {
 		c.addError(at, `a health check needs exactly one of "path", "http", "tcp", "exec" and "disable"; this has %d of them`, checks)
 	}

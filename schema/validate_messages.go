@@ -6,12 +6,12 @@ import (
 )
 
 func (c *checker) checkDeclaration(d *Declaration) {
-	c.visitArtifactKeys(c.root, nil, func(n *node, path string) {
+	c.visitArtifactKeys(c.root, nil, func(n *jsonNode, path string) {
 		c.found.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentDeclaration))
 	})
-	at := location{"resources"}
+	at := jsonPath{"resources"}
 	var owned []OwnedPath
-	var locations []location
+	var locations []jsonPath
 	for i, r := range d.Resources {
 		if r.ID != "" && !strings.Contains(r.ID, "/") {
 			c.addError(at.child(i, "id"), `must be "<module>/<id>" in a declaration, not %s`, quote(r.ID))
@@ -32,27 +32,27 @@ func (c *checker) checkDeclaration(d *Declaration) {
 		}
 	}
 	c.checkResources(at, d.Resources)
-	c.checkPathOwners(owned, locations)
+	c.checkPathConflicts(owned, locations)
 	c.checkMounts(at, d.Resources, owned)
 }
 
-func (c *checker) checkResult(r *Result) {
+func (c *checker) checkBuildResult(r *Result) {
 	switch r.Outcome {
 	case OutcomeBuilt:
 		if r.Manifest == nil || r.Digest == "" {
-			c.addError(location{"outcome"}, `outcome built requires a "manifest" and a "digest"`)
+			c.addError(jsonPath{"outcome"}, `outcome built requires a "manifest" and a "digest"`)
 		}
 	case OutcomeFailed, OutcomeRefused:
 		if r.Error == nil {
-			c.addError(location{"outcome"}, `%s builds must include an "error"`, r.Outcome)
+			c.addError(jsonPath{"outcome"}, `%s builds must include an "error"`, r.Outcome)
 		}
 		fallthrough
 	case OutcomeCancelled:
 		if r.Manifest != nil {
-			c.addKeyError(location{"manifest"}, "a %s build must not have a manifest", r.Outcome)
+			c.addKeyError(jsonPath{"manifest"}, "a %s build must not have a manifest", r.Outcome)
 		}
 	}
 	if r.Manifest != nil {
-		c.checkManifestAt(location{"manifest"}, r.Manifest)
+		c.checkManifestAt(jsonPath{"manifest"}, r.Manifest)
 	}
 }

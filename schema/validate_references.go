@@ -7,22 +7,22 @@ import (
 	"strings"
 )
 
-// literalFields are the resource fields in which references are not expanded.
+// literalFields are the resource fields in which ${…} references are not expanded.
 var literalFields = []string{"id", "type", "after", "artifact", "restart-on", "source", "digest", "image"}
 
 // checkReferences rejects ${…} references to anything the module does not declare.
-func (mc moduleChecker) checkReferences(required map[string]bool) {
+func (mc moduleChecker) checkReferences(requiredProvisions map[string]bool) {
 	list, exists := mc.root.lookupPath(mc.at.child("resources")...)
 	if !exists {
 		return
 	}
 	for i, resource := range list.children {
-		at := joinPath(mc.at.child("resources").path(), i)
-		kind := resource.member("type")
+		at := appendJSONPath(mc.at.child("resources").format(), i)
+		kind := resource.objectField("type")
 		container := kind != nil && kind.text == TypeContainer
 		for _, field := range resource.children {
 			if !slices.Contains(literalFields, field.key) {
-				mc.checkReferencesIn(field, joinPath(at, field.key), container, required)
+				mc.checkReferencesIn(field, appendJSONPath(at, field.key), container, requiredProvisions)
 			}
 		}
 	}
@@ -31,42 +31,43 @@ func (mc moduleChecker) checkReferences(required map[string]bool) {
 // secretFieldPattern matches the container fields in which the host expands secret values.
 var secretFieldPattern = regexp.MustCompile(`^(manifest\.)?resources\[\d+\]\.(env[.\[]|files\[\d+\]\.content$)`)
 
-func (mc moduleChecker) checkReferencesIn(n *node, at string, container bool, required map[string]bool) {
+func (mc moduleChecker) checkReferencesIn(n *jsonNode, at string, inContainer bool, requiredProvisions map[string]bool) {
 	if n.kind == '"' {
 		_, err := Expand(n.text, func(r Reference) (string, error) {
 			if r.String() == ModuleNodes && !strings.HasSuffix(at, "].content") {
 				return "", fmt.Errorf("%s: this list can be used only in the content of a file", ModuleNodes)
 			}
-			if r.SecretKey() != "" && (!container || !secretFieldPattern.MatchString(at)) {
+			if r.SecretKey() != "" && (!inContainer || !secretFieldPattern.MatchString(at)) {
 				return "", fmt.Errorf(`%s: a secret value can be used only in a container's "env" and in the "content" of its "files"`, truncate(r.String()))
 			}
-			return "", mc.checkReferenceTarget(r, required)
+			return "", mc.checkReferenceTarget(r, requiredProvisions)
 		})
 		if err != nil {
 			mc.found.add(n.start, at, "%s", err)
 		}
 	}
 	for i, child := range n.children {
-		childPath := joinPath(at, i)
+		childPath := appendJSONPath(at, i)
 		if n.kind == '{' {
-			childPath = joinPath(at, child.key)
+			childPath = appendJSONPath(at, child.key)
 		}
-		mc.checkReferencesIn(child, childPath, container, required)
+		mc.checkReferencesIn(child, childPath, inContainer, requiredProvisions)
 	}
 }
 
 // checkReferenceTarget returns an error if the module does not declare the target of r.
-func (mc moduleChecker) checkReferenceTarget(r Reference, required map[string]bool) error {
+func (mc moduleChecker) checkReferenceTarget(r Reference, requiredProvisions map[string]bool) error {
 	switch r.Kind {
 	case RefSetting:
 		if _, known := mc.settings[r.Name]; !known {
 			return fmt.Errorf("%s: the module has no setting %s%s; write \"$${\" for a literal \"${\"",
-				truncate(r.String()), quote(r.Name), mc.suggestName(r.Name, sortedKeys(mc.settings)))
+				truncate(r.String()), quote(r.Name), mc.didYouMeanClosest(r.Name, sortedKeys(mc.settings)))
 		}
 	case RefProvision:
 		provided := slices.ContainsFunc(mc.provides, func(p Provision) bool { return p.Name == r.Name })
-		if !required[r.Name] && (!provided || r.SecretKey() != "") {
-			return fmt.Errorf("%s: the module requires no provision %s%s", truncate(r.String()), quote(r.Name), mc.suggestName(r.Name, sortedKeys(required)))
+		if !requiredProvisions[r.Name] && (!provided || r.SecretKey() != "") {
+			return fmt.Errorf("%s: the module requires no provision %s%s",
+				truncate(r.String()), quote(r.Name), mc.didYouMeanClosest(r.Name, sortedKeys(requiredProvisions)))
 		}
 	case RefSecret:
 		_, secret := mc.secrets[r.Name]
@@ -74,12 +75,12 @@ func (mc moduleChecker) checkReferenceTarget(r Reference, required map[string]bo
 		if own && r.Field == "path" && definition.Path == "" {
 			return fmt.Errorf(`%s: the secret has no "path"; add one, or use its value as ${secret.%s}`, truncate(r.String()), truncate(r.Name))
 		}
-		if !own && r.Field == "" && required[r.Name] {
+		if !own && r.Field == "" && requiredProvisions[r.Name] {
 			return fmt.Errorf("%s: %s is a provision; use ${provision.%s.url}, .user, .password or .database", truncate(r.String()), quote(r.Name), truncate(r.Name))
 		}
 		if !secret && !own {
 			return fmt.Errorf("%s: neither \"secrets\" nor \"own-secrets\" has %s%s", truncate(r.String()), quote(r.Name),
-				mc.suggestName(r.Name, append(sortedKeys(mc.secrets), sortedKeys(mc.ownSecrets)...)))
+				mc.didYouMeanClosest(r.Name, append(sortedKeys(mc.secrets), sortedKeys(mc.ownSecrets)...)))
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 )
 
 // checkResources runs the resource checks that apply to every document type.
-func (c *checker) checkResources(at location, resources []Resource) {
+func (c *checker) checkResources(at jsonPath, resources []Resource) {
 	index := make(map[string]int, len(resources))
 	for i, r := range resources {
 		if first, duplicate := index[r.ID]; duplicate && r.ID != "" {
@@ -22,7 +22,7 @@ func (c *checker) checkResources(at location, resources []Resource) {
 		for field, list := range map[string][]string{"after": r.After, "restart-on": r.RestartOn} {
 			for j, id := range list {
 				if _, known := index[id]; !known {
-					c.addError(at.child(i, field, j), "no resource has the id %s%s", quote(id), c.suggestName(id, ids))
+					c.addError(at.child(i, field, j), "no resource has the id %s%s", quote(id), c.didYouMeanClosest(id, ids))
 				} else if id == r.ID {
 					c.addError(at.child(i, field, j), "%s refers to itself", quote(id))
 				}
@@ -36,7 +36,7 @@ func (c *checker) checkResources(at location, resources []Resource) {
 }
 
 // checkDependencyCycles rejects cycles in the resources' "after" lists.
-func (c *checker) checkDependencyCycles(at location, resources []Resource, index map[string]int) {
+func (c *checker) checkDependencyCycles(at jsonPath, resources []Resource, indexByID map[string]int) {
 	const (
 		unseen = iota
 		open
@@ -58,7 +58,7 @@ func (c *checker) checkDependencyCycles(at location, resources []Resource, index
 				stack = stack[:len(stack)-1]
 				continue
 			}
-			to, known := index[after[top.next]]
+			to, known := indexByID[after[top.next]]
 			top.next++
 			if !known || to == top.resource {
 				continue
@@ -82,7 +82,7 @@ func (c *checker) checkDependencyCycles(at location, resources []Resource, index
 }
 
 // checkPorts rejects a node port that is published twice.
-func (c *checker) checkPorts(at location, resources []Resource) {
+func (c *checker) checkPorts(at jsonPath, resources []Resource) {
 	taken := make(map[Port]string)
 	for i, r := range resources {
 		for j, p := range r.Ports {
@@ -95,12 +95,12 @@ func (c *checker) checkPorts(at location, resources []Resource) {
 	}
 }
 
-// checkPaths verifies that each path has one owner within the module, and that containers do not mount single
-// files.
+// checkPaths verifies that the module's resources, secrets and grants directories do not use conflicting
+// paths on the node, and that containers do not mount single files.
 func (mc moduleChecker) checkPaths() {
 	var owned []OwnedPath
-	var locations []location
-	add := func(at location, path, kind, owner string) {
+	var locations []jsonPath
+	add := func(at jsonPath, path, kind, owner string) {
 		if path != "" {
 			owned, locations = append(owned, OwnedPath{path, kind, owner}), append(locations, at)
 		}
@@ -123,12 +123,12 @@ func (mc moduleChecker) checkPaths() {
 		}
 		add(at, mc.ownSecrets[name].Path, PathSecret, fmt.Sprintf("own secret %q", truncate(name)))
 	}
-	mc.checkPathOwners(owned, locations)
+	mc.checkPathConflicts(owned, locations)
 	mc.checkMounts(mc.at.child("resources"), mc.resources, owned)
 }
 
-// checkPathOwners records an error for each path conflict. locations[i] is where owned[i] is declared.
-func (c *checker) checkPathOwners(owned []OwnedPath, locations []location) {
+// checkPathConflicts records an error for each path conflict. locations[i] is where owned[i] is declared.
+func (c *checker) checkPathConflicts(owned []OwnedPath, locations []jsonPath) {
 	for i, p := range owned {
 		if p.Path == "/" && p.Kind != TypeDirectory {
 			c.addError(locations[i], "only a directory resource can have the path /")
@@ -141,7 +141,7 @@ func (c *checker) checkPathOwners(owned []OwnedPath, locations []location) {
 
 // checkMounts rejects single-file mounts: after the file is replaced atomically, the container would keep
 // seeing the old one.
-func (c *checker) checkMounts(at location, resources []Resource, owned []OwnedPath) {
+func (c *checker) checkMounts(at jsonPath, resources []Resource, owned []OwnedPath) {
 	files := make(map[string]string)
 	for _, p := range owned {
 		if p.Kind == TypeFile || p.Kind == PathSecret {
@@ -152,7 +152,8 @@ func (c *checker) checkMounts(at location, resources []Resource, owned []OwnedPa
 		for j, m := range r.Mounts {
 			source := at.child(i, "mounts", j, "source")
 			if owner, isFile := files[m.Source]; isFile {
-				c.addError(source, "mounts a single file (%s), which keeps its old content when the file is replaced; mount its directory %s", owner, truncate(path.Dir(m.Source)))
+				c.addError(source, "mounts a single file (%s), which keeps its old content when the file is replaced; mount its directory %s",
+					owner, truncate(path.Dir(m.Source)))
 			} else if references, err := References(m.Source); err == nil && slices.ContainsFunc(references, func(r Reference) bool { return r.Kind == RefSecret }) {
 				c.addError(source, "mounts a single file, which keeps its old content when the file is replaced; mount its directory")
 			}

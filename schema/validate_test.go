@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// wantErrorLines fails the test unless err consists of exactly the given lines.
-func wantErrorLines(t *testing.T, err error, lines ...string) {
+// assertErrorLines fails the test unless err consists of exactly the given lines.
+func assertErrorLines(t *testing.T, err error, lines ...string) {
 	t.Helper()
 	if err == nil {
 		t.Fatal("parse succeeded, want an error")
@@ -40,8 +40,8 @@ func TestModuleThatOnlyRequiresIsValid(t *testing.T) {
 	}
 }
 
-// The exceptions are the artifact definitions, the editor's $schema, and the name, which a manifest stores as
-// "module".
+// Every field of Module must also be a field of Manifest, except for the artifact definitions, "$schema", and
+// "name", which a manifest stores as "module".
 func TestManifestHoldsEveryFieldOfModuleJSON(t *testing.T) {
 	t.Parallel()
 	manifest := make(map[string]reflect.Type)
@@ -86,7 +86,8 @@ func TestParseModuleRejectsUndefinedArtifact(t *testing.T) {
 	_, err := ParseModule("module.json", []byte(`{"name": "web",
  "artifacts": {"server": {"kind": "upstream", "reference": "nginx:1"}},
  "resources": [{"id": "run", "type": "container", "artifact": "serve"}]}`))
-	wantErrorLines(t, err, `module.json:3:63: resources[0].artifact: resource "run" names the artifact "serve", which is not under "artifacts"; did you mean "server"?`)
+	assertErrorLines(t, err,
+		`module.json:3:63: resources[0].artifact: resource "run" names the artifact "serve", which is not under "artifacts"; did you mean "server"?`)
 }
 
 func TestParseModuleRejectsBuildOutputFields(t *testing.T) {
@@ -104,7 +105,8 @@ func TestParseModuleRejectsBuildOutputFields(t *testing.T) {
 
 func TestDeclarationAndManifestRefuseArtifactAtAnyDepth(t *testing.T) {
 	t.Parallel()
-	declaration := `{"schema": 1, "node": "n1", "epoch": 1, "generation": 1, "modules": {%s}, "resources": [], "host": {"config": {%s}, "telemetry": {}, "access": {}},
+	declaration := `{"schema": 1, "node": "n1", "epoch": 1, "generation": 1, "modules": {%s}, "resources": [], ` +
+		`"host": {"config": {%s}, "telemetry": {}, "access": {}},
  "devices": {"assignments": [{%s}]}, "instances": [], "site": {"cacheImages": []}, "daemon": {"a": [{"b": {%s}}]}}`
 	for i, path := range []string{"modules.artifact", "host.config.artifact", "devices.assignments[0].artifact", "daemon.a[0].b.artifact"} {
 		inside := []any{"", "", "", ""}
@@ -124,7 +126,7 @@ func TestParseModuleValidatesArtifactKind(t *testing.T) {
 	t.Parallel()
 	_, err := ParseModule("module.json", []byte(`{"name": "web", "artifacts": {
   "a": {"kind": "binary", "path": "x"}}}`))
-	wantErrorLines(t, err, `module.json:2:17: artifacts.a.kind: "binary" is not a valid artifact kind: expected image, bundle, archive or upstream`)
+	assertErrorLines(t, err, `module.json:2:17: artifacts.a.kind: "binary" is not a valid artifact kind: expected image, bundle, archive or upstream`)
 	m, err := ParseModule("module.json", []byte(`{"name": "web", "artifacts": {
   "a": {"kind": "image", "dockerfile": "Dockerfile"}, "b": {"kind": "bundle", "path": "b"},
   "c": {"kind": "archive", "path": "c"}, "d": {"kind": "upstream", "reference": "nginx:1"}}}`))
@@ -144,7 +146,8 @@ func TestUpstreamRequiresTagOrDigest(t *testing.T) {
 	} {
 		text := fmt.Sprintf("{\"name\": \"web\",\n \"artifacts\": {\"db\": {\"kind\": \"upstream\", \"reference\": %q}}}", reference)
 		_, err := ParseModule("module.json", []byte(text))
-		if ok && err != nil || !ok && (err == nil || !strings.HasPrefix(err.Error(), "module.json:2:56: artifacts.db.reference: must be an image with a tag or a digest")) {
+		if ok && err != nil ||
+			!ok && (err == nil || !strings.HasPrefix(err.Error(), "module.json:2:56: artifacts.db.reference: must be an image with a tag or a digest")) {
 			t.Errorf("%q: %v, want accepted: %v", reference, err, ok)
 		}
 	}
@@ -156,13 +159,14 @@ func TestSecretsKeyMustBeRequiredProvision(t *testing.T) {
  "secrets": {
   "postgresql": "/etc/web/db",
   "session": "/etc/web/session"}}`))
-	wantErrorLines(t, err, `module.json:4:3: secrets.session: "requires" does not list "session": "secrets" sets the credential path of a required provision; declare other secrets under "own-secrets"`)
+	assertErrorLines(t, err, `module.json:4:3: secrets.session: "requires" does not list "session": "secrets" sets the credential path of a required provision; `+
+		`declare other secrets under "own-secrets"`)
 }
 
 func TestParseModuleReportsRenamedField(t *testing.T) {
 	t.Parallel()
 	_, err := ParseModule("module.json", []byte("{\"name\": \"web\",\n  \"needs\": {\"session\": \"/etc/web/session\"}}"))
-	wantErrorLines(t, err, `module.json:2:3: needs: is called "own-secrets" now; rename it`)
+	assertErrorLines(t, err, `module.json:2:3: needs: is called "own-secrets" now; rename it`)
 }
 
 func TestContainerRejectsRestartOn(t *testing.T) {
@@ -171,25 +175,34 @@ func TestContainerRejectsRestartOn(t *testing.T) {
  {"id": "conf", "type": "file", "path": "/etc/web/conf", "content": ""},
  {"id": "run", "type": "container", "artifact": "a",
   "restart-on": ["conf"]}]}`))
-	wantErrorLines(t, err, `module.json:4:3: resources[1].restart-on: not a field of a container (services have it); did you mean "restart"?`)
+	assertErrorLines(t, err, `module.json:4:3: resources[1].restart-on: not a field of a container (services have it); did you mean "restart"?`)
 	_, err = ParseDeclaration("declaration", []byte(`{"schema": 1, "node": "n1", "epoch": 1, "generation": 1, "modules": {}, "resources": [
  {"id": "web/run", "type": "container", "image": "registry.mesh/a@sha256:`+strings.Repeat("0", 64)+`", "restart-on": ["web/run"]}],
  "host": {"config": {}, "telemetry": {}, "access": {}}, "devices": {"assignments": []}, "instances": [], "site": {"cacheImages": []}}`))
-	wantErrorLines(t, err, `declaration:2:141: resources[0].restart-on: not a field of a container (services have it); did you mean "restart"?`)
+	assertErrorLines(t, err, `declaration:2:141: resources[0].restart-on: not a field of a container (services have it); did you mean "restart"?`)
 }
 
 func TestParseModuleLocatesCommonMistakes(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"{\"name\": \"web\",\n \"colour\": \"red\"}":                                                        "module.json:2:2: colour: not a field of module.json",
-		"{\"name\": \"web\",\n \"name\": \"web\"}":                                                          "module.json:2:2: name: given twice; the first is on line 1",
-		"{\"name\": \"web\",\n \"needs\": {}}":                                                              "module.json:2:2: needs: is called \"own-secrets\" now; rename it",
-		"{\"name\": \"web\",\n \"Requires\": []}":                                                           "module.json:2:2: Requires: not a field of module.json: names are case-sensitive, write \"requires\"",
-		"{\"name\": \"web\",\n \"artifacts\": {\"a\": {\"kind\": \"upstream\", \"reference\": \"nginx\"}}}": "module.json:2:55: artifacts.a.reference: must be an image with a tag or a digest",
-		"{\"name\": \"web\",\n \"artifacts\": {\"a\": {\"kind\": \"archive\", \"path\": \"../secrets\"}}}":  "module.json:2:49: artifacts.a.path: must be a path inside the module",
-		"{\"name\": \"web\",\n \"artifacts\": {\"a\": {\"kind\": \"archive\", \"path\": \"\xff\"}}}":        "module.json:2:50: invalid UTF-8",
-		"{\"name\": \"web\",\n \"description\": \"" + strings.Repeat("x", maxModuleBytes) + "\"}":           "module.json:2:",
-		"{\"name\": \"web\"}\n\n{}":                                                                         "module.json:3:1: there is more text after the end of the document",
+		"{\"name\": \"web\",\n \"colour\": \"red\"}": "" +
+			"module.json:2:2: colour: not a field of module.json",
+		"{\"name\": \"web\",\n \"name\": \"web\"}": "" +
+			"module.json:2:2: name: given twice; the first is on line 1",
+		"{\"name\": \"web\",\n \"needs\": {}}": "" +
+			"module.json:2:2: needs: is called \"own-secrets\" now; rename it",
+		"{\"name\": \"web\",\n \"Requires\": []}": "" +
+			"module.json:2:2: Requires: not a field of module.json: names are case-sensitive, write \"requires\"",
+		"{\"name\": \"web\",\n \"artifacts\": {\"a\": {\"kind\": \"upstream\", \"reference\": \"nginx\"}}}": "" +
+			"module.json:2:55: artifacts.a.reference: must be an image with a tag or a digest",
+		"{\"name\": \"web\",\n \"artifacts\": {\"a\": {\"kind\": \"archive\", \"path\": \"../secrets\"}}}": "" +
+			"module.json:2:49: artifacts.a.path: must be a path inside the module",
+		"{\"name\": \"web\",\n \"artifacts\": {\"a\": {\"kind\": \"archive\", \"path\": \"\xff\"}}}": "" +
+			"module.json:2:50: invalid UTF-8",
+		"{\"name\": \"web\",\n \"description\": \"" + strings.Repeat("x", maxModuleBytes) + "\"}": "" +
+			"module.json:2:",
+		"{\"name\": \"web\"}\n\n{}": "" +
+			"module.json:3:1: there is more text after the end of the document",
 	} {
 		if _, err := ParseModule("module.json", []byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%s:\n%v\nwant %s", truncate(text), err, want)

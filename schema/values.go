@@ -22,13 +22,13 @@ import (
 //go:embed *.cue
 var definitionFiles embed.FS
 
-// definitionNames are the embedded files.
+// definitionNames lists the embedded CUE files.
 var definitionNames = []string{"names.cue", "module.cue", "manifest.cue", "declaration.cue", "job.cue", "report.cue", "mesh.cue"}
 
-// engine is a CUE context with the compiled definitions. A context is not safe for concurrent use and retains
-// every label it sees. Each engine therefore serves one parse at a time, and is discarded after maxEngineUses
-// documents to bound memory.
-type engine struct {
+// cueEngine is a cue.Context with the compiled definitions. A cue.Context is not safe for concurrent use and
+// retains every field name it sees. Each engine therefore serves one parse at a time, and is discarded after
+// maxEngineUses documents to bound memory.
+type cueEngine struct {
 	ctx    *cue.Context
 	root   cue.Value
 	byName map[string]cue.Value
@@ -37,19 +37,19 @@ type engine struct {
 
 const maxEngineUses = 2000
 
-// idleEngines returns the pool of idle engines, which holds at most one per processor.
-var idleEngines = sync.OnceValue(func() chan *engine { return make(chan *engine, runtime.GOMAXPROCS(0)) })
+// idleEngines returns the pool of idle CUE evaluators, which holds at most one per processor.
+var idleEngines = sync.OnceValue(func() chan *cueEngine { return make(chan *cueEngine, runtime.GOMAXPROCS(0)) })
 
-func acquireEngine() *engine {
+func acquireCUEEngine() *cueEngine {
 	select {
 	case e := <-idleEngines():
 		return e
 	default:
-		return newEngine()
+		return newCUEEngine()
 	}
 }
 
-func (e *engine) returnToPool() {
+func (e *cueEngine) returnToPool() {
 	if e.uses++; e.uses >= maxEngineUses {
 		return
 	}
@@ -59,15 +59,15 @@ func (e *engine) returnToPool() {
 	}
 }
 
-// newEngine compiles the definitions. Their comments are skipped unless options ask for them: only the
+// newCUEEngine compiles the definitions. Their comments are skipped unless options ask for them: only the
 // documentation needs them.
-func newEngine(options ...parser.Option) *engine {
+func newCUEEngine(options ...parser.Option) *cueEngine {
 	ctx := cuecontext.New()
 	instance := build.NewContext().NewInstance("", nil)
 	for _, name := range definitionNames {
 		text, err := definitionFiles.ReadFile(name)
 		if err == nil {
-			err = addFile(instance, name, text, options)
+			err = addCUEFile(instance, name, text, options)
 		}
 		if err != nil {
 			panic(fmt.Sprintf("schema: definitions in %s: %v", name, err))
@@ -77,10 +77,10 @@ func newEngine(options ...parser.Option) *engine {
 	if err := root.Err(); err != nil {
 		panic(fmt.Sprintf("schema: definitions: %v", err))
 	}
-	return &engine{ctx: ctx, root: root, byName: make(map[string]cue.Value)}
+	return &cueEngine{ctx: ctx, root: root, byName: make(map[string]cue.Value)}
 }
 
-func addFile(instance *build.Instance, name string, text []byte, options []parser.Option) error {
+func addCUEFile(instance *build.Instance, name string, text []byte, options []parser.Option) error {
 	file, err := parser.ParseFile(name, text, options...)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func addFile(instance *build.Instance, name string, text []byte, options []parse
 	return nil
 }
 
-func (e *engine) lookupDefinition(name string) cue.Value {
+func (e *cueEngine) lookupDefinition(name string) cue.Value {
 	v, ok := e.byName[name]
 	if !ok {
 		v = e.root.LookupPath(cue.MakePath(cue.Def(name)))
@@ -109,12 +109,13 @@ func (c *checker) checkValues() {
 	if c.root.dropped {
 		return
 	}
-	c.engine = acquireEngine()
+	c.engine = acquireCUEEngine()
 	defer func() { c.engine.returnToPool(); c.engine = nil }()
 	c.checkAgainstDefinition(c.root, shapes()[c.document], "", c.document)
 }
 
-// checkedSeparately holds the types that are validated individually instead of as part of their parent.
+// checkedSeparately holds the types that are validated against their own CUE definition instead of as part of
+// the enclosing object.
 var checkedSeparately = map[reflect.Type]bool{
 	reflect.TypeFor[Manifest](): true, reflect.TypeFor[Resource](): true, reflect.TypeFor[Artifact](): true,
 	reflect.TypeFor[Requirement](): true, reflect.TypeFor[Claim](): true, reflect.TypeFor[OwnSecret](): true,
@@ -123,10 +124,10 @@ var checkedSeparately = map[reflect.Type]bool{
 }
 
 // definitionNameFor returns the name of the CUE definition for n, or "" if its type or kind is unknown.
-func definitionNameFor(n *node, s *shape, doc document) string {
+func definitionNameFor(n *jsonNode, s *jsonShape, doc documentKind) string {
 	switch s.goType {
 	case reflect.TypeFor[Resource]():
-		kind := n.member("type")
+		kind := n.objectField("type")
 		if kind == nil {
 			return ""
 		}
@@ -148,18 +149,18 @@ func definitionNameFor(n *node, s *shape, doc document) string {
 		}
 		return ""
 	case reflect.TypeFor[Artifact]():
-		if kind := n.member("kind"); kind != nil {
+		if kind := n.objectField("kind"); kind != nil {
 			return map[string]string{KindImage: "Image", KindBundle: "Bundle",
 				KindArchive: "ArchiveArtifact", KindUpstream: "UpstreamArtifact"}[kind.text]
 		}
 		return ""
 	case reflect.TypeFor[Claim]():
 		switch {
-		case n.kind == '"' || n.member("role") != nil:
+		case n.kind == '"' || n.objectField("role") != nil:
 			return "RoleClaim"
-		case n.member("port") != nil:
+		case n.objectField("port") != nil:
 			return "PortClaim"
-		case n.member("device") != nil:
+		case n.objectField("device") != nil:
 			return "DeviceClaim"
 		}
 		return ""
@@ -167,8 +168,9 @@ func definitionNameFor(n *node, s *shape, doc document) string {
 	return s.goType.Name()
 }
 
-// checkAgainstDefinition validates n, and then the nested objects that are checked separately.
-func (c *checker) checkAgainstDefinition(n *node, s *shape, path string, doc document) {
+// checkAgainstDefinition validates n against its CUE definition, and then each nested object that has a
+// definition of its own (see checkedSeparately).
+func (c *checker) checkAgainstDefinition(n *jsonNode, s *jsonShape, path string, doc documentKind) {
 	if s.goType == reflect.TypeFor[Manifest]() {
 		doc = documentManifest
 	}
@@ -192,7 +194,7 @@ func (c *checker) checkAgainstDefinition(n *node, s *shape, path string, doc doc
 
 // checkRequiredFields records an error for each missing required field. CUE omits these errors when another
 // value is invalid.
-func (c *checker) checkRequiredFields(n *node, s *shape, path string, definition cue.Value) {
+func (c *checker) checkRequiredFields(n *jsonNode, s *jsonShape, path string, definition cue.Value) {
 	if s.kind == shapeObject && n.kind == '{' {
 		fields, err := definition.Fields(cue.Optional(true))
 		if err != nil {
@@ -200,14 +202,14 @@ func (c *checker) checkRequiredFields(n *node, s *shape, path string, definition
 		}
 		for fields.Next() {
 			name := fields.Selector().Unquoted()
-			if fields.FieldType()&cue.RequiredConstraint == 0 || slices.ContainsFunc(n.children, func(child *node) bool { return intendedAsField(child, name) }) {
+			if fields.FieldType()&cue.RequiredConstraint == 0 || slices.ContainsFunc(n.children, func(child *jsonNode) bool { return isIntendedAsField(child, name) }) {
 				continue
 			}
 			message := "missing"
-			if wanted := expectText(fields.Value()); wanted != "" {
+			if wanted := expectedValueText(fields.Value()); wanted != "" {
 				message += "; it must be " + wanted
 			}
-			c.found.add(n.start, joinPath(path, name), "%s", message)
+			c.found.add(n.start, appendJSONPath(path, name), "%s", message)
 		}
 	}
 	for i, child := range n.children {
@@ -222,14 +224,14 @@ func (c *checker) checkRequiredFields(n *node, s *shape, path string, definition
 			continue
 		}
 		if next, badKey := childConstraint(definition, step); !badKey {
-			c.checkRequiredFields(child, inner, joinPath(path, step), next)
+			c.checkRequiredFields(child, inner, appendJSONPath(path, step), next)
 		}
 	}
 }
 
-// intendedAsField reports whether child is the named field, or a misspelling or variant of it that was
-// already rejected.
-func intendedAsField(child *node, name string) bool {
+// isIntendedAsField reports whether the user meant child to be the named field: it has that name, or it was
+// already rejected as a misspelling or as the field's counterpart in another type of document.
+func isIntendedAsField(child *jsonNode, name string) bool {
 	if child.key == name {
 		return true
 	}
@@ -238,10 +240,10 @@ func intendedAsField(child *node, name string) bool {
 		slices.Contains(payload, child.key) && slices.Contains(payload, name))
 }
 
-// toCUEExpr converts n to a CUE expression. It omits rejected values, and defers separately checked objects
-// to nestedChecks.
-func (c *checker) toCUEExpr(n *node, s *shape, path string, doc document, nestedChecks *[]func(), top bool) ast.Expr {
-	if !top && checkedSeparately[s.goType] {
+// toCUEExpr converts n to a CUE expression. It omits values that were already rejected. For each nested
+// object with its own CUE definition, it appends a validation function to nestedChecks.
+func (c *checker) toCUEExpr(n *jsonNode, s *jsonShape, path string, doc documentKind, nestedChecks *[]func(), isRoot bool) ast.Expr {
+	if !isRoot && checkedSeparately[s.goType] {
 		*nestedChecks = append(*nestedChecks, func() { c.checkAgainstDefinition(n, s, path, doc) })
 		return nil
 	}
@@ -252,7 +254,7 @@ func (c *checker) toCUEExpr(n *node, s *shape, path string, doc document, nested
 		}
 		return ast.NewString(n.text)
 	case '0':
-		return numberLiteral(n.text)
+		return cueNumberLiteral(n.text)
 	case 't', 'f':
 		return ast.NewBool(n.kind == 't')
 	case '[':
@@ -263,7 +265,7 @@ func (c *checker) toCUEExpr(n *node, s *shape, path string, doc document, nested
 		for i, child := range n.children {
 			if child.dropped {
 				list.Elts = append(list.Elts, ast.NewIdent("_"))
-			} else if e := c.toCUEExpr(child, s.elem, joinPath(path, i), doc, nestedChecks, false); e != nil {
+			} else if e := c.toCUEExpr(child, s.elem, appendJSONPath(path, i), doc, nestedChecks, false); e != nil {
 				list.Elts = append(list.Elts, e)
 			}
 		}
@@ -281,7 +283,7 @@ func (c *checker) toCUEExpr(n *node, s *shape, path string, doc document, nested
 			if child.dropped || childShape == nil {
 				continue
 			}
-			if e := c.toCUEExpr(child, childShape, joinPath(path, child.key), doc, nestedChecks, false); e != nil {
+			if e := c.toCUEExpr(child, childShape, appendJSONPath(path, child.key), doc, nestedChecks, false); e != nil {
 				object.Elts = append(object.Elts, &ast.Field{Label: ast.NewString(child.key), Value: e})
 			}
 		}
@@ -290,7 +292,7 @@ func (c *checker) toCUEExpr(n *node, s *shape, path string, doc document, nested
 	return ast.NewNull()
 }
 
-func numberLiteral(text string) ast.Expr {
+func cueNumberLiteral(text string) ast.Expr {
 	digits, negative := strings.CutPrefix(text, "-")
 	kind := token.INT
 	if strings.ContainsAny(digits, ".eE") {
@@ -306,9 +308,9 @@ func numberLiteral(text string) ast.Expr {
 	return e
 }
 
-// addCUEError records err at the source position of the offending value, using the definition's @expect text
-// as the message.
-func (c *checker) addCUEError(err cueerrors.Error, base *node, path string, definition cue.Value) {
+// addCUEError records err at the source position of the offending value. The message comes from the @expect
+// attribute in the CUE definition.
+func (c *checker) addCUEError(err cueerrors.Error, base *jsonNode, path string, definition cue.Value) {
 	at, constraint, exists, badKey := base, definition, true, false
 	for _, label := range err.Path() {
 		if unquoted, e := strconv.Unquote(label); e == nil {
@@ -319,8 +321,8 @@ func (c *checker) addCUEError(err cueerrors.Error, base *node, path string, defi
 		if e == nil && at.kind == '[' {
 			step = index
 		}
-		if at.kind != '"' { // a shorthand string has no field name in the source to add to the path
-			path = joinPath(path, step)
+		if at.kind != '"' { // if a string abbreviates an object, the error's path ends at that string
+			path = appendJSONPath(path, step)
 			if exists {
 				at, exists = at.lookupPath(step)
 			}
@@ -331,9 +333,9 @@ func (c *checker) addCUEError(err cueerrors.Error, base *node, path string, defi
 	}
 	format, args := err.Msg()
 	message := fmt.Sprintf(format, args...)
-	wanted := expectText(constraint)
+	wanted := expectedValueText(constraint)
 	switch {
-	case !exists: // reported by checkRequiredFields
+	case !exists: // checkRequiredFields reports missing fields
 	case badKey:
 		if expected := attributeText(constraint, "key"); expected != "" {
 			c.found.add(at.keyStart, path, "%s is not %s", quote(at.key), expected)
@@ -361,8 +363,9 @@ func childConstraint(v cue.Value, step any) (next cue.Value, badKey bool) {
 	return v, true
 }
 
-// expectText returns the @expect text of a field, or of the definition that it refers to.
-func expectText(v cue.Value) string {
+// expectedValueText returns the description of valid values from the @expect attribute of a CUE field, or of
+// the definition that the field refers to.
+func expectedValueText(v cue.Value) string {
 	if text := attributeText(v, "expect"); text != "" {
 		return text
 	}
@@ -387,7 +390,7 @@ func attributeText(v cue.Value, name string) string {
 
 // describeValue formats n for an error message. It truncates scalars and never prints the contents of objects
 // or lists.
-func describeValue(n *node) string {
+func describeValue(n *jsonNode) string {
 	switch n.kind {
 	case '"':
 		return quote(n.text)
