@@ -81,7 +81,8 @@ func (h *webhookFixture) waitForWebhookCount(repositoryURL, outcome string, want
 	h.t.Helper()
 	h.eventually(fmt.Sprintf("%s webhooks for %q", outcome, repositoryURL), func() (bool, string) {
 		var n int64
-		err := h.pool.QueryRow(h.t.Context(), `SELECT coalesce(sum(count), 0) FROM catalogue.hooks WHERE subject = $1 AND outcome = $2`, repositoryURL, outcome).Scan(&n)
+		err := h.pool.QueryRow(h.t.Context(), `SELECT coalesce(sum(count), 0) FROM catalogue.hooks WHERE subject = $1 AND outcome = $2`,
+			repositoryURL, outcome).Scan(&n)
 		return err == nil && n == want, fmt.Sprintf("%d, %v, want %d", n, err, want)
 	})
 }

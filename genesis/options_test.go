@@ -36,7 +36,8 @@ func TestRerunKeepsExistingOptions(t *testing.T) {
 	if err := files.WriteJSON(in.layout().Path("node", "state", "host.pid"), self); err != nil {
 		t.Fatal(err)
 	}
-	if check := preflightChecksNamed(t, moved, "address")[0]; check.Level != Fail || !strings.Contains(check.Message, "is running at 127.0.0.2, not at 127.0.0.1") {
+	if check := preflightChecksNamed(t, moved, "address")[0]; check.Level != Fail ||
+		!strings.Contains(check.Message, "is running at 127.0.0.2, not at 127.0.0.1") {
 		t.Errorf("new address, host running: check = %+v, want a failure that names both addresses", check)
 	}
 	if check := preflightChecksNamed(t, rerun, "address")[0]; check.Level != OK {

@@ -35,7 +35,10 @@ func commitTree(ctx context.Context, workTree, bareRepo, commitDate string) (str
 func commitToRepository(ctx context.Context, workTree, bareRepo, commitDate string) (string, error) {
 	index := filepath.Join(workTree, ".index")
 	git := func(args ...string) (string, error) {
-		env := []string{"GIT_DIR=" + bareRepo, "GIT_WORK_TREE=" + workTree, "GIT_INDEX_FILE=" + index, "GIT_AUTHOR_DATE=" + commitDate, "GIT_COMMITTER_DATE=" + commitDate}
+		env := []string{
+			"GIT_DIR=" + bareRepo, "GIT_WORK_TREE=" + workTree, "GIT_INDEX_FILE=" + index,
+			"GIT_AUTHOR_DATE=" + commitDate, "GIT_COMMITTER_DATE=" + commitDate,
+		}
 		return runGitWithEnv(ctx, env, workTree, args...)
 	}
 	if _, err := git("add", "--force", "--all", "modules"); err != nil {

@@ -161,7 +161,8 @@ func TestClearEngineRetriesAfterTimeout(t *testing.T) {
 	node := strings.ToLower(rand.Text())
 	volume := "mesh-" + node + "-go-build"
 	s.createVolume(volume)
-	if err := removeImagesAndCachesWithRetry(t.Context(), host.Config{Node: node, Engine: startSlowEngineProxy(t, address), ProxyPort: testenv.FreePort(t)}); err != nil {
+	config := host.Config{Node: node, Engine: startSlowEngineProxy(t, address), ProxyPort: testenv.FreePort(t)}
+	if err := removeImagesAndCachesWithRetry(t.Context(), config); err != nil {
 		t.Error(err)
 	}
 	if s.hasVolume(volume) {
