@@ -43,37 +43,37 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The functions one commit passes through, in order.
+// The functions that take a Git commit from its repository to a running node, in order.
 var _ = []any{
-	// Seen.
-	(*catalogue.Service).Run, // the leader watches every repository
+	// Seen: the catalogue detects the commit and records its modules.
+	(*catalogue.Service).Run, // the elected catalogue instance watches every repository
 	(*source.Client).LsRemote,
 	(*source.Client).Fetch,
 	schema.ParseModule,
 
-	// Behind.
+	// Behind: the controller finds the modules that need a build.
 	(*builds.Builds).Statuses,
 	catalogue.Behind,
 
-	// Built.
+	// Built: a builder builds each module, and the controller records the result.
 	api.BuildRequest.Path,    // called by "mesh build"
-	(*builder.Worker).Run,    // takes the job from the queue
-	(*builder.Builder).Build, // clone, read, plan, build, verify, publish
+	(*builder.Worker).Run,    // takes the build job from the broker's queue
+	(*builder.Builder).Build, // clones the commit, then builds, verifies and publishes the artifacts
 	clone.Get,
 	(*registry.Client).PublishManifest,
-	(*bus.Conn).Publish,     // the result, to the exchange
-	(*builds.Builds).Record, // ignores duplicates
+	(*bus.Conn).Publish,     // sends the build result to the broker
+	(*builds.Builds).Record, // stores the first result of each build and ignores duplicates
 
-	// Declared.
+	// Declared: the controller composes each node's declaration.
 	delivery.Compose, // reads a node's inputs in one transaction
 	compose.Compose,  // computes the declaration
 
-	// Pushed.
+	// Pushed: the controller signs the declaration and sends it to the node.
 	api.DeliveryPush.Path, // called by "mesh push"
 	delivery.Sign,
 	delivery.Record,
 
-	// Applied.
+	// Applied: the host verifies the declaration and updates the node.
 	(*host.Host).Accept,
 	host.Verifier.Verify,
 	(*host.Host).Converge,

@@ -23,7 +23,7 @@ func runGo(t *testing.T, dir string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// The example plugin is a separate Go module that imports only the extension contract.
+// The example plugin is a separate Go module that imports only Mesh's public plugin API.
 func TestExamplePluginBuildsAndPassesItsTests(t *testing.T) {
 	const dir = "examples/plugin-widgets"
 	out, err := runGo(t, dir, "list", "-f", `{{join .Imports "\n"}}`, ".")
@@ -66,7 +66,7 @@ func TestAPIClientMisuseDoesNotCompile(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		source, overlay := filepath.Join(dir, "x.go"), filepath.Join(dir, "overlay.json")
-		virtual, err := filepath.Abs("reconcile/api/typed/x.go") // exists only in the overlay
+		virtual, err := filepath.Abs("reconcile/api/typed/x.go") // not on disk; supplied through the go tool's -overlay flag
 		if err != nil {
 			t.Fatal(err)
 		}

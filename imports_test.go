@@ -20,11 +20,14 @@ var onlyImportedBy = []struct {
 	by       []string
 	why      string
 }{
-	{"github.com/compose-spec/compose-go/v2", []string{"internal/composefile", "reconcile/host"}, "the command line reads Compose files, and the host their env files"},
+	{"github.com/compose-spec/compose-go/v2", []string{"internal/composefile", "reconcile/host"},
+		"the command line reads Compose files, and the host their env files"},
 	{"github.com/moby/buildkit/client", []string{"builder/internal/"}, "only the builder talks to buildkitd"},
-	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/testenv", "genesis/"}, "the database belongs to catalogue and controller; genesis creates their roles"},
+	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/testenv", "genesis/"},
+		"the database belongs to catalogue and controller; genesis creates their roles"},
 	{"github.com/rabbitmq/amqp091-go", []string{"internal/bus"}, "one package speaks AMQP"},
-	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/carried/"}, "one package speaks OCI; carried images are written as layouts"},
+	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/carried/"},
+		"one package speaks OCI; carried images are written as layouts"},
 	{"github.com/distribution/distribution/v3", []string{"registry/server"}, "registry clients must not link the server"},
 	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone"}, "one package speaks git; two read what it fetched"},
 	{"github.com/coreos/go-systemd/v22", []string{"reconcile/host/systemd"}, "one package speaks to systemd"},
@@ -42,10 +45,14 @@ var neverLinks = []struct {
 	{"reconcile/compose", []string{"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", module + "internal/"}, "composition does no I/O"},
 	{"reconcile/host", []string{"github.com/jackc/pgx/v5"}, "a host has no database"},
 	{"reconcile/placement", []string{module, "github.com/jackc/pgx/v5", "net"}, "placement is a pure function"},
-	{"cmd/mesh-host", []string{"github.com/jackc/pgx/v5", "github.com/distribution/distribution/v3"}, "a host has no database and no registry, and runs on every machine"},
+	{"cmd/mesh-host", []string{"github.com/jackc/pgx/v5", "github.com/distribution/distribution/v3"},
+		"a host has no database and no registry, and runs on every machine"},
 	{"cmd/mesh-builder", []string{"github.com/jackc/pgx/v5"}, "a builder has no database"},
-	{"cmd/mesh", []string{"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", "github.com/moby/moby", module + "registry"}, "the command line speaks HTTPS to the controller only"},
-	{"cmd/mesh-controller", []string{module + "builder", module + "reconcile/host", "github.com/moby/moby"}, "the controller neither builds nor uses a container engine"},
+	{"cmd/mesh", []string{
+		"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", "github.com/moby/moby", module + "registry",
+	}, "the command line speaks HTTPS to the controller only"},
+	{"cmd/mesh-controller", []string{module + "builder", module + "reconcile/host", "github.com/moby/moby"},
+		"the controller neither builds nor uses a container engine"},
 }
 
 type goPackage struct {
@@ -122,7 +129,8 @@ func TestExtensionsImportOnlyTheContract(t *testing.T) {
 	}
 }
 
-// Placement hooks receive no context, clock or transaction.
+// The scheduler's placement functions must be pure, so they receive no context.Context, clock or database
+// transaction.
 func TestPlacementCannotDoIO(t *testing.T) {
 	for _, imported := range listPackages(t)["reconcile/placement"].Imports {
 		if slices.Contains([]string{"os", "net", "net/http", "database/sql", "crypto/rand", "log/slog"}, imported) || strings.HasPrefix(imported, module) {
@@ -131,14 +139,16 @@ func TestPlacementCannotDoIO(t *testing.T) {
 	}
 	for _, hook := range []reflect.Type{reflect.TypeFor[placement.Filter](), reflect.TypeFor[placement.Scorer](), reflect.TypeFor[placement.Picker]()} {
 		for i := range hook.NumField() {
-			if f := hook.Field(i).Type; f.Kind() == reflect.Func && slices.ContainsFunc(slices.Collect(f.Ins()), func(in reflect.Type) bool { return in.Kind() == reflect.Interface }) {
+			if f := hook.Field(i).Type; f.Kind() == reflect.Func &&
+				slices.ContainsFunc(slices.Collect(f.Ins()), func(in reflect.Type) bool { return in.Kind() == reflect.Interface }) {
 				t.Errorf("%s receives an interface value, which could do I/O", hook)
 			}
 		}
 	}
 }
 
-// Only direct imports are checked, because CUE depends on package net.
+// Package compose must not import I/O packages. Only direct imports are checked, because its CUE dependency
+// imports package net.
 func TestComposeCannotDoIO(t *testing.T) {
 	for _, imported := range listPackages(t)["reconcile/compose"].Imports {
 		if slices.Contains([]string{"os", "os/exec", "net", "net/http", "time", "math/rand", "math/rand/v2"}, imported) {

@@ -18,28 +18,28 @@ const computed = "__computed__"
 // sqlText is a .sql file or a Go string expression, which may or may not be SQL.
 type sqlText struct{ file, text string }
 
-// pkg returns the directory of the package that embeds or contains the text.
-func (s sqlText) pkg() string {
+// packageDir returns the directory of the package that embeds or contains the text.
+func (s sqlText) packageDir() string {
 	return strings.TrimSuffix(strings.TrimSuffix(path.Dir(s.file), "/migrations"), "/sql")
 }
 
-// qualify adds the package's database schema to a name that has none.
-func (s sqlText) qualify(name string) string {
+// qualifyWithSchema adds the package's database schema to a name that has none.
+func (s sqlText) qualifyWithSchema(name string) string {
 	name = strings.ToLower(strings.TrimSpace(name))
 	switch {
 	case strings.Contains(name, "."):
 		return name
-	case matchesPattern(s.pkg(), "catalogue/"):
+	case matchesPattern(s.packageDir(), "catalogue/"):
 		return "catalogue." + name
 	}
 	return "mesh." + name
 }
 
-// Each pattern captures a name or a list of names. Keywords that are also common in messages count only in
-// upper case or with more SQL around them.
+// These patterns find the names of database objects in SQL; each captures one name or a list. SQL keywords
+// that are also common in error messages match only in upper case or next to other SQL.
 var (
-	creates = sqlPatterns(`(?i)CREATE (?:OR REPLACE |UNLOGGED |MATERIALIZED )?(?:TABLE|VIEW|FUNCTION|PROCEDURE) <name>`)
-	writes  = sqlPatterns(
+	creates = compileSQLPatterns(`(?i)CREATE (?:OR REPLACE |UNLOGGED |MATERIALIZED )?(?:TABLE|VIEW|FUNCTION|PROCEDURE) <name>`)
+	writes  = compileSQLPatterns(
 		`(?i)(?:INSERT INTO|MERGE INTO|DELETE FROM) <name>`,
 		`(?i)UPDATE <name>(?: AS)?(?: \w+)? SET\b`,
 		`(?:^\s*|[;(]\s*)UPDATE <name>`,
@@ -48,15 +48,15 @@ var (
 		`(?i)COPY <name>[^;]* FROM STDIN`,
 		`(?i)CREATE (?:OR REPLACE |CONSTRAINT |UNIQUE )?(?:TRIGGER|INDEX)[^;]*? ON <name>`,
 	)
-	calls = sqlPatterns(`<name>\(`)
-	reads = sqlPatterns(`(?i)\b((?:mesh|catalogue)\.\w+)`, `(?:FROM|JOIN|USING|REFERENCES) <names>`)
+	calls = compileSQLPatterns(`<name>\(`)
+	reads = compileSQLPatterns(`(?i)\b((?:mesh|catalogue)\.\w+)`, `(?:FROM|JOIN|USING|REFERENCES) <names>`)
 
 	readsComputed = regexp.MustCompile(`(?s)SELECT\b.*\b(?:FROM|JOIN)\s+[\w.]*` + computed)
 	formatVerb    = regexp.MustCompile(`%(?:\[\d\])?[sqvI]`)
 	sqlNoise      = regexp.MustCompile(`-- .*|"|hashtext\([^)]*\)`) // comments, identifier quotes and names of advisory locks
 )
 
-func sqlPatterns(patterns ...string) (compiled []*regexp.Regexp) {
+func compileSQLPatterns(patterns ...string) (compiled []*regexp.Regexp) {
 	const modifier = `(?:ONLY\s+|IF\s+(?:NOT\s+)?EXISTS\s+)?`
 	expand := strings.NewReplacer(" ", `\s+`, "<name>", modifier+`([\w.]+)`, "<names>", modifier+`([\w.]+(?:\s*,\s*[\w.]+)*)`)
 	for _, pattern := range patterns {
@@ -65,19 +65,20 @@ func sqlPatterns(patterns ...string) (compiled []*regexp.Regexp) {
 	return compiled
 }
 
-// findNames returns the qualified names that the patterns capture.
-func (s sqlText) findNames(patterns []*regexp.Regexp) (names []string) {
+// findDatabaseObjectNames returns the schema-qualified names of database objects that the patterns capture.
+func (s sqlText) findDatabaseObjectNames(patterns []*regexp.Regexp) (names []string) {
 	for _, pattern := range patterns {
 		for _, match := range pattern.FindAllStringSubmatch(s.text, -1) {
 			for name := range strings.SplitSeq(match[1], ",") {
-				names = append(names, s.qualify(name))
+				names = append(names, s.qualifyWithSchema(name))
 			}
 		}
 	}
 	return names
 }
 
-// readSQL returns the .sql files and the strings of non-test Go files, without sqlNoise.
+// readSQL returns the .sql files and the strings of non-test Go files, with SQL comments, identifier quotes
+// and advisory lock names removed.
 func readSQL(t *testing.T, tree fs.FS) (texts []sqlText) {
 	t.Helper()
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
@@ -89,7 +90,7 @@ func readSQL(t *testing.T, tree fs.FS) (texts []sqlText) {
 		case entry.IsDir() || strings.HasSuffix(name, "_test.go") || path.Ext(name) != ".go" && path.Ext(name) != ".sql":
 			return nil
 		}
-		found, err := stringsOfFile(tree, name)
+		found, err := stringExpressionsInGoFile(tree, name)
 		for _, text := range found {
 			texts = append(texts, sqlText{name, sqlNoise.ReplaceAllString(formatVerb.ReplaceAllString(text, computed), "")})
 		}
@@ -101,7 +102,7 @@ func readSQL(t *testing.T, tree fs.FS) (texts []sqlText) {
 	return texts
 }
 
-func stringsOfFile(tree fs.FS, name string) (found []string, err error) {
+func stringExpressionsInGoFile(tree fs.FS, name string) (found []string, err error) {
 	source, err := fs.ReadFile(tree, name)
 	if err != nil || path.Ext(name) == ".sql" {
 		return []string{string(source)}, err
@@ -113,18 +114,18 @@ func stringsOfFile(tree fs.FS, name string) (found []string, err error) {
 	ast.Inspect(file, func(node ast.Node) bool {
 		switch node := node.(type) {
 		case *ast.FuncDecl:
-			return node.Name.Name != "CopyFrom" // a wrapper of pgx.Tx; its callers name the table
+			return node.Name.Name != "CopyFrom" // skip wrappers of pgx.Tx.CopyFrom: the table name appears in their callers
 		case *ast.BasicLit:
-			found = append(found, foldString(node))
+			found = append(found, evalStringExpression(node))
 		case *ast.BinaryExpr:
-			found = append(found, foldString(node))
+			found = append(found, evalStringExpression(node))
 		case *ast.AssignStmt:
-			if text := foldString(node.Rhs[0]); strings.HasSuffix(text, " ") { // to be continued with +=
+			if text := evalStringExpression(node.Rhs[0]); strings.HasSuffix(text, " ") { // a trailing space suggests that more SQL is appended later
 				found = append(found, text+computed)
 			}
 		case *ast.CallExpr:
 			if method, ok := node.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "CopyFrom" && len(node.Args) == 4 {
-				found = append(found, "INSERT INTO "+foldString(node.Args[1]))
+				found = append(found, "INSERT INTO "+evalStringExpression(node.Args[1]))
 			}
 		}
 		return true
@@ -132,20 +133,21 @@ func stringsOfFile(tree fs.FS, name string) (found []string, err error) {
 	return found, nil
 }
 
-// foldString evaluates a concatenation of literals or a pgx.Identifier. Anything else becomes computed.
-func foldString(expr ast.Expr) string {
+// evalStringExpression evaluates a concatenation of literals or a pgx.Identifier. Anything else is replaced
+// by the placeholder "__computed__".
+func evalStringExpression(expr ast.Expr) string {
 	switch expr := ast.Unparen(expr).(type) {
 	case *ast.BasicLit:
 		text, _ := strconv.Unquote(expr.Value) // empty for a number
 		return text
 	case *ast.BinaryExpr:
 		if expr.Op == token.ADD {
-			return foldString(expr.X) + foldString(expr.Y)
+			return evalStringExpression(expr.X) + evalStringExpression(expr.Y)
 		}
 	case *ast.CompositeLit:
 		var parts []string
 		for _, element := range expr.Elts {
-			parts = append(parts, foldString(element))
+			parts = append(parts, evalStringExpression(element))
 		}
 		return strings.Join(parts, ".")
 	}

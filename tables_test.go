@@ -9,12 +9,13 @@ import (
 	"testing/fstest"
 )
 
-// layer is a package and the tables of other packages that it reads, separated by spaces.
-type layer struct{ pkg, reads string }
+// tableLayer names a Go package and lists, separated by spaces, the database tables of other packages that it
+// may read.
+type tableLayer struct{ pkg, reads string }
 
 // tableLayers orders the packages that share tables, lowest first. A package may read only the listed tables,
-// and their owners must come before it. See docs/development/table-ownership.md.
-var tableLayers = []layer{
+// and the packages that create those tables must come before it. See docs/development/table-ownership.md.
+var tableLayers = []tableLayer{
 	{"catalogue", ""},
 	{"reconcile/work", ""},
 	{"reconcile/extension", ""},
@@ -39,7 +40,7 @@ var tableLayers = []layer{
 	{"bench/queue", "work"},
 }
 
-// tableExceptions maps each accepted violation to its reason.
+// tableExceptions maps each accepted violation of the table ownership rules to its reason.
 var tableExceptions = map[string]string{
 	"internal/store/migrate.go computes a table name":  "each schema has its own table of migrations",
 	"reconcile/backup/tables.go computes a table name": "a backup dumps every table without interpreting it",
@@ -57,7 +58,7 @@ var tableExceptions = map[string]string{
 
 func TestTableOwnership(t *testing.T) {
 	t.Parallel()
-	violations := ownershipViolations(readSQL(t, os.DirFS(".")), tableLayers)
+	violations := tableOwnershipViolations(readSQL(t, os.DirFS(".")), tableLayers)
 	for _, violation := range violations {
 		if tableExceptions[violation] == "" {
 			t.Errorf("%s; see docs/development/table-ownership.md", violation)
@@ -70,7 +71,8 @@ func TestTableOwnership(t *testing.T) {
 	}
 }
 
-// Reordering tableLayers must not be a way to allow an upward read.
+// The order of tableLayers must agree with Go imports, so that reordering it cannot let a package read the
+// tables of a package that imports it.
 func TestTableLayersFollowImports(t *testing.T) {
 	t.Parallel()
 	all := listPackages(t)
@@ -83,81 +85,84 @@ func TestTableLayersFollowImports(t *testing.T) {
 	}
 }
 
-// ownershipCheck collects violations of the ownership rules.
-type ownershipCheck struct {
-	layers     []layer
-	owners     map[string]string  // package by qualified name of table, view or function
-	readsUsed  map[[2]string]bool // by package and table; has an entry for each declared read
+// tableOwnershipCheck collects violations of the rules on which package may read or write each database
+// table.
+type tableOwnershipCheck struct {
+	layers     []tableLayer
+	owners     map[string]string  // maps each schema-qualified table, view or function to the package that creates it
+	readsUsed  map[[2]string]bool // for each allowed {package, table} read, whether any SQL performs it
 	violations []string
 }
 
-func ownershipViolations(texts []sqlText, layers []layer) []string {
-	c := &ownershipCheck{layers: layers, owners: findOwners(texts), readsUsed: map[[2]string]bool{}}
+func tableOwnershipViolations(texts []sqlText, layers []tableLayer) []string {
+	c := &tableOwnershipCheck{layers: layers, owners: findOwningPackageByTable(texts), readsUsed: map[[2]string]bool{}}
 	for _, l := range layers {
 		for table := range strings.FieldsSeq(l.reads) {
-			c.readsUsed[[2]string{l.pkg, sqlText{}.qualify(table)}] = false
+			c.readsUsed[[2]string{l.pkg, sqlText{}.qualifyWithSchema(table)}] = false
 		}
 	}
 	for _, s := range texts {
-		c.checkText(s)
+		c.checkTableAccesses(s)
 	}
 	for read, used := range c.readsUsed {
 		if !used {
-			c.report("%s no longer reads %s", read[0], read[1])
+			c.addViolation("%s no longer reads %s", read[0], read[1])
 		}
 	}
 	slices.Sort(c.violations)
 	return slices.Compact(c.violations)
 }
 
-func findOwners(texts []sqlText) map[string]string {
+func findOwningPackageByTable(texts []sqlText) map[string]string {
 	owners := map[string]string{}
 	for _, s := range texts {
 		if strings.Contains(s.file, "/migrations/") {
-			for _, name := range s.findNames(creates) {
-				owners[name] = s.pkg()
+			for _, name := range s.findDatabaseObjectNames(creates) {
+				owners[name] = s.packageDir()
 			}
 		}
 	}
 	return owners
 }
 
-func (c *ownershipCheck) report(format string, args ...any) {
+func (c *tableOwnershipCheck) addViolation(format string, args ...any) {
 	c.violations = append(c.violations, fmt.Sprintf(format, args...))
 }
 
-func (c *ownershipCheck) checkText(s sqlText) {
-	written, called := s.findNames(writes), s.findNames(calls)
+func (c *tableOwnershipCheck) checkTableAccesses(s sqlText) {
+	written, called := s.findDatabaseObjectNames(writes), s.findDatabaseObjectNames(calls)
 	if readsComputed.MatchString(s.text) || strings.Contains(strings.Join(written, " "), computed) {
-		c.report("%s computes a table name", s.file)
+		c.addViolation("%s computes a table name", s.file)
 	}
-	written = append(written, s.findNames(creates)...)
-	for _, name := range slices.Concat(written, called, s.findNames(reads)) {
+	written = append(written, s.findDatabaseObjectNames(creates)...)
+	for _, name := range slices.Concat(written, called, s.findDatabaseObjectNames(reads)) {
 		switch owner := c.owners[name]; {
-		case owner == "" || owner == s.pkg():
+		case owner == "" || owner == s.packageDir():
 		case slices.Contains(written, name):
-			c.report("%s writes %s", s.file, name)
+			c.addViolation("%s writes %s", s.file, name)
 		case strings.HasPrefix(name, "catalogue.request_"): // the functions that the catalogue grants to the controller
 		case slices.Contains(called, name):
-			c.report("%s calls %s", s.file, name)
+			c.addViolation("%s calls %s", s.file, name)
 		default:
 			c.checkRead(s, name)
 		}
 	}
 }
 
-func (c *ownershipCheck) checkRead(s sqlText, table string) {
-	level := func(pkg string) int { return slices.IndexFunc(c.layers, func(l layer) bool { return l.pkg == pkg }) }
-	reader, owner, read := level(s.pkg()), level(c.owners[table]), [2]string{s.pkg(), table}
+func (c *tableOwnershipCheck) checkRead(s sqlText, table string) {
+	level := func(pkg string) int {
+		return slices.IndexFunc(c.layers, func(l tableLayer) bool { return l.pkg == pkg })
+	}
+	reader, owner, read := level(s.packageDir()), level(c.owners[table]), [2]string{s.packageDir(), table}
 	_, declared := c.readsUsed[read]
 	if declared {
 		c.readsUsed[read] = true
 	}
 	switch {
 	case reader >= 0 && (owner < 0 || owner > reader):
-		c.report("%s reads %s upwards", s.file, table)
+		c.addViolation("%s reads %s upwards", s.file, table)
 	case !declared:
-		c.report("%s reads %s without declaring it", s.file, table)
+		c.addViolation("%s reads %s without declaring it", s.file, table)
 	}
 }
 
@@ -197,16 +202,17 @@ func TestOwnershipCheckFindsViolations(t *testing.T) {
 		"reads mesh.builds upwards":               {`q("SELECT to_regclass('mesh.builds')")`, `q("SELECT FROM own JOIN builds ON true")`},
 	} {
 		for _, source := range sources {
-			if got := violationsOfSample(t, source); got != want {
+			if got := tableViolationsInSnippet(t, source); got != want {
 				t.Errorf("%s: violations = %q, want %q", source, got, want)
 			}
 		}
 	}
 }
 
-// violationsOfSample checks source as part of the middle of three packages. It is a Go statement if it has a
-// double quote or a context, and a migration otherwise.
-func violationsOfSample(t *testing.T, source string) string {
+// tableViolationsInSnippet returns the table ownership violations of source, placed in package mid of a fake
+// tree with the layers low, mid and top. source is treated as Go if it contains a double quote or "ctx", and
+// as a SQL migration otherwise.
+func tableViolationsInSnippet(t *testing.T, source string) string {
 	t.Helper()
 	file := "mid/migrations/0002.sql"
 	if strings.Contains(source, `"`) || strings.Contains(source, "ctx") {
@@ -218,6 +224,6 @@ func violationsOfSample(t *testing.T, source string) string {
 		"top/migrations/0001.sql": {Data: []byte("CREATE TABLE IF NOT EXISTS builds ()")},
 		file:                      {Data: []byte(source)},
 	})
-	violations := ownershipViolations(texts, []layer{{"low", ""}, {"mid", "nodes"}, {"top", ""}})
+	violations := tableOwnershipViolations(texts, []tableLayer{{"low", ""}, {"mid", "nodes"}, {"top", ""}})
 	return strings.TrimPrefix(strings.Join(violations, "; "), file+" ")
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// runNow makes a periodic reconciler due immediately.
-func (m *mesh) runNow(kind, key string) {
+// triggerReconciler makes a periodic reconciler due immediately.
+func (m *mesh) triggerReconciler(kind, key string) {
 	m.t.Helper()
 	m.Transact(func(tx pgx.Tx) error { return m.Host.Context().Work.Enqueue(m.t.Context(), tx, kind, key, time.Time{}) })
 }
@@ -64,13 +64,13 @@ func TestBrokerAccountsAreRecreatedAndRevoked(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitRefused("the broker refuses the deleted account")
-	m.runNow("broker.accounts", "all")
+	m.triggerReconciler("broker.accounts", "all")
 	waitConnected("the host reconnects with its recreated account")
 
 	// Restart the broker with an empty disk while a declaration is queued.
 	m.recordBuilds(newManifest("web", "1", func(w *schema.Manifest) { w.Resources, w.Artifacts = nil, nil }))
 	m.assign("web", "n7")
-	m.push("n7")
+	m.planAndPush("n7")
 	waitUntil(t, "the declaration is published", func() bool {
 		var published bool
 		err := m.Pool.QueryRow(t.Context(), `SELECT published_at IS NOT NULL FROM mesh.declarations WHERE node = 'n7'`).Scan(&published)
@@ -83,7 +83,7 @@ func TestBrokerAccountsAreRecreatedAndRevoked(t *testing.T) {
 	broker.Kill()
 	broker.WipeData(t)
 	broker.Start(t)
-	m.runNow("broker.accounts", "all")
+	m.triggerReconciler("broker.accounts", "all")
 	waitConnected("the host reconnects after the broker lost its data")
 	after, err := admin.PasswordHashes(t.Context())
 	if err != nil {
@@ -99,7 +99,7 @@ func TestBrokerAccountsAreRecreatedAndRevoked(t *testing.T) {
 	if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.declarations SET published_at = published_at - interval '1 hour'`); err != nil {
 		t.Fatal(err)
 	}
-	m.runNow("node.deliver-sweep", "sweep")
+	m.triggerReconciler("node.deliver-sweep", "sweep")
 	conn := m.AdminConn()
 	waitUntil(t, "the declaration is queued again", func() bool {
 		state, err := conn.Inspect(t.Context(), bus.DeclareQueue("n7"))
@@ -109,7 +109,7 @@ func TestBrokerAccountsAreRecreatedAndRevoked(t *testing.T) {
 	// Forgetting a node revokes its accounts permanently.
 	mustCall(m, api.NodeForget, api.NodeRef{Node: "n7"})
 	waitRefused("the broker refuses the forgotten node")
-	m.runNow("broker.accounts", "all")
+	m.triggerReconciler("broker.accounts", "all")
 	waitUntil(t, "the account sync has run", func() bool {
 		var due bool
 		err := m.Pool.QueryRow(t.Context(), `SELECT due <= mesh.mesh_now() FROM mesh.work WHERE kind = 'broker.accounts'`).Scan(&due)

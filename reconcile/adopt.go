@@ -61,7 +61,7 @@ const adoptedBy = inventory.OriginGenesis
 // already exist, because the repository is added in the same transaction.
 func Adopt(ctx context.Context, pool *store.Pool, in AdoptInput) (AdoptOutput, error) {
 	var out AdoptOutput
-	err := transactOffline(ctx, in.Config, pool, func(_ *extension.Context, tx pgx.Tx) error {
+	err := migrateAndTransactWithoutBroker(ctx, in.Config, pool, func(_ *extension.Context, tx pgx.Tx) error {
 		if err := recordInitialState(ctx, tx, in); err != nil {
 			return err
 		}
@@ -75,9 +75,9 @@ func Adopt(ctx context.Context, pool *store.Pool, in AdoptInput) (AdoptOutput, e
 	return out, nil
 }
 
-// transactOffline migrates the core extensions and runs change in one transaction, without workers or a
+// migrateAndTransactWithoutBroker migrates the core extensions and runs change in one transaction, without workers or a
 // broker. Calls are serialised, so a second call sees the first one's declaration.
-func transactOffline(ctx context.Context, config Config, pool *store.Pool, change func(*extension.Context, pgx.Tx) error) error {
+func migrateAndTransactWithoutBroker(ctx context.Context, config Config, pool *store.Pool, change func(*extension.Context, pgx.Tx) error) error {
 	host, err := extension.New(extension.Config{
 		Store: pool, Mesh: config.Mesh, Manual: true,
 		Extensions: []extension.Extension{

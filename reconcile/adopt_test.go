@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The installer's registry must reach the first declaration. Older meshes stored it only in declarations,
-// from which a migration recovers it.
+// The installer's registry must appear in the first declaration. Older meshes stored the registry's address
+// only in declarations, from which a migration recovers it.
 func TestAdoptRecordsRegistry(t *testing.T) {
 	t.Parallel()
 	pool, err := store.Open(t.Context(), testenv.Database(t))

@@ -59,7 +59,7 @@ func TestAssignValidatesAndAddsDependencies(t *testing.T) {
 	if len(all) != 2 || all[0].Origin != "hand" || all[1].Module != "wireguard" || all[1].Origin != "brought" {
 		t.Fatalf("assignments = %+v, want networking and its dependency wireguard", all)
 	}
-	if plan := m.plan("n1"); !slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == "wireguard/run" && c.Action == "create" }) {
+	if plan := m.planNode("n1"); !slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == "wireguard/run" && c.Action == "create" }) {
 		t.Errorf("plan = %+v, want it to create wireguard/run", plan)
 	}
 	if gone := mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "networking", Node: "n1"}); !slices.Equal(gone.Dropped, []string{"wireguard@n1"}) {
@@ -96,7 +96,7 @@ func TestReassignPreservesOtherSettings(t *testing.T) {
 func TestNodeAddRejectsNameOfAnotherMachine(t *testing.T) {
 	m := newMesh(t)
 	one := m.addNode("n1")
-	mustCall(m, api.NodeAdd, one.Keys) // the same machine again
+	mustCall(m, api.NodeAdd, one.Keys) // adding a node again with the same keys must succeed
 	expectAPIError(m, api.NodeAdd, m.Machine("n1").Keys, api.CodeConflict, "n1", "mesh node forget n1")
 	mustCall(m, api.NodeLabel, api.NodeLabelIn{Node: "n1", Labels: map[string]string{"rack": "a"}})
 	if labels := m.Node("n1").Labels; labels["rack"] != "a" {

@@ -31,7 +31,7 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 			}
 			m, client := newUpstreamMesh(t)
 			key := m.enableBackups()
-			var releases []string // unused, pinned, deployed
+			var releases []string // digests of three module versions: one unused, one pinned and one deployed
 			for _, version := range []string{"1", "2", "3"} {
 				built, err := reconciletest.Publish(t.Context(), client, "web", version)
 				check(err)
@@ -43,8 +43,8 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 			m.addNode("n2")
 			mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", At: releases[1]})
 			m.assign("web", "n2")
-			m.push("n2")
-			pushNewTagImage(t, client)
+			m.planAndPush("n2")
+			pushRandomImageToTag(t, client)
 			mustCall(m, api.BuildSecretSet, api.BuildSecretIn{URL: repository, Name: "npmrc", Value: []byte("token")})
 			write, err := m.Host.Invoke(t.Context(), extension.Caller{Name: "anna", Actions: []string{"mesh:*:*"}}, route, []byte("{}"))
 			check(err)
@@ -69,7 +69,7 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 			})
 			check(err)
 			m.Start()
-			defer m.Stop() // before its database is dropped
+			defer m.Stop() // stop the controller before test cleanup drops its database
 
 			mapped, err := client.IsCarried(t.Context(), tag)
 			check(err)
@@ -93,19 +93,20 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 				t.Errorf("build secrets = %v, want npmrc", got)
 			}
 			if !images {
-				m.expectRebuildIsANewRelease("3", "n2")
+				m.expectRebuildReadyToPush("3", "n2")
 			}
 		})
 	}
 }
 
-// expectRebuildIsANewRelease rebuilds a version of web with another digest.
-func (m *mesh) expectRebuildIsANewRelease(version, node string) {
+// expectRebuildReadyToPush rebuilds the module web with a different digest, and checks that the result
+// becomes current and appears in the node's plan.
+func (m *mesh) expectRebuildReadyToPush(version, node string) {
 	m.t.Helper()
 	rebuilt := buildResult(newManifest("web", version, withCurrentRecipe))
 	m.startBuilder("n1", func(schema.Job) *schema.Result { return &rebuilt })
 	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
-	if web := m.moduleStatus("web"); web.State != catalogue.StateOK || web.Digest != rebuilt.Digest || len(m.plan(node).Changes) == 0 {
-		m.t.Errorf("module = %+v, plan = %+v, want release %s ready to push", web, m.plan(node), rebuilt.Digest)
+	if web := m.moduleStatus("web"); web.State != catalogue.StateOK || web.Digest != rebuilt.Digest || len(m.planNode(node).Changes) == 0 {
+		m.t.Errorf("module = %+v, plan = %+v, want release %s ready to push", web, m.planNode(node), rebuilt.Digest)
 	}
 }

@@ -39,7 +39,8 @@ func (m *mesh) enableBackups() archive.Key {
 	mustCall(m, api.BackupKey, api.RecoveryKeyIn{Recipient: key.Recipient()})
 	m.Transact(func(tx pgx.Tx) error {
 		return backup.KeepInstallation(m.t.Context(), tx, m.Config.DeclarationKey, backup.Installation{
-			Node: "n1", Address: "10.0.0.1", Files: map[string][]byte{"genesis/keys/ca.pem": []byte("authority")}, Identity: map[string][]byte{"identity.key": []byte("mine")},
+			Node: "n1", Address: "10.0.0.1", Files: map[string][]byte{"genesis/keys/ca.pem": []byte("authority")},
+			Identity: map[string][]byte{"identity.key": []byte("mine")},
 		})
 	})
 	return key
@@ -98,7 +99,8 @@ WHERE schemaname IN ('mesh', 'catalogue') AND tablename NOT IN ('outbox', 'audit
 	found := map[string]string{}
 	for _, name := range names {
 		var text string
-		if err := pool.QueryRow(t.Context(), `SELECT count(*) || ' rows ' || coalesce(md5(string_agg(t::text, E'\n' ORDER BY t::text)), '') FROM `+name+` t`).Scan(&text); err != nil {
+		if err := pool.QueryRow(t.Context(),
+			`SELECT count(*) || ' rows ' || coalesce(md5(string_agg(t::text, E'\n' ORDER BY t::text)), '') FROM `+name+` t`).Scan(&text); err != nil {
 			t.Fatal(err)
 		}
 		found[name] = text
@@ -115,7 +117,7 @@ func TestBackupContainsEveryRow(t *testing.T) {
 	n1.consumeDeclarations()
 	m.addNode("n2")
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	n1.reportApplied(n1.nextDeclaration())
 	file := m.writeBackup()
 	m.Stop()
@@ -146,12 +148,13 @@ func TestBackupContainsEveryRow(t *testing.T) {
 	// Sequences continue from their backed-up values.
 	var number int
 	if err := restored.QueryRow(t.Context(), `
-INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint) VALUES ('n3', '', '', '', '') RETURNING number`).Scan(&number); err != nil || number != 3 {
+INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint) VALUES ('n3', '', '', '', '')
+RETURNING number`).Scan(&number); err != nil || number != 3 {
 		t.Errorf("next node number = %d, %v; want 3", number, err)
 	}
 }
 
-// In every backup, each node's push state must match its newest declaration.
+// In every backup, each node's recorded last push must match its newest declaration.
 func TestBackupIsConsistentDuringPushes(t *testing.T) {
 	m := newMesh(t)
 	key := m.enableBackups()
@@ -219,7 +222,7 @@ func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 	n2 := m.addNode("n2")
 	n2.consumeDeclarations()
 	m.assign("web", "n2")
-	m.push("n2")
+	m.planAndPush("n2")
 	n2.reportApplied(n2.nextDeclaration())
 	file := m.writeBackup()
 	m.Stop()
@@ -244,7 +247,7 @@ func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 
 	m.Config.Database = url
 	m.Start()
-	defer m.Stop() // before its database is dropped
+	defer m.Stop() // stop the controller before test cleanup drops its database
 	if state := m.Node("n2"); len(state.Reasons) == 0 || !strings.Contains(state.Reasons[0].Message, "restored") {
 		t.Errorf("n2 is %s with reasons %v, want a reason that mentions the restore", state.State, state.Reasons)
 	}
@@ -269,7 +272,7 @@ func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 	if err := json.Unmarshal(value, &account); err != nil || !strings.HasSuffix(account.URL, "@10.0.0.9:5671/") {
 		t.Errorf("builder broker URL = %s, %v; want 10.0.0.9:5671", account.URL, err)
 	}
-	m.push("n2")
+	m.planAndPush("n2")
 	declaration := n2.nextDeclaration()
 	for declaration.Epoch != in.Epoch {
 		declaration = n2.nextDeclaration()

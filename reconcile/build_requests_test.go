@@ -18,7 +18,7 @@ func TestBuildUsesRefAndReportsNewerCommit(t *testing.T) {
 	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		jobs <- job
 		version := map[string]string{"modules/web": "2", "modules/api": "1"}[job.Path] // web's branch has a newer commit
-		return buildsVersion(version)(job)
+		return successfulBuildFunc(version)(job)
 	})
 	for _, build := range m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds) {
 		want := api.Build{Module: "web", Commit: hex40("web2"), Noticed: hex40("web1"), Moved: true}
@@ -47,7 +47,7 @@ func TestBuildsDoNotUseNodeQueue(t *testing.T) {
 		if err != nil || state.Ready != 0 {
 			t.Errorf("node queue during a build = %+v, %v; want empty", state, err)
 		}
-		return buildsVersion("2")(job)
+		return successfulBuildFunc("2")(job)
 	})
 	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
 	select {
@@ -64,7 +64,7 @@ func TestResultIsRecordedAfterCallerDisconnects(t *testing.T) {
 	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		close(started)
 		<-finish
-		return buildsVersion("1")(job)
+		return successfulBuildFunc("1")(job)
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	builds := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds

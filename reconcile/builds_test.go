@@ -26,8 +26,8 @@ func (m *mesh) startBuilder(node string, build func(schema.Job) *schema.Result) 
 	})
 }
 
-// buildsVersion returns a build function that succeeds with the given module version.
-func buildsVersion(version string) func(schema.Job) *schema.Result {
+// successfulBuildFunc returns a build function that succeeds with the given module version.
+func successfulBuildFunc(version string) func(schema.Job) *schema.Result {
 	return func(job schema.Job) *schema.Result {
 		name := strings.TrimPrefix(job.Path, "modules/")
 		r := buildResult(newManifest(name, version, withCurrentRecipe))
@@ -46,7 +46,7 @@ func failedResult(job schema.Job, message string) *schema.Result {
 
 // compileErrorResult returns the result of a build that read the given version and then failed.
 func compileErrorResult(job schema.Job, version, message string) *schema.Result {
-	r, built := failedResult(job, message), buildsVersion(version)(job)
+	r, built := failedResult(job, message), successfulBuildFunc(version)(job)
 	r.Module, r.Commit, r.Tree = built.Module, built.Commit, built.Tree
 	return r
 }
@@ -93,7 +93,7 @@ func TestBuildBehindBuildsOnlyChangedModules(t *testing.T) {
 		if job.Path == "modules/m5" {
 			return compileErrorResult(job, "2", "it does not compile")
 		}
-		return buildsVersion("2")(job)
+		return successfulBuildFunc("2")(job)
 	})
 	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true})
 	states := map[string]string{}
@@ -145,7 +145,7 @@ func TestBuildByRepositoryAndPath(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Source("api", "1")
-	m.startBuilder("n1", buildsVersion("1"))
+	m.startBuilder("n1", successfulBuildFunc("1"))
 	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "modules/web"})
 	if ended := m.waitForBuilds(out.Builds); len(ended) != 1 || ended[0].State != "built" || ended[0].Module != "web" {
 		t.Fatalf("builds = %+v, want one successful build of web", ended)
@@ -167,7 +167,7 @@ func TestBuildResultsSurviveRestart(t *testing.T) {
 		if job.Path == "modules/bad" {
 			return failedResult(job, "no such base image")
 		}
-		return buildsVersion("1")(job)
+		return successfulBuildFunc("1")(job)
 	})
 	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
 	m.Stop()
@@ -232,7 +232,7 @@ func TestForgedResultsAreRefusedAndRecorded(t *testing.T) {
 	builder := m.startBuilder("n1", func(schema.Job) *schema.Result { return nil })
 	id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Modules: []string{"web"}}).Builds[0].ID
 
-	unasked := buildResult(newManifest("web", "1", withCurrentRecipe)) // never requested
+	unasked := buildResult(newManifest("web", "1", withCurrentRecipe)) // a result for a build that was never requested
 	builder.Answer(unasked)
 	elsewhere := buildResult(newManifest("controller", "9", withCurrentRecipe)) // names another module's source
 	elsewhere.ID = id
@@ -258,7 +258,7 @@ func TestForgedResultsAreRefusedAndRecorded(t *testing.T) {
 	}
 }
 
-// Building a module of the same name from another repository must not replace the owner's manifest.
+// Building a module of the same name from another repository must not replace the original module's manifest.
 func TestBuildCannotTakeOverModuleName(t *testing.T) {
 	m := newMesh(t)
 	m.Source("controller", "1")
@@ -294,7 +294,7 @@ func TestWatchShowsProgressAndConsumers(t *testing.T) {
 		case <-finish:
 		case <-t.Context().Done():
 		}
-		return buildsVersion("1")(job)
+		return successfulBuildFunc("1")(job)
 	})
 	var cursor int64
 	var lines []string
@@ -322,7 +322,7 @@ func TestLostJobIsRepublished(t *testing.T) {
 		err := m.Pool.QueryRow(t.Context(), `SELECT published_at IS NOT NULL FROM mesh.builds WHERE id = $1`, id).Scan(&published)
 		return err == nil && published
 	})
-	// Lose the job by acknowledging it without a result.
+	// Simulate a lost build job: take it from the queue and acknowledge it without sending a result.
 	taken := make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	conn := m.AdminConn()
@@ -335,7 +335,7 @@ func TestLostJobIsRepublished(t *testing.T) {
 	done.Wait()
 	answered := make(chan struct{})
 	answer := sync.OnceFunc(func() { close(answered) }) // on a slow machine the job may have been sent twice
-	m.startBuilder("n1", func(job schema.Job) *schema.Result { answer(); return buildsVersion("1")(job) })
+	m.startBuilder("n1", func(job schema.Job) *schema.Result { answer(); return successfulBuildFunc("1")(job) })
 	waitUntil(t, "the job is sent again", func() bool {
 		m.expirePublishedJobs()
 		select {
@@ -357,7 +357,7 @@ func TestBuildFailsAfterRepeatedRejectedResults(t *testing.T) {
 	var tries atomic.Int32
 	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		tries.Add(1)
-		r := buildsVersion("1")(job)
+		r := successfulBuildFunc("1")(job)
 		r.Path = "somewhere/else"
 		return r
 	})
@@ -370,7 +370,7 @@ func TestBuildFailsAfterRepeatedRejectedResults(t *testing.T) {
 	if build.State != "failed" || build.Error.Reason != "AnswersRefused" || !strings.Contains(build.Error.Message, "somewhere/else") {
 		t.Errorf("build = %+v, error = %+v; want AnswersRefused with the wrong path", build, build.Error)
 	}
-	if n := tries.Load(); n < bus.DeliveryLimit || n > 3*bus.DeliveryLimit { // backdating can republish a job that is still in flight
+	if n := tries.Load(); n < bus.DeliveryLimit || n > 3*bus.DeliveryLimit { // allow extra tries: expirePublishedJobs can republish a running job
 		t.Errorf("build ran %d times, want 1 to 3 times the delivery limit", n)
 	}
 }
@@ -418,13 +418,13 @@ func TestPushAndRestartDoNotRebuild(t *testing.T) {
 		mu.Lock()
 		jobs++
 		mu.Unlock()
-		return buildsVersion("1")(job)
+		return successfulBuildFunc("1")(job)
 	})
 	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
 	m.assign("web", "n1")
 	for range 10 {
 		m.Recompose("n1")
-		m.push("n1")
+		m.planAndPush("n1")
 	}
 	n.reportApplied(n.nextDeclaration())
 	m.Stop()
@@ -446,11 +446,11 @@ func TestBuildDoesNotChangeBuilderDeclaration(t *testing.T) {
 	m.addNode("n1")
 	m.recordBuilds(newManifest("builder", "1", nil))
 	m.assign("builder", "n1")
-	before := m.plan("n1").Hash
+	before := m.planNode("n1").Hash
 	m.Source("web", "1")
-	m.startBuilder("n1", buildsVersion("1"))
+	m.startBuilder("n1", successfulBuildFunc("1"))
 	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
-	if after := m.plan("n1").Hash; after != before {
+	if after := m.planNode("n1").Hash; after != before {
 		t.Errorf("building changed the declaration of the node that built: %s, then %s", before, after)
 	}
 }
@@ -461,7 +461,7 @@ func TestBuildNormalizesRepositoryAndPath(t *testing.T) {
 	jobs := make(chan schema.Job, 1)
 	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		jobs <- job
-		return buildsVersion("1")(job)
+		return successfulBuildFunc("1")(job)
 	})
 	address := strings.TrimPrefix(repository, "https://")
 	for i, written := range []api.BuildRequestIn{
@@ -477,7 +477,8 @@ func TestBuildNormalizesRepositoryAndPath(t *testing.T) {
 	}
 }
 
-// The builder can then skip an identical tree, so that no node falls behind.
+// A build job for another Git ref must include the current manifest. The builder can then reuse it if the
+// source tree is identical, so that no node needs a push.
 func TestJobForOtherRefIncludesCurrentManifest(t *testing.T) {
 	m := newMesh(t)
 	existing := newManifest("web", "1", withCurrentRecipe)
@@ -513,7 +514,8 @@ func TestRepositoryAddRejectsEquivalentURL(t *testing.T) {
 	}
 }
 
-// A job that builders would reject fails at request time, with the same message.
+// A build request that a builder would reject must fail immediately, with the error message that the builder
+// would give.
 func TestBuildRequestRejectsInvalidJob(t *testing.T) {
 	m := newMesh(t)
 	for path, words := range map[string]string{"../..": "..", "/etc": "/etc", "a\x00b": "path"} {

@@ -32,7 +32,7 @@ func (m *mesh) startCancellableBuilder(node string, started chan<- string, paths
 				return cancelledResult(work.Job)
 			}
 		}
-		return buildsVersion("1")(work.Job)
+		return successfulBuildFunc("1")(work.Job)
 	})
 }
 

@@ -76,14 +76,15 @@ func TestClonedNodeIsDetected(t *testing.T) {
 		t.Errorf("findings = %+v, want node.cloned", findings)
 	}
 	events := 0
-	if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.outbox WHERE type = 'node.cloned' AND subject = 'node/n2'`).Scan(&events); err != nil || events != 1 {
+	if err := m.Pool.QueryRow(t.Context(),
+		`SELECT count(*) FROM mesh.outbox WHERE type = 'node.cloned' AND subject = 'node/n2'`).Scan(&events); err != nil || events != 1 {
 		t.Errorf("node.cloned events = %d, %v; want 1", events, err)
 	}
 
-	// Declarations are withheld until the node rejoins.
+	// A node that two machines report as receives no declarations until it rejoins.
 	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n2")
-	m.push("n2")
+	m.planAndPush("n2")
 	n2.consumeDeclarations()
 	waitUntil(t, "the delivery has been processed", func() bool {
 		var open int
@@ -115,7 +116,7 @@ func TestRestartedHostIsNotReportedAsClone(t *testing.T) {
 		before := *host
 		host.machine.Session, host.machine.Address = string(rune('a'+i)), address
 		host.sendReport("")
-		before.next-- // a late duplicate
+		before.next-- // reuse a sequence number, to simulate a report that is redelivered late
 		before.sendReport("")
 		host.sendReport("")
 		expectNotCloned("restarted at " + address)

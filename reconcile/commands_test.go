@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// enqueueCommand queues a command through the extension port.
+// enqueueCommand queues a command through the Commands interface that extensions use.
 func enqueueCommand(m *mesh, c extension.Command) (id string, err error) {
 	err = m.Host.Context().Transact(m.T.Context(), func(tx pgx.Tx) error {
 		id, err = m.Host.Context().Commands.Enqueue(m.T.Context(), tx, c)
@@ -37,7 +37,7 @@ func commandState(m *mesh, id string) string {
 	return state
 }
 
-func pruneCommand(node, key string, within time.Duration) extension.Command {
+func newPruneCommand(node, key string, within time.Duration) extension.Command {
 	return extension.Command{Node: node, Kind: command.Prune.Name, Payload: command.NodeIn{}, Key: key, By: "anna", NotAfter: time.Now().Add(within)}
 }
 
@@ -47,7 +47,7 @@ func TestCommandRollsBackWithTransaction(t *testing.T) {
 	var lost string
 	undone := errors.New("undone")
 	err := m.Host.Context().Transact(t.Context(), func(tx pgx.Tx) (err error) {
-		if lost, err = m.Host.Context().Commands.Enqueue(t.Context(), tx, pruneCommand("n1", "", time.Hour)); err != nil {
+		if lost, err = m.Host.Context().Commands.Enqueue(t.Context(), tx, newPruneCommand("n1", "", time.Hour)); err != nil {
 			return err
 		}
 		return undone
@@ -61,15 +61,15 @@ func TestCommandKeyDeduplicatesPerNode(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	m.Join("n2")
-	first, err := enqueueCommand(m, pruneCommand("n1", "k", time.Hour))
+	first, err := enqueueCommand(m, newPruneCommand("n1", "k", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := enqueueCommand(m, pruneCommand("n1", "k", time.Hour))
+	again, err := enqueueCommand(m, newPruneCommand("n1", "k", time.Hour))
 	if err != nil || again != first {
 		t.Errorf("IDs for the same key = %s and %s, %v; want equal IDs", first, again, err)
 	}
-	if other, err := enqueueCommand(m, pruneCommand("n2", "k", time.Hour)); err != nil || other == first {
+	if other, err := enqueueCommand(m, newPruneCommand("n2", "k", time.Hour)); err != nil || other == first {
 		t.Errorf("ID for the same key on another node = %s, %v; want a new ID", other, err)
 	}
 }
@@ -90,11 +90,11 @@ func TestEnqueueRejectsUnknownCommand(t *testing.T) {
 func TestExpiredCommandIsNotDelivered(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
-	late, err := enqueueCommand(m, pruneCommand("n1", "", time.Second))
+	late, err := enqueueCommand(m, newPruneCommand("n1", "", time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
-	taken, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
+	taken, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,11 +132,11 @@ func TestHostCanOnlyUpdateOwnCommands(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	m.Join("n2")
-	own, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
+	own, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := enqueueCommand(m, pruneCommand("n2", "", time.Hour))
+	other, err := enqueueCommand(m, newPruneCommand("n2", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func TestAcceptedCommandTimesOut(t *testing.T) {
 	m.Join("n1")
 	conn := m.Dial("n1", bus.NodeAccount)
 	accepted := func(ago time.Duration) string {
-		id, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
+		id, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -32,9 +32,10 @@ import (
 // File is the controller's configuration, as JSON. Every secret is the path of a file.
 type File struct {
 	Mesh    string   `json:"mesh"`
-	Version string   `json:"version,omitempty"` // fallback if the binary has no version: the commit it was built from
+	Version string   `json:"version,omitempty"` // source commit, reported as the version if the binary has none built in
 	Listen  []string `json:"listen"`            // host:port addresses
-	// Address is the host in Listen that other machines connect to. If it is empty, no machine can join.
+	// Address is the hostname or IP address in Listen that other machines connect to. If it is empty, no
+	// machine can join.
 	Address string `json:"address,omitempty"`
 	// Database and Broker are credential files ([schema.Credential]).
 	Database string `json:"database"`
@@ -58,10 +59,11 @@ type File struct {
 	// Approvals is how many operators besides the requester must approve a batch of commands. The default is
 	// 1.
 	Approvals *int `json:"approvals,omitempty"`
-	// Placer is "inline" (the default) or "pool-lease"; see docs/guides/scheduling.md.
+	// Placer selects the scheduler implementation: "inline" (the default) or "pool-lease". See
+	// docs/guides/scheduling.md.
 	Placer string `json:"placer,omitempty"`
-	// Placing is "pack" (the default) or "spread". The scheduler picks at random among the PlacingAmong best
-	// nodes.
+	// Placing is the scheduling strategy: "pack" (the default) or "spread". The scheduler picks at random
+	// among the PlacingAmong best nodes.
 	Placing      string `json:"placing,omitempty"`
 	PlacingAmong int    `json:"placingAmong,omitempty"`
 }
@@ -69,7 +71,7 @@ type File struct {
 // Scheduler configures how nodes are chosen for reservations.
 type Scheduler struct {
 	Plugins []placement.Plugin
-	Weights map[string]float64 // by scorer
+	Weights map[string]float64 // weight of each node-scoring function, by name
 	TopN    int                // pick at random among this many best nodes; 0 means 5
 }
 
@@ -80,7 +82,7 @@ type Config struct {
 	Roles          []string
 	Listen         []string
 	Address        string // host:port that other machines connect to; empty disables joining
-	Database       string // URL
+	Database       string // PostgreSQL connection URL
 	Broker         bus.Config
 	Admin          bus.Admin
 	BrokerAddress  string
@@ -101,13 +103,15 @@ type Config struct {
 	Placer            string
 	Scheduler         Scheduler
 	Plugins           []extension.Extension // created with extension.Plugin
-	Parts             []extension.Part      // registered in addition to the plugins' parts
+	Parts             []extension.Part      // pluggable components, such as node scorers, in addition to those from Plugins
 }
 
-// defaultRetentionInterval is short compared with the grace period for unreferenced content.
+// defaultRetentionInterval is how often the registry is scanned for unreferenced content. It is much shorter
+// than the grace period before such content is deleted.
 const defaultRetentionInterval = 24 * time.Hour
 
-// defaultUpstreamInterval keeps up with tag updates and stays well below registry rate limits.
+// defaultUpstreamInterval is how often upstream image tags are polled: often enough to notice updates, and
+// well below registry rate limits.
 const defaultUpstreamInterval = time.Hour
 
 // Load reads a configuration and the files it references. from is a path or inline JSON.
@@ -118,7 +122,7 @@ func Load(from string) (Config, error) {
 	var file File
 	read := readJSON
 	if strings.HasPrefix(from, "{") {
-		read = decodeStrictly
+		read = decodeStrictJSON
 	}
 	if err := read(from, &file); err != nil {
 		return Config{}, err
@@ -207,13 +211,13 @@ func readJSON(path string, into any) error {
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	if err := decodeStrictly(string(data), into); err != nil {
+	if err := decodeStrictJSON(string(data), into); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	return nil
 }
 
-func decodeStrictly(text string, into any) error {
+func decodeStrictJSON(text string, into any) error {
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
@@ -306,7 +310,7 @@ func (c Config) joinInfo() inventory.Joining {
 	}
 }
 
-func modulesWithRegistryPush() []string { return []string{"builder"} }
+func modulesAllowedToPushImages() []string { return []string{"builder"} }
 
 // secretsKey derives the key that encrypts the controller's stored secrets. All controllers of a mesh derive
 // the same key, including after a restore.
@@ -318,7 +322,7 @@ func (c Config) secretsKey() []byte {
 func (c Config) newSecretStore() *secrets.Secrets {
 	public, _ := c.RegistryKey.Public().(ed25519.PublicKey)
 	return secrets.New(secrets.Config{
-		Mesh: c.Mesh, Key: c.secretsKey(), Pushes: modulesWithRegistryPush(), TokenKey: pki.KeyFingerprint(public),
+		Mesh: c.Mesh, Key: c.secretsKey(), Pushes: modulesAllowedToPushImages(), TokenKey: pki.KeyFingerprint(public),
 		Token: func(subject string, push bool) string { return registries.Token(c.RegistryKey, subject, push) },
 	})
 }
@@ -330,7 +334,7 @@ func (c Config) toolchainVersions() map[string]string {
 	return map[string]string{"go": runtime.Version()}
 }
 
-func (s Scheduler) extensionParts() []extension.Part {
+func (s Scheduler) schedulerComponents() []extension.Part {
 	parts := make([]extension.Part, len(s.Plugins))
 	for i, plugin := range s.Plugins {
 		parts[i] = extension.Scheduler(plugin)

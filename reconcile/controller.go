@@ -90,7 +90,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	buildsExt := builds.New(builds.Config{
 		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Client: id, Toolchains: config.toolchainVersions(),
 		BrokerAddress: config.brokerAddress(), Fingerprint: strings.Join(config.Broker.Fingerprints, " "),
-		// Resolve through the mesh's registry, so that imported images override external ones.
+		// Resolve upstream image tags through the mesh's registry, so that imported images override external
+		// ones.
 		Upstreams: func(ctx context.Context, q inventory.Queryer) (builds.Upstreams, error) {
 			return registriesExt.Client(ctx, q)
 		},
@@ -111,7 +112,9 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(),
 		history.Extension(history.Default), state.Extension(),
-		backup.New(backup.Config{Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client}).Extension(),
+		backup.New(backup.Config{
+			Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
+		}).Extension(),
 	}
 	if sinks := config.auditSinks(); len(sinks) > 0 {
 		builtIn = append(builtIn, auditsinks.Extension(sinks))
@@ -122,14 +125,15 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
-		Parts:   slices.Concat(config.Scheduler.extensionParts(), config.Parts), Table: methodTable(),
+		Parts:   slices.Concat(config.Scheduler.schedulerComponents(), config.Parts), Table: iamActionsByRoute(),
 	})
 }
 
 // Start migrates and starts the extensions and their workers.
 func (c *Controller) Start(ctx context.Context) error {
 	err := c.Host.Initialize(ctx)
-	// Record after a failed start too: the migrations that succeeded remain when the controller is rolled back.
+	// Record the plugins' migrations for backups even if the start failed: the migrations that succeeded
+	// remain when the controller is rolled back.
 	recordErr := backup.RecordPlugins(ctx, c.pool, c.config.Plugins)
 	if err == nil && recordErr != nil {
 		return errors.Join(recordErr, c.Host.Stop(context.WithoutCancel(ctx)))

@@ -12,13 +12,13 @@ import (
 )
 
 // pushWebToNewNode adds node n1, pushes module web to it and returns the declaration it received.
-func (m *mesh) pushWebToNewNode() (*machine, schema.Declaration) {
+func (m *mesh) pushWebToNewNode() (*fakeHost, schema.Declaration) {
 	m.t.Helper()
 	n := m.addNode("n1")
 	n.consumeDeclarations()
 	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	return n, n.nextDeclaration()
 }
 
@@ -28,7 +28,7 @@ func TestBuildDoesNotPush(t *testing.T) {
 	n.consumeDeclarations()
 	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
-	if pushed := m.push("n1"); pushed.State != "pushed" || pushed.Generation != 1 {
+	if pushed := m.planAndPush("n1"); pushed.State != "pushed" || pushed.Generation != 1 {
 		t.Fatalf("push = %+v, want generation 1 pushed", pushed)
 	}
 	first := n.nextDeclaration()
@@ -46,7 +46,7 @@ func TestBuildDoesNotPush(t *testing.T) {
 	old := node.Modules[0].Running
 
 	m.recordBuilds(newManifest("web", "2", nil))
-	m.plan("n1") // waits for the composition
+	m.planNode("n1") // planning waits until n1's declaration is composed
 	node = m.Node("n1")
 	if node.State != "behind" || node.Pushed != 1 || node.Modules[0].Running != old || node.Modules[0].Declared == old || node.Modules[0].State != "behind" {
 		t.Errorf("node between build and push = %+v, want behind and running the old manifest", node)
@@ -59,7 +59,7 @@ func TestBuildDoesNotPush(t *testing.T) {
 		t.Errorf("building delivered generation %d", d.Generation)
 	default:
 	}
-	m.push("n1")
+	m.planAndPush("n1")
 	second := n.nextDeclaration()
 	if second.Generation != 2 || second.Hash == first.Hash {
 		t.Errorf("second declaration has generation %d and hash %s, want 2 and a new hash", second.Generation, second.Hash)
@@ -77,8 +77,8 @@ func TestPushBehindSkipsCurrentNodes(t *testing.T) {
 	two.consumeDeclarations()
 	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
-	for _, n := range []*machine{one, two} {
-		m.push(n.Name)
+	for _, n := range []*fakeHost{one, two} {
+		m.planAndPush(n.Name)
 		n.reportApplied(n.nextDeclaration())
 	}
 	m.assign("web", "n2")
@@ -105,16 +105,16 @@ func TestUnchangedDeclarationKeepsGeneration(t *testing.T) {
 		m.OwnSecrets = map[string]schema.OwnSecret{"key": {Path: "/etc/web/key"}}
 	}))
 	m.assign("web", "n1")
-	hash := m.plan("n1").Hash
-	m.push("n1")
+	hash := m.planNode("n1").Hash
+	m.planAndPush("n1")
 	n.reportApplied(n.nextDeclaration())
 	for range 100 {
 		m.Recompose("n1")
-		if now := m.plan("n1").Hash; now != hash {
+		if now := m.planNode("n1").Hash; now != hash {
 			t.Fatalf("composing again changed the hash from %s to %s", hash, now)
 		}
 	}
-	if again := m.push("n1"); again.Generation != 1 {
+	if again := m.planAndPush("n1"); again.Generation != 1 {
 		t.Errorf("generation after an identical push = %d, want 1", again.Generation)
 	}
 }
@@ -124,9 +124,9 @@ func TestPushRejectsStalePlan(t *testing.T) {
 	m.addNode("n1")
 	m.recordBuilds(newManifest("web", "1", nil), newManifest("api", "1", nil))
 	m.assign("web", "n1")
-	shown := m.plan("n1").Hash
+	shown := m.planNode("n1").Hash
 	m.assign("api", "n1")
-	m.plan("n1")
+	m.planNode("n1")
 	out := mustCall(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": shown}})
 	if out.Nodes[0].State != "conflict" {
 		t.Errorf("push of a stale plan = %+v, want conflict", out.Nodes[0])
@@ -141,7 +141,7 @@ func TestReconnectedHostGetsOnlyNewestDeclaration(t *testing.T) {
 	n := m.addNode("n1")
 	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	published := func(generation int64) func() bool {
 		return func() bool {
 			var done bool
@@ -151,7 +151,7 @@ func TestReconnectedHostGetsOnlyNewestDeclaration(t *testing.T) {
 	}
 	waitUntil(t, "generation 1 is published", published(1))
 	m.recordBuilds(newManifest("web", "2", nil))
-	m.push("n1")
+	m.planAndPush("n1")
 	waitUntil(t, "generation 2 is published", published(2))
 	watch := mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": 2}})
 	if watch.Done || watch.Nodes[0].State != "waiting" || watch.Nodes[0].Message == "" {
@@ -166,7 +166,7 @@ func TestReconnectedHostGetsOnlyNewestDeclaration(t *testing.T) {
 // A declaration is republished until the node reports that it has seen it.
 func TestLostDeclarationIsRepublished(t *testing.T) {
 	m := newMesh(t)
-	n, lost := m.pushWebToNewNode() // consumed but never reported
+	n, lost := m.pushWebToNewNode() // the fake host receives this declaration but does not report it as seen
 	waitUntil(t, "the declaration is republished", func() bool {
 		_, err := m.Pool.Exec(t.Context(), `UPDATE mesh.declarations SET published_at = published_at - interval '1 hour'`)
 		if err != nil {
@@ -235,13 +235,13 @@ func TestFailedApplyIsReportedAndRetriedByPush(t *testing.T) {
 	if node := m.Node("n1"); node.State != "failed" || len(node.Reasons) == 0 {
 		t.Errorf("node = %+v, want failed with a reason", node)
 	}
-	if again := m.push("n1"); again.Generation != d.Generation+1 {
+	if again := m.planAndPush("n1"); again.Generation != d.Generation+1 {
 		t.Errorf("push after a failure = %+v, want a new generation", again)
 	}
 }
 
-// A host reports a refused generation without marking it as seen. That ends the watch, and the next push
-// creates a new generation.
+// A host reports a refused generation without marking it as seen. A client waiting for the push must then
+// stop waiting, and the next push must create a new generation.
 func TestRefusedDeclarationIsReportedAndRetriedByPush(t *testing.T) {
 	m := newMesh(t)
 	n, first := m.pushWebToNewNode()
@@ -255,7 +255,7 @@ func TestRefusedDeclarationIsReportedAndRetriedByPush(t *testing.T) {
 	if !watched.Done || watched.Nodes[0].State != "refused" || watched.Nodes[0].Message != "no field of that name" {
 		t.Errorf("watch = %+v, want done and refused with the host's cause", watched)
 	}
-	if pushed := m.push("n1"); pushed.Generation != first.Generation+1 {
+	if pushed := m.planAndPush("n1"); pushed.Generation != first.Generation+1 {
 		t.Errorf("generation after the retry = %d, want 2", pushed.Generation)
 	}
 }
@@ -265,7 +265,7 @@ func TestWatchDoesNotWaitForHostThatNeverReported(t *testing.T) {
 	mustCall(m, api.NodeAdd, m.Machine("n9").Keys)
 	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n9")
-	pushed := m.push("n9")
+	pushed := m.planAndPush("n9")
 	watched := mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n9": pushed.Generation}})
 	if !watched.Done || watched.Nodes[0].State != "waiting" || !strings.Contains(watched.Nodes[0].Message, "never reported") {
 		t.Errorf("watch = %+v, want done with a message that the host never reported", watched)
@@ -280,7 +280,7 @@ func TestWhyAndBehindWaitForComposition(t *testing.T) {
 	m.recordBuilds(newManifest("web", "1", withCurrentRecipe))
 	m.Source("web", "1")
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	n.reportApplied(n.nextDeclaration())
 	if why := mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"}); why.Next != "" {
 		t.Fatalf("why = %+v, want no next step", why)

@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reportGPUs reports the devices /dev/gpuN and waits until they are stored. Their count must differ from the last one.
-func (n *machine) reportGPUs(numbers ...int) {
+// reportGPUs sends a report with a device /dev/gpuN for each number, and waits until the stored device count
+// matches. The count must therefore differ from that of the previous report.
+func (n *fakeHost) reportGPUs(numbers ...int) {
 	n.m.t.Helper()
 	var devices []string
 	for _, number := range numbers {
@@ -39,20 +40,21 @@ func gpuManifest(module string, gpus int) schema.Manifest {
 	})
 }
 
-// pushAndExpectDevices pushes n1 and checks the devices of a module's container, and why it is held back if it is.
-func (m *mesh) pushAndExpectDevices(module, want, shortage string) {
+// pushAndExpectDevices pushes n1 and checks the devices of a module's container, and the device shortage
+// message if the module is held back.
+func (m *mesh) pushAndExpectDevices(module, wantDevices, wantBlockedMessage string) {
 	m.t.Helper()
-	blocked := m.push("n1").Blocked
-	if (len(blocked) > 0) != (shortage != "") || !strings.Contains(api.Messages(blocked), shortage) ||
+	blocked := m.planAndPush("n1").Blocked
+	if (len(blocked) > 0) != (wantBlockedMessage != "") || !strings.Contains(api.Messages(blocked), wantBlockedMessage) ||
 		len(blocked) > 0 && blocked[0].Reason != compose.DeviceUnavailable {
-		m.t.Errorf("blocked = %+v, want the shortage %q", blocked, shortage)
+		m.t.Errorf("blocked = %+v, want the shortage %q", blocked, wantBlockedMessage)
 	}
 	pushed, err := delivery.LastPushed(m.t.Context(), m.Pool, "n1")
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	if got := strings.Join(findResource(m.t, *pushed, module+"/run").Devices, " "); got != want {
-		m.t.Errorf("devices of %s = %q, want %q", module, got, want)
+	if got := strings.Join(findResource(m.t, *pushed, module+"/run").Devices, " "); got != wantDevices {
+		m.t.Errorf("devices of %s = %q, want %q", module, got, wantDevices)
 	}
 }
 
@@ -111,7 +113,8 @@ func TestRebuildCannotExceedDeviceQuota(t *testing.T) {
 	m.pushAndExpectDevices("train", "/dev/gpu0 /dev/gpu1", "")
 }
 
-// Older controllers accepted any claim and booked nothing.
+// Older controllers accepted device claims without allocating devices. Their assignments must survive an
+// upgrade.
 func TestAssignmentsWithoutBookingsSurviveUpgrade(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t)
@@ -119,7 +122,7 @@ func TestAssignmentsWithoutBookingsSurviveUpgrade(t *testing.T) {
 	m.recordBuilds(gpuManifest("train", 1), gpuManifest("video", 1))
 	m.assign("train", "n1")
 	m.assign("video", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	m.Transact(func(tx pgx.Tx) error {
 		_, err := tx.Exec(t.Context(), `
 WITH unbooked AS (DELETE FROM mesh.bookings) UPDATE mesh.atoms SET gone_at = now() WHERE name = '/dev/gpu1'`)

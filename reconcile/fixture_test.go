@@ -27,7 +27,7 @@ var (
 	buildResult       = reconciletest.Result
 )
 
-// mesh is a controller on real servers.
+// mesh is a test controller that uses a real database and broker.
 type mesh struct {
 	*reconciletest.Mesh
 	t *testing.T
@@ -61,23 +61,23 @@ func expectAPIError[In, Out any](m *mesh, c api.Call[In, Out], in In, code strin
 	}
 }
 
-// machine is a fake host that buffers the declarations it receives.
-type machine struct {
+// fakeHost is a fake host that buffers the declarations it receives.
+type fakeHost struct {
 	*reconciletest.Machine
 	m        *mesh
 	received chan schema.Declaration
 }
 
 // addNode adds a node whose host reports the given capabilities.
-func (m *mesh) addNode(name string, capabilities ...string) *machine {
+func (m *mesh) addNode(name string, capabilities ...string) *fakeHost {
 	m.t.Helper()
-	return &machine{Machine: m.Join(name, capabilities...), m: m, received: make(chan schema.Declaration, 64)}
+	return &fakeHost{Machine: m.Join(name, capabilities...), m: m, received: make(chan schema.Declaration, 64)}
 }
 
-func (n *machine) consumeDeclarations() { n.Listen(func(d schema.Declaration) { n.received <- d }) }
+func (n *fakeHost) consumeDeclarations() { n.Listen(func(d schema.Declaration) { n.received <- d }) }
 
 // nextDeclaration waits for the node's next declaration.
-func (n *machine) nextDeclaration() schema.Declaration {
+func (n *fakeHost) nextDeclaration() schema.Declaration {
 	n.m.t.Helper()
 	select {
 	case d := <-n.received:
@@ -88,9 +88,9 @@ func (n *machine) nextDeclaration() schema.Declaration {
 	return schema.Declaration{}
 }
 
-// declarationAfter waits for a generation later than previous, skipping the duplicates that repeated pushes
+// waitForDeclarationAfter waits for a generation later than previous, skipping the duplicates that repeated pushes
 // send.
-func (n *machine) declarationAfter(previous schema.Declaration) schema.Declaration {
+func (n *fakeHost) waitForDeclarationAfter(previous schema.Declaration) schema.Declaration {
 	n.m.t.Helper()
 	for {
 		if d := n.nextDeclaration(); d.Generation > previous.Generation {
@@ -100,14 +100,14 @@ func (n *machine) declarationAfter(previous schema.Declaration) schema.Declarati
 }
 
 // reportApplied reports a declaration as applied and waits until the report is stored.
-func (n *machine) reportApplied(d schema.Declaration) {
+func (n *fakeHost) reportApplied(d schema.Declaration) {
 	n.m.t.Helper()
 	n.Report(func(r *schema.Report) { reconciletest.Applied(r, d) })
 	waitUntil(n.m.t, "the report is stored", func() bool { return n.m.Node(n.Name).Applied == d.Generation })
 }
 
 // unsealFile decrypts a sealed file resource of a declaration.
-func (n *machine) unsealFile(d schema.Declaration, id string) []byte {
+func (n *fakeHost) unsealFile(d schema.Declaration, id string) []byte {
 	n.m.t.Helper()
 	resource := findResource(n.m.t, d, id)
 	if resource.Sealed == nil {
@@ -143,7 +143,7 @@ func (m *mesh) recordBuilds(manifests ...schema.Manifest) {
 	m.Hold(results...)
 }
 
-func (m *mesh) plan(node string) api.NodePlan {
+func (m *mesh) planNode(node string) api.NodePlan {
 	m.t.Helper()
 	plans := mustCall(m, api.DeliveryPlan, api.PlanIn{Nodes: []string{node}}).Nodes
 	if len(plans) != 1 {
@@ -152,10 +152,10 @@ func (m *mesh) plan(node string) api.NodePlan {
 	return plans[0]
 }
 
-// push plans a node and pushes that plan.
-func (m *mesh) push(node string) api.NodePush {
+// planAndPush plans a node and pushes that plan.
+func (m *mesh) planAndPush(node string) api.NodePush {
 	m.t.Helper()
-	out := mustCall(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{node: m.plan(node).Hash}})
+	out := mustCall(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{node: m.planNode(node).Hash}})
 	return out.Nodes[0]
 }
 

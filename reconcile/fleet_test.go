@@ -98,7 +98,7 @@ func BenchmarkThousandNodes(b *testing.B) {
 	const size, modulesPerNode = 1000, 50
 	f := newFleet(b, size, modulesPerNode)
 	f.waitComposed(time.Now())
-	f.pushAll(1) // warm-up: creates the queues
+	f.pushAll(1) // an unmeasured first push creates the nodes' broker queues
 	var composed, pushed time.Duration
 	for generation := int64(2); b.Loop(); generation++ {
 		var built []schema.Result

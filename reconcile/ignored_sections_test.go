@@ -32,8 +32,8 @@ func TestSectionsThatNoHostReadsProduceWarnings(t *testing.T) {
 	for _, name := range []string{"read", "unread"} {
 		node := m.addNode(name, schema.CapabilityContainers)
 		node.consumeDeclarations()
-		plan := m.plan(name)
-		watch := api.DeliveryWatchIn{Generations: map[string]int64{name: m.push(name).Generation}}
+		plan := m.planNode(name)
+		watch := api.DeliveryWatchIn{Generations: map[string]int64{name: m.planAndPush(name).Generation}}
 		node.reportApplied(node.nextDeclaration())
 		if state := m.Node(name).State; state != api.NodeApplied {
 			t.Errorf("state of %s = %s, want applied", name, state)

@@ -33,28 +33,28 @@ var (
 	drawnProvisions = []string{"x", "y", compose.PrivateNetwork}
 )
 
-// mutator applies random changes to a mesh. Its step and draw methods return a function that applies one
-// change and describes it.
-type mutator struct {
+// meshMutator applies random changes to a mesh. Its methods named xxxStep and drawXxx return a function that
+// applies one change and describes it.
+type meshMutator struct {
 	*mesh
 	keys     map[string]api.NodeAddIn
 	versions int // last module version used
 }
 
 func TestSoakInvalidationMatchesFullRecompose(t *testing.T) {
-	setDefaultChecks(t, testenv.Scale(3, 100))
-	c := &mutator{mesh: newMesh(t)}
+	setDefaultRapidChecks(t, testenv.Scale(3, 100))
+	c := &meshMutator{mesh: newMesh(t)}
 	rapid.Check(t, func(t *rapid.T) {
 		c.resetMesh()
 		c.populateMesh(t)
 		for range rapid.IntRange(5, 15).Draw(t, "changes") {
-			c.checkUpToDate(t, c.applyRandomChanges(t))
+			c.checkDeclarationsUpToDate(t, c.applyRandomChanges(t))
 		}
 	})
 }
 
-// setDefaultChecks sets -rapid.checks unless it was given on the command line.
-func setDefaultChecks(t *testing.T, checks int) {
+// setDefaultRapidChecks sets -rapid.checks unless it was given on the command line.
+func setDefaultRapidChecks(t *testing.T, checks int) {
 	t.Helper()
 	explicit := false
 	flag.Visit(func(f *flag.Flag) { explicit = explicit || f.Name == "rapid.checks" })
@@ -68,7 +68,7 @@ func setDefaultChecks(t *testing.T, checks int) {
 
 // Regression cases in which a change on one node must recompose others.
 func TestChangesInvalidateAffectedNodes(t *testing.T) {
-	c := &mutator{mesh: newMesh(t)}
+	c := &meshMutator{mesh: newMesh(t)}
 	provides := func(version, provision string) schema.Manifest {
 		return newManifest("a", version, func(m *schema.Manifest) {
 			m.Provides = []schema.Provision{{Name: provision, Scope: "mesh", Port: 1000}}
@@ -125,29 +125,29 @@ func TestChangesInvalidateAffectedNodes(t *testing.T) {
 				if err != nil {
 					t.Fatalf("%s: %v", done, err)
 				}
-				c.checkUpToDate(t, done)
+				c.checkDeclarationsUpToDate(t, done)
 			}
 		})
 	}
 }
 
-// checkUpToDate fails if recomposing changes any node's declaration.
-func (c *mutator) checkUpToDate(t rapid.TB, done string) {
+// checkDeclarationsUpToDate fails if recomposing changes any node's declaration.
+func (c *meshMutator) checkDeclarationsUpToDate(t rapid.TB, changeDescription string) {
 	t.Helper()
 	c.waitComposed()
-	c.checkPartialMesh(t, done)
+	c.checkPartialAndFullLoadComposeAlike(t, changeDescription)
 	before := c.declarationsByNode()
 	c.Recompose(c.nodeNames()...)
 	c.waitComposed()
 	for node, after := range c.declarationsByNode() {
 		if before[node] != after {
-			t.Fatalf("after %s, node %s is stale; recomposing changes:\n%s", done, node, diffLines(before[node], after))
+			t.Fatalf("after %s, node %s is stale; recomposing changes:\n%s", changeDescription, node, diffLines(before[node], after))
 		}
 	}
 }
 
 // resetMesh deletes all nodes, manifests and builds.
-func (c *mutator) resetMesh() {
+func (c *meshMutator) resetMesh() {
 	c.t.Helper()
 	c.keys = map[string]api.NodeAddIn{}
 	c.waitComposed()
@@ -158,7 +158,7 @@ func (c *mutator) resetMesh() {
 	}
 }
 
-func (c *mutator) nodeNames() []string {
+func (c *meshMutator) nodeNames() []string {
 	c.t.Helper()
 	names, err := inventory.NodeNames(c.t.Context(), c.Pool)
 	if err != nil {
@@ -168,7 +168,7 @@ func (c *mutator) nodeNames() []string {
 }
 
 // waitComposed waits until no composition is queued.
-func (c *mutator) waitComposed() {
+func (c *meshMutator) waitComposed() {
 	c.t.Helper()
 	waitUntil(c.t, "every node is composed", func() bool {
 		var left int
@@ -180,7 +180,7 @@ func (c *mutator) waitComposed() {
 }
 
 // declarationsByNode returns each node's declaration and blocked modules as text.
-func (c *mutator) declarationsByNode() map[string]string {
+func (c *meshMutator) declarationsByNode() map[string]string {
 	c.t.Helper()
 	rows, err := c.Pool.Query(c.t.Context(), `SELECT node, jsonb_pretty(document) || jsonb_pretty(blocked) FROM mesh.node_state`)
 	if err != nil {
@@ -211,9 +211,9 @@ func diffLines(oldText, newText string) string {
 	return strings.Join(lines, "\n")
 }
 
-// checkPartialMesh verifies that inventory.MeshOf and inventory.Mesh yield the same declaration for each
+// checkPartialAndFullLoadComposeAlike verifies that inventory.MeshOf and inventory.Mesh yield the same declaration for each
 // node.
-func (c *mutator) checkPartialMesh(t rapid.TB, done string) {
+func (c *meshMutator) checkPartialAndFullLoadComposeAlike(t rapid.TB, changeDescription string) {
 	whole, err := inventory.Mesh(c.t.Context(), c.Pool)
 	if err != nil {
 		t.Fatal(err)
@@ -235,18 +235,20 @@ func (c *mutator) checkPartialMesh(t rapid.TB, done string) {
 			t.Fatal(err)
 		}
 		if got, want := composed(part, node), composed(whole, node); got != want {
-			t.Fatalf("after %s, node %s composes differently from MeshOf (-) and Mesh (+):\n%s", done, node, diffLines(got, want))
+			t.Fatalf("after %s, node %s composes differently from MeshOf (-) and Mesh (+):\n%s", changeDescription, node, diffLines(got, want))
 		}
 	}
 }
 
 // applyRandomChanges applies one change, or two concurrently, and describes them.
-func (c *mutator) applyRandomChanges(t *rapid.T) string {
+func (c *meshMutator) applyRandomChanges(t *rapid.T) string {
 	kinds := map[string]func(*rapid.T) func() (string, error){
-		"add": c.drawNode, "move": c.drawMove, "rejoin": c.drawRejoin, "forget": c.drawForget, "label": c.drawLabel, "report": c.drawReport,
-		"build": c.drawBuild, "build again": c.drawBuild, "build more": c.drawBuild,
-		"assign": c.drawAssign, "assign again": c.drawAssign, "assign more": c.drawAssign, "unassign": c.drawUnassign, "unassign more": c.drawUnassign, "apply": c.drawApply,
-		"push": c.drawPush, "push again": c.drawPush, "roll back": c.drawRollback, "rotate": c.drawRotate,
+		"add": c.drawAddNodeStep, "move": c.drawChangeAddressStep, "rejoin": c.drawRejoinNodeStep,
+		"forget": c.drawForgetNodeStep, "label": c.drawLabelNodeStep, "report": c.drawNodeReportStep,
+		"build": c.drawBuildModuleStep, "build again": c.drawBuildModuleStep, "build more": c.drawBuildModuleStep,
+		"assign": c.drawAssignModuleStep, "assign again": c.drawAssignModuleStep, "assign more": c.drawAssignModuleStep,
+		"unassign": c.drawUnassignModuleStep, "unassign more": c.drawUnassignModuleStep, "apply": c.drawChangeAssignmentsStep,
+		"push": c.drawPushNodeStep, "push again": c.drawPushNodeStep, "roll back": c.drawRollBackNodeStep, "rotate": c.drawRotateSecretStep,
 	}
 	names := make([]string, 0, len(kinds))
 	for name := range kinds {
@@ -274,11 +276,11 @@ func (c *mutator) applyRandomChanges(t *rapid.T) string {
 	return strings.Join(texts, " while ")
 }
 
-func (c *mutator) transact(fn func(pgx.Tx) error) error {
+func (c *meshMutator) transact(fn func(pgx.Tx) error) error {
 	return c.Host.Context().Transact(c.t.Context(), fn)
 }
 
-func callAndDescribe[In, Out any](c *mutator, call api.Call[In, Out], in In) (string, Out, error) {
+func callAPIAndDescribeCall[In, Out any](c *meshMutator, call api.Call[In, Out], in In) (string, Out, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), reconciletest.Patience)
 	defer cancel()
 	text, _ := json.Marshal(in)
@@ -289,22 +291,24 @@ func callAndDescribe[In, Out any](c *mutator, call api.Call[In, Out], in In) (st
 func drawNodeName(t *rapid.T) string   { return rapid.SampledFrom(drawnNodes).Draw(t, "node") }
 func drawModuleName(t *rapid.T) string { return rapid.SampledFrom(drawnModules).Draw(t, "module") }
 
-func (c *mutator) drawNode(t *rapid.T) func() (string, error) { return c.addNodeStep(drawNodeName(t)) }
+func (c *meshMutator) drawAddNodeStep(t *rapid.T) func() (string, error) {
+	return c.addNodeStep(drawNodeName(t))
+}
 
-func (c *mutator) addNodeStep(name string) func() (string, error) {
+func (c *meshMutator) addNodeStep(name string) func() (string, error) {
 	in := c.Machine(name).Keys
 	if known, ok := c.keys[in.Name]; ok {
 		in = known
 	}
 	c.keys[in.Name] = in
 	return func() (string, error) {
-		_, _, err := callAndDescribe(c, api.NodeAdd, in)
+		_, _, err := callAPIAndDescribeCall(c, api.NodeAdd, in)
 		return "adding " + in.Name, err
 	}
 }
 
 // populateMesh creates all modules and nodes, with random assignments.
-func (c *mutator) populateMesh(t *rapid.T) {
+func (c *meshMutator) populateMesh(t *rapid.T) {
 	var first []func() (string, error)
 	for _, name := range drawnModules {
 		first = append(first, c.randomBuildStep(t, name))
@@ -327,19 +331,19 @@ func (c *mutator) populateMesh(t *rapid.T) {
 	c.waitComposed()
 }
 
-func (c *mutator) drawMove(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawChangeAddressStep(t *rapid.T) func() (string, error) {
 	in, known := c.keys[drawNodeName(t)]
 	in.Address = fmt.Sprintf("10.0.1.%d", rapid.IntRange(1, 9).Draw(t, "address"))
 	if known {
 		c.keys[in.Name] = in
 	}
 	return func() (string, error) {
-		_, _, err := callAndDescribe(c, api.NodeAdd, in)
+		_, _, err := callAPIAndDescribeCall(c, api.NodeAdd, in)
 		return "moving " + in.Name + " to " + in.Address, err
 	}
 }
 
-func (c *mutator) drawRejoin(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawRejoinNodeStep(t *rapid.T) func() (string, error) {
 	in := c.Machine(drawNodeName(t)).Keys
 	c.keys[in.Name] = in
 	return func() (string, error) {
@@ -347,30 +351,31 @@ func (c *mutator) drawRejoin(t *rapid.T) func() (string, error) {
 	}
 }
 
-func (c *mutator) drawForget(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawForgetNodeStep(t *rapid.T) func() (string, error) {
 	name := drawNodeName(t)
 	delete(c.keys, name)
 	return func() (string, error) {
-		text, _, err := callAndDescribe(c, api.NodeForget, api.NodeRef{Node: name})
+		text, _, err := callAPIAndDescribeCall(c, api.NodeForget, api.NodeRef{Node: name})
 		return text, err
 	}
 }
 
-func (c *mutator) drawLabel(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawLabelNodeStep(t *rapid.T) func() (string, error) {
 	in := api.NodeLabelIn{Node: drawNodeName(t), Labels: map[string]string{"stage": rapid.SampledFrom([]string{"", "test", "live"}).Draw(t, "stage")}}
 	return func() (string, error) {
-		text, _, err := callAndDescribe(c, api.NodeLabel, in)
+		text, _, err := callAPIAndDescribeCall(c, api.NodeLabel, in)
 		return text, err
 	}
 }
 
-// drawReport reports random capabilities and marks the last declaration as applied.
-func (c *mutator) drawReport(t *rapid.T) func() (string, error) {
+// drawNodeReportStep returns a step in which a node reports random capabilities and marks the last
+// declaration as applied.
+func (c *meshMutator) drawNodeReportStep(t *rapid.T) func() (string, error) {
 	name := drawNodeName(t)
 	return c.reportStep(name, rapid.SliceOfDistinct(rapid.SampledFrom([]string{schema.CapabilityTunnel, "gpu"}), rapid.ID).Draw(t, "capabilities")...)
 }
 
-func (c *mutator) reportStep(name string, capabilities ...string) func() (string, error) {
+func (c *meshMutator) reportStep(name string, capabilities ...string) func() (string, error) {
 	return func() (string, error) {
 		return fmt.Sprint(name, " reports capabilities ", capabilities), c.transact(func(tx pgx.Tx) error {
 			report := schema.Report{Schema: 1, Node: name, Epoch: 1, Capabilities: capabilities, Agent: schema.Agent{Schema: 1, Platform: "linux/amd64"}}
@@ -397,7 +402,9 @@ func drawManifest(t *rapid.T, name, version string) schema.Manifest {
 		for i, provision := range drawnProvisions {
 			switch rapid.SampledFrom([]string{"", "", "provides", "requires", "wants"}).Draw(t, provision) {
 			case "provides":
-				provided := schema.Provision{Name: provision, Scope: rapid.SampledFrom([]string{"mesh", "mesh", "node"}).Draw(t, "scope"), Port: rapid.IntRange(1000, 1003).Draw(t, "port")}
+				provided := schema.Provision{
+					Name: provision, Scope: rapid.SampledFrom([]string{"mesh", "mesh", "node"}).Draw(t, "scope"), Port: rapid.IntRange(1000, 1003).Draw(t, "port"),
+				}
 				if rapid.Bool().Draw(t, "grants") {
 					provided.Grants = "/grants/" + name + "/" + provision
 				}
@@ -430,16 +437,16 @@ func drawManifest(t *rapid.T, name, version string) schema.Manifest {
 	})
 }
 
-func (c *mutator) drawBuild(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawBuildModuleStep(t *rapid.T) func() (string, error) {
 	return c.randomBuildStep(t, drawModuleName(t))
 }
 
-func (c *mutator) randomBuildStep(t *rapid.T, name string) func() (string, error) {
+func (c *meshMutator) randomBuildStep(t *rapid.T, name string) func() (string, error) {
 	c.versions++
 	return c.buildStep(drawManifest(t, name, strconv.Itoa(c.versions)))
 }
 
-func (c *mutator) buildStep(m schema.Manifest) func() (string, error) {
+func (c *meshMutator) buildStep(m schema.Manifest) func() (string, error) {
 	r := buildResult(m)
 	summary, _ := json.Marshal([]any{m.Provides, m.Requires, m.Secrets, m.OwnSecrets, m.Resources})
 	return func() (string, error) {
@@ -456,7 +463,7 @@ INSERT INTO mesh.builds (id, repository, path, ref, module, job, requested_by, r
 }
 
 // drawManifestDigest returns the digest of a random manifest of a module, or "" if it has none.
-func (c *mutator) drawManifestDigest(t *rapid.T, module string) string {
+func (c *meshMutator) drawManifestDigest(t *rapid.T, module string) string {
 	rows, err := c.Pool.Query(c.t.Context(), `SELECT digest FROM mesh.manifest_documents WHERE module = $1 ORDER BY recorded_at`, module)
 	if err != nil {
 		t.Fatal(err)
@@ -468,7 +475,7 @@ func (c *mutator) drawManifestDigest(t *rapid.T, module string) string {
 	return digests[rapid.IntRange(0, len(drawnModules)).Draw(t, "at")%len(digests)]
 }
 
-func (c *mutator) drawAssign(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawAssignModuleStep(t *rapid.T) func() (string, error) {
 	in := api.AssignIn{Module: drawModuleName(t), Node: drawNodeName(t)}
 	switch rapid.IntRange(0, 5).Draw(t, "how") {
 	case 0:
@@ -483,26 +490,26 @@ func (c *mutator) drawAssign(t *rapid.T) func() (string, error) {
 	return c.assignStep(in)
 }
 
-func (c *mutator) assignStep(in api.AssignIn) func() (string, error) {
+func (c *meshMutator) assignStep(in api.AssignIn) func() (string, error) {
 	return func() (string, error) {
-		text, _, err := callAndDescribe(c, api.AssignmentAdd, in)
+		text, _, err := callAPIAndDescribeCall(c, api.AssignmentAdd, in)
 		return text, err
 	}
 }
 
-func (c *mutator) drawUnassign(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawUnassignModuleStep(t *rapid.T) func() (string, error) {
 	return c.unassignStep(api.UnassignIn{Module: drawModuleName(t), Node: drawNodeName(t)})
 }
 
-func (c *mutator) unassignStep(in api.UnassignIn) func() (string, error) {
+func (c *meshMutator) unassignStep(in api.UnassignIn) func() (string, error) {
 	return func() (string, error) {
-		text, _, err := callAndDescribe(c, api.AssignmentRemove, in)
+		text, _, err := callAPIAndDescribeCall(c, api.AssignmentRemove, in)
 		return text, err
 	}
 }
 
-// drawApply changes assignments as applying a mesh.json would.
-func (c *mutator) drawApply(t *rapid.T) func() (string, error) {
+// drawChangeAssignmentsStep returns a step that randomly changes assignments as applying a mesh.json would.
+func (c *meshMutator) drawChangeAssignmentsStep(t *rapid.T) func() (string, error) {
 	put := []api.Assignment{{Module: drawModuleName(t), Node: drawNodeName(t), Origin: inventory.OriginHand}}
 	var remove []api.UnassignIn
 	if rapid.Bool().Draw(t, "removes") {
@@ -516,35 +523,35 @@ func (c *mutator) drawApply(t *rapid.T) func() (string, error) {
 	}
 }
 
-func (c *mutator) drawPush(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawPushNodeStep(t *rapid.T) func() (string, error) {
 	name := drawNodeName(t)
 	return func() (string, error) {
-		text, plans, err := callAndDescribe(c, api.DeliveryPlan, api.PlanIn{Nodes: []string{name}})
+		text, plans, err := callAPIAndDescribeCall(c, api.DeliveryPlan, api.PlanIn{Nodes: []string{name}})
 		if err != nil || len(plans.Nodes) == 0 {
 			return text, err
 		}
-		text, _, err = callAndDescribe(c, api.DeliveryPush, api.PushIn{Plans: map[string]string{name: plans.Nodes[0].Hash}})
+		text, _, err = callAPIAndDescribeCall(c, api.DeliveryPush, api.PushIn{Plans: map[string]string{name: plans.Nodes[0].Hash}})
 		return text, err
 	}
 }
 
-func (c *mutator) drawRollback(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawRollBackNodeStep(t *rapid.T) func() (string, error) {
 	in := api.RollbackIn{Node: drawNodeName(t)}
 	return func() (string, error) {
-		text, plan, err := callAndDescribe(c, api.DeliveryRollbackPlan, in)
+		text, plan, err := callAPIAndDescribeCall(c, api.DeliveryRollbackPlan, in)
 		if err != nil {
 			return text, err
 		}
 		in.To, in.Hash = plan.To, plan.Plan.Hash
-		text, _, err = callAndDescribe(c, api.DeliveryRollback, in)
+		text, _, err = callAPIAndDescribeCall(c, api.DeliveryRollback, in)
 		return text, err
 	}
 }
 
-func (c *mutator) drawRotate(t *rapid.T) func() (string, error) {
+func (c *meshMutator) drawRotateSecretStep(t *rapid.T) func() (string, error) {
 	in := api.SecretRotateIn{Module: drawModuleName(t), Node: drawNodeName(t), Name: rapid.SampledFrom([]string{"key", "x", "y"}).Draw(t, "secret")}
 	return func() (string, error) {
-		text, _, err := callAndDescribe(c, api.SecretRotate, in)
+		text, _, err := callAPIAndDescribeCall(c, api.SecretRotate, in)
 		return text, err
 	}
 }

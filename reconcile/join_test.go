@@ -26,7 +26,7 @@ type joinRequest struct {
 
 func (m *mesh) inviteNode(in api.NodeInviteIn) api.JoinToken {
 	m.t.Helper()
-	token, err := api.ParseJoinToken(strings.Fields(mustCall(m, api.NodeInvite, in).Command)[1]) // the token is echo's argument
+	token, err := api.ParseJoinToken(strings.Fields(mustCall(m, api.NodeInvite, in).Command)[1]) // the command is "echo TOKEN | mesh-host join ..."
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestRepeatedJoinRequiresSameMachine(t *testing.T) {
 	expectAPIError(m, api.NodeJoin, thief.NodeJoinIn, api.CodeForbidden, "not signed with the private key")
 	thief.Proof = machine.Proof
 	expectAPIError(m, api.NodeJoin, thief.NodeJoinIn, api.CodeForbidden, "not signed with the private key")
-	// The name was taken between invitation and joining.
+	// Another machine takes the node's name between invitation and joining.
 	late := m.newJoinRequest(m.inviteNode(api.NodeInviteIn{Node: "n8"}))
 	mustCall(m, api.NodeAdd, m.Machine("n8").Keys)
 	expectAPIError(m, api.NodeJoin, late.NodeJoinIn, api.CodeConflict, "another machine is recorded as node n8",

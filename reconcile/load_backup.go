@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// newUnconfiguredHost registers the built-in extensions with an empty configuration. The host is for
-// inspection and must not be started.
-func newUnconfiguredHost() (*extension.Host, error) {
+// newUnconfiguredExtensionHost registers the built-in extensions with an empty configuration. The returned
+// extension.Host is for inspection and must not be started.
+func newUnconfiguredExtensionHost() (*extension.Host, error) {
 	zeroKey := make(ed25519.PrivateKey, ed25519.PrivateKeySize)
 	c := &Controller{config: Config{DeclarationKey: zeroKey, RegistryKey: zeroKey}, log: slog.New(slog.DiscardHandler)}
 	return c.registerExtensions()
@@ -26,7 +26,7 @@ func newUnconfiguredHost() (*extension.Host, error) {
 
 // knownMigrations returns this release's migrations, keyed by schema.
 func knownMigrations() (map[string][]store.Migration, error) {
-	host, err := newUnconfiguredHost()
+	host, err := newUnconfiguredExtensionHost()
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func migrationsAtBackup(known map[string][]store.Migration, from archive.Summary
 			if slices.ContainsFunc(known[schema], func(m store.Migration) bool { return m.Name == name }) {
 				continue
 			}
-			if schema != extension.Schema || hasOwner(known[schema], migrationOwner(name)) {
+			if schema != extension.Schema || hasMigrationOfExtension(known[schema], extensionOfMigration(name)) {
 				return nil, fmt.Errorf("the backup was written by a newer release (%s) and has unknown migration %s: "+
 					"restore it with that release or a later one", from.Version, name)
 			}
@@ -75,7 +75,7 @@ func migrationsAtBackup(known map[string][]store.Migration, from archive.Summary
 		}
 	}
 	for _, name := range ofPlugins {
-		m, err := pluginMigration(from, name)
+		m, err := pluginMigrationFromBackup(from, name)
 		if err != nil {
 			return nil, err
 		}
@@ -84,10 +84,10 @@ func migrationsAtBackup(known map[string][]store.Migration, from archive.Summary
 	return atBackup, nil
 }
 
-func migrationOwner(name string) string { return store.Migration{Name: name}.Owner() }
+func extensionOfMigration(name string) string { return store.Migration{Name: name}.Owner() }
 
-func hasOwner(migrations []store.Migration, owner string) bool {
-	return slices.ContainsFunc(migrations, func(m store.Migration) bool { return m.Owner() == owner })
+func hasMigrationOfExtension(migrations []store.Migration, extensionName string) bool {
+	return slices.ContainsFunc(migrations, func(m store.Migration) bool { return m.Owner() == extensionName })
 }
 
 // Databases holds connection URLs for the same database: one for each schema owner and one for the superuser.
@@ -131,8 +131,8 @@ func LoadBackup(ctx context.Context, databases Databases, from archive.Summary, 
 	return withPool(ctx, databases.Catalogue, catalogue.Migrate) // also grants the controller read access
 }
 
-// dropSchemas removes the leftovers of an interrupted load. Otherwise newer migrations would count as applied
-// and would not run on the restored rows.
+// dropSchemas removes the leftovers of an interrupted restore. Otherwise newer migrations would count as
+// applied and would not run on the restored rows.
 func dropSchemas(ctx context.Context, pool *store.Pool) error {
 	for _, name := range []string{extension.Schema, catalogue.Schema} {
 		if _, err := pool.Exec(ctx, `DROP SCHEMA IF EXISTS `+pgx.Identifier{name}.Sanitize()+` CASCADE`); err != nil {

@@ -22,7 +22,8 @@ func TestCheckMigrationsRejectsNewerBackup(t *testing.T) {
 	if err := CheckMigrations(summary); err != nil || len(summary.Migrations) != 2 {
 		t.Errorf("CheckMigrations for this release = %v, want nil and 2 schemas", err)
 	}
-	// A plugin in the backup must not hide a newer migration, whether of a new extension or of a known one.
+	// A backup with an unknown built-in migration must be rejected as too new even if it also contains plugin
+	// migrations.
 	summary.PluginSQL = map[string]string{"acme/0001_widgets": "SELECT 1"}
 	summary.Migrations["mesh"] = append(summary.Migrations["mesh"], "acme/0001_widgets")
 	for _, name := range []string{"wings/0001_wings", "inventory/0999_wings"} {

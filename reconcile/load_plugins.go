@@ -22,8 +22,9 @@ import (
 
 // PluginOptions specifies how to restore plugins whose migrations a backup lists but does not contain.
 type PluginOptions struct {
-	// Migrations maps a plugin's name to the directory of its <nnnn>_<slug>.sql files. For a Func migration,
-	// <nnnn>_<slug>.func.sql holds the schema changes that the function makes, and may be empty.
+	// Migrations maps a plugin's name to the directory of its <nnnn>_<slug>.sql files. For a migration
+	// written as a Go function, <nnnn>_<slug>.func.sql holds the schema changes that the function makes, and
+	// may be empty.
 	Migrations map[string]string
 	// Discard lists plugins whose tables are not restored. Load the rows with [backup.LoadExisting].
 	Discard []string
@@ -31,7 +32,7 @@ type PluginOptions struct {
 
 // Apply returns a copy of a backup's summary with the options applied, for [CheckMigrations] and [LoadBackup].
 func (o PluginOptions) Apply(from archive.Summary) (archive.Summary, error) {
-	if err := o.checkNames(from); err != nil {
+	if err := o.checkPluginNames(from); err != nil {
 		return from, err
 	}
 	out := from
@@ -40,10 +41,10 @@ func (o PluginOptions) Apply(from archive.Summary) (archive.Summary, error) {
 	maps.Copy(out.Checksums, from.Checksums)
 	maps.Copy(out.PluginSQL, from.PluginSQL)
 	out.Migrations[extension.Schema] = slices.DeleteFunc(slices.Clone(from.Migrations[extension.Schema]), func(name string) bool {
-		return slices.Contains(o.Discard, migrationOwner(name))
+		return slices.Contains(o.Discard, extensionOfMigration(name))
 	})
 	for _, name := range out.Migrations[extension.Schema] {
-		dir, supplied := o.Migrations[migrationOwner(name)]
+		dir, supplied := o.Migrations[extensionOfMigration(name)]
 		if !supplied {
 			continue
 		}
@@ -63,15 +64,16 @@ func (o PluginOptions) Apply(from archive.Summary) (archive.Summary, error) {
 	return out, nil
 }
 
-// checkNames rejects misspelt plugins, and built-in extensions, whose newer migrations must not be bypassed.
-func (o PluginOptions) checkNames(from archive.Summary) error {
+// checkPluginNames returns an error if the options name anything but a plugin in the backup. Naming a
+// built-in extension would bypass the check for migrations from a newer release.
+func (o PluginOptions) checkPluginNames(from archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err
 	}
 	var plugins []string
 	for _, name := range from.Migrations[extension.Schema] {
-		if owner := migrationOwner(name); !hasOwner(known[extension.Schema], owner) && !slices.Contains(plugins, owner) {
+		if owner := extensionOfMigration(name); !hasMigrationOfExtension(known[extension.Schema], owner) && !slices.Contains(plugins, owner) {
 			plugins = append(plugins, owner)
 		}
 	}
@@ -91,25 +93,26 @@ func readMigration(dir, name string) (script, checksum string, err error) {
 		return string(text), store.Migration{Name: name, SQL: string(text)}.Checksum(), nil
 	}
 	if text, funcErr := os.ReadFile(base + ".func.sql"); funcErr == nil {
-		return string(text), funcChecksum(name), nil
+		return string(text), goFuncMigrationChecksum(name), nil
 	}
 	return "", "", fmt.Errorf("read migration %s: %w (if it is a Go function, put its schema changes in %s.func.sql)", name, err, base)
 }
 
-// funcChecksum returns the checksum of a Func migration, which covers only its name.
-func funcChecksum(name string) string { return store.Migration{Name: name}.Checksum() }
+// goFuncMigrationChecksum returns the checksum of a migration written as a Go function. It covers only the
+// migration's name.
+func goFuncMigrationChecksum(name string) string { return store.Migration{Name: name}.Checksum() }
 
-// pluginMigration rebuilds a plugin's migration with its original checksum, so that the restored controller
+// pluginMigrationFromBackup rebuilds a plugin's migration with its original checksum, so that the restored controller
 // accepts it as applied.
-func pluginMigration(from archive.Summary, name string) (store.Migration, error) {
+func pluginMigrationFromBackup(from archive.Summary, name string) (store.Migration, error) {
 	script, ok := from.PluginSQL[name]
 	if !ok {
 		return store.Migration{}, fmt.Errorf("the backup does not contain the SQL of migration %[1]s: if %[2]s is a plugin, "+
 			"pass its migration files with --plugin-migrations %[2]s=DIR, or omit its data with --discard-plugin %[2]s; "+
 			"otherwise the backup was written by a newer release (%[3]s), so restore it with that release or a later one",
-			name, migrationOwner(name), from.Version)
+			name, extensionOfMigration(name), from.Version)
 	}
-	if from.Checksums[name] != funcChecksum(name) {
+	if from.Checksums[name] != goFuncMigrationChecksum(name) {
 		return store.Migration{Name: name, SQL: script}, nil
 	}
 	return store.Migration{Name: name, Func: func(ctx context.Context, tx pgx.Tx) error {

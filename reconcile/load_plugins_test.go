@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// shopSQL has its own schema, a sequence, cyclic foreign keys, a key into Mesh's tables, partitions, a trigger
-// and a seeded row.
+// shopSQL is the migration of the test plugin "shop". It creates its own schema, a sequence, cyclic foreign
+// keys, a foreign key into Mesh's tables, partitions, a trigger and a seeded row.
 const shopSQL = `
 CREATE SCHEMA shop;
 CREATE TABLE shop.carts (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, node text REFERENCES nodes (name), last_item int);
@@ -33,7 +33,7 @@ CREATE TRIGGER log AFTER INSERT ON shop.carts FOR EACH ROW EXECUTE FUNCTION shop
 
 const shopFuncSQL = `CREATE TABLE public.prices (cents int) -- trailing comment`
 
-func shopPlugin(later ...extension.Migration) []extension.Extension {
+func newShopTestPlugin(extraMigrations ...extension.Migration) []extension.Extension {
 	return []extension.Extension{extension.Plugin("shop", extension.Extension{Migrations: append([]extension.Migration{
 		{Name: "shop/0001_carts", SQL: shopSQL},
 		{Name: "shop/0002_prices", Func: func(ctx context.Context, tx pgx.Tx) error {
@@ -41,21 +41,21 @@ func shopPlugin(later ...extension.Migration) []extension.Extension {
 			_, insertErr := tx.Exec(ctx, `INSERT INTO prices VALUES ($1)`, 250)
 			return errors.Join(createErr, insertErr)
 		}},
-	}, later...)})}
+	}, extraMigrations...)})}
 }
 
-// shopMesh is a mesh with the shop plugin and its data.
-type shopMesh struct {
+// pluginTestMesh is a mesh with the shop plugin and its data.
+type pluginTestMesh struct {
 	*mesh
 	key archive.Key
 }
 
-func newShopMesh(t *testing.T) shopMesh {
-	m := shopMesh{mesh: newMesh(t)}
+func newPluginTestMesh(t *testing.T) pluginTestMesh {
+	m := pluginTestMesh{mesh: newMesh(t)}
 	m.key = m.enableBackups()
 	m.addNode("n1")
-	m.restartWith(shopPlugin())
-	// The items fill several parts of the archive.
+	m.restartWith(newShopTestPlugin())
+	// Insert enough rows that the table spans several entries of the backup file.
 	_, err := m.Pool.Exec(t.Context(), `
 INSERT INTO shop.carts (node) VALUES ('n1');
 INSERT INTO shop.items SELECT i, 1, repeat('x', 10000) FROM generate_series(1, 300) i;
@@ -64,20 +64,20 @@ UPDATE shop.carts SET last_item = 300`)
 	return m
 }
 
-func (m shopMesh) requireNoError(err error) {
+func (m pluginTestMesh) requireNoError(err error) {
 	m.t.Helper()
 	if err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func (m shopMesh) restartWith(plugins []extension.Extension) {
+func (m pluginTestMesh) restartWith(plugins []extension.Extension) {
 	m.Stop()
 	m.Config.Plugins = plugins
 	m.Start()
 }
 
-func (m shopMesh) takeBackup() ([]byte, archive.Summary) {
+func (m pluginTestMesh) takeBackup() ([]byte, archive.Summary) {
 	file := m.writeBackup()
 	summary, err := archive.Verify(bytes.NewReader(file), m.key)
 	m.requireNoError(err)
@@ -85,7 +85,7 @@ func (m shopMesh) takeBackup() ([]byte, archive.Summary) {
 }
 
 // restoreInPlace stops the controller and replaces its database, as the retry of an interrupted restore would.
-func (m shopMesh) restoreInPlace(file []byte, from archive.Summary, load func(context.Context, pgx.Tx, *archive.Reader) error) error {
+func (m pluginTestMesh) restoreInPlace(file []byte, from archive.Summary, load func(context.Context, pgx.Tx, *archive.Reader) error) error {
 	m.Stop()
 	entries, err := archive.Open(bytes.NewReader(file), m.key)
 	m.requireNoError(err)
@@ -95,10 +95,11 @@ func (m shopMesh) restoreInPlace(file []byte, from archive.Summary, load func(co
 	return reconcile.LoadBackup(m.t.Context(), databases, from, func(ctx context.Context, tx pgx.Tx) error { return load(ctx, tx, entries) })
 }
 
-// checkShop starts a controller with the plugin, which verifies the checksums, and checks the plugin's data.
-func (m shopMesh) checkShop() {
+// startAndCheckPluginData starts a controller with the plugin, which verifies its migrations' checksums, and
+// checks the plugin's data.
+func (m pluginTestMesh) startAndCheckPluginData() {
 	m.t.Helper()
-	m.restartWith(shopPlugin())
+	m.restartWith(newShopTestPlugin())
 	var got string
 	m.requireNoError(m.Pool.QueryRow(m.t.Context(), `
 SELECT format('items %s, carts %s, log %s, price %s, next cart %s', (SELECT count(*) FROM shop.items), (SELECT c FROM shop.carts c),
@@ -107,10 +108,10 @@ SELECT format('items %s, carts %s, log %s, price %s, next cart %s', (SELECT coun
 		m.t.Errorf("restored data = %s, want %s", got, want)
 	}
 	_, err := m.Pool.Exec(m.t.Context(), `UPDATE shop.carts SET node = 'none'`)
-	wantErrorWith(m.t, err, "foreign key")
+	expectErrorContaining(m.t, err, "foreign key")
 }
 
-func wantErrorWith(t testing.TB, err error, text string) {
+func expectErrorContaining(t testing.TB, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
 		t.Errorf("err = %v, want it to contain %q", err, text)
@@ -118,30 +119,30 @@ func wantErrorWith(t testing.TB, err error, text string) {
 }
 
 func TestRestoreKeepsTablesOfRemovedPlugin(t *testing.T) {
-	m := newShopMesh(t)
+	m := newPluginTestMesh(t)
 	// An upgrade of the plugin fails halfway, and the operator removes the plugin.
 	m.Stop()
-	m.Config.Plugins = shopPlugin(
+	m.Config.Plugins = newShopTestPlugin(
 		extension.Migration{Name: "shop/0003_coupons", SQL: "CREATE TABLE shop.coupons (code text)"},
 		extension.Migration{Name: "shop/0004_broken", SQL: "SELECT 1/0"},
 	)
 	upgraded, err := reconcile.New(t.Context(), m.Config, slog.New(slog.DiscardHandler))
 	m.requireNoError(err)
-	wantErrorWith(t, upgraded.Start(t.Context()), "shop/0004_broken")
+	expectErrorContaining(t, upgraded.Start(t.Context()), "shop/0004_broken")
 	upgraded.Close()
 	m.restartWith(nil)
 
 	m.Config.Database, _ = loadIntoNewDatabase(t, m.writeBackup(), m.key)
-	defer m.Stop() // before its database is dropped
-	m.checkShop()
+	defer m.Stop() // stop the controller before test cleanup drops its database
+	m.startAndCheckPluginData()
 }
 
 func TestRestoreTakesMissingPluginSQLFromDirectory(t *testing.T) {
-	m := newShopMesh(t)
+	m := newPluginTestMesh(t)
 	_, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.plugin_migrations`)
 	m.requireNoError(err)
 	file, summary := m.takeBackup()
-	wantErrorWith(t, reconcile.CheckMigrations(summary), "--plugin-migrations shop=DIR")
+	expectErrorContaining(t, reconcile.CheckMigrations(summary), "--plugin-migrations shop=DIR")
 
 	dir := t.TempDir()
 	options := reconcile.PluginOptions{Migrations: map[string]string{"shop": dir}}
@@ -150,14 +151,14 @@ func TestRestoreTakesMissingPluginSQLFromDirectory(t *testing.T) {
 		return options.Apply(summary)
 	}
 	_, err = applyWithFile("0001_carts.sql", shopSQL+" ")
-	wantErrorWith(t, err, "checksum")
+	expectErrorContaining(t, err, "checksum")
 	_, err = applyWithFile("0001_carts.sql", shopSQL)
-	wantErrorWith(t, err, "0002_prices.func.sql")
+	expectErrorContaining(t, err, "0002_prices.func.sql")
 	incomplete, err := applyWithFile("0002_prices.func.sql", "")
 	m.requireNoError(err)
-	wantErrorWith(t, m.restoreInPlace(file, incomplete, backup.Load), `"prices", which no migration creates`)
+	expectErrorContaining(t, m.restoreInPlace(file, incomplete, backup.Load), `"prices", which no migration creates`)
 
-	summary.Checksums, summary.PluginSQL = nil, nil // as the first release wrote it
+	summary.Checksums, summary.PluginSQL = nil, nil // backups from Mesh's first release lack these fields
 	complete, err := applyWithFile("0002_prices.func.sql", shopFuncSQL)
 	m.requireNoError(err)
 	m.requireNoError(m.restoreInPlace(file, complete, backup.Load))
@@ -165,15 +166,15 @@ func TestRestoreTakesMissingPluginSQLFromDirectory(t *testing.T) {
 	if _, next := m.takeBackup(); reconcile.CheckMigrations(next) != nil {
 		t.Errorf("the next backup has plugin SQL %v, want both migrations", next.PluginSQL)
 	}
-	m.checkShop()
+	m.startAndCheckPluginData()
 }
 
 func TestRestoreDiscardsPluginOnRequest(t *testing.T) {
-	m := newShopMesh(t)
+	m := newPluginTestMesh(t)
 	file, summary := m.takeBackup()
 	for _, name := range []string{"other", "inventory"} {
 		_, err := reconcile.PluginOptions{Discard: []string{name}}.Apply(summary)
-		wantErrorWith(t, err, "(it has: shop)")
+		expectErrorContaining(t, err, "(it has: shop)")
 	}
 	summary, err := reconcile.PluginOptions{Discard: []string{"shop"}}.Apply(summary)
 	m.requireNoError(err)

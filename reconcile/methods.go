@@ -11,9 +11,9 @@ import (
 //go:embed methods.txt
 var methods string
 
-// methodTable maps each built-in route to its action. The extension host checks the registered methods
-// against it.
-func methodTable() map[string]string {
+// iamActionsByRoute maps each built-in route to the IAM action that it requires. extension.Host checks the
+// registered methods against it.
+func iamActionsByRoute() map[string]string {
 	table := map[string]string{}
 	for line := range strings.Lines(methods) {
 		if route, action, ok := strings.Cut(strings.TrimSpace(line), " "); ok {

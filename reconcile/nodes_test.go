@@ -26,11 +26,11 @@ func TestModuleNodesSharePublicKeys(t *testing.T) {
 	one.consumeDeclarations()
 	two.consumeDeclarations()
 	m.assign("tunnels", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	alone := one.nextDeclaration()
 	m.assign("tunnels", "n2")
-	m.push("n2")
-	m.push("n1")
+	m.planAndPush("n2")
+	m.planAndPush("n1")
 	nodeList := func(d schema.Declaration) (nodes []schema.ModuleNode) {
 		t.Helper()
 		if err := json.Unmarshal([]byte(*findResource(t, d, "tunnels/nodes").Content), &nodes); err != nil {
@@ -45,7 +45,7 @@ func TestModuleNodesSharePublicKeys(t *testing.T) {
 			if len(nodes) != 2 || nodes[0].Node != "n1" || nodes[1].Node != "n2" || nodes[0].Private == "" || nodes[0].Private == nodes[1].Private {
 				t.Fatalf("node list on %s = %+v, want n1 and n2 with distinct private addresses", d.Node, nodes)
 			}
-			for i, n := range []*machine{one, two} {
+			for i, n := range []*fakeHost{one, two} {
 				private, err := base64.StdEncoding.DecodeString(string(n.unsealFile(declarations[i], "tunnels/secret.key")))
 				if err != nil {
 					t.Fatal(err)
@@ -60,25 +60,25 @@ func TestModuleNodesSharePublicKeys(t *testing.T) {
 			}
 		}
 	}
-	first, second := one.declarationAfter(alone), two.nextDeclaration()
+	first, second := one.waitForDeclarationAfter(alone), two.nextDeclaration()
 	checkKeys(first, second)
 
 	out := mustCall(m, api.SecretRotate, api.SecretRotateIn{Module: "tunnels", Name: "key", Node: "n1"})
 	if !slices.Equal(out.Nodes, []string{"n1", "n2"}) {
 		t.Errorf("nodes affected by rotation = %v, want [n1 n2]", out.Nodes)
 	}
-	m.push("n1")
-	m.push("n2")
+	m.planAndPush("n1")
+	m.planAndPush("n2")
 	before := nodeList(first)[0].Keys["key"]
-	first, second = one.declarationAfter(first), two.declarationAfter(second)
+	first, second = one.waitForDeclarationAfter(first), two.waitForDeclarationAfter(second)
 	checkKeys(first, second)
 	if nodeList(first)[0].Keys["key"] == before {
 		t.Error("rotation did not change the key pair")
 	}
 
 	mustCall(m, api.NodeForget, api.NodeRef{Node: "n2"})
-	m.push("n1")
-	if left := nodeList(one.declarationAfter(first)); len(left) != 1 || !slices.Equal([]string{left[0].Node}, []string{"n1"}) {
+	m.planAndPush("n1")
+	if left := nodeList(one.waitForDeclarationAfter(first)); len(left) != 1 || !slices.Equal([]string{left[0].Node}, []string{"n1"}) {
 		t.Errorf("node list after forgetting n2 = %+v, want only n1", left)
 	}
 }

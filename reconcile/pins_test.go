@@ -36,7 +36,7 @@ func TestPinnedModuleIgnoresNewBuilds(t *testing.T) {
 	if out.Assignment.At != one {
 		t.Fatalf("pinned to %q, want %s", out.Assignment.At, one)
 	}
-	m.push("n1")
+	m.planAndPush("n1")
 	declaration := n.nextDeclaration()
 	n.reportApplied(declaration)
 	if declaration.Modules["web"] != one || !strings.Contains(findResource(t, declaration, "web/run").Image,
@@ -52,14 +52,14 @@ func TestPinnedModuleIgnoresNewBuilds(t *testing.T) {
 	if on := m.nodeModule("n1", "web"); on.Pin == nil || *on.Pin != pin {
 		t.Errorf("pin %+v, want %+v", on.Pin, pin)
 	}
-	if plan := m.plan("n1"); plan.Pins["web"] != pin {
+	if plan := m.planNode("n1"); plan.Pins["web"] != pin {
 		t.Errorf("plan pins = %+v, want %+v for web", plan.Pins, pin)
 	}
-	if output := formatFacts(mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})); !strings.Contains(output, "pinned to "+one[7:19]) ||
+	if output := formatWhyOutput(mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})); !strings.Contains(output, "pinned to "+one[7:19]) ||
 		!strings.Contains(output, "--latest") {
 		t.Errorf("why does not mention the pin:\n%s", output)
 	}
-	// Reassigning without At keeps the pin.
+	// Reassigning a module without a manifest digest (the At field) keeps its existing pin.
 	if out := mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1"}); out.Assignment.At != one {
 		t.Errorf("assigning again released the pin: %+v", out.Assignment)
 	}
@@ -97,10 +97,11 @@ func TestConsumerBindsToPinnedProvider(t *testing.T) {
 	m.recordBuilds(db("2", 5433))
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "db", Node: "n1", At: buildResult(db("1", 5432)).Digest})
 	m.assign("web", "n2")
-	m.plan("n2")
+	m.planNode("n2")
 	port := func() string {
 		var port string
-		err := m.Pool.QueryRow(t.Context(), `SELECT r->'env'->>'PORT' FROM mesh.node_state, jsonb_array_elements(document->'resources') r WHERE node = 'n2' AND r->>'id' = 'web/run'`).Scan(&port)
+		err := m.Pool.QueryRow(t.Context(),
+			`SELECT r->'env'->>'PORT' FROM mesh.node_state, jsonb_array_elements(document->'resources') r WHERE node = 'n2' AND r->>'id' = 'web/run'`).Scan(&port)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,13 +111,13 @@ func TestConsumerBindsToPinnedProvider(t *testing.T) {
 		t.Errorf("port with a pinned provider = %s, want 5432", got)
 	}
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "db", Node: "n1", Latest: true})
-	m.plan("n2")
+	m.planNode("n2")
 	if got := port(); got != "5433" {
 		t.Errorf("port with the newest provider = %s, want 5433", got)
 	}
 }
 
-func formatFacts(why api.WhyOut) string {
+func formatWhyOutput(why api.WhyOut) string {
 	var text strings.Builder
 	for _, fact := range why.Facts {
 		text.WriteString(fact.Fact + ": " + fact.Message + "\n")

@@ -40,7 +40,7 @@ func (n *callLog) recordCall(call string) {
 	n.calls[call] = true
 }
 
-func (n *callLog) wasCalled(call string) func() bool {
+func (n *callLog) wasCalledCondition(call string) func() bool {
 	return func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -77,10 +77,11 @@ func (v *vault) Delete(_ context.Context, name string) error {
 func newRecordingPlugin(n *callLog, c **extension.Context) extension.Extension {
 	return extension.Plugin("acme", extension.Extension{
 		API: func(host *extension.Context) []extension.Method { *c = host; return nil },
-		Reconcilers: []extension.Reconciler{{Name: "acme.widgets", ShardBy: extension.ShardNone, Run: func(_ context.Context, _ *extension.Run, key string) (string, error) {
-			n.recordCall("run " + key)
-			return extension.Done, nil
-		}}},
+		Reconcilers: []extension.Reconciler{{Name: "acme.widgets", ShardBy: extension.ShardNone,
+			Run: func(_ context.Context, _ *extension.Run, key string) (string, error) {
+				n.recordCall("run " + key)
+				return extension.Done, nil
+			}}},
 		Section: func(_ context.Context, _ *extension.Context, node extension.Node) (extension.Section, error) {
 			n.recordCall("section " + node.Name)
 			return extension.Section{}, nil
@@ -115,8 +116,10 @@ func TestPluginPorts(t *testing.T) {
 	}), t}
 	n1 := m.Join("n1")
 
-	t.Run("status handler receives reports", func(t *testing.T) { waitUntil(t, "the plugin receives n1's report", n.wasCalled("report n1")) })
-	t.Run("audit sink receives records", func(t *testing.T) { waitUntil(t, "the sink receives nodes/add", n.wasCalled("audit nodes/add")) })
+	t.Run("status handler receives reports", func(t *testing.T) { waitUntil(t, "the plugin receives n1's report", n.wasCalledCondition("report n1")) })
+	t.Run("audit sink receives records", func(t *testing.T) {
+		waitUntil(t, "the sink receives nodes/add", n.wasCalledCondition("audit nodes/add"))
+	})
 	t.Run("inventory returns the last report", func(t *testing.T) {
 		n1.Report(func(r *schema.Report) { r.Cause = "the newest" })
 		waitUntil(t, "the report is stored", func() bool {
@@ -129,9 +132,9 @@ func TestPluginPorts(t *testing.T) {
 	})
 	t.Run("secret stores", func(t *testing.T) { testSecretStores(t, m, c) })
 	t.Run("expired command triggers reconcilers", func(t *testing.T) {
-		waitUntil(t, "n1 is composed", n.wasCalled("section n1"))
+		waitUntil(t, "n1 is composed", n.wasCalledCondition("section n1"))
 		n.reset()
-		late := pruneCommand("n1", "acme.widgets:w7:x", time.Second)
+		late := newPruneCommand("n1", "acme.widgets:w7:x", time.Second)
 		if _, err := enqueueCommand(m, late); err != nil {
 			t.Fatal(err)
 		}
@@ -139,8 +142,8 @@ func TestPluginPorts(t *testing.T) {
 		if _, err := enqueueCommand(m, late); err != nil {
 			t.Fatal(err)
 		}
-		waitUntil(t, "the plugin's reconciler runs", n.wasCalled("run w7"))
-		waitUntil(t, "n1 is recomposed", n.wasCalled("section n1"))
+		waitUntil(t, "the plugin's reconciler runs", n.wasCalledCondition("run w7"))
+		waitUntil(t, "n1 is recomposed", n.wasCalledCondition("section n1"))
 	})
 	t.Run("join token is single-use", func(t *testing.T) { testJoinTokenIsSingleUse(t, m, c) })
 }
@@ -162,7 +165,8 @@ func testSecretStores(t *testing.T, m *mesh, c *extension.Context) {
 			t.Errorf("another extension could read the secret: %q", value)
 		}
 		var shown int
-		if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.kept_secrets s WHERE s::text LIKE '%hunter2%' OR s::text LIKE '%68756e74657232%'`).Scan(&shown); err != nil || shown != 0 {
+		if err := m.Pool.QueryRow(t.Context(),
+			`SELECT count(*) FROM mesh.kept_secrets s WHERE s::text LIKE '%hunter2%' OR s::text LIKE '%68756e74657232%'`).Scan(&shown); err != nil || shown != 0 {
 			t.Errorf("rows with the plaintext = %d, %v; want 0", shown, err)
 		}
 		change(func(tx pgx.Tx) error { return c.Secrets.Delete(t.Context(), tx, secret) })
@@ -191,7 +195,7 @@ func testJoinTokenIsSingleUse(t *testing.T, m *mesh, c *extension.Context) {
 		if !errors.Is(err, txErr) {
 			t.Fatal(err)
 		}
-		token, err := api.ParseJoinToken(strings.Fields(out.Command)[1]) // the token is echo's argument
+		token, err := api.ParseJoinToken(strings.Fields(out.Command)[1]) // the command is "echo TOKEN | mesh-host join ..."
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -205,7 +209,7 @@ func testJoinTokenIsSingleUse(t *testing.T, m *mesh, c *extension.Context) {
 	expectAPIError(m, api.NodeJoin, m.newJoinRequest(issue("n9", nil)).NodeJoinIn, api.CodeForbidden, "n9 is not an approved machine")
 }
 
-// Plugin authors rely on the order listed in docs/development/plugins.md.
+// Plugin authors rely on the order of the built-in extensions listed in docs/development/plugins.md.
 func TestBuiltInExtensionOrderMatchesDocs(t *testing.T) {
 	text, err := os.ReadFile("../docs/development/plugins.md")
 	if err != nil {
@@ -265,7 +269,8 @@ func TestBuiltInReconcilerIntervals(t *testing.T) {
 	sink := extension.AuditSink("x", "1", func(context.Context, []extension.AuditRecord) error { return nil })
 	m := &mesh{reconciletest.New(t, func(config *reconcile.Config) { config.Parts = []extension.Part{sink} }), t}
 	for kind, want := range map[string]time.Duration{
-		"audit-sinks": 5 * time.Second, "fleet.drift": 15 * time.Minute, "rollout": 30 * time.Second, "iam.reconcile": 5 * time.Minute, "inventory.hygiene": 5 * time.Minute,
+		"audit-sinks": 5 * time.Second, "fleet.drift": 15 * time.Minute, "rollout": 30 * time.Second,
+		"iam.reconcile": 5 * time.Minute, "inventory.hygiene": 5 * time.Minute,
 		"tenancy": 30 * time.Second, "quorum.batches": time.Minute, "audit.checkpoint": time.Hour,
 	} {
 		waitUntil(t, kind+" has run", func() bool {
@@ -322,8 +327,8 @@ func TestBatchPruneRequiresApproval(t *testing.T) {
 		_ = conn.Consume(ctx, bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error { delivered <- d.CorrelationID; return nil })
 	}()
 	defer func() { stop(); <-done }()
-	// A single command is delivered immediately, while the batch is held.
-	if _, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour)); err != nil {
+	// A single command is delivered immediately, while the batch waits for approval.
+	if _, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	<-delivered
@@ -357,7 +362,7 @@ func (a namedOperator) Post(ctx context.Context, path string, body []byte) ([]by
 func TestCancelledCommandIsNotDelivered(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
-	id, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
+	id, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -375,7 +380,7 @@ func TestCancelledCommandIsNotDelivered(t *testing.T) {
 		t.Errorf("state after a rolled-back cancellation = %s, want pending", state)
 	}
 	cancel(nil)
-	other, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
+	other, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}

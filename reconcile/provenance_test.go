@@ -39,12 +39,12 @@ func newSigningMesh(t *testing.T) *signingMesh {
 	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
 	n := &signingMesh{mesh: m, store: store, client: store.Client(t)}
 	m.addNode("n1")
-	n.issueKey()
+	n.issueBuilderSigningKey()
 	return n
 }
 
-// issueKey issues and returns a new signing key for the builder on n1.
-func (n *signingMesh) issueKey() ed25519.PrivateKey {
+// issueBuilderSigningKey issues and returns a new signing key for the builder on n1.
+func (n *signingMesh) issueBuilderSigningKey() ed25519.PrivateKey {
 	n.t.Helper()
 	private, _, err := pki.NewSealingKey()
 	if err == nil {
@@ -85,8 +85,9 @@ func (n *signingMesh) sign(key ed25519.PrivateKey, b provenance.Build) []byte {
 	return envelope
 }
 
-// attachAndRecord attaches an envelope to the result's manifest and records the result.
-func (n *signingMesh) attachAndRecord(r schema.Result, envelope []byte) schema.Result {
+// attachProvenanceAndRecordBuild attaches signed provenance to a build result's manifest in the registry, and
+// records the result.
+func (n *signingMesh) attachProvenanceAndRecordBuild(r schema.Result, envelope []byte) schema.Result {
 	n.t.Helper()
 	digest, err := n.client.Attach(n.t.Context(), registry.Subject{Repository: "modules/web", Digest: r.Digest, Size: 1}, registry.Attachment{
 		ArtifactType: provenance.MediaTypeStatement,
@@ -108,7 +109,7 @@ func (n *signingMesh) recordResult(r schema.Result) {
 
 func (n *signingMesh) traceProvenance(r schema.Result) api.ProvenanceCheck {
 	n.t.Helper()
-	chain := n.traceOne(r.Digest)
+	chain := n.traceSingleManifest(r.Digest)
 	if chain.Check == nil {
 		n.t.Fatalf("trace has no provenance check: %+v", chain)
 	}
@@ -139,10 +140,11 @@ func TestTraceVerifiesProvenance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r = n.attachAndRecord(r, n.sign(n.key, b))
+	r = n.attachProvenanceAndRecordBuild(r, n.sign(n.key, b))
 	check := n.traceProvenance(r)
 	n.expectState(check, api.ProvenanceVerified)
-	if check.Builder != "n1" || check.Build != r.ID || check.Commit != r.Commit || !check.Started.Equal(r.Started) || !check.Finished.Equal(r.Ended) || check.Digest != r.Provenance {
+	if check.Builder != "n1" || check.Build != r.ID || check.Commit != r.Commit || !check.Started.Equal(r.Started) ||
+		!check.Finished.Equal(r.Ended) || check.Digest != r.Provenance {
 		t.Errorf("check = %+v, want it to match result %+v", check, r)
 	}
 	if !strings.HasPrefix(check.Key, "-----BEGIN PUBLIC KEY-----") || !json.Valid([]byte(check.Envelope)) {
@@ -153,14 +155,15 @@ func TestTraceVerifiesProvenance(t *testing.T) {
 		t.Errorf("SBOMs = %+v, want one verified SBOM for program", out.SBOMs)
 	}
 
-	// After a key is replaced, its earlier signatures stay valid and carry a note.
+	// After a builder's signing key is replaced, earlier provenance still verifies, with a note about the
+	// withdrawn key.
 	old := n.key
-	n.issueKey()
+	n.issueBuilderSigningKey()
 	n.expectState(n.traceProvenance(r), api.ProvenanceVerified, "withdrawn later")
 	second, b := n.publishManifest("2")
-	n.expectState(n.traceProvenance(n.attachAndRecord(second, n.sign(old, b))), api.ProvenanceWithdrawn, "n1", "withdrawn")
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(second, n.sign(old, b))), api.ProvenanceWithdrawn, "n1", "withdrawn")
 	third, b := n.publishManifest("3")
-	third = n.attachAndRecord(third, n.sign(n.key, b))
+	third = n.attachProvenanceAndRecordBuild(third, n.sign(n.key, b))
 	n.expectState(n.traceProvenance(third), api.ProvenanceVerified)
 
 	// Deleting the node withdraws its builder's key.
@@ -173,7 +176,7 @@ func TestTraceVerifiesProvenance(t *testing.T) {
 	})
 	n.expectState(n.traceProvenance(third), api.ProvenanceVerified, "withdrawn later")
 	fourth, b := n.publishManifest("4")
-	n.expectState(n.traceProvenance(n.attachAndRecord(fourth, n.sign(n.key, b))), api.ProvenanceWithdrawn, "n1")
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(fourth, n.sign(n.key, b))), api.ProvenanceWithdrawn, "n1")
 }
 
 func TestTraceExplainsInvalidProvenance(t *testing.T) {
@@ -193,11 +196,11 @@ func TestTraceExplainsInvalidProvenance(t *testing.T) {
 	n.expectState(n.traceProvenance(r), api.ProvenanceMissing, "recorded")
 
 	r, b := next()
-	n.expectState(n.traceProvenance(n.attachAndRecord(r, n.sign(stranger, b))), api.ProvenanceUnknownKey, "sha256:")
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(r, n.sign(stranger, b))), api.ProvenanceUnknownKey, "sha256:")
 
 	r, b = next()
 	envelope := n.sign(n.key, b)
-	n.expectState(n.traceProvenance(n.attachAndRecord(r, []byte(strings.Replace(string(envelope), `"payload":"ey`, `"payload":"fy`, 1)))),
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(r, []byte(strings.Replace(string(envelope), `"payload":"ey`, `"payload":"fy`, 1)))),
 		api.ProvenanceAltered, "builder n1")
 
 	r, b = next()
@@ -205,34 +208,34 @@ func TestTraceExplainsInvalidProvenance(t *testing.T) {
 	at := strings.Index(string(envelope), `"sig":"`) + len(`"sig":"`)
 	altered := []byte(string(envelope))
 	altered[at] = 'A' + (altered[at]-'A'+1)%26
-	n.expectState(n.traceProvenance(n.attachAndRecord(r, altered)), api.ProvenanceAltered, "builder n1")
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(r, altered)), api.ProvenanceAltered, "builder n1")
 
 	r, _ = next()
-	n.expectState(n.traceProvenance(n.attachAndRecord(r, []byte("\xff not JSON"))), api.ProvenanceAltered)
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(r, []byte("\xff not JSON"))), api.ProvenanceAltered)
 
 	r, b = next()
 	b.Digest = reconciletest.Digest("another manifest")
-	n.expectState(n.traceProvenance(n.attachAndRecord(r, n.sign(n.key, b))), api.ProvenanceContradicts,
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(r, n.sign(n.key, b))), api.ProvenanceContradicts,
 		"does not list subject registry.mesh/modules/web@"+r.Digest)
 
 	r, b = next()
 	b.Source.Commit = hex40("another commit")
-	n.expectState(n.traceProvenance(n.attachAndRecord(r, n.sign(n.key, b))), api.ProvenanceContradicts, b.Source.Commit, r.Commit)
+	n.expectState(n.traceProvenance(n.attachProvenanceAndRecordBuild(r, n.sign(n.key, b))), api.ProvenanceContradicts, b.Source.Commit, r.Commit)
 
-	// Valid provenance of one manifest, recorded for another.
+	// Provenance that is validly signed but describes a different manifest must not verify.
 	first, b := next()
-	first = n.attachAndRecord(first, n.sign(n.key, b))
+	first = n.attachProvenanceAndRecordBuild(first, n.sign(n.key, b))
 	r, _ = next()
 	r.Provenance = first.Provenance
 	n.recordResult(r)
 	n.expectState(n.traceProvenance(r), api.ProvenanceContradicts, "attached to "+first.Digest)
 
-	// Provenance that was deleted from the registry.
+	// Provenance that was deleted from the registry must not verify.
 	r, b = next()
-	r = n.attachAndRecord(r, n.sign(n.key, b))
+	r = n.attachProvenanceAndRecordBuild(r, n.sign(n.key, b))
 	n.deleteManifest("modules/web", r.Provenance)
 	n.expectState(n.traceProvenance(r), api.ProvenanceMissing, "no longer in the registry")
-	// A digest that is not a provenance attachment.
+	// A recorded provenance digest that points to other content must not verify.
 	r, _ = next()
 	r.Provenance = r.Digest
 	n.recordResult(r)
@@ -251,7 +254,7 @@ func (n *signingMesh) deleteManifest(repository, digest string) {
 func TestTraceWithUnavailableRegistry(t *testing.T) {
 	n := newSigningMesh(t)
 	r, b := n.publishManifest("1")
-	r = n.attachAndRecord(r, n.sign(n.key, b))
+	r = n.attachProvenanceAndRecordBuild(r, n.sign(n.key, b))
 	n.Uses(inventory.Registry{URL: "https://127.0.0.1:1", CA: n.store.CA, Fingerprint: n.store.Fingerprint})
 	n.expectState(n.traceProvenance(r), api.ProvenanceUnreachable, "127.0.0.1:1")
 	n.Uses(inventory.Registry{URL: n.store.URL, CA: n.store.CA, Fingerprint: n.store.Fingerprint})

@@ -59,7 +59,7 @@ func (s *jsonSchema) typeName() string { return strings.TrimPrefix(s.Ref, "#/com
 // loadOpenAPI returns the methods by route and the schemas by Go type.
 func loadOpenAPI(t *testing.T) (map[string]operation, map[string]jsonSchema) {
 	t.Helper()
-	host, err := newUnconfiguredHost()
+	host, err := newUnconfiguredExtensionHost()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func newRegistryMesh(t *testing.T) *registryMesh {
 }
 
 // addLoopbackNode adds a node with its own loopback address.
-func (m *registryMesh) addLoopbackNode(name string) *machine {
+func (m *registryMesh) addLoopbackNode(name string) *fakeHost {
 	m.t.Helper()
 	n := m.addNode(name)
 	n.Keys.Address = "127.0.1." + name[1:]
@@ -98,7 +98,7 @@ func (m *registryMesh) publishArchive(client *registry.Client, module, version s
 }
 
 // startRegistry runs a registry server with the secrets in a node's declaration, until stop is called.
-func (m *registryMesh) startRegistry(n *machine, d schema.Declaration, dir string) (stop func()) {
+func (m *registryMesh) startRegistry(n *fakeHost, d schema.Declaration, dir string) (stop func()) {
 	m.t.Helper()
 	block, _ := pem.Decode(n.unsealFile(d, "registry/secret.token-key"))
 	public, err := x509.ParsePKIXPublicKey(block.Bytes)
@@ -127,14 +127,15 @@ func (m *registryMesh) startRegistry(n *machine, d schema.Declaration, dir strin
 	return stop
 }
 
-// deployRegistry issues, assigns and pushes the registry module, and reports it as applied.
-func (m *registryMesh) deployRegistry(n *machine) schema.Declaration {
+// deployRegistry issues credentials for the registry module, assigns and pushes it, and reports it as
+// applied.
+func (m *registryMesh) deployRegistry(n *fakeHost) schema.Declaration {
 	m.t.Helper()
 	if out := mustCall(m.mesh, api.RegistryIssue, api.NodeRef{Node: n.Name}); out.InUse || out.Name != "registry@"+n.Name {
 		m.t.Fatalf("issued registry = %+v, want it inactive and named after its node", out)
 	}
 	m.assign("registry", n.Name)
-	if pushed := m.push(n.Name); len(pushed.Blocked) > 0 {
+	if pushed := m.planAndPush(n.Name); len(pushed.Blocked) > 0 {
 		m.t.Fatalf("blocked = %+v, want none", pushed.Blocked)
 	}
 	d := n.nextDeclaration()
@@ -152,15 +153,15 @@ func (m *registryMesh) registryStatus(name string) api.Registry {
 	return all[at]
 }
 
-func (m *registryMesh) waitCopied(name string) api.Registry {
+func (m *registryMesh) waitForRegistryCopy(name string) api.Registry {
 	m.t.Helper()
 	waitUntil(m.t, "the copy finishes for "+name, func() bool { return m.registryStatus(name).Copy.State == api.CopyDone })
 	return m.registryStatus(name)
 }
 
-// hostClient returns the registry settings in a declaration and the client that a host would create from
+// hostRegistryClient returns the registry settings in a declaration and the client that a host would create from
 // them.
-func (m *registryMesh) hostClient(n *machine, d schema.Declaration) (schema.ArtifactStore, *registry.Client) {
+func (m *registryMesh) hostRegistryClient(n *fakeHost, d schema.Declaration) (schema.ArtifactStore, *registry.Client) {
 	m.t.Helper()
 	var store schema.ArtifactStore
 	if err := json.Unmarshal(d.Host.Config[schema.ConfigArtifactStore], &store); err != nil {
@@ -174,7 +175,7 @@ func (m *registryMesh) hostClient(n *machine, d schema.Declaration) (schema.Arti
 }
 
 // builderClient returns a registry client with the builder's credential from a declaration.
-func (m *registryMesh) builderClient(n *machine, d schema.Declaration) *registry.Client {
+func (m *registryMesh) builderClient(n *fakeHost, d schema.Declaration) *registry.Client {
 	m.t.Helper()
 	var c schema.Credential
 	if err := json.Unmarshal(n.unsealFile(d, "builder/credential.artifact-store"), &c); err != nil {
@@ -211,7 +212,7 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2")
 	m.assign("builder", "n2")
-	m.push("n2")
+	m.planAndPush("n2")
 	before := n2.nextDeclaration()
 	n2.reportApplied(before)
 	old := m.builderClient(n2, before)
@@ -220,10 +221,10 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 
 	// Deploying a second registry does not affect other nodes.
 	declared := m.deployRegistry(n1)
-	if plan := m.plan("n2"); len(plan.Changes) > 0 || len(plan.Blocked) > 0 {
+	if plan := m.planNode("n2"); len(plan.Changes) > 0 || len(plan.Blocked) > 0 {
 		t.Errorf("plan for n2 = %+v, want no changes from an inactive registry", plan)
 	}
-	// The target is not running yet. The move waits for it and survives a controller restart.
+	// The target registry is not running yet. The move to it waits for it and survives a controller restart.
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	waitUntil(t, "the move waits", func() bool { return m.registryStatus("registry@n1").Copy.State == api.CopyWaiting })
 	if why := m.registryStatus("registry@n1").Copy.Message; !strings.Contains(why, "registry@n1 is unavailable") {
@@ -233,7 +234,7 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 	m.startRegistry(n1, declared, t.TempDir())
 	m.Start()
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 || moved.Copy.Bytes == 0 {
+	if moved := m.waitForRegistryCopy("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 || moved.Copy.Bytes == 0 {
 		t.Fatalf("registry = %+v, want active with everything copied", moved)
 	}
 
@@ -242,15 +243,15 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 	shop := m.publishArchive(old, "shop", "1")
 	m.runFakeBuild("n2", shop)
 	m.assign("shop", "n2")
-	if plan := m.plan("n2"); !slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == "host.config.artifact-store" }) {
+	if plan := m.planNode("n2"); !slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == "host.config.artifact-store" }) {
 		t.Errorf("changes = %+v, want host.config.artifact-store", plan.Changes)
 	}
 	if users := m.registryStatus("foundation").Told; !slices.Contains(users, "n2") {
 		t.Errorf("users of the old registry = %v, want n2 among them", users)
 	}
-	m.push("n2")
-	after := n2.declarationAfter(before)
-	store, host := m.hostClient(n2, after)
+	m.planAndPush("n2")
+	after := n2.waitForDeclarationAfter(before)
+	store, host := m.hostRegistryClient(n2, after)
 	if want := "https://127.0.1.1:" + strconv.Itoa(m.port); store.URL != want {
 		t.Errorf("declared registry URL = %s, want %s", store.URL, want)
 	}
@@ -277,24 +278,25 @@ func TestRegistryFailsOverToCopy(t *testing.T) {
 	m.Hold(web)
 	stopActive := m.startRegistry(n1, m.deployRegistry(n1), t.TempDir())
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.waitCopied("registry@n1")
+	m.waitForRegistryCopy("registry@n1")
 	m.startRegistry(n3, m.deployRegistry(n3), t.TempDir())
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
-	if backup := m.waitCopied("registry@n3"); backup.InUse {
+	if backup := m.waitForRegistryCopy("registry@n3"); backup.InUse {
 		t.Fatal("a plain copy activated its target")
 	}
-	shop := m.publishArchive(m.adminClient("registry@n1"), "shop", "1") // after the backup
+	shop := m.publishArchive(m.adminClient("registry@n1"), "shop", "1") // published after the copy to the standby registry
 	m.Hold(shop)
 
 	stopActive()
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true, Lost: true})
-	restored := m.waitCopied("registry@n3")
-	if !restored.InUse || len(restored.Copy.Missing) == 0 || !slices.ContainsFunc(restored.Copy.Missing, func(s string) bool { return strings.Contains(s, "shop") }) ||
+	restored := m.waitForRegistryCopy("registry@n3")
+	if !restored.InUse || len(restored.Copy.Missing) == 0 ||
+		!slices.ContainsFunc(restored.Copy.Missing, func(s string) bool { return strings.Contains(s, "shop") }) ||
 		slices.ContainsFunc(restored.Copy.Missing, func(s string) bool { return strings.Contains(s, "web") }) {
 		t.Fatalf("copy = %+v, want the registry active with shop missing and web present", restored.Copy)
 	}
-	m.push("n2")
-	_, host := m.hostClient(n2, n2.nextDeclaration())
+	m.planAndPush("n2")
+	_, host := m.hostRegistryClient(n2, n2.nextDeclaration())
 	if err := host.Resolve(t.Context(), "modules/web", web.Digest); err != nil {
 		t.Error(err)
 	}
@@ -309,13 +311,14 @@ func TestRegistryFailsOverToCopy(t *testing.T) {
 	})
 }
 
-// This simulates a crash between the switch and the final copy.
+// This simulates a controller crash after the new registry became active but before the remaining content was
+// copied from the old one.
 func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1 := m.addLoopbackNode("n1")
 	m.startRegistry(n1, m.deployRegistry(n1), t.TempDir())
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.waitCopied("registry@n1")
+	m.waitForRegistryCopy("registry@n1")
 	late := m.publishArchive(m.first.Client(t), "late", "1")
 	m.Transact(func(tx pgx.Tx) error {
 		if _, err := tx.Exec(t.Context(), `UPDATE mesh.registry_copies SET state = 'copying'`); err != nil {
@@ -323,7 +326,7 @@ func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
 		}
 		return m.Host.Context().Work.Enqueue(t.Context(), tx, "registry.copy", "registry@n1", time.Time{})
 	})
-	if moved := m.waitCopied("registry@n1"); !moved.InUse {
+	if moved := m.waitForRegistryCopy("registry@n1"); !moved.InUse {
 		t.Errorf("registry = %+v, want it still active", moved)
 	}
 	if err := m.adminClient("registry@n1").Resolve(t.Context(), "modules/late", late.Digest); err != nil {
@@ -336,17 +339,17 @@ func TestBuildIsCopiedAfterTwoRegistryMoves(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")
 	m.assign("builder", "n2")
-	m.push("n2")
+	m.planAndPush("n2")
 	before := n2.nextDeclaration()
 	n2.reportApplied(before)
-	for _, n := range []*machine{n1, n3} {
+	for _, n := range []*fakeHost{n1, n3} {
 		m.startRegistry(n, m.deployRegistry(n), t.TempDir())
 		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: n.Name, Use: true})
-		m.waitCopied("registry@" + n.Name)
+		m.waitForRegistryCopy("registry@" + n.Name)
 	}
 	shop := m.publishArchive(m.builderClient(n2, before), "shop", "1")
 	m.runFakeBuild("n2", shop)
-	m.plan("n2")
+	m.planNode("n2")
 	if err := m.adminClient("registry@n3").Resolve(t.Context(), "modules/shop", shop.Digest); err != nil {
 		t.Error(err)
 	}
@@ -363,10 +366,10 @@ func TestRegistryMoveIsExclusiveAndCancellable(t *testing.T) {
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1"})
 	m.startRegistry(n1, declared, t.TempDir())
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1"})
-	if copied := m.waitCopied("registry@n1"); copied.InUse {
+	if copied := m.waitForRegistryCopy("registry@n1"); copied.InUse {
 		t.Error("a cancelled move switched registries")
 	}
-	// A move with Lost cancels the unfinished move.
+	// A registry move with Lost set (the active registry is gone) cancels any unfinished move.
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
 	if cancelled := m.registryStatus("registry@n3"); cancelled.InUse || cancelled.Copy != nil {
@@ -380,14 +383,14 @@ func TestReissueTrustsOldAndNewRegistryCertificates(t *testing.T) {
 	first, dir := m.deployRegistry(n1), t.TempDir()
 	stop := m.startRegistry(n1, first, dir)
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.waitCopied("registry@n1")
+	m.waitForRegistryCopy("registry@n1")
 	mustCall(m.mesh, api.RegistryIssue, api.NodeRef{Node: "n1"})
-	m.push("n1")
-	second := n1.declarationAfter(first)
+	m.planAndPush("n1")
+	second := n1.waitForDeclarationAfter(first)
 	if bytes.Equal(n1.unsealFile(first, "registry/secret.certificate"), n1.unsealFile(second, "registry/secret.certificate")) {
 		t.Fatal("reissuing did not change the certificate")
 	}
-	_, host := m.hostClient(n1, second)
+	_, host := m.hostRegistryClient(n1, second)
 	if _, err := host.Tags(t.Context(), "modules/none"); err != nil {
 		t.Errorf("connect with the old certificate: %v", err)
 	}

@@ -27,14 +27,14 @@ type faultyRegistry struct {
 	requests atomic.Int64              // requests since the fault was set
 }
 
-// addFaultyRegistry registers a proxy for store as a node's registry. An empty node replaces the installer's
-// registry.
+// addFaultyRegistry registers a fault-injecting proxy in front of a test registry as a node's registry. If
+// node is empty, the proxy replaces the installer's registry.
 func (m *registryMesh) addFaultyRegistry(node string, store *registrytest.Registry) *faultyRegistry {
 	m.t.Helper()
 	f, front := &faultyRegistry{Registry: store}, registrytest.NewFront(m.t, store)
 	reach := front.Reach()
 	front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
-		r.Header.Set("Authorization", "Bearer "+reach.Token) // the store does not accept the mesh's tokens
+		r.Header.Set("Authorization", "Bearer "+reach.Token) // the registry behind the proxy does not accept the mesh's tokens
 		if fault := f.fault.Load(); fault != nil {
 			(*fault)(int(f.requests.Add(1)), w, r, pass)
 			return
@@ -52,8 +52,8 @@ func (f *faultyRegistry) injectFault(s faultFunc) {
 
 func (f *faultyRegistry) clearFault() { f.fault.Store(nil) }
 
-// resetMove reactivates the initial registry and empties the other one.
-func (m *registryMesh) resetMove(other *faultyRegistry) {
+// resetToInitialRegistry reactivates the initial registry and empties the other one.
+func (m *registryMesh) resetToInitialRegistry(other *faultyRegistry) {
 	m.t.Helper()
 	other.clearFault()
 	m.Transact(func(tx pgx.Tx) error {
@@ -65,8 +65,9 @@ func (m *registryMesh) resetMove(other *faultyRegistry) {
 	other.Empty(m.t)
 }
 
-// waitStalled waits until a copy has failed and is due for a retry, and returns the target's status.
-func (m *registryMesh) waitStalled(name string) api.Registry {
+// waitForRegistryCopyFailure waits until a registry copy has failed and is due for a retry, and returns the
+// target's status.
+func (m *registryMesh) waitForRegistryCopyFailure(name string) api.Registry {
 	m.t.Helper()
 	waitUntil(m.t, "the copy to "+name+" waits", func() bool { return m.registryStatus(name).Copy.State == api.CopyWaiting })
 	return m.registryStatus(name)
@@ -122,15 +123,15 @@ func TestRegistryMoveRecoversFromFaults(t *testing.T) {
 		}
 	}
 	testFault := func(faulty *faultyRegistry, name string, fault faultFunc) {
-		m.resetMove(other)
+		m.resetToInitialRegistry(other)
 		faulty.injectFault(fault)
 		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if stalled := m.waitStalled("registry@n1"); stalled.InUse || !strings.Contains(stalled.Copy.Message, "the mesh still uses foundation") {
+		if stalled := m.waitForRegistryCopyFailure("registry@n1"); stalled.InUse || !strings.Contains(stalled.Copy.Message, "the mesh still uses foundation") {
 			t.Errorf("%s: copy = %+v, want the old registry still active", name, stalled.Copy)
 		}
 		faulty.clearFault()
 		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
+		if moved := m.waitForRegistryCopy("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
 			t.Errorf("%s: copy after recovery = %+v, want a complete move", name, moved.Copy)
 		}
 		m.expectPullable(name+", after recovery", other.Registry, web)
@@ -177,7 +178,8 @@ func TestRegistryMoveRecoversFromFaults(t *testing.T) {
 	}
 }
 
-// The controller is stopped at points spread across the move's requests.
+// The test repeats a registry move, restarting the controller after a different number of registry requests
+// each time.
 func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
@@ -185,12 +187,12 @@ func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 	other := m.addFaultyRegistry("n1", registrytest.Start(t))
 	other.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) { pass.ServeHTTP(w, r) })
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.waitCopied("registry@n1")
+	m.waitForRegistryCopy("registry@n1")
 	const kills = 8
-	all := int(other.requests.Load()) * 9 / 10 // the request count varies slightly with blob mounts
-	after := 0                                 // number of restarts after the switch
+	all := int(other.requests.Load()) * 9 / 10 // use 90%: cross-repository blob mounts make the request count vary
+	after := 0                                 // number of restarts after the target registry became active
 	for i := range kills {
-		m.resetMove(other)
+		m.resetToInitialRegistry(other)
 		stopAt, reached, ended := 1+i*(all-1)/(kills-1), make(chan struct{}), make(chan struct{})
 		other.injectFault(func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 			if n == stopAt {
@@ -213,7 +215,7 @@ func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 			m.expectPullable("restarted after the switch", other.Registry, web)
 		}
 		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
+		if moved := m.waitForRegistryCopy("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
 			t.Errorf("after a restart at request %d of %d: registry = %+v, want a complete move", stopAt, all, moved)
 		}
 		m.expectPullable("moved", other.Registry, web)
@@ -231,10 +233,10 @@ func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
 	for name, digest := range map[string]string{
 		"archive": web.Manifest.Artifacts["site"].Digest, "image": web.Manifest.Artifacts["server"].Digest, "manifest": web.Digest,
 	} {
-		m.resetMove(other)
+		m.resetToInitialRegistry(other)
 		m.first.Lose(t, digest)
 		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		stalled := m.waitStalled("registry@n1")
+		stalled := m.waitForRegistryCopyFailure("registry@n1")
 		if stalled.InUse {
 			t.Errorf("the mesh moved without the %s of web", name)
 		}
@@ -248,15 +250,15 @@ func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
 		}
 		m.publishAndRecord("web", "1")
 		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if moved := m.waitCopied("registry@n1"); !moved.InUse {
+		if moved := m.waitForRegistryCopy("registry@n1"); !moved.InUse {
 			t.Errorf("registry after the rebuild = %+v, want active", moved)
 		}
 		m.expectPullable("moved", other.Registry, web)
 	}
 }
 
-// A module is built during the move's last check of the target, and the old registry fails right after the
-// switch.
+// A module is built while a registry move verifies the target registry's content. The old registry then fails
+// right after the target becomes active.
 func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
@@ -273,7 +275,8 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 		}
 		pass.ServeHTTP(w, r)
 	})
-	// Pause at the last check, which is the only step that reads module blobs from the target.
+	// Pause the registry move while it verifies the target registry's content, the only step that reads
+	// module blobs from that registry.
 	checking, proceed := make(chan struct{}), make(chan struct{})
 	var last atomic.Bool
 	other.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -288,18 +291,19 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	<-checking
 	late := m.publishAndRecord("late", "1")
 	close(proceed)
-	stalled := m.waitStalled("registry@n1")
+	stalled := m.waitForRegistryCopyFailure("registry@n1")
 	if !stalled.InUse || !moved.Load() || !strings.Contains(stalled.Copy.Message, "the mesh uses registry@n1 now") ||
 		!strings.Contains(stalled.Copy.Message, "mesh registry move --to n1 --lost") {
 		t.Errorf("registry = %+v, want active and stalled on the final copy", stalled)
 	}
 	m.expectPullable("after the switch", other.Registry, web, late)
 
-	// The move can be retried, and Lost skips the final copy.
+	// The stalled registry move can be retried. With Lost set, it finishes without copying the remaining
+	// content from the failed registry.
 	expectAPIError(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "foundation", Use: true}, api.CodeConflict, "registry@n1", "--lost")
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
-	if ended := m.waitCopied("registry@n1"); !ended.InUse || len(ended.Copy.Missing) > 0 {
+	if ended := m.waitForRegistryCopy("registry@n1"); !ended.InUse || len(ended.Copy.Missing) > 0 {
 		t.Errorf("registry after skipping the final copy = %+v, want active and complete", ended)
 	}
 	if again := mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true}); !again.InUse || again.Copy.State != api.CopyDone {
@@ -307,8 +311,8 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	}
 }
 
-// The mesh fails over to a third registry during a move. That move must not resume when its registries
-// recover.
+// The mesh fails over to a third registry during a move from the first to the second. The interrupted move
+// must not resume when its registries recover.
 func TestUnfinishedMoveDoesNotUndoLaterMove(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
@@ -316,7 +320,7 @@ func TestUnfinishedMoveDoesNotUndoLaterMove(t *testing.T) {
 	first, other := m.addFaultyRegistry("", m.first), m.addFaultyRegistry("n1", registrytest.Start(t))
 	m.addFaultyRegistry("n3", registrytest.Start(t))
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
-	m.waitCopied("registry@n3")
+	m.waitForRegistryCopy("registry@n3")
 	first.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		if m.registryStatus("registry@n1").InUse {
 			w.WriteHeader(http.StatusBadGateway)
@@ -325,11 +329,11 @@ func TestUnfinishedMoveDoesNotUndoLaterMove(t *testing.T) {
 		pass.ServeHTTP(w, r)
 	})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	if stalled := m.waitStalled("registry@n1"); !stalled.InUse {
+	if stalled := m.waitForRegistryCopyFailure("registry@n1"); !stalled.InUse {
 		t.Fatalf("registry = %+v, want active", stalled)
 	}
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true, Lost: true})
-	m.waitCopied("registry@n3")
+	m.waitForRegistryCopy("registry@n3")
 	first.clearFault()
 	other.clearFault()
 	m.retryCopy("registry@n1")
@@ -362,16 +366,16 @@ func TestRegistryCopyFollowsActiveRegistry(t *testing.T) {
 		w.WriteHeader(http.StatusBadGateway)
 	})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
-	m.waitStalled("registry@n3")
+	m.waitForRegistryCopyFailure("registry@n3")
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.waitCopied("registry@n1")
+	m.waitForRegistryCopy("registry@n1")
 	shop, err := reconciletest.Publish(t.Context(), other.Client(t), "shop", "1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	backup.clearFault()
 	m.retryCopy("registry@n3")
-	if target := m.waitCopied("registry@n3"); target.Copy.From != "registry@n1" || target.InUse {
+	if target := m.waitForRegistryCopy("registry@n3"); target.Copy.From != "registry@n1" || target.InUse {
 		t.Errorf("copy source = %s, want registry@n1 and an inactive target: %+v", target.Copy.From, target)
 	}
 	m.expectPullable("the backup", backup.Registry, shop)
@@ -409,7 +413,7 @@ func TestRetentionDuringMovePreservesNeededContent(t *testing.T) {
 		t.Errorf("resolve unneeded manifest = %v, want not found", err)
 	}
 	close(proceed)
-	if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
+	if moved := m.waitForRegistryCopy("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
 		t.Errorf("registry = %+v, want active and complete", moved)
 	}
 	m.expectPullable("old registry", m.first, web)

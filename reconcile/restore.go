@@ -40,8 +40,8 @@ type ResumeInput struct {
 // because the registry contains nothing else yet. Resume is idempotent.
 func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 	err = withPool(ctx, in.Config.Database, func(ctx context.Context, pool *store.Pool) error {
-		return transactOffline(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
-			out, err = in.resumeInTx(ctx, c, tx)
+		return migrateAndTransactWithoutBroker(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
+			out, err = in.activateRestoredMesh(ctx, c, tx)
 			return err
 		})
 	})
@@ -51,7 +51,7 @@ func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 	return out, nil
 }
 
-func (in ResumeInput) resumeInTx(ctx context.Context, c *extension.Context, tx pgx.Tx) (AdoptOutput, error) {
+func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Context, tx pgx.Tx) (AdoptOutput, error) {
 	pushed, err := delivery.LastPushed(ctx, tx, in.Backup.Node)
 	if err != nil {
 		return AdoptOutput{}, err
@@ -65,7 +65,7 @@ func (in ResumeInput) resumeInTx(ctx context.Context, c *extension.Context, tx p
 	if err := in.recordNewMachine(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
-	out, err := in.declareControlPlane(ctx, tx)
+	out, err := in.recordControlPlaneDeclaration(ctx, tx)
 	if err != nil {
 		return out, err
 	}
@@ -92,7 +92,7 @@ func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
 	for _, release := range in.Backup.Releases {
 		backedUp = append(backedUp, release.Digest)
 	}
-	host, err := newUnconfiguredHost()
+	host, err := newUnconfiguredExtensionHost()
 	if err != nil {
 		return err
 	}
@@ -133,9 +133,9 @@ func (in ResumeInput) recordNewMachine(ctx context.Context, tx pgx.Tx) error {
 	return buildsExt.Readdress(ctx, tx, node)
 }
 
-// declareControlPlane signs and records a declaration limited to the foundation and the modules contained in
+// recordControlPlaneDeclaration signs and records a declaration limited to the foundation and the modules contained in
 // the backup.
-func (in ResumeInput) declareControlPlane(ctx context.Context, tx pgx.Tx) (AdoptOutput, error) {
+func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.Tx) (AdoptOutput, error) {
 	var out AdoptOutput
 	node := in.Backup.Node
 	if _, err := delivery.Compose(ctx, tx, in.Config.newSecretStore(), extension.Section{}, node); err != nil {

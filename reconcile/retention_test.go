@@ -9,7 +9,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 )
 
-// A build could otherwise reuse registry content that is being deleted.
+// A build request must wait while retention deletes from the registry, or the build could reuse content that
+// is being deleted.
 func TestBuildRequestWaitsForDeletionBatch(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
@@ -25,7 +26,8 @@ func TestBuildRequestWaitsForDeletionBatch(t *testing.T) {
 		waitUntil(t, "the request waits", func() bool {
 			var waits bool
 			err := m.Pool.QueryRow(t.Context(), `
-SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`).Scan(&waits)
+SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
+  AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`).Scan(&waits)
 			return err == nil && waits
 		})
 		found, err := builds.ModulesBeingBuilt(t.Context(), tx, m.Host.Context().Clock.Now())

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/iam"
 )
 
-// Every method is called with each built-in role. A role without the method's action must get a permission
-// error, and any other role must reach the handler.
+// Every API method is called with each built-in role. A role without the method's IAM action must get a
+// permission error, and any other role must reach the handler.
 func TestBuiltInRolePermissions(t *testing.T) {
 	m := newMesh(t)
 	table, err := os.ReadFile("methods.txt")
@@ -50,7 +50,9 @@ func TestBuiltInRolePermissions(t *testing.T) {
 		t.Errorf("only %d calls were tried", tried)
 	}
 	// The builder role must not push, access secrets or change assignments.
-	for _, call := range []string{"delivery/push", "delivery/rollback", "rollouts/start", "secrets/list", "secrets/give", "assignments/add", "assignments/remove", "resources/exec"} {
+	for _, call := range []string{
+		"delivery/push", "delivery/rollback", "rollouts/start", "secrets/list", "secrets/give", "assignments/add", "assignments/remove", "resources/exec",
+	} {
 		_, err := m.Host.Invoke(t.Context(), extension.Caller{Name: "builder"}, call, []byte(`{}`))
 		var refusal *api.Error
 		if !errors.As(err, &refusal) || refusal.Code != api.CodeForbidden {

@@ -43,7 +43,7 @@ func TestRollbackRestoresManifestsAndSettings(t *testing.T) {
 	}
 	assign("green")
 	give("old")
-	m.push("n1")
+	m.planAndPush("n1")
 	first := n.nextDeclaration()
 	n.reportApplied(first)
 	expectAPIError(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"}, api.CodeNotFound, "no earlier applied configuration", "mesh node history n1")
@@ -52,19 +52,20 @@ func TestRollbackRestoresManifestsAndSettings(t *testing.T) {
 	assign("blue")
 	m.assign("site", "n1")
 	give("new")
-	m.push("n1")
-	second := n.declarationAfter(first)
+	m.planAndPush("n1")
+	second := n.waitForDeclarationAfter(first)
 	n.reportApplied(second)
 
 	plan := mustCall(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"})
-	if plan.To != 1 || plan.PushedBy != "anna" || !slices.ContainsFunc(plan.Plan.Changes, func(c api.Change) bool { return c.Resource == "site/run" && c.Action == "remove" }) {
+	if plan.To != 1 || plan.PushedBy != "anna" ||
+		!slices.ContainsFunc(plan.Plan.Changes, func(c api.Change) bool { return c.Resource == "site/run" && c.Action == "remove" }) {
 		t.Errorf("plan = %+v, want a rollback to generation 1 that removes site/run", plan)
 	}
-	if now := m.plan("n1"); len(now.Changes) != 0 {
+	if now := m.planNode("n1"); len(now.Changes) != 0 {
 		t.Fatalf("planning a rollback changed the node: %+v", now)
 	}
 	pushed := mustCall(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: plan.Plan.Hash}).Nodes[0]
-	third := n.declarationAfter(second)
+	third := n.waitForDeclarationAfter(second)
 	n.reportApplied(third)
 	if pushed.Generation != 3 || third.Generation != 3 || third.Modules["web"] != one || len(third.Modules) != 1 {
 		t.Errorf("push = %+v, modules = %v; want generation 3 with only web version 1", pushed, third.Modules)
@@ -84,7 +85,7 @@ func TestRollbackRestoresManifestsAndSettings(t *testing.T) {
 	if on := m.nodeModule("n1", "web"); on.Pin == nil || *on.Pin != pin {
 		t.Errorf("pin %+v, want %+v", on.Pin, pin)
 	}
-	if output := formatFacts(mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})); !strings.Contains(output, "rolled back from "+two[7:19]) {
+	if output := formatWhyOutput(mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})); !strings.Contains(output, "rolled back from "+two[7:19]) {
 		t.Errorf("why does not mention the rollback:\n%s", output)
 	}
 	m.recordBuilds(configurableManifest("3"))
@@ -108,8 +109,8 @@ func TestRollbackRequiresMatchingPlanHash(t *testing.T) {
 	for _, version := range []string{"1", "2"} {
 		m.recordBuilds(newManifest("web", version, withCurrentRecipe))
 		m.assign("web", "n1")
-		m.push("n1")
-		last = n.declarationAfter(last)
+		m.planAndPush("n1")
+		last = n.waitForDeclarationAfter(last)
 		n.reportApplied(last)
 	}
 	plan := mustCall(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"})
@@ -118,7 +119,7 @@ func TestRollbackRequiresMatchingPlanHash(t *testing.T) {
 	m.assign("site", "n1")
 	expectAPIError(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: last.Hash}, api.CodeConflict,
 		"changed after the plan was shown", "mesh rollback n1 --to 1")
-	m.plan("n1") // waits until site is composed
+	m.planNode("n1") // waits until n1's declaration includes the module "site"
 	if on := m.nodeModule("n1", "site"); on.Pin != nil {
 		t.Errorf("a refused rollback has changed the assignments: %+v", on)
 	}
@@ -137,12 +138,12 @@ func TestRollbackReportsMissingSecretOrManifest(t *testing.T) {
 	m.recordBuilds(configurableManifest("1"))
 	m.assign("web", "n1")
 	mustCall(m, api.SecretGive, api.SecretGiveIn{Module: "web", Name: "licence", Node: "n1", Value: []byte("x")})
-	m.push("n1")
+	m.planAndPush("n1")
 	first := n.nextDeclaration()
 	n.reportApplied(first)
-	m.recordBuilds(newManifest("web", "2", withCurrentRecipe)) // needs no licence any more
-	m.push("n1")
-	n.reportApplied(n.declarationAfter(first))
+	m.recordBuilds(newManifest("web", "2", withCurrentRecipe)) // version 2 does not declare the "licence" secret
+	m.planAndPush("n1")
+	n.reportApplied(n.waitForDeclarationAfter(first))
 	exec := func(sql string, args ...any) {
 		if _, err := m.Pool.Exec(t.Context(), sql, args...); err != nil {
 			t.Fatal(err)
@@ -176,7 +177,7 @@ func TestRapidPushesConvergeOnNewest(t *testing.T) {
 		if version == 0 {
 			m.assign("web", "n1")
 		}
-		m.push("n1")
+		m.planAndPush("n1")
 		digests = append(digests, manifestDigest("web", fmt.Sprint(version)))
 	}
 	waitUntil(t, "generation 5 is applied", func() bool { return m.Node("n1").Applied == 5 })

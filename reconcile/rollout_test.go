@@ -10,13 +10,13 @@ import (
 )
 
 // startRollout starts a rollout to all nodes that are behind and returns its ID.
-func (m *mesh) startRollout(wave string, soak int) string {
+func (m *mesh) startRollout(waveSize string, soak int) string {
 	m.t.Helper()
 	plans := map[string]string{}
 	for _, plan := range mustCall(m, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes {
 		plans[plan.Node] = plan.Hash
 	}
-	return mustCall(m, api.RolloutStart, api.RolloutStartIn{Plans: plans, Wave: wave, Soak: soak}).ID
+	return mustCall(m, api.RolloutStart, api.RolloutStartIn{Plans: plans, Wave: waveSize, Soak: soak}).ID
 }
 
 func (m *mesh) getRollout(id string) api.Rollout {
@@ -36,11 +36,12 @@ func (m *mesh) waitForRolloutState(id, state string) api.Rollout {
 	return m.getRollout(id)
 }
 
-// A node receives no declaration, and so no host upgrade either, before its wave.
+// A rollout must not push to a node before that node's wave starts. This also delays host upgrades, which
+// arrive in declarations.
 func TestRolloutWaitsForPreviousWave(t *testing.T) {
 	m := newMesh(t)
 	m.recordBuilds(newManifest("web", "1", nil))
-	var nodes []*machine
+	var nodes []*fakeHost
 	for _, name := range []string{"n1", "n2", "n3"} {
 		n := m.addNode(name, "container-runtime")
 		n.consumeDeclarations()
@@ -72,7 +73,7 @@ func TestRolloutPausesOnFailureAndResumes(t *testing.T) {
 	m := newMesh(t)
 	m.recordBuilds(newManifest("web", "1", nil))
 	n1, n2 := m.addNode("n1", "container-runtime"), m.addNode("n2", "container-runtime")
-	for _, n := range []*machine{n1, n2} {
+	for _, n := range []*fakeHost{n1, n2} {
 		n.consumeDeclarations()
 		m.assign("web", n.Name)
 	}
@@ -110,7 +111,8 @@ func TestRolloutPausesOnStalePlan(t *testing.T) {
 func TestUpgradeCommandKindIsRegistered(t *testing.T) {
 	m := newMesh(t)
 	kind, known := m.Host.Context().Registry.CommandKind("daemon.upgrade")
-	if !known || kind.Lane != command.LaneControl || !kind.RetrySafe || !kind.SelfTerminating || kind.Timeout != 15*time.Minute || len(kind.Roles) != 1 || kind.Roles[0] != "node" {
+	if !known || kind.Lane != command.LaneControl || !kind.RetrySafe || !kind.SelfTerminating ||
+		kind.Timeout != 15*time.Minute || len(kind.Roles) != 1 || kind.Roles[0] != "node" {
 		t.Errorf("daemon.upgrade = %+v, want a retry-safe, self-terminating 15m control command for nodes", kind)
 	}
 }

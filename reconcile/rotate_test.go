@@ -14,19 +14,19 @@ import (
 func (m *mesh) expectSecretReplaced(node, resource string) {
 	m.t.Helper()
 	want := []api.Change{{Resource: resource, Type: schema.TypeFile, Action: "update", Detail: "secret replaced"}}
-	if changes := m.plan(node).Changes; !slices.Equal(changes, want) {
+	if changes := m.planNode(node).Changes; !slices.Equal(changes, want) {
 		m.t.Errorf("the plan of %s shows %+v, want %+v", node, changes, want)
 	}
 }
 
 func TestRotateGeneratedSecret(t *testing.T) {
-	m, n, before := newMeshWithLicence(t)
+	m, n, before := newMeshWithLicenceSecret(t)
 	if out := mustCall(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "salt", Node: "n1"}); !slices.Equal(out.Nodes, []string{"n1"}) {
 		t.Errorf("affected nodes = %v, want [n1]", out.Nodes)
 	}
 	m.expectSecretReplaced("n1", "shop/secret.salt")
-	m.push("n1")
-	after := n.declarationAfter(before)
+	m.planAndPush("n1")
+	after := n.waitForDeclarationAfter(before)
 	if bytes.Equal(n.unsealFile(after, "shop/secret.salt"), n.unsealFile(before, "shop/secret.salt")) ||
 		string(n.unsealFile(after, "shop/secret.licence")) != licence {
 		t.Error("rotation must change salt and leave licence unchanged")
@@ -56,8 +56,8 @@ func TestRotateCredentialUpdatesConsumerAndProvider(t *testing.T) {
 		}
 		return c
 	}
-	m.push("n2")
-	m.push("n1")
+	m.planAndPush("n2")
+	m.planAndPush("n1")
 	before, provided := n.nextDeclaration(), db.nextDeclaration()
 	n.reportApplied(before)
 	db.reportApplied(provided)
@@ -67,9 +67,9 @@ func TestRotateCredentialUpdatesConsumerAndProvider(t *testing.T) {
 	}
 	m.expectSecretReplaced("n1", "postgres/grant.postgresql.shop.n2")
 	m.expectSecretReplaced("n2", "shop/credential.postgresql")
-	m.push("n2")
-	m.push("n1")
-	after, granting := n.declarationAfter(before), db.declarationAfter(provided)
+	m.planAndPush("n2")
+	m.planAndPush("n1")
+	after, granting := n.waitForDeclarationAfter(before), db.waitForDeclarationAfter(provided)
 	fresh := credential(after, "shop")
 	if old := credential(before, "shop"); fresh.Password == old.Password || fresh.User != old.User {
 		t.Error("rotation must change the password and keep the user")

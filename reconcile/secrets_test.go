@@ -45,7 +45,7 @@ func consumerManifest(module string) schema.Manifest {
 }
 
 // rejoin replaces the node's keys, as if a new machine had taken its place.
-func (n *machine) rejoin() {
+func (n *fakeHost) rejoin() {
 	n.m.t.Helper()
 	fresh := n.m.Machine(n.Name)
 	n.Sealing, n.Keys = fresh.Sealing, fresh.Keys
@@ -81,7 +81,7 @@ func TestOwnSecretIsGeneratedPerNode(t *testing.T) {
 		n := m.addNode(name)
 		n.consumeDeclarations()
 		m.assign("db", name)
-		m.push(name)
+		m.planAndPush(name)
 		declaration := n.nextDeclaration()
 		value := n.unsealFile(declaration, "db/secret.superuser")
 		if len(value) != 43 || findResource(t, declaration, "db/secret.superuser").Path != "/etc/db/superuser" {
@@ -101,14 +101,14 @@ func TestOwnSecretIsStable(t *testing.T) {
 	n.consumeDeclarations()
 	m.recordBuilds(newManifest("db", "1", withSecret("superuser", false)))
 	m.assign("db", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	declaration := n.nextDeclaration()
 	value := n.unsealFile(declaration, "db/secret.superuser")
 	expectUnchanged := func(after string) {
 		t.Helper()
 		n.reportApplied(declaration)
-		m.push("n1")
-		if declaration = n.declarationAfter(declaration); !bytes.Equal(n.unsealFile(declaration, "db/secret.superuser"), value) {
+		m.planAndPush("n1")
+		if declaration = n.waitForDeclarationAfter(declaration); !bytes.Equal(n.unsealFile(declaration, "db/secret.superuser"), value) {
 			t.Errorf("secret changed after %s", after)
 		}
 	}
@@ -122,8 +122,8 @@ func TestOwnSecretIsStable(t *testing.T) {
 	m.recordBuilds(newManifest("db", "3", withSecret("superuser", false)))
 	expectUnchanged("a restart of the controller")
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "db", Node: "n1"})
-	m.push("n1")
-	n.reportApplied(n.declarationAfter(declaration))
+	m.planAndPush("n1")
+	n.reportApplied(n.waitForDeclarationAfter(declaration))
 	m.assign("db", "n1")
 	expectUnchanged("unassigning and reassigning the module")
 }
@@ -136,7 +136,7 @@ func TestOwnSecretsAreNotShared(t *testing.T) {
 	for _, module := range []string{"postgres", "shop", "alone"} {
 		m.assign(module, "n1")
 	}
-	m.push("n1")
+	m.planAndPush("n1")
 	declaration := n.nextDeclaration()
 	var credential schema.Credential
 	if err := json.Unmarshal(n.unsealFile(declaration, "shop/credential.postgresql"), &credential); err != nil {
@@ -154,7 +154,7 @@ func TestControllerCannotUnsealOwnSecret(t *testing.T) {
 	n.consumeDeclarations()
 	m.recordBuilds(newManifest("db", "1", withSecret("superuser", false)))
 	m.assign("db", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	declaration := n.nextDeclaration()
 	sealed := *findResource(t, declaration, "db/secret.superuser").Sealed
 	if len(n.unsealFile(declaration, "db/secret.superuser")) == 0 {
@@ -192,7 +192,7 @@ func TestSecretListShowsOriginButNoValue(t *testing.T) {
 	expectAPIError(m, api.SecretGive, api.SecretGiveIn{Module: "shop", Name: "salt", Node: "n1", Value: []byte("x")}, api.CodeConflict, "salt")
 	expectAPIError(m, api.SecretGive, api.SecretGiveIn{Module: "shop", Name: "other", Node: "n1", Value: []byte("x")}, api.CodeNotFound, "other")
 	mustCall(m, api.SecretGive, api.SecretGiveIn{Module: "shop", Name: "licence", Node: "n1", Value: []byte("canary-value")})
-	m.plan("n1")
+	m.planNode("n1")
 	out := mustCall(m, api.SecretList, api.None{})
 	origins := map[string]string{}
 	for _, secret := range out.Secrets {
@@ -213,7 +213,7 @@ func TestBuilderIsBlockedUntilIssued(t *testing.T) {
 	m.recordBuilds(newManifest("builder", "1", withSecret("broker", true)), newManifest("web", "1", nil))
 	m.assign("builder", "n1")
 	m.assign("web", "n1")
-	pushed := m.push("n1")
+	pushed := m.planAndPush("n1")
 	if len(pushed.Blocked) != 1 || pushed.Blocked[0].Reason != "SecretNotGiven" || !strings.Contains(pushed.Blocked[0].Message, `"broker"`) ||
 		pushed.Blocked[0].Remedy != "mesh builder issue --node n1" {
 		t.Fatalf("blocked = %+v, want SecretNotGiven for the broker secret", pushed.Blocked)
@@ -245,7 +245,7 @@ func TestBuilderIssueSealsScopedAccount(t *testing.T) {
 	if info.Configure != want.Configure || info.Read != want.Read || info.Write != want.Write || len(info.Topics) != len(want.Topics) {
 		t.Errorf("account %+v, want %+v", info, want)
 	}
-	m.push("n1")
+	m.planAndPush("n1")
 	d := n.nextDeclaration()
 	var credential, store schema.Credential
 	for id, into := range map[string]*schema.Credential{"builder/secret.broker": &credential, "builder/credential.artifact-store": &store} {
@@ -286,7 +286,7 @@ func TestCredentialIsPerConsumer(t *testing.T) {
 	m.assign("postgres", "n1")
 	m.assign("shop", "n2")
 	m.assign("blog", "n2")
-	m.push("n2")
+	m.planAndPush("n2")
 	declaration := n.nextDeclaration()
 	credentials := map[string]schema.Credential{}
 	for _, module := range []string{"shop", "blog"} {
@@ -303,7 +303,7 @@ func TestCredentialIsPerConsumer(t *testing.T) {
 	if credentials["shop"].Password == credentials["blog"].Password || credentials["shop"].User == credentials["blog"].User {
 		t.Error("two consumers share a credential")
 	}
-	m.push("n1")
+	m.planAndPush("n1")
 	provider := db.nextDeclaration()
 	for module, c := range credentials {
 		id := "postgres/grant.postgresql." + module + ".n2"
@@ -320,20 +320,20 @@ func TestCredentialIsPerConsumer(t *testing.T) {
 	}
 	db.reportApplied(provider)
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "blog", Node: "n2"})
-	m.push("n2")
+	m.planAndPush("n2")
 	after := n.nextDeclaration()
 	if hasResource(after, "blog/credential.postgresql") ||
 		!bytes.Equal(n.unsealFile(after, "shop/credential.postgresql"), n.unsealFile(declaration, "shop/credential.postgresql")) {
 		t.Error("unassigning blog must remove its credential and keep shop's")
 	}
-	withdrawn := slices.ContainsFunc(m.plan("n1").Changes, func(c api.Change) bool {
+	withdrawn := slices.ContainsFunc(m.planNode("n1").Changes, func(c api.Change) bool {
 		return c.Resource == "postgres/grant.postgresql.blog.n2" && c.Action == "remove"
 	})
 	if !withdrawn {
 		t.Error("the provider's plan does not remove blog's grant")
 	}
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n2"})
-	m.plan("n2")
+	m.planNode("n2")
 	if left := slices.DeleteFunc(mustCall(m, api.SecretList, api.None{}).Secrets, func(s api.SecretInfo) bool { return s.Node != "n2" }); len(left) > 0 {
 		t.Errorf("secrets on n2 after unassigning all consumers = %+v, want none", left)
 	}
@@ -347,16 +347,16 @@ func TestForgetNodeRemovesItsGrants(t *testing.T) {
 	m.recordBuilds(provider, consumerManifest("shop"))
 	m.assign("postgres", "n1")
 	m.assign("shop", "n2")
-	m.push("n2")
-	m.push("n1")
+	m.planAndPush("n2")
+	m.planAndPush("n1")
 	declaration := db.nextDeclaration()
 	db.reportApplied(declaration)
 	if !hasResource(declaration, "postgres/grant.postgresql.shop.n2") {
 		t.Fatal("the provider has no grant for shop")
 	}
 	mustCall(m, api.NodeForget, api.NodeRef{Node: "n2"})
-	m.push("n1")
-	if hasResource(db.declarationAfter(declaration), "postgres/grant.postgresql.shop.n2") {
+	m.planAndPush("n1")
+	if hasResource(db.waitForDeclarationAfter(declaration), "postgres/grant.postgresql.shop.n2") {
 		t.Error("the provider still has the forgotten node's grant")
 	}
 }

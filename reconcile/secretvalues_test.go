@@ -22,7 +22,7 @@ func TestDatabaseURLReachesTheEnvironmentSealed(t *testing.T) {
 		web.Resources[0].Env = map[string]string{"DATABASE_URL": "${provision.postgresql.url}", "LITERAL": "$${HOME}"}
 	}))
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	d := n.nextDeclaration()
 	text, err := pki.Open(n.Sealing, findResource(t, d, "web/run").Secrets["provision.postgresql"])
 	var credential schema.Credential
@@ -38,13 +38,14 @@ func TestDatabaseURLReachesTheEnvironmentSealed(t *testing.T) {
 
 	mustCall(m, api.SecretRotate, api.SecretRotateIn{Module: "web", Name: "postgresql", Node: "n1"})
 	want := api.Change{Resource: "web/run", Type: "container", Action: "recreate", Detail: "provision.postgresql changed", Interrupts: true}
-	if got := m.plan("n1").Changes; !slices.Contains(got, want) {
+	if got := m.planNode("n1").Changes; !slices.Contains(got, want) {
 		t.Errorf("changes after rotation = %+v, want %+v", got, want)
 	}
 
-	// A rollback creates the withdrawn credential twice, for its plan and for its push.
+	// Unassigning web deletes its credential. A rollback then generates a new one twice: once for the plan
+	// and once for the push.
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "web", Node: "n1"})
-	m.push("n1")
+	m.planAndPush("n1")
 	back := api.RollbackIn{Node: "n1", To: d.Generation}
 	back.Hash = mustCall(m, api.DeliveryRollbackPlan, back).Plan.Hash
 	mustCall(m, api.DeliveryRollback, back)

@@ -12,9 +12,9 @@ import (
 
 const licence = "line one\nline two\n\x00canary-licence\n"
 
-// newMeshWithLicence returns a mesh whose node n1 runs web, and shop with an operator-supplied licence
-// secret.
-func newMeshWithLicence(t *testing.T) (m *mesh, n *machine, declaration schema.Declaration) {
+// newMeshWithLicenceSecret returns a mesh whose node n1 runs the modules web and shop. shop has a given
+// secret named "licence".
+func newMeshWithLicenceSecret(t *testing.T) (m *mesh, n *fakeHost, declaration schema.Declaration) {
 	t.Helper()
 	m = newMesh(t)
 	n = m.addNode("n1")
@@ -25,14 +25,14 @@ func newMeshWithLicence(t *testing.T) (m *mesh, n *machine, declaration schema.D
 	)
 	m.assign("shop", "n1")
 	m.assign("web", "n1")
-	m.giveLicence()
-	m.push("n1")
+	m.setLicenceSecret()
+	m.planAndPush("n1")
 	declaration = n.nextDeclaration()
 	n.reportApplied(declaration)
 	return m, n, declaration
 }
 
-func (m *mesh) giveLicence() {
+func (m *mesh) setLicenceSecret() {
 	m.t.Helper()
 	mustCall(m, api.SecretGive, api.SecretGiveIn{Module: "shop", Name: "licence", Node: "n1", Value: []byte(licence)})
 }
@@ -48,28 +48,28 @@ func (m *mesh) secretInfo(name string) api.SecretInfo {
 }
 
 func TestGivenSecretSurvivesPushes(t *testing.T) {
-	m, n, declaration := newMeshWithLicence(t)
+	m, n, declaration := newMeshWithLicenceSecret(t)
 	for _, version := range []string{"2", "3"} {
 		if value := n.unsealFile(declaration, "shop/secret.licence"); string(value) != licence {
 			t.Errorf("licence in generation %d = %q, want the supplied value", declaration.Generation, value)
 		}
 		m.recordBuilds(newManifest("shop", version, withSecret("licence", true)))
-		m.push("n1")
-		declaration = n.declarationAfter(declaration)
+		m.planAndPush("n1")
+		declaration = n.waitForDeclarationAfter(declaration)
 		n.reportApplied(declaration)
 	}
 	m.expectNotInDatabase([]byte("canary-licence"))
 }
 
 func TestGivenSecretIsNotRegeneratedAfterRejoin(t *testing.T) {
-	m, n, declaration := newMeshWithLicence(t)
+	m, n, declaration := newMeshWithLicenceSecret(t)
 	given := m.secretInfo("licence")
 	n.rejoin()
-	pushed := m.push("n1")
+	pushed := m.planAndPush("n1")
 	if len(pushed.Blocked) != 1 || pushed.Blocked[0].Module != "shop" || pushed.Blocked[0].Reason != "SecretNotUsable" {
 		t.Errorf("blocked = %+v, want shop with SecretNotUsable", pushed.Blocked)
 	}
-	if after := n.declarationAfter(declaration); hasResource(after, "shop/secret.licence") ||
+	if after := n.waitForDeclarationAfter(declaration); hasResource(after, "shop/secret.licence") ||
 		hasResource(after, "shop/run") || !hasResource(after, "web/run") {
 		t.Error("declaration must include web and omit shop and its licence")
 	}
@@ -86,44 +86,44 @@ func TestBuilderIsBlockedAfterRejoinUntilReissued(t *testing.T) {
 	m.assign("builder", "n1")
 	m.assign("web", "n1")
 	mustCall(m, api.BuilderIssue, api.NodeRef{Node: "n1"})
-	m.push("n1")
+	m.planAndPush("n1")
 	declaration := n.nextDeclaration()
 	before := n.unsealFile(declaration, "builder/secret.broker")
 	n.reportApplied(declaration)
 
 	n.rejoin()
 	for range 5 {
-		pushed := m.push("n1")
+		pushed := m.planAndPush("n1")
 		if len(pushed.Blocked) != 1 || !strings.Contains(pushed.Blocked[0].Message, `"broker"`) || pushed.Blocked[0].Remedy != "mesh builder issue --node n1" {
 			t.Fatalf("blocked = %+v, want the builder's broker secret", pushed.Blocked)
 		}
 	}
-	declaration = n.declarationAfter(declaration)
+	declaration = n.waitForDeclarationAfter(declaration)
 	n.reportApplied(declaration)
 	mustCall(m, api.BuilderIssue, api.NodeRef{Node: "n1"})
-	if pushed := m.push("n1"); len(pushed.Blocked) > 0 {
+	if pushed := m.planAndPush("n1"); len(pushed.Blocked) > 0 {
 		t.Fatalf("blocked after reissue = %+v, want none", pushed.Blocked)
 	}
-	if declaration = n.declarationAfter(declaration); !hasResource(declaration, "builder/run") ||
+	if declaration = n.waitForDeclarationAfter(declaration); !hasResource(declaration, "builder/run") ||
 		bytes.Equal(n.unsealFile(declaration, "builder/secret.broker"), before) {
 		t.Error("declaration after reissue must include the builder with a new credential")
 	}
 }
 
 func TestRejoinRecreatesOnlyGeneratedSecrets(t *testing.T) {
-	m, n, first := newMeshWithLicence(t)
+	m, n, first := newMeshWithLicenceSecret(t)
 	salt := n.unsealFile(first, "shop/secret.salt")
 	n.rejoin()
-	blocked := m.plan("n1").Blocked
+	blocked := m.planNode("n1").Blocked
 	if len(blocked) != 1 || !strings.Contains(blocked[0].Message, `"licence"`) || blocked[0].Remedy != "mesh secret give shop licence --node n1" {
 		t.Fatalf("blocked = %+v, want shop's licence secret", blocked)
 	}
 	if !m.secretInfo("salt").Usable || m.secretInfo("licence").Usable {
 		t.Error("after a rejoin, salt must be usable and licence unusable")
 	}
-	m.giveLicence()
-	m.push("n1")
-	after := n.declarationAfter(first)
+	m.setLicenceSecret()
+	m.planAndPush("n1")
+	after := n.waitForDeclarationAfter(first)
 	if string(n.unsealFile(after, "shop/secret.licence")) != licence || !hasResource(after, "shop/run") {
 		t.Error("supplying the licence again did not unblock shop")
 	}

@@ -23,7 +23,7 @@ func TestRegistryTokenScopes(t *testing.T) {
 	m := newRegistryMesh(t)
 	n := m.addLoopbackNode("n1")
 	m.assign("builder", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	declaration := n.nextDeclaration()
 	var store schema.ArtifactStore
 	if err := json.Unmarshal(declaration.Host.Config[schema.ConfigArtifactStore], &store); err != nil {
@@ -120,7 +120,7 @@ func TestOperatorTokenIsLimitedToItsActions(t *testing.T) {
 	}
 	for path, method := range document.Paths {
 		if method.Post.Security != nil || method.Post.Own {
-			continue // authorised by a join token or by owning the request
+			continue // these methods need no IAM action: the caller presents a join token or is the original requester
 		}
 		status, text := send(http.MethodPost, path)
 		if allowed := method.Post.Action == permission; allowed == (status == http.StatusForbidden) {

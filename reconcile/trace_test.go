@@ -9,14 +9,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// buildPath builds a path of the test repository and waits for the result.
-func (m *mesh) buildPath(path string) api.Build {
+// buildModuleAtPath builds a path of the test repository and waits for the result.
+func (m *mesh) buildModuleAtPath(path string) api.Build {
 	m.t.Helper()
 	return m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: path}).Builds)[0]
 }
 
-// traceOne traces a subject that must have exactly one chain.
-func (m *mesh) traceOne(subject string) api.TraceChain {
+// traceSingleManifest runs `mesh trace` for a module, node, commit or digest, and fails the test unless there
+// is exactly one result.
+func (m *mesh) traceSingleManifest(subject string) api.TraceChain {
 	m.t.Helper()
 	out := mustCall(m, api.ModuleTrace, api.TraceIn{Subject: subject})
 	if len(out.Chains) != 1 {
@@ -36,13 +37,13 @@ func stateOnNode(chain api.TraceChain, node string) string {
 func TestTraceLinksCommitToBuild(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	if before := m.traceOne("web"); before.Digest != "" || !strings.Contains(before.Answer, "not been built") || before.Next != "mesh build --behind" {
+	if before := m.traceSingleManifest("web"); before.Digest != "" || !strings.Contains(before.Answer, "not been built") || before.Next != "mesh build --behind" {
 		t.Errorf("trace before the build = %+v, want unbuilt with next step mesh build --behind", before)
 	}
-	m.startBuilder("n1", buildsVersion("1"))
-	build := m.buildPath("modules/web")
+	m.startBuilder("n1", successfulBuildFunc("1"))
+	build := m.buildModuleAtPath("modules/web")
 	want := buildResult(newManifest("web", "1", withCurrentRecipe))
-	chain := m.traceOne("web")
+	chain := m.traceSingleManifest("web")
 	if chain.Digest != want.Digest || chain.Commit != want.Commit || !chain.Current {
 		t.Errorf("the entry is %s of commit %s, want %s of %s", chain.Digest, chain.Commit, want.Digest, want.Commit)
 	}
@@ -60,23 +61,23 @@ func TestTraceShowsDeploymentStage(t *testing.T) {
 	n.consumeDeclarations()
 	m.addNode("n2")
 	version := "1"
-	m.startBuilder("n1", func(job schema.Job) *schema.Result { return buildsVersion(version)(job) })
+	m.startBuilder("n1", func(job schema.Job) *schema.Result { return successfulBuildFunc(version)(job) })
 	step := func(v string) string {
 		version = v
 		m.Source("web", v)
-		m.buildPath("modules/web")
+		m.buildModuleAtPath("modules/web")
 		return hex40("web" + v)
 	}
 	first := step("1")
 	m.assign("web", "n1")
 	m.assign("web", "n2")
-	m.push("n1")
+	m.planAndPush("n1")
 	n.reportApplied(n.nextDeclaration())
 	second := step("2")
 	m.Source("web", "3")
 	third := hex40("web3")
 
-	pushed, built, seen := m.traceOne(first), m.traceOne(second), m.traceOne(third)
+	pushed, built, seen := m.traceSingleManifest(first), m.traceSingleManifest(second), m.traceSingleManifest(third)
 	if stateOnNode(pushed, "n1") != "running" || stateOnNode(pushed, "n2") != "" || pushed.Current {
 		t.Errorf("trace of the deployed commit = %+v, want running on n1 only", pushed)
 	}
@@ -94,16 +95,16 @@ func TestTraceShowsDeploymentStage(t *testing.T) {
 		}
 	}
 
-	m.push("n1")
-	if sent := m.traceOne(second); stateOnNode(sent, "n1") != "pushed" ||
+	m.planAndPush("n1")
+	if sent := m.traceSingleManifest(second); stateOnNode(sent, "n1") != "pushed" ||
 		sent.Answer != "it is pushed to and not applied by n1; is built and not pushed to n2" {
 		t.Errorf("trace after the push = %+v, want pushed to n1 only", sent)
 	}
 	n.reportApplied(n.nextDeclaration())
-	if old := m.traceOne(first); stateOnNode(old, "n1") != "replaced" || old.Nodes[0].PushedAt.IsZero() {
+	if old := m.traceSingleManifest(first); stateOnNode(old, "n1") != "replaced" || old.Nodes[0].PushedAt.IsZero() {
 		t.Errorf("trace of the old commit = %+v, want replaced on n1", old)
 	}
-	if now := m.traceOne(second[:8]); stateOnNode(now, "n1") != "running" || now.Nodes[0].Generation != 2 || now.Nodes[0].PushedBy != "anna" {
+	if now := m.traceSingleManifest(second[:8]); stateOnNode(now, "n1") != "running" || now.Nodes[0].Generation != 2 || now.Nodes[0].PushedBy != "anna" {
 		t.Errorf("trace of the new commit = %+v, want running in generation 2", now)
 	}
 }
@@ -118,11 +119,11 @@ func TestTraceAcceptsEverySubjectKind(t *testing.T) {
 		if job.Path == "modules/bad" {
 			return compileErrorResult(job, "1", "it does not compile")
 		}
-		return buildsVersion("1")(job)
+		return successfulBuildFunc("1")(job)
 	})
-	build := m.buildPath("modules/web")
+	build := m.buildModuleAtPath("modules/web")
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	n.reportApplied(n.nextDeclaration())
 	digest := buildResult(newManifest("web", "1", withCurrentRecipe)).Digest
 	for subject, kind := range map[string]string{
@@ -133,8 +134,8 @@ func TestTraceAcceptsEverySubjectKind(t *testing.T) {
 			t.Errorf("trace of %s %s = %+v, want web running on n1", kind, subject, out)
 		}
 	}
-	m.buildPath("modules/bad")
-	if bad := m.traceOne(hex40("bad1")); !strings.Contains(bad.Answer, "it does not compile") || !strings.HasPrefix(bad.Next, "mesh builds show ") {
+	m.buildModuleAtPath("modules/bad")
+	if bad := m.traceSingleManifest(hex40("bad1")); !strings.Contains(bad.Answer, "it does not compile") || !strings.HasPrefix(bad.Next, "mesh builds show ") {
 		t.Errorf("trace of a failed build = %+v, want its error and mesh builds show", bad)
 	}
 	expectAPIError(m, api.ModuleTrace, api.TraceIn{Subject: "nothing"}, api.CodeNotFound, `"nothing"`, "mesh status")
@@ -204,7 +205,7 @@ func TestRegistryModuleProvidesArtifactStore(t *testing.T) {
 	if len(edges) != 1 || edges[0].Provision != "artifact-store" || edges[0].State != api.EdgeResolved || !slices.Equal(edges[0].Providers, []string{"registry"}) {
 		t.Errorf("edges = %+v, want artifact-store provided by registry", edges)
 	}
-	plan := m.plan("n2")
+	plan := m.planNode("n2")
 	if len(plan.Blocked) != 0 {
 		t.Errorf("blocked on the builder's node = %+v, want none", plan.Blocked)
 	}

@@ -22,16 +22,16 @@ func TestOldControllerWorksWithNewerSchema(t *testing.T) {
 	node.consumeDeclarations()
 	m.recordBuilds(newManifest("web", "0", nil))
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	last := node.nextDeclaration()
 	node.reportApplied(last)
 
 	pushVersion := func(via *mesh, version int) {
 		t.Helper()
 		m.recordBuilds(newManifest("web", strconv.Itoa(version), nil))
-		waitUntil(t, "the node is behind", func() bool { return via.plan("n1").Behind })
-		push := via.push("n1")
-		d := node.declarationAfter(last)
+		waitUntil(t, "the node is behind", func() bool { return via.planNode("n1").Behind })
+		push := via.planAndPush("n1")
+		d := node.waitForDeclarationAfter(last)
 		if d.Generation != last.Generation+1 || push.Generation != d.Generation {
 			t.Errorf("pushed generation %d and received %d, want both to follow %d", push.Generation, d.Generation, last.Generation)
 		}
@@ -62,7 +62,8 @@ ALTER TABLE mesh.declarations ADD COLUMN later int`}}
 }
 
 // breakingDDL matches statements that can break the previous release.
-var breakingDDL = regexp.MustCompile(`(?i)\b(DROP (TABLE|COLUMN|FUNCTION|VIEW)|RENAME (TO|COLUMN)|ALTER (COLUMN )?\w+ (SET DATA )?TYPE|SET NOT NULL|ADD COLUMN (IF NOT EXISTS )?\w+ [^,;]*NOT NULL(?:[^,;]*(?:DEFAULT|GENERATED))?)`)
+var breakingDDL = regexp.MustCompile(`(?i)\b(DROP (TABLE|COLUMN|FUNCTION|VIEW)|RENAME (TO|COLUMN)|ALTER (COLUMN )?\w+ (SET DATA )?TYPE|SET NOT NULL|` +
+	`ADD COLUMN (IF NOT EXISTS )?\w+ [^,;]*NOT NULL(?:[^,;]*(?:DEFAULT|GENERATED))?)`)
 
 // contractNote matches the comment with which a migration declares that the schema it removes is no longer
 // used.

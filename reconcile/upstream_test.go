@@ -18,11 +18,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// tag is an imported image. Its upstream registry is a closed local port.
+// tag names an image that the tests import into the mesh's registry. Its hostname is a closed local port, so
+// it cannot be pulled from upstream.
 const tag = "127.0.0.1:1/borrowed:1"
 
-// pushNewTagImage points tag at a new random image and returns its digest.
-func pushNewTagImage(t *testing.T, client *registry.Client) string {
+// pushRandomImageToTag points tag at a new random image and returns its digest.
+func pushRandomImageToTag(t *testing.T, client *registry.Client) string {
 	t.Helper()
 	image, err := random.Image(1024, 1)
 	if err != nil {
@@ -70,11 +71,11 @@ func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
 	m, client := newUpstreamMesh(t)
 	n := m.addNode("n1")
 	n.consumeDeclarations()
-	first := pushNewTagImage(t, client)
+	first := pushRandomImageToTag(t, client)
 	m.Source("web", "1")
 	m.recordBuilds(upstreamManifest(first))
 	m.assign("web", "n1")
-	m.push("n1")
+	m.planAndPush("n1")
 	declaration := n.nextDeclaration()
 	n.reportApplied(declaration)
 	if image := findResource(t, declaration, "web/run").Image; !strings.HasSuffix(image, "@"+first) {
@@ -84,14 +85,14 @@ func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
 		t.Fatalf("module before the tag moved = %+v, want ok", web)
 	}
 
-	second := pushNewTagImage(t, client)
+	second := pushRandomImageToTag(t, client)
 	reconciletest.Until(t, "the module is behind", func() bool { return m.moduleStatus("web").State == catalogue.StateBehind })
 	reasons := m.moduleStatus("web").Reasons
 	if len(reasons) != 1 || reasons[0].Code != catalogue.UpstreamMoved || !strings.Contains(reasons[0].Message, tag) {
 		t.Errorf("reasons = %+v, want UpstreamMoved for the tag", reasons)
 	}
 	m.Recompose("n1")
-	if plan := m.plan("n1"); len(plan.Changes) != 0 {
+	if plan := m.planNode("n1"); len(plan.Changes) != 0 {
 		t.Errorf("changes before rebuilding = %+v, want none", plan.Changes)
 	}
 
@@ -111,8 +112,8 @@ func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
 	}
 	reconciletest.Until(t, "the module is current", func() bool { return m.moduleStatus("web").State == catalogue.StateOK })
 	n.reportApplied(declaration)
-	m.push("n1")
-	if image := findResource(t, n.declarationAfter(declaration), "web/run").Image; !strings.HasSuffix(image, "@"+second) {
+	m.planAndPush("n1")
+	if image := findResource(t, n.waitForDeclarationAfter(declaration), "web/run").Image; !strings.HasSuffix(image, "@"+second) {
 		t.Errorf("image after build and push = %s, want digest %s", image, second)
 	}
 }
@@ -120,8 +121,8 @@ func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
 func TestUnreachableUpstreamKeepsLastDigest(t *testing.T) {
 	m, client := newUpstreamMesh(t)
 	m.Source("web", "1")
-	m.recordBuilds(upstreamManifest(pushNewTagImage(t, client)))
-	pushNewTagImage(t, client)
+	m.recordBuilds(upstreamManifest(pushRandomImageToTag(t, client)))
+	pushRandomImageToTag(t, client)
 	reconciletest.Until(t, "the module is behind", func() bool { return m.moduleStatus("web").State == catalogue.StateBehind })
 	reference, err := registry.ParseReference(tag)
 	if err != nil {

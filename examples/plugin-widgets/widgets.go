@@ -23,7 +23,7 @@ const ID = "acme"
 
 const (
 	reconcilerName  = "acme.widgets"
-	sweepKey        = "sweep"   // work key that recounts all tenants
+	sweepKey        = "sweep"   // work queue key that recounts all tenants
 	tenantKeyPrefix = "tenant/" // keeps a tenant named "sweep" distinct from sweepKey
 	deleteBatchSize = 100       // rows deleted per call
 )
@@ -34,7 +34,7 @@ type PokeIn struct {
 	WidgetID string `json:"widgetId"`
 }
 
-// PokeOut identifies the widget that was poked.
+// PokeOut identifies the widget that [Poke] created or found.
 type PokeOut struct {
 	Poked string `json:"poked"`
 }
@@ -63,8 +63,8 @@ func Plugin() extension.Extension {
 			return []extension.Method{
 				extension.Handle(Poke, extension.Options{
 					Resources: extension.On("tenant", func(in PokeIn) string { return in.TenantID }),
-					Validate:  extension.Valid(validatePoke),
-				}, handlePoke),
+					Validate:  extension.Valid(validateWidgetRequest),
+				}, handleCreateWidget),
 				extension.Handle(Count, extension.Options{
 					Resources: extension.On("tenant", func(in CountIn) string { return in.TenantID }),
 				}, handleCount),
@@ -80,7 +80,7 @@ func Plugin() extension.Extension {
 		},
 		SelfCheck:     selfCheck,
 		TenantDeleted: deleteTenantWidgets,
-		AfterRestore:  announceRestore,
+		AfterRestore:  publishRestoreEvent,
 	})
 }
 
@@ -89,7 +89,7 @@ var (
 	widgetPattern = regexp.MustCompile(`^[a-z0-9-]{1,64}$`)
 )
 
-func validatePoke(in PokeIn) error {
+func validateWidgetRequest(in PokeIn) error {
 	switch {
 	case !tenantPattern.MatchString(in.TenantID):
 		return fmt.Errorf("tenantId %q must match %s", in.TenantID, tenantPattern)
@@ -99,15 +99,16 @@ func validatePoke(in PokeIn) error {
 	return nil
 }
 
-// handlePoke inserts the widget, publishes an event and queues a recount, in one transaction.
-func handlePoke(ctx context.Context, c *extension.MethodContext, in PokeIn) (PokeOut, error) {
+// handleCreateWidget inserts the widget, publishes an event and queues a recount, in one transaction.
+func handleCreateWidget(ctx context.Context, c *extension.MethodContext, in PokeIn) (PokeOut, error) {
 	out := PokeOut{Poked: in.WidgetID}
 	_, err := c.Tx.Exec(ctx, `INSERT INTO mesh.plg_acme_widgets (id, tenant) VALUES ($1, $2) ON CONFLICT DO NOTHING`, in.WidgetID, in.TenantID)
 	if err != nil {
 		return out, fmt.Errorf("create widget %s: %w", in.WidgetID, err)
 	}
 	err = c.Events.Publish(ctx, c.Tx, extension.Event{
-		Type: "acme.widget-poked", Tenant: in.TenantID, Subject: extension.Resource{Type: "widget", ID: in.WidgetID}, Data: map[string]string{"widgetId": in.WidgetID},
+		Type: "acme.widget-poked", Tenant: in.TenantID, Subject: extension.Resource{Type: "widget", ID: in.WidgetID},
+		Data: map[string]string{"widgetId": in.WidgetID},
 	})
 	if err != nil {
 		return out, err
@@ -124,9 +125,9 @@ func handleCount(ctx context.Context, c *extension.MethodContext, in CountIn) (C
 	return out, nil
 }
 
-// announceRestore notifies subscribers that widgets created after the backup no longer exist. The plugin's tables
+// publishRestoreEvent notifies subscribers that widgets created after the backup no longer exist. The plugin's tables
 // are backed up and restored without any code here.
-func announceRestore(ctx context.Context, c *extension.Context, tx pgx.Tx, restore extension.Restore) error {
+func publishRestoreEvent(ctx context.Context, c *extension.Context, tx pgx.Tx, restore extension.Restore) error {
 	return c.Events.Publish(ctx, tx, extension.Event{
 		Type: "acme.widgets-restored", Subject: extension.Resource{Type: "backup", ID: restore.Backup},
 		Data: map[string]time.Time{"asOf": restore.BackupTime},
@@ -156,7 +157,8 @@ func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Findin
 		}
 		if widgets > 1_000_000 {
 			findings = append(findings, api.Finding{
-				Check: "acme.widgets", Severity: extension.SeverityWarning, Count: widgets, Message: "there are more than a million widgets", Fix: "delete the tenants that no longer need theirs",
+				Check: "acme.widgets", Severity: extension.SeverityWarning, Count: widgets,
+				Message: "there are more than a million widgets", Fix: "delete the tenants that no longer need theirs",
 			})
 		}
 		return nil

@@ -41,7 +41,7 @@ func queryText(t *testing.T, s *simulator.Simulation, sql string, args ...any) s
 	return strings.Join(found, "; ")
 }
 
-func pokeWidget(t *testing.T, s *simulator.Simulation, tenant, widget string) {
+func createWidget(t *testing.T, s *simulator.Simulation, tenant, widget string) {
 	t.Helper()
 	if _, err := widgets.Poke.At(widgets.ID).Do(t.Context(), s, widgets.PokeIn{TenantID: tenant, WidgetID: widget}); err != nil {
 		t.Fatal(err)
@@ -102,9 +102,10 @@ func TestOpenAPIDescribesPoke(t *testing.T) {
 func TestSweepRunsEveryTenMinutes(t *testing.T) {
 	s := newSimulation(t)
 	s.Settle()
-	pokeWidget(t, s, "a", "w")
+	createWidget(t, s, "a", "w")
 	s.Settle()
-	// Insert a widget without queueing work, so that only the sweep can find it.
+	// Insert a widget without queueing a recount, so that only the periodic recount of all tenants can find
+	// it.
 	if _, err := s.Store.Exec(t.Context(), `INSERT INTO mesh.plg_acme_widgets (id, tenant) VALUES ('v', 'a')`); err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +121,7 @@ func TestSweepRunsEveryTenMinutes(t *testing.T) {
 
 func TestRecountIsIdempotent(t *testing.T) {
 	s := newSimulation(t)
-	pokeWidget(t, s, "a", "w")
+	createWidget(t, s, "a", "w")
 	for range 2 {
 		s.Settle()
 		if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
@@ -138,7 +139,8 @@ func TestRecountIsIdempotent(t *testing.T) {
 func TestSelfCheckWarnsAboveOneMillionWidgets(t *testing.T) {
 	s := newSimulation(t)
 	for widgets, want := range map[int]int{1_000_000: 0, 1_000_001: 1} {
-		if _, err := s.Store.Exec(t.Context(), `INSERT INTO mesh.plg_acme_counts VALUES ('a', $1) ON CONFLICT (tenant) DO UPDATE SET widgets = $1`, widgets); err != nil {
+		if _, err := s.Store.Exec(t.Context(), `INSERT INTO mesh.plg_acme_counts VALUES ('a', $1) ON CONFLICT (tenant) DO UPDATE SET widgets = $1`,
+			widgets); err != nil {
 			t.Fatal(err)
 		}
 		found := s.Hosts[0].SelfCheck(t.Context()).Findings
@@ -154,7 +156,8 @@ func TestTenantDeletionRemovesWidgetsInBatches(t *testing.T) {
 		widgets int
 		want    string
 	}{{250, "SYNC_AGAIN SYNC_AGAIN DONE DONE"}, {100, "SYNC_AGAIN DONE DONE"}} {
-		if _, err := s.Store.Exec(t.Context(), `INSERT INTO mesh.plg_acme_widgets (id, tenant) SELECT 'w' || i, 'a' FROM generate_series(1, $1) i`, c.widgets); err != nil {
+		if _, err := s.Store.Exec(t.Context(), `INSERT INTO mesh.plg_acme_widgets (id, tenant) SELECT 'w' || i, 'a' FROM generate_series(1, $1) i`,
+			c.widgets); err != nil {
 			t.Fatal(err)
 		}
 		var outcomes []string

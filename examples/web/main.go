@@ -35,8 +35,8 @@ func main() {
 
 // serveHTTP handles requests until ctx is cancelled. It does not wait for the database, and responds with 503
 // while that is unavailable.
-func serveHTTP(ctx context.Context, file, listen, node string) error {
-	visits, err := openVisits(file)
+func serveHTTP(ctx context.Context, credentialFile, listenAddress, node string) error {
+	visits, err := newVisitCounter(credentialFile)
 	if err != nil {
 		return err
 	}
@@ -57,10 +57,10 @@ func serveHTTP(ctx context.Context, file, listen, node string) error {
 		}
 		fmt.Fprintln(w, "ok")
 	})
-	server := &http.Server{Addr: listen, Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{Addr: listenAddress, Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	done := make(chan error, 1)
 	go func() { done <- server.ListenAndServe() }()
-	slog.Info("listening", "address", listen)
+	slog.Info("listening", "address", listenAddress)
 	select {
 	case err := <-done:
 		return err

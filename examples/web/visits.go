@@ -25,9 +25,9 @@ type credential struct {
 	Database string `json:"database"`
 }
 
-// visits counts page views over one database connection. It rereads the credential on each reconnect, because
+// visitCounter counts page views over one database connection. It rereads the credential on each reconnect, because
 // Mesh may have rotated it.
-type visits struct {
+type visitCounter struct {
 	file string
 
 	mu   sync.Mutex
@@ -36,13 +36,13 @@ type visits struct {
 
 const queryTimeout = 3 * time.Second
 
-func openVisits(file string) (*visits, error) {
-	v := &visits{file: file}
+func newVisitCounter(credentialFile string) (*visitCounter, error) {
+	v := &visitCounter{file: credentialFile}
 	_, err := v.readCredential()
 	return v, err
 }
 
-func (v *visits) readCredential() (credential, error) {
+func (v *visitCounter) readCredential() (credential, error) {
 	var c credential
 	text, err := os.ReadFile(v.file)
 	if err != nil {
@@ -68,24 +68,24 @@ func (c credential) connectionURL() string {
 	return u.String()
 }
 
-func (v *visits) databaseName() string {
+func (v *visitCounter) databaseName() string {
 	c, _ := v.readCredential()
 	return c.Database
 }
 
 // recordVisit stores a visit and returns its number.
-func (v *visits) recordVisit(ctx context.Context) (n int64, err error) {
+func (v *visitCounter) recordVisit(ctx context.Context) (n int64, err error) {
 	err = v.queryInt(ctx, "INSERT INTO visits DEFAULT VALUES RETURNING id", &n)
 	return n, err
 }
 
 // checkHealth verifies that the database can be queried.
-func (v *visits) checkHealth(ctx context.Context) error {
+func (v *visitCounter) checkHealth(ctx context.Context) error {
 	var n int64
 	return v.queryInt(ctx, "SELECT count(*) FROM visits", &n)
 }
 
-func (v *visits) queryInt(ctx context.Context, sql string, into *int64) error {
+func (v *visitCounter) queryInt(ctx context.Context, sql string, into *int64) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	v.mu.Lock()
@@ -102,7 +102,7 @@ func (v *visits) queryInt(ctx context.Context, sql string, into *int64) error {
 	return nil
 }
 
-func (v *visits) ensureConnected(ctx context.Context) (*pgx.Conn, error) {
+func (v *visitCounter) ensureConnected(ctx context.Context) (*pgx.Conn, error) {
 	if v.conn != nil {
 		return v.conn, nil
 	}
@@ -122,7 +122,7 @@ func (v *visits) ensureConnected(ctx context.Context) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-func (v *visits) close() {
+func (v *visitCounter) close() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.conn != nil {

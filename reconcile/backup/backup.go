@@ -47,7 +47,9 @@ func (b *Backup) Extension() extension.Extension {
 		AfterRestore: recordEpoch,
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
-				extension.Handle(api.BackupKey, extension.Options{Validate: extension.Valid(func(in api.RecoveryKeyIn) error { return archive.CheckRecipient(in.Recipient) })},
+				extension.Handle(api.BackupKey, extension.Options{
+					Validate: extension.Valid(func(in api.RecoveryKeyIn) error { return archive.CheckRecipient(in.Recipient) }),
+				},
 					func(ctx context.Context, c *mc, in api.RecoveryKeyIn) (api.RecoveryKey, error) {
 						return storeRecoveryKey(ctx, c.Tx, c.Caller.Name, in)
 					}),
@@ -65,7 +67,7 @@ func (b *Backup) Extension() extension.Extension {
 		Catalog: extension.Catalog{Actions: []string{api.BackupKey.Action, api.BackupShow.Action, api.BackupWrite.Action}},
 		SelfCheck: func(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 			old, ageErr := checkBackupAge(ctx, c)
-			missing, pinErr := b.checkPins(ctx, c.Store)
+			missing, pinErr := b.findMissingPinnedVersions(ctx, c.Store)
 			return append(old, missing...), errors.Join(ageErr, pinErr)
 		},
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// recordEpoch makes the epoch of a restore the one that [Epoch] returns.
+// recordEpoch stores the new epoch after a restore, so that [Epoch] returns it.
 func recordEpoch(ctx context.Context, _ *extension.Context, tx pgx.Tx, restore extension.Restore) error {
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.epochs (epoch, backup, made_at) VALUES ($1, $2, $3)`,
 		restore.Epoch, restore.Backup, restore.BackupTime)

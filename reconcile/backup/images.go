@@ -16,8 +16,8 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// releasesSQL lists the releases that nodes run, can roll back to, or are pinned to. The last
-// column is false for those that are only rollback targets.
+// releasesSQL lists the module versions that nodes run, can roll back to, or are pinned to. The last column
+// is false for those that are only rollback targets.
 const releasesSQL = `
 WITH used (module, digest, required) AS (
   SELECT key, value, NOT EXISTS (SELECT FROM mesh.declarations l WHERE l.node = d.node AND (l.epoch, l.generation) > (d.epoch, d.generation))
@@ -30,9 +30,9 @@ WITH used (module, digest, required) AS (
 SELECT module, digest, (module, digest) IN (SELECT module, digest FROM mesh.manifests), bool_or(required)
 FROM used JOIN mesh.manifest_documents USING (module, digest) GROUP BY module, digest ORDER BY module, digest`
 
-// usedReleases returns the releases that a backup with images contains. It fails if the registry
-// lacks a deployed or pinned one, and skips a missing rollback target.
-func usedReleases(ctx context.Context, q inventory.Queryer, store *registry.Client) ([]archive.Release, error) {
+// moduleVersionsToBackUp returns the module versions whose artifacts are saved when a backup includes images.
+// It fails if the registry lacks a deployed or pinned one, and skips a missing rollback target.
+func moduleVersionsToBackUp(ctx context.Context, q inventory.Queryer, client *registry.Client) ([]archive.Release, error) {
 	rows, err := q.Query(ctx, releasesSQL)
 	if err != nil {
 		return nil, fmt.Errorf("list deployed and pinned releases: %w", err)
@@ -41,10 +41,10 @@ func usedReleases(ctx context.Context, q inventory.Queryer, store *registry.Clie
 	var r archive.Release
 	var required bool
 	_, err = pgx.ForEachRow(rows, []any{&r.Module, &r.Digest, &r.Current, &required}, func() error {
-		lacks, err := store.MissingContent(ctx, registry.ManifestRepository(r.Module), r.Digest)
+		lacks, err := client.MissingContent(ctx, registry.ManifestRepository(r.Module), r.Digest)
 		switch {
 		case err != nil:
-			return registryUnavailable(err)
+			return registryUnavailableError(err)
 		case len(lacks) == 0:
 			releases = append(releases, r)
 		case required:
@@ -58,26 +58,27 @@ func usedReleases(ctx context.Context, q inventory.Queryer, store *registry.Clie
 	return releases, err
 }
 
-func registryUnavailable(err error) error {
+func registryUnavailableError(err error) error {
 	return &api.Error{Code: api.CodeUnavailable, Message: "the registry is not responding: " + err.Error(), Remedy: "mesh registry ls"}
 }
 
-// describeImages adds the mapped names to a summary and, if images is set, the releases in use.
-func describeImages(ctx context.Context, tx pgx.Tx, store *registry.Client, summary *archive.Summary, images bool) error {
-	if !images && len(summary.Held) == 0 {
-		return nil // the backup does not involve the registry
+// addImagesToSummary adds the names of imported images to a backup's summary and, if includeImages is set,
+// the module versions in use.
+func addImagesToSummary(ctx context.Context, tx pgx.Tx, client *registry.Client, summary *archive.Summary, includeImages bool) error {
+	if !includeImages && len(summary.Held) == 0 {
+		return nil // this backup contains no registry content
 	}
-	mappings, err := store.Mappings(ctx)
+	mappings, err := client.Mappings(ctx)
 	if err != nil {
 		return err
 	}
 	for _, mapping := range mappings {
 		summary.Mappings = append(summary.Mappings, mapping.Name)
 	}
-	if !images {
+	if !includeImages {
 		return nil
 	}
-	summary.Releases, err = usedReleases(ctx, tx, store)
+	summary.Releases, err = moduleVersionsToBackUp(ctx, tx, client)
 	rebuilt := []archive.Module{}
 	for _, m := range summary.Rebuilt {
 		if slices.Contains(summary.Releases, archive.Release{Module: m.Module, Digest: m.Digest, Current: true}) {
@@ -90,11 +91,12 @@ func describeImages(ctx context.Context, tx pgx.Tx, store *registry.Client, summ
 	return err
 }
 
-// CheckMissingPin is the self-check finding of a pinned release that a restore did not bring back.
+// CheckMissingPin names the self-check that reports a pinned module version missing from the registry after a
+// restore.
 const CheckMissingPin = "backup.missing-pin"
 
-// checkPins finds the pinned releases that the registry of a restored mesh lacks.
-func (b *Backup) checkPins(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
+// findMissingPinnedVersions finds the pinned module versions that the registry of a restored mesh lacks.
+func (b *Backup) findMissingPinnedVersions(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	rows, err := q.Query(ctx, `
 SELECT module, pinned, array_agg(node ORDER BY node) FROM mesh.assignments
 WHERE pinned IS NOT NULL AND EXISTS (SELECT FROM mesh.epochs WHERE epoch > $1) GROUP BY module, pinned ORDER BY module, pinned`, FirstEpoch)

@@ -17,7 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Installation holds the files that otherwise exist only on the first node.
+// Installation holds the installer's keys and configuration files that otherwise exist only on the node where
+// the mesh was installed.
 type Installation struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
@@ -29,10 +30,10 @@ type Installation struct {
 
 const installationInfo = "mesh-installation/1"
 
-// deriveSealingKey derives the key that encrypts the Installation from the declaration key, so that no
-// additional key has to be stored.
-func deriveSealingKey(declaration ed25519.PrivateKey) (*ecdh.PrivateKey, error) {
-	seed, err := hkdf.Key(sha256.New, declaration.Seed(), nil, installationInfo, 32)
+// deriveSealingKey derives the key that encrypts the Installation from the key that signs declarations, so
+// that no additional key has to be stored.
+func deriveSealingKey(declarationKey ed25519.PrivateKey) (*ecdh.PrivateKey, error) {
+	seed, err := hkdf.Key(sha256.New, declarationKey.Seed(), nil, installationInfo, 32)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ ON CONFLICT (one) DO UPDATE SET node = excluded.node, info = excluded.info, seal
 // errNoInstallation means that the installer has not stored an Installation.
 var errNoInstallation = errors.New("the first node's installation keys are not in the database")
 
-func readInstallation(ctx context.Context, q inventory.Queryer, declaration ed25519.PrivateKey) (Installation, error) {
+func readInstallation(ctx context.Context, q inventory.Queryer, declarationKey ed25519.PrivateKey) (Installation, error) {
 	var in Installation
 	sealed := schema.Sealed{}
 	err := q.QueryRow(ctx, `SELECT info, sealed FROM mesh.installation`).Scan(&sealed.Info, &sealed.Data)
@@ -80,7 +81,7 @@ func readInstallation(ctx context.Context, q inventory.Queryer, declaration ed25
 	if err != nil {
 		return in, fmt.Errorf("read the installation: %w", err)
 	}
-	key, err := deriveSealingKey(declaration)
+	key, err := deriveSealingKey(declarationKey)
 	if err != nil {
 		return in, err
 	}

@@ -28,7 +28,7 @@ func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
 // LoadExisting is like [Load], but skips the tables and sequences that the database lacks, and returns their
 // names.
 func LoadExisting(ctx context.Context, tx pgx.Tx, r *archive.Reader) (missing []string, err error) {
-	var all tables
+	var all databaseLayout
 	for name := ""; name != archive.TablesName; {
 		if name, _, err = r.Next(); err != nil {
 			return nil, fmt.Errorf("find the database in the backup: %w", err)
@@ -58,7 +58,7 @@ func LoadExisting(ctx context.Context, tx pgx.Tx, r *archive.Reader) (missing []
 }
 
 // missingRelations returns the quoted names of the tables and sequences that the database lacks.
-func missingRelations(ctx context.Context, tx pgx.Tx, all tables) (missing []string, err error) {
+func missingRelations(ctx context.Context, tx pgx.Tx, all databaseLayout) (missing []string, err error) {
 	var names []string
 	for _, t := range all.Tables {
 		names = append(names, t.quotedName())
@@ -73,7 +73,7 @@ func missingRelations(ctx context.Context, tx pgx.Tx, all tables) (missing []str
 	return missing, nil
 }
 
-// setReplicationRole sets session_replication_role for the transaction, if it belongs to a superuser.
+// setReplicationRole sets session_replication_role for the transaction, if the database user is a superuser.
 func setReplicationRole(ctx context.Context, tx pgx.Tx, role string) error {
 	_, err := tx.Exec(ctx, `SELECT set_config('session_replication_role', $1, true) WHERE current_setting('is_superuser')::boolean`, role)
 	if err != nil {
@@ -90,14 +90,15 @@ func loadRows(ctx context.Context, tx pgx.Tx, r *archive.Reader, all []table, sk
 			names = append(names, t.quotedName())
 		}
 	}
-	// CASCADE, because a partitioned table, or one that the backup omits, may reference these.
+	// CASCADE, because a partitioned table, or one that the backup omits, may have foreign keys to the
+	// truncated tables.
 	if _, err := tx.Exec(ctx, `TRUNCATE `+strings.Join(names, ", ")+` CASCADE`); err != nil {
 		return fmt.Errorf("truncate tables: %w", err)
 	}
 	name, _, err := r.Next()
 	for _, t := range all {
 		if err != nil || name != t.entryName() {
-			continue // an empty table has no entry
+			continue // an empty table has no entry in the backup file
 		}
 		if slices.Contains(skip, t.quotedName()) {
 			_, err = io.Copy(io.Discard, r.Joined(name))

@@ -30,7 +30,7 @@ func RecordPlugins(ctx context.Context, pool *store.Pool, plugins []extension.Ex
 	for _, plugin := range plugins {
 		for _, m := range plugin.Migrations {
 			if m.Func != nil {
-				continue // see RecordingFuncs
+				continue // migrations written as Go functions are recorded by RecordingFuncs instead
 			}
 			_, err := pool.Exec(ctx, `
 INSERT INTO mesh.plugin_migrations (name, script) SELECT name, $3 FROM mesh.mesh_migrations WHERE name = $1 AND checksum = $2
@@ -43,7 +43,8 @@ ON CONFLICT (name) DO UPDATE SET script = excluded.script`, m.Name, m.Checksum()
 	return nil
 }
 
-// RecordingFuncs returns copies of the plugins whose Func migrations store their schema changes as SQL.
+// RecordingFuncs returns copies of the plugins in which each migration written as a Go function also records
+// the DDL that it executes, so that a restore can replay it.
 func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 	plugins = slices.Clone(plugins)
 	for i := range plugins {
@@ -67,8 +68,9 @@ func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 // ddlKeyword matches SQL that may change the schema, or the search path that later changes use.
 var ddlKeyword = regexp.MustCompile(`(?i)\b(create|alter|drop|grant|revoke|search_path)\b`)
 
-// ddlRecorder collects the schema changes made through Exec. PostgreSQL allows no parameters in those. Changes
-// to rows need no replay, because a backup contains their result.
+// ddlRecorder wraps a transaction and records the DDL statements passed to Exec, for a restore to replay.
+// Their text suffices, because PostgreSQL allows no parameters in DDL. Row changes are not recorded, because
+// a backup contains the rows.
 type ddlRecorder struct {
 	pgx.Tx
 	script strings.Builder
@@ -77,13 +79,13 @@ type ddlRecorder struct {
 func (r *ddlRecorder) Exec(ctx context.Context, sql string, arguments ...any) (pgconn.CommandTag, error) {
 	tag, err := r.Tx.Exec(ctx, sql, arguments...)
 	if err == nil && len(arguments) == 0 && ddlKeyword.MatchString(sql) {
-		r.script.WriteString(sql + "\n;\n") // sql may end in a comment
+		r.script.WriteString(sql + "\n;\n") // the semicolon gets its own line in case sql ends in a -- comment
 	}
 	return tag, err
 }
 
-// describePlugins adds the migrations' checksums and the plugins' SQL to summary.
-func describePlugins(ctx context.Context, tx pgx.Tx, summary *archive.Summary) error {
+// addPluginMigrationsToSummary adds the migrations' checksums and the plugins' SQL to summary.
+func addPluginMigrationsToSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) error {
 	rows, err := tx.Query(ctx, `SELECT name, checksum, script FROM mesh.mesh_migrations LEFT JOIN mesh.plugin_migrations USING (name)`)
 	if err != nil {
 		return fmt.Errorf("read plugin migrations: %w", err)

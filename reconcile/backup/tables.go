@@ -44,8 +44,8 @@ type sequence struct {
 	Last   int64  `json:"last"`
 }
 
-// tables describes the backed-up database. Each table follows the tables that it references.
-type tables struct {
+// databaseLayout describes the backed-up database. Each table follows the tables that it references.
+type databaseLayout struct {
 	Tables    []table    `json:"tables"`
 	Sequences []sequence `json:"sequences"`
 }
@@ -69,8 +69,8 @@ GROUP BY n.nspname, c.relname, c.oid
 HAVING bool_and(a.atttypid <> 'xid8'::regtype OR a.atthasdef OR NOT a.attnotnull)
 ORDER BY n.nspname, c.relname`
 
-func readTables(ctx context.Context, tx pgx.Tx) (tables, error) {
-	var all tables
+func readTables(ctx context.Context, tx pgx.Tx) (databaseLayout, error) {
+	var all databaseLayout
 	rows, err := tx.Query(ctx, tablesSQL, schemas, migrationsTable)
 	if err != nil {
 		return all, fmt.Errorf("list tables: %w", err)
@@ -115,7 +115,7 @@ func sortByForeignKeys(all []table, references map[string][]string) []table {
 			}
 		}
 		if len(out) == before {
-			references = nil // the next pass takes all remaining tables
+			references = nil // ignore foreign keys, so that the next iteration appends all remaining tables
 		}
 	}
 	return out

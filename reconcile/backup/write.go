@@ -30,31 +30,31 @@ ORDER BY m.module`
 const builderModule = "builder"
 
 // partitionModules returns the modules whose artifacts are always backed up, and those that can be rebuilt.
-func partitionModules(ctx context.Context, q inventory.Queryer, node string) (held, rebuilt []archive.Module, err error) {
+func partitionModules(ctx context.Context, q inventory.Queryer, node string) (backedUp, toRebuild []archive.Module, err error) {
 	rows, err := q.Query(ctx, modulesSQL, node, builderModule, inventory.OriginGenesis)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read modules: %w", err)
 	}
-	held, rebuilt = []archive.Module{}, []archive.Module{}
+	backedUp, toRebuild = []archive.Module{}, []archive.Module{}
 	var m archive.Module
 	var core bool
 	_, err = pgx.ForEachRow(rows, []any{&m.Module, &m.Digest, &m.Repository, &core}, func() error {
 		if core {
-			held = append(held, m)
+			backedUp = append(backedUp, m)
 		} else {
-			rebuilt = append(rebuilt, m)
+			toRebuild = append(toRebuild, m)
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("read modules: %w", err)
 	}
-	return held, rebuilt, nil
+	return backedUp, toRebuild, nil
 }
 
 // prepareBackup checks that all required content is available, and returns a function that streams the
 // backup.
-func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, images bool) (api.File, error) {
+func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, includeImages bool) (api.File, error) {
 	key, err := readRecoveryKey(ctx, c.Store)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 	for _, m := range held {
 		lacks, err := store.MissingContent(ctx, registry.ManifestRepository(m.Module), m.Digest)
 		if err != nil {
-			return nil, registryUnavailable(err)
+			return nil, registryUnavailableError(err)
 		}
 		if len(lacks) > 0 {
 			return nil, &api.Error{
@@ -93,19 +93,22 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 			}
 		}
 	}
-	if images {
-		// Check now, because errors cannot be reported once streaming has started.
-		if _, err := usedReleases(ctx, c.Store, store); err != nil {
+	if includeImages {
+		// Check now that the registry has every module version to back up, because errors cannot be reported
+		// once streaming has started.
+		if _, err := moduleVersionsToBackUp(ctx, c.Store, store); err != nil {
 			return nil, err
 		}
 	}
 	by := c.Caller.Name
 	return func(ctx context.Context, w io.Writer) error {
-		return b.streamBackup(ctx, c.Context, w, key.Recipient, by, installation, images)
+		return b.streamBackup(ctx, c.Context, w, key.Recipient, by, installation, includeImages)
 	}, nil
 }
 
-func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Writer, recipient, by string, installation Installation, images bool) error {
+func (b *Backup) streamBackup(
+	ctx context.Context, c *extension.Context, w io.Writer, recipient, operator string, installation Installation, includeImages bool,
+) error {
 	store, err := b.config.Registry(ctx, c.Store)
 	if err != nil {
 		return err
@@ -124,7 +127,7 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 		if err := fillSummary(ctx, tx, &summary); err != nil {
 			return err
 		}
-		if err := describeImages(ctx, tx, store, &summary, images); err != nil {
+		if err := addImagesToSummary(ctx, tx, store, &summary, includeImages); err != nil {
 			return err
 		}
 		if err := file.AddJSON(archive.SummaryName, summary); err != nil {
@@ -136,7 +139,7 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 		return dumpTables(ctx, tx, file)
 	})
 	if err == nil {
-		err = writeArtifacts(ctx, store, file, summary, images)
+		err = writeArtifacts(ctx, store, file, summary, includeImages)
 	}
 	if err == nil {
 		err = file.Close()
@@ -145,7 +148,7 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 		return fmt.Errorf("write a backup: %w", err)
 	}
 	return c.Transact(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `INSERT INTO mesh.backups (id, written_by, bytes) VALUES ($1, $2, $3)`, summary.ID, by, file.Size())
+		_, err := tx.Exec(ctx, `INSERT INTO mesh.backups (id, written_by, bytes) VALUES ($1, $2, $3)`, summary.ID, operator, file.Size())
 		return err
 	})
 }
@@ -155,7 +158,7 @@ func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err 
 	if summary.Migrations, err = appliedMigrations(ctx, tx); err != nil {
 		return err
 	}
-	if err := describePlugins(ctx, tx, summary); err != nil {
+	if err := addPluginMigrationsToSummary(ctx, tx, summary); err != nil {
 		return err
 	}
 	if summary.Nodes, err = inventory.NodeNames(ctx, tx); err != nil {
@@ -166,9 +169,9 @@ func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err 
 }
 
 // writeArtifacts writes each registry object as a description entry followed by a content entry.
-func writeArtifacts(ctx context.Context, store *registry.Client, file *archive.Writer, summary archive.Summary, images bool) error {
+func writeArtifacts(ctx context.Context, client *registry.Client, file *archive.Writer, summary archive.Summary, includeImages bool) error {
 	n := 0
-	packer := store.NewPacker(func(piece registry.Piece, content io.Reader) error {
+	packer := client.NewPacker(func(piece registry.Piece, content io.Reader) error {
 		n++
 		if err := file.AddJSON(archive.PieceName+strconv.Itoa(n), piece); err != nil || content == nil {
 			return err
@@ -180,7 +183,7 @@ func writeArtifacts(ctx context.Context, store *registry.Client, file *archive.W
 			return err
 		}
 	}
-	if !images {
+	if !includeImages {
 		return nil
 	}
 	for _, release := range summary.Releases {
@@ -220,7 +223,7 @@ func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spoo
 			return err
 		}
 		if err := to.Unpack(ctx, piece, open); err != nil {
-			return err // even io.EOF: here it means that the registry closed the connection
+			return err // io.EOF is an error too: the registry closed the connection during the upload
 		}
 	}
 	if errors.Is(err, io.EOF) {

@@ -12,17 +12,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sealAccess returns a repository's [schema.BuildAccess] sealed to each builder, or nil if it
-// is empty. It is sealed per job, so a builder that was added later needs no further step.
-func (b *Builds) sealAccess(ctx context.Context, q inventory.Queryer, url string) (map[string]schema.Sealed, error) {
-	access, err := b.registryAccess(ctx, q)
+// sealBuildAccess returns the registry logins, mirrors, build secrets and node addresses for a repository's
+// builds, sealed to each builder, or nil if there are none. They are sealed for each job, so a builder added
+// later receives them automatically.
+func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, url string) (map[string]schema.Sealed, error) {
+	access, err := b.loadRegistryLoginsAndMirrors(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	if access.Secrets, err = b.buildSecretValues(ctx, q, url); err != nil {
 		return nil, err
 	}
-	// A builder blocks its own machine by itself, so only other nodes have to be named.
+	// List the node addresses that builds must not connect to. A builder already blocks connections to its
+	// own machine, so a node is listed only if a builder runs on another node.
 	err = q.QueryRow(ctx, `
 SELECT array_agg(DISTINCT n.address) FROM mesh.nodes n
 WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = $1 AND a.node <> n.name)`, builderModule).Scan(&access.Nodes)

@@ -18,22 +18,22 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The builder module, and the names of the secrets that issueBuilder sets for it.
+// The builder module, and the names of the secrets that issueBuilderCredentials sets for it.
 const (
 	builderModule = "builder"
 	brokerSecret  = "broker"
 	keySecret     = "key"
 )
 
-// issueBuilder creates or replaces the broker account and key of a node's builder, and seals the broker
+// issueBuilderCredentials creates or replaces the broker account and key of a node's builder, and seals the broker
 // credential and private key to the node. The builder's signing key is derived from that private key. The
 // secrets are stored first, so a failure to create the account rolls them back.
-func (b *Builds) issueBuilder(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.BuilderIssueOut, error) {
+func (b *Builds) issueBuilderCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.BuilderIssueOut, error) {
 	private, public, err := pki.NewSealingKey()
 	if err != nil {
 		return api.BuilderIssueOut{}, err
 	}
-	account, err := b.sealAccount(ctx, tx, node)
+	account, err := b.generateSealedBrokerCredential(ctx, tx, node)
 	if err == nil {
 		err = b.config.Secrets.Give(ctx, tx, node, builderModule, keySecret, private)
 	}
@@ -69,9 +69,9 @@ ON CONFLICT (node) DO UPDATE SET public_key = excluded.public_key, issued_at = m
 	return api.BuilderIssueOut{Node: node, Account: account.Name}, nil
 }
 
-// sealAccount generates a broker credential for a node's builder and seals it to the node. The caller must
+// generateSealedBrokerCredential generates a broker credential for a node's builder and seals it to the node. The caller must
 // create the returned account on the broker.
-func (b *Builds) sealAccount(ctx context.Context, tx pgx.Tx, node string) (bus.Account, error) {
+func (b *Builds) generateSealedBrokerCredential(ctx context.Context, tx pgx.Tx, node string) (bus.Account, error) {
 	account := bus.BuilderAccount(node, rand.Text()+rand.Text())
 	credential, err := schema.Canonical(schema.Credential{URL: account.URL(b.config.BrokerAddress), Fingerprint: b.config.Fingerprint})
 	if err != nil {
@@ -87,7 +87,7 @@ func (b *Builds) Readdress(ctx context.Context, tx pgx.Tx, node string) error {
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builders WHERE node = $1)`, node).Scan(&issued); err != nil || !issued {
 		return err
 	}
-	account, err := b.sealAccount(ctx, tx, node)
+	account, err := b.generateSealedBrokerCredential(ctx, tx, node)
 	if err != nil {
 		return err
 	}
@@ -138,9 +138,10 @@ FROM mesh.builders b ORDER BY b.node`)
 	return builders, nil
 }
 
-// registerBuilders syncs the builders' public keys to the catalogue. It also runs periodically, because the
-// catalogue may start after a builder is issued, and forgetting a node deletes its builder.
-func (b *Builds) registerBuilders(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// syncBuilderKeysToCatalogue syncs the builders' public keys to the catalogue. It also runs periodically,
+// because the catalogue may start after a builder gets its credentials, and removing a node deletes its
+// builder.
+func (b *Builds) syncBuilderKeysToCatalogue(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	ready, err := hasTable(ctx, run.Store, instancesTable)
 	if err != nil || !ready {
 		return extension.Done, err

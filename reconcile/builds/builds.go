@@ -71,21 +71,21 @@ func (b *Builds) Extension() extension.Extension {
 		Requires:   []string{"inventory", "secrets"},
 		Migrations: Migrations(),
 		Gives:      extension.Ports{Builds: b},
-		References: listReferences,
+		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.apiMethods(), b.loginMethods(), b.secretMethods())
+			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.buildSecretAPIMethods())
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},
-			{Name: workCancel, ShardBy: extension.ShardNone, Run: b.syncCancelBinding},
-			{Name: workRecipients, ShardBy: extension.ShardNone, Run: b.registerBuilders, Periodic: []extension.Periodic{{Key: "all", Every: time.Minute}}},
-			{Name: workSweep, ShardBy: extension.ShardNone, Run: b.sweepQueue, Periodic: []extension.Periodic{{Key: "sweep", Every: 15 * time.Second}}},
+			{Name: workCancel, ShardBy: extension.ShardNone, Run: b.syncCancellationSignal},
+			{Name: workRecipients, ShardBy: extension.ShardNone, Run: b.syncBuilderKeysToCatalogue, Periodic: []extension.Periodic{{Key: "all", Every: time.Minute}}},
+			{Name: workSweep, ShardBy: extension.ShardNone, Run: b.republishLostJobs, Periodic: []extension.Periodic{{Key: "sweep", Every: 15 * time.Second}}},
 		},
 		Catalog:   extension.Catalog{Actions: actions, ResourceTypes: []string{"build", "module", "repository"}},
 		SelfCheck: b.selfCheck,
-		Start:     b.startConsumers,
-		Stop:      b.stopConsumers,
+		Start:     b.startBuildQueueConsumers,
+		Stop:      b.stopBuildQueueConsumers,
 	}
 	if b.config.Upstreams != nil && b.config.UpstreamInterval > 0 {
 		e.Reconcilers = append(e.Reconcilers, extension.Reconciler{
@@ -122,9 +122,10 @@ func (b *Builds) apiMethods() []extension.Method {
 		extension.Handle(api.BuildCancel, plain, func(ctx context.Context, c *mc, in api.BuildCancelIn) (api.Build, error) {
 			return b.cancelBuild(ctx, c.Context, c.Tx, c.Caller.Name, in)
 		}),
-		extension.Handle(api.BuildWatch, extension.Options{LongPoll: true, Own: true}, func(ctx context.Context, c *mc, in api.BuildWatchIn) (api.BuildWatchOut, error) {
-			return b.watchBuilds(ctx, c.Context, in)
-		}),
+		extension.Handle(api.BuildWatch, extension.Options{LongPoll: true, Own: true},
+			func(ctx context.Context, c *mc, in api.BuildWatchIn) (api.BuildWatchOut, error) {
+				return b.watchBuilds(ctx, c.Context, in)
+			}),
 		extension.Handle(api.ModuleList, plain, func(ctx context.Context, c *mc, _ api.None) (api.ModuleListOut, error) {
 			modules, err := b.Statuses(ctx, c.Tx)
 			return api.ModuleListOut{Modules: modules}, err
@@ -148,23 +149,26 @@ func (b *Builds) apiMethods() []extension.Method {
 			return api.None{}, RequestRepository(ctx, c.Tx, "request_suspend_repository", in.URL, in.Suspended)
 		}),
 		extension.Handle(api.RepositoryCredential, plain, func(ctx context.Context, c *mc, in api.RepositoryCredentialIn) (api.RepositoryCredentialOut, error) {
-			return setCredential(ctx, c.Tx, in)
+			return setRepositoryCredential(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.RepositoryCredentialRemove, repository, func(ctx context.Context, c *mc, in api.RepositoryRef) (api.None, error) {
-			return api.None{}, removeSecret(ctx, c.Tx, in.URL, pki.RepositoryCredential)
+			return api.None{}, removeRepositorySecret(ctx, c.Tx, in.URL, pki.RepositoryCredential)
 		}),
 		extension.Handle(api.RepositoryHook, plain, func(ctx context.Context, c *mc, in api.RepositoryHookIn) (api.RepositoryHookOut, error) {
-			return setHook(ctx, c.Tx, in)
+			return setWebhookSecret(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.RepositoryHookRemove, repository, func(ctx context.Context, c *mc, in api.RepositoryRef) (api.None, error) {
-			return api.None{}, removeSecret(ctx, c.Tx, in.URL, pki.RepositoryHook)
+			return api.None{}, removeRepositorySecret(ctx, c.Tx, in.URL, pki.RepositoryHook)
 		}),
-		extension.Handle(api.ModuleSuspend, extension.Options{Resources: extension.On("module", func(in api.ModuleSuspendIn) string { return in.Module })}, func(ctx context.Context, c *mc, in api.ModuleSuspendIn) (api.None, error) {
+		extension.Handle(api.ModuleSuspend, extension.Options{
+			Resources: extension.On("module", func(in api.ModuleSuspendIn) string { return in.Module }),
+		}, func(ctx context.Context, c *mc, in api.ModuleSuspendIn) (api.None, error) {
 			return api.None{}, b.suspendModule(ctx, c.Tx, c.Caller.Name, in)
 		}),
-		extension.Handle(api.BuilderIssue, extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeRef) (api.BuilderIssueOut, error) {
-			return b.issueBuilder(ctx, c.Context, c.Tx, in.Node)
-		}),
+		extension.Handle(api.BuilderIssue, extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })},
+			func(ctx context.Context, c *mc, in api.NodeRef) (api.BuilderIssueOut, error) {
+				return b.issueBuilderCredentials(ctx, c.Context, c.Tx, in.Node)
+			}),
 		extension.Handle(api.BuilderList, longPoll, func(ctx context.Context, c *mc, _ api.None) (api.BuilderListOut, error) {
 			builders, err := b.Builders(ctx, c.Store)
 			return api.BuilderListOut{Builders: builders}, err
@@ -172,8 +176,8 @@ func (b *Builds) apiMethods() []extension.Method {
 	}
 }
 
-// requestedModules returns the modules that a request names, for the permission check. It returns nil for
-// other requests, which need permission on the whole mesh.
+// requestedModules returns the modules that a build request names, for the permission check. It returns nil
+// for requests that name no modules, which need permission on the whole mesh.
 func requestedModules(in api.BuildRequestIn) []string {
 	if in.Behind || in.Repository != "" {
 		return nil
@@ -181,9 +185,9 @@ func requestedModules(in api.BuildRequestIn) []string {
 	return in.Modules
 }
 
-// startConsumers declares and consumes the build queues in the background. It does not wait for the broker,
+// startBuildQueueConsumers declares and consumes the build queues in the background. It does not wait for the broker,
 // so builds can still be read from the database during a broker outage.
-func (b *Builds) startConsumers(_ context.Context, c *extension.Context) error {
+func (b *Builds) startBuildQueueConsumers(_ context.Context, c *extension.Context) error {
 	b.host = c
 	ctx, cancel := context.WithCancel(context.Background())
 	b.stop = cancel
@@ -196,9 +200,9 @@ func (b *Builds) startConsumers(_ context.Context, c *extension.Context) error {
 			}
 		}
 		for queue, handle := range map[string]func(context.Context, bus.Delivery) error{
-			bus.BuildResults:                b.onResult,
-			bus.BuildsDead:                  b.onDeadLetter,
-			bus.ReplyQueue(b.config.Client): b.onReply,
+			bus.BuildResults:                b.handleBuildResultMessage,
+			bus.BuildsDead:                  b.failDeadLetteredBuild,
+			bus.ReplyQueue(b.config.Client): b.handleBuilderReply,
 		} {
 			b.running.Go(func() {
 				if err := b.config.Bus.Consume(ctx, queue, 16, handle); err != nil && ctx.Err() == nil {
@@ -210,7 +214,7 @@ func (b *Builds) startConsumers(_ context.Context, c *extension.Context) error {
 	return nil
 }
 
-func (b *Builds) stopConsumers(context.Context) error {
+func (b *Builds) stopBuildQueueConsumers(context.Context) error {
 	if b.stop != nil {
 		b.stop()
 		b.running.Wait()
@@ -266,7 +270,9 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 			Fix:     "inspect the mesh.refused_messages table, and revoke any account in it that you do not recognise",
 		})
 	}
-	for _, check := range []func(context.Context, inventory.Queryer) ([]api.Finding, error){checkCatalogue, b.checkModules, b.checkBuilders, checkUpstreams} {
+	for _, check := range []func(context.Context, inventory.Queryer) ([]api.Finding, error){
+		checkCatalogue, b.findUnbuildableModules, b.checkBuilders, checkUpstreams,
+	} {
 		found, err := check(ctx, c.Store)
 		if err != nil {
 			return findings, err

@@ -15,7 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
-// A job carries its repository's secrets once per builder, and must fit a broker message.
+// Limits on a repository's build secrets. A build job contains one sealed copy of them per builder, and must
+// fit in one broker message.
 const (
 	maxSecretBytes           = 64 << 10
 	maxRepositorySecretBytes = 128 << 10
@@ -23,13 +24,13 @@ const (
 
 var secretName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$`)
 
-func (b *Builds) secretMethods() []extension.Method {
+func (b *Builds) buildSecretAPIMethods() []extension.Method {
 	return []extension.Method{
-		extension.Handle(api.BuildSecretSet, repositoryScoped(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
-		extension.Handle(api.BuildSecretRemove, repositoryScoped(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
-		extension.Handle(api.BuildSecretList, repositoryScoped(func(in api.RepositoryRef) string { return in.URL }),
+		extension.Handle(api.BuildSecretSet, repositoryPermissionOptions(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
+		extension.Handle(api.BuildSecretRemove, repositoryPermissionOptions(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
+		extension.Handle(api.BuildSecretList, repositoryPermissionOptions(func(in api.RepositoryRef) string { return in.URL }),
 			func(ctx context.Context, c *extension.MethodContext, in api.RepositoryRef) (out api.BuildSecretsOut, err error) {
-				id, err := requireRepository(ctx, c.Tx, in.URL)
+				id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
 				if err == nil {
 					out.Secrets, err = listBuildSecrets(ctx, c.Tx, id)
 				}
@@ -38,11 +39,11 @@ func (b *Builds) secretMethods() []extension.Method {
 	}
 }
 
-func repositoryScoped[In any](url func(In) string) extension.Options {
+func repositoryPermissionOptions[In any](url func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("repository", url)}
 }
 
-func buildSecret(repository int64, name string) extension.Secret {
+func buildSecretRef(repository int64, name string) extension.Secret {
 	return extension.Secret{Name: fmt.Sprintf("builds/secret/%d/%s", repository, name)}
 }
 
@@ -58,7 +59,7 @@ func repositoryID(ctx context.Context, q inventory.Queryer, url string) (id int6
 	return id, err
 }
 
-func requireRepository(ctx context.Context, q inventory.Queryer, url string) (int64, error) {
+func requireWatchedRepositoryID(ctx context.Context, q inventory.Queryer, url string) (int64, error) {
 	id, err := repositoryID(ctx, q, url)
 	if err == nil && id == 0 {
 		err = &api.Error{Code: api.CodeNotFound, Message: "repository " + giturl.Redact(url) + " is not watched", Remedy: "mesh repo ls"}
@@ -68,12 +69,12 @@ func requireRepository(ctx context.Context, q inventory.Queryer, url string) (in
 
 func (b *Builds) setBuildSecret(ctx context.Context, c *extension.MethodContext, in api.BuildSecretIn) (none api.None, _ error) {
 	if !secretName.MatchString(in.Name) {
-		return none, invalidInput("a secret's name has up to 63 letters, digits, dots, dashes and underscores, such as npmrc")
+		return none, invalidInputError("a secret's name has up to 63 letters, digits, dots, dashes and underscores, such as npmrc")
 	}
 	if len(in.Value) == 0 || len(in.Value) > maxSecretBytes {
-		return none, invalidInput("secret %s must have between 1 byte and %d KiB", in.Name, maxSecretBytes>>10)
+		return none, invalidInputError("secret %s must have between 1 byte and %d KiB", in.Name, maxSecretBytes>>10)
 	}
-	id, err := requireRepository(ctx, c.Tx, in.URL)
+	id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
 	if err != nil {
 		return none, err
 	}
@@ -87,13 +88,13 @@ RETURNING (SELECT coalesce(sum(o.size), 0) FROM mesh.build_secrets o WHERE o.rep
 		return none, fmt.Errorf("store build secret %s: %w", in.Name, err)
 	}
 	if others+len(in.Value) > maxRepositorySecretBytes {
-		return none, invalidInput("the build secrets of %s would exceed %d KiB; remove one with mesh repo secret rm", in.URL, maxRepositorySecretBytes>>10)
+		return none, invalidInputError("the build secrets of %s would exceed %d KiB; remove one with mesh repo secret rm", in.URL, maxRepositorySecretBytes>>10)
 	}
-	return none, b.config.Secrets.Put(ctx, c.Tx, buildSecret(id, in.Name), in.Value)
+	return none, b.config.Secrets.Put(ctx, c.Tx, buildSecretRef(id, in.Name), in.Value)
 }
 
 func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodContext, in api.BuildSecretRef) (none api.None, _ error) {
-	id, err := requireRepository(ctx, c.Tx, in.URL)
+	id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
 	if err != nil {
 		return none, err
 	}
@@ -104,7 +105,7 @@ func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodConte
 	if deleted.RowsAffected() == 0 {
 		return none, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no build secret %q", in.URL, in.Name), Remedy: "mesh repo secret ls " + in.URL}
 	}
-	return none, b.config.Secrets.Delete(ctx, c.Tx, buildSecret(id, in.Name))
+	return none, b.config.Secrets.Delete(ctx, c.Tx, buildSecretRef(id, in.Name))
 }
 
 // removeAllBuildSecrets revokes the secrets of a repository that is about to be removed.
@@ -114,7 +115,7 @@ func removeAllBuildSecrets(ctx context.Context, tx pgx.Tx, url string) error {
 		_, err = tx.Exec(ctx, `DELETE FROM mesh.build_secrets WHERE repository_id = $1`, id)
 	}
 	if err == nil {
-		err = secrets.DeleteByPrefix(ctx, tx, buildSecret(id, "").Name)
+		err = secrets.DeleteByPrefix(ctx, tx, buildSecretRef(id, "").Name)
 	}
 	if err != nil {
 		return fmt.Errorf("remove the build secrets of %s: %w", url, err)
@@ -142,7 +143,7 @@ func (b *Builds) buildSecretValues(ctx context.Context, q inventory.Queryer, url
 	}
 	values := map[string][]byte{}
 	for _, secret := range granted {
-		if values[secret.Name], err = b.config.Secrets.Resolve(ctx, buildSecret(id, secret.Name)); err != nil {
+		if values[secret.Name], err = b.config.Secrets.Resolve(ctx, buildSecretRef(id, secret.Name)); err != nil {
 			return nil, err
 		}
 	}

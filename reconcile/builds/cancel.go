@@ -41,7 +41,7 @@ func (b *Builds) cancelBuild(ctx context.Context, c *extension.Context, tx pgx.T
 		}
 	}
 	cause := schema.BuildError{Reason: reasonCancelled, Message: "cancelled by " + caller, Remedy: "run mesh build to start it again"}
-	if err := b.markCancelled(ctx, c, tx, found.ID, cause); err != nil {
+	if err := b.requestBuildCancellation(ctx, c, tx, found.ID, cause); err != nil {
 		return api.Build{}, err
 	}
 	return findBuild(ctx, tx, found.ID, false)
@@ -53,16 +53,16 @@ func (b *Builds) supersedeBuilds(ctx context.Context, c *extension.Context, tx p
 		Reason: reasonSuperseded, Message: "superseded by newer build " + newer + " of the same module", Remedy: "mesh builds show " + newer,
 	}
 	for _, id := range older {
-		if err := b.markCancelled(ctx, c, tx, id, cause); err != nil {
+		if err := b.requestBuildCancellation(ctx, c, tx, id, cause); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// markCancelled records the cancellation of a pending build and schedules the signal to builders. If the
+// requestBuildCancellation records the cancellation of a pending build and schedules the signal to builders. If the
 // build has not started, it also records the result.
-func (b *Builds) markCancelled(ctx context.Context, c *extension.Context, tx pgx.Tx, id string, cause schema.BuildError) error {
+func (b *Builds) requestBuildCancellation(ctx context.Context, c *extension.Context, tx pgx.Tx, id string, cause schema.BuildError) error {
 	var started *time.Time
 	err := tx.QueryRow(ctx, `
 UPDATE mesh.builds SET cancelled_at = coalesce(cancelled_at, mesh.mesh_now()), cancel_error = coalesce(cancel_error, $2)
@@ -74,15 +74,15 @@ WHERE id = $1 AND outcome = '' RETURNING started_at`, id, cause).Scan(&started)
 		return fmt.Errorf("cancel build %s: %w", id, err)
 	}
 	if started == nil {
-		if err := b.recordCancelled(ctx, tx, id, c.Clock.Now()); err != nil {
+		if err := b.recordCancelledResult(ctx, tx, id, c.Clock.Now()); err != nil {
 			return err
 		}
 	}
 	return c.Work.Enqueue(ctx, tx, workCancel, id, time.Time{})
 }
 
-// recordCancelled records a cancelled result without waiting for a builder.
-func (b *Builds) recordCancelled(ctx context.Context, tx pgx.Tx, id string, now time.Time) error {
+// recordCancelledResult records a cancelled result without waiting for a builder.
+func (b *Builds) recordCancelledResult(ctx context.Context, tx pgx.Tx, id string, now time.Time) error {
 	result := schema.Result{Schema: schema.Version, ID: id, Outcome: schema.OutcomeCancelled, Started: now, Ended: now}
 	var builder string
 	var started *time.Time
@@ -97,9 +97,10 @@ func (b *Builds) recordCancelled(ctx context.Context, tx pgx.Tx, id string, now 
 	return writeResult(ctx, tx, builder, result)
 }
 
-// syncCancelBinding signals a cancellation to builders through a queue binding, which they probe. The binding
-// stays until a builder has responded, because one may still pick up the job.
-func (b *Builds) syncCancelBinding(ctx context.Context, run *extension.Run, id string) (string, error) {
+// syncCancellationSignal signals a cancellation to builders by creating a RabbitMQ queue binding for the
+// build, whose existence they poll. The binding stays until a builder has responded, because one may still
+// pick up the job.
+func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var cancelled, answered *time.Time
 	var bound bool
 	var outcome string
@@ -127,8 +128,8 @@ func (b *Builds) syncCancelBinding(ctx context.Context, run *extension.Run, id s
 	})
 }
 
-// recordCancelAck records that a builder responded to a cancelled build, so that the cancellation binding can
-// be removed.
+// recordCancelAck records that a builder responded to a cancelled build, so that the RabbitMQ binding that
+// signals the cancellation can be removed.
 func recordCancelAck(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	tag, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled_at IS NOT NULL AND answered_at IS NULL`, id)
@@ -141,10 +142,10 @@ UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled
 	return c.Work.Enqueue(ctx, tx, workCancel, id, time.Time{})
 }
 
-// sweepCancelled ends cancelled builds whose builder did not confirm in time, and recreates bindings that the
-// broker may have lost. If the queue is empty, no builder can receive the jobs any more, so the bindings of
-// ended builds are removed.
-func (b *Builds) sweepCancelled(ctx context.Context, run *extension.Run, queueEmpty bool) error {
+// sweepCancelledBuilds ends cancelled builds whose builder did not confirm in time, and recreates the
+// RabbitMQ bindings that signal cancellations, in case the broker lost them. If the build queue is empty, no
+// builder can receive the jobs any more, so the bindings of ended builds are removed.
+func (b *Builds) sweepCancelledBuilds(ctx context.Context, run *extension.Run, queueEmpty bool) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `
 SELECT id, outcome = '' AND cancelled_at < mesh.mesh_now() - $1::interval FROM mesh.builds
@@ -162,12 +163,12 @@ WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, cancelTimeout)
 		}
 		for _, r := range open {
 			if r.Late {
-				if err := b.recordCancelled(ctx, tx, r.ID, run.Clock.Now()); err != nil {
+				if err := b.recordCancelledResult(ctx, tx, r.ID, run.Clock.Now()); err != nil {
 					return err
 				}
 			}
 			if queueEmpty {
-				if err := finishCancellation(ctx, tx, r.ID); err != nil {
+				if err := markCancellationAcknowledged(ctx, tx, r.ID); err != nil {
 					return err
 				}
 			}
@@ -179,7 +180,7 @@ WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, cancelTimeout)
 	})
 }
 
-func finishCancellation(ctx context.Context, tx pgx.Tx, id string) error {
+func markCancellationAcknowledged(ctx context.Context, tx pgx.Tx, id string) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND outcome <> '' AND answered_at IS NULL`, id)
 	if err != nil {

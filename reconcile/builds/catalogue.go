@@ -19,11 +19,11 @@ import (
 // they may not exist yet.
 const (
 	sourcesTable   = "catalogue.sources"
-	instancesTable = "catalogue.instances" // implies the other tables of the same migration
+	instancesTable = "catalogue.instances" // if this table exists, so do the others that its migration creates
 )
 
-// The catalogue counts as silent after maxMissedPolls poll intervals plus pollGrace. The grace period covers
-// work that is slow however short the interval is.
+// The catalogue counts as unresponsive once its heartbeat is older than maxMissedPolls poll intervals plus
+// pollGrace. pollGrace allows for slow polls when the interval is short.
 const (
 	maxMissedPolls = 3
 	pollGrace      = time.Minute
@@ -95,14 +95,14 @@ func checkCatalogue(ctx context.Context, q inventory.Queryer) ([]api.Finding, er
 		}
 		findings = append(findings, api.Finding{
 			Check: "repository." + r.State, Severity: severity,
-			Message: strings.TrimSuffix(r.URL+": "+strings.TrimPrefix(r.Message, r.URL+": "), ": ") + lastReadSuffix(r), Fix: r.Remedy,
+			Message: strings.TrimSuffix(r.URL+": "+strings.TrimPrefix(r.Message, r.URL+": "), ": ") + formatLastPollSuffix(r), Fix: r.Remedy,
 		})
 	}
 	return findings, nil
 }
 
-// lastReadSuffix returns a message suffix with the time of the repository's last successful poll.
-func lastReadSuffix(r api.Repository) string {
+// formatLastPollSuffix returns a message suffix with the time of the repository's last successful poll.
+func formatLastPollSuffix(r api.Repository) string {
 	if r.LastSuccess.IsZero() {
 		return "; it was never read"
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// setCredential seals a repository credential to the catalogue's keys. The catalogue reseals it to the
+// setRepositoryCredential seals a repository credential to the catalogue's keys. The catalogue reseals it to the
 // builders. The plaintext is not stored.
-func setCredential(ctx context.Context, tx pgx.Tx, in api.RepositoryCredentialIn) (api.RepositoryCredentialOut, error) {
+func setRepositoryCredential(ctx context.Context, tx pgx.Tx, in api.RepositoryCredentialIn) (api.RepositoryCredentialOut, error) {
 	if err := checkCredential(in.URL, in.Credential); err != nil {
 		return api.RepositoryCredentialOut{}, err
 	}
@@ -31,7 +31,7 @@ func setCredential(ctx context.Context, tx pgx.Tx, in api.RepositoryCredentialIn
 	if in.Credential.PrivateKey != "" {
 		kind = api.CredentialSSHKey
 	}
-	return api.RepositoryCredentialOut{URL: in.URL, Kind: kind}, setSecret(ctx, tx, in.URL, pki.RepositoryCredential, kind, plaintext)
+	return api.RepositoryCredentialOut{URL: in.URL, Kind: kind}, sealAndStoreRepositorySecret(ctx, tx, in.URL, pki.RepositoryCredential, kind, plaintext)
 }
 
 // checkCredential verifies that a credential is valid and suits the repository's URL scheme.
@@ -59,8 +59,8 @@ func checkCredential(address string, c schema.RepositoryCredential) error {
 	return nil
 }
 
-// setSecret seals a repository secret to the key of every catalogue instance and stores it in the catalogue.
-func setSecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaintext []byte) error {
+// sealAndStoreRepositorySecret seals a repository secret to the key of every catalogue instance and stores it in the catalogue.
+func sealAndStoreRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaintext []byte) error {
 	ready, err := hasTable(ctx, tx, instancesTable)
 	if err != nil {
 		return err
@@ -92,8 +92,8 @@ func setSecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaint
 	return RequestRepository(ctx, tx, "request_set_secret", url, purpose, kind, version, sealed)
 }
 
-// removeSecret deletes all sealed copies of a repository secret from the catalogue.
-func removeSecret(ctx context.Context, tx pgx.Tx, url, purpose string) error {
+// removeRepositorySecret deletes all sealed copies of a repository secret from the catalogue.
+func removeRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose string) error {
 	ready, err := hasTable(ctx, tx, instancesTable)
 	if err != nil {
 		return err
@@ -111,8 +111,8 @@ func removeSecret(ctx context.Context, tx pgx.Tx, url, purpose string) error {
 	return nil
 }
 
-// readCredentials fills in each repository's credential kind and the builders that it is sealed to.
-func readCredentials(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
+// attachCredentialStatus fills in each repository's credential kind and the builders that it is sealed to.
+func attachCredentialStatus(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
 		return err
@@ -146,9 +146,9 @@ FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 // that the job is published anyway, and the builder reports the missing credential.
 const sealTimeout = time.Minute
 
-// jobCredentials returns a repository's credential, sealed per builder. ready is false if there is a
+// repositoryCredentialsByBuilder returns a repository's credential, sealed per builder. ready is false if there is a
 // credential that the catalogue has not yet sealed to any builder.
-func jobCredentials(ctx context.Context, q inventory.Queryer, url string) (credentials map[string]schema.Sealed, ready bool, err error) {
+func repositoryCredentialsByBuilder(ctx context.Context, q inventory.Queryer, url string) (credentials map[string]schema.Sealed, ready bool, err error) {
 	has, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !has {
 		return nil, true, err

@@ -15,23 +15,25 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reasonOutdated ends a build that an older builder could not read. The module stays behind.
+// reasonOutdated is the failure reason of a build whose job has fields that a connected builder is too old to
+// parse. The module stays behind.
 const reasonOutdated = "BuilderOutdated"
 
-// adaptJob fits a job to the connected builders and reports whether to publish it now.
+// adaptJobToBuilderVersions makes a build job readable by all connected builders and reports whether to
+// publish it now.
 //
-// Older builders refuse unknown fields, and all builders share one queue. While an older one is
-// connected, optional fields are dropped, so that it can build its successor, and a build that
-// depends on a new field ends with the upgrade command.
-func (b *Builds) adaptJob(ctx context.Context, run *extension.Run, job *schema.Job) (bool, error) {
-	required, err := requiredFeatures(ctx, run.Store, *job)
+// Older builders reject unknown fields, and all builders share one queue. While an older builder is
+// connected, optional fields are dropped, so that it can still build the new builder. A build that requires a
+// new field fails, with the command to upgrade the builder as its remedy.
+func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job) (bool, error) {
+	required, err := requiredBuilderFeatures(ctx, run.Store, *job)
 	if err != nil {
 		return false, err
 	}
 	if len(required) == 0 && job.Access == nil && len(job.Platforms) == 0 {
 		return true, nil
 	}
-	outdated, known, err := b.outdatedBuilders(ctx)
+	outdated, known, err := b.nodesWithOutdatedBuilder(ctx)
 	if err != nil || len(outdated) == 0 {
 		return known, err
 	}
@@ -53,8 +55,8 @@ func builderUpgradeCommand(nodes ...string) string {
 	return "mesh build " + builderModule + " && mesh push " + strings.Join(nodes, " ")
 }
 
-// requiredFeatures names the parts of a job and its module.json that older builders refuse.
-func requiredFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) ([]string, error) {
+// requiredBuilderFeatures names the parts of a job and its module.json that older builders refuse.
+func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) ([]string, error) {
 	var required []string
 	if job.NoCache {
 		required = append(required, "--no-cache")
@@ -72,10 +74,10 @@ WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.d
 	return append(required, module.NewFields()...), nil
 }
 
-// outdatedBuilders returns the nodes whose connected builder lacks [bus.FeatureApplications].
+// nodesWithOutdatedBuilder returns the nodes whose connected builder lacks [bus.FeatureApplications].
 // known is false while no builder is connected, and during the few seconds that the broker
 // takes to list a new connection.
-func (b *Builds) outdatedBuilders(ctx context.Context) (nodes []string, known bool, _ error) {
+func (b *Builds) nodesWithOutdatedBuilder(ctx context.Context) (nodes []string, known bool, _ error) {
 	consumers := b.Consumers(ctx)
 	if consumers == 0 {
 		return nil, false, nil

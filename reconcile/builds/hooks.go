@@ -17,9 +17,9 @@ import (
 // hookKind is the secret kind stored for webhook secrets.
 const hookKind = "hmac-sha256"
 
-// setHook seals a repository's webhook secret to the catalogue's keys, replacing the previous secret. The
+// setWebhookSecret seals a repository's webhook secret to the catalogue's keys, replacing the previous secret. The
 // plaintext is not stored.
-func setHook(ctx context.Context, tx pgx.Tx, in api.RepositoryHookIn) (api.RepositoryHookOut, error) {
+func setWebhookSecret(ctx context.Context, tx pgx.Tx, in api.RepositoryHookIn) (api.RepositoryHookOut, error) {
 	out := api.RepositoryHookOut{URL: in.URL, Addresses: []string{}}
 	if err := notice.CheckSecret(in.Secret); err != nil {
 		return out, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "mesh repo hook " + in.URL + " generates a secret"}
@@ -50,17 +50,18 @@ WHERE r.url = $1 AND c.purpose = $2`, in.URL, pki.RepositoryHook)
 			}
 		}
 	}
-	if err := setSecret(ctx, tx, in.URL, pki.RepositoryHook, hookKind, []byte(in.Secret)); err != nil {
+	if err := sealAndStoreRepositorySecret(ctx, tx, in.URL, pki.RepositoryHook, hookKind, []byte(in.Secret)); err != nil {
 		return out, err
 	}
-	out.Addresses, err = hookAddresses(ctx, tx)
+	out.Addresses, err = listWebhookURLs(ctx, tx)
 	return out, err
 }
 
-// hookAddresses returns the webhook URLs of the running catalogue instances.
-func hookAddresses(ctx context.Context, q inventory.Queryer) ([]string, error) {
+// listWebhookURLs returns the webhook URLs of the running catalogue instances.
+func listWebhookURLs(ctx context.Context, q inventory.Queryer) ([]string, error) {
 	rows, err := q.Query(ctx, `SELECT DISTINCT hooks_url FROM catalogue.instances
-WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, interval '1 minute') + $2::interval) ORDER BY hooks_url`, maxMissedPolls, pollGrace)
+WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, interval '1 minute') + $2::interval) ORDER BY hooks_url`,
+		maxMissedPolls, pollGrace)
 	if err != nil {
 		return nil, fmt.Errorf("list webhook addresses: %w", err)
 	}
@@ -71,8 +72,8 @@ WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, 
 	return addresses, nil
 }
 
-// readHooks fills in each repository's webhook and its delivery counts.
-func readHooks(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
+// attachWebhookStatus fills in each repository's webhook and its delivery counts.
+func attachWebhookStatus(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
 		return err
@@ -120,7 +121,8 @@ func UnmatchedWebhooks(ctx context.Context, q inventory.Queryer) ([]api.NoticeCo
 }
 
 func readWebhookCounts(ctx context.Context, q inventory.Queryer, where string) ([]api.NoticeCount, error) {
-	rows, err := q.Query(ctx, `SELECT subject, outcome, forge, count, first_at, last_at FROM catalogue.hooks WHERE `+where+` ORDER BY last_at DESC, subject, outcome, forge`)
+	rows, err := q.Query(ctx,
+		`SELECT subject, outcome, forge, count, first_at, last_at FROM catalogue.hooks WHERE `+where+` ORDER BY last_at DESC, subject, outcome, forge`)
 	if err != nil {
 		return nil, fmt.Errorf("read incoming webhook counts: %w", err)
 	}

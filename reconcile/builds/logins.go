@@ -15,66 +15,66 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (b *Builds) loginMethods() []extension.Method {
+func (b *Builds) registryLoginAPIMethods() []extension.Method {
 	return []extension.Method{
-		extension.Handle(api.RegistryLogin, registryScoped(func(in api.RegistryLoginIn) string { return in.Host }), b.login),
-		extension.Handle(api.RegistryLogout, registryScoped(func(in api.RegistryHostRef) string { return in.Host }), b.logout),
-		extension.Handle(api.RegistryMirror, registryScoped(func(in api.RegistryMirrorIn) string { return in.Host }), setMirror),
+		extension.Handle(api.RegistryLogin, registryPermissionOptions(func(in api.RegistryLoginIn) string { return in.Host }), b.storeRegistryLogin),
+		extension.Handle(api.RegistryLogout, registryPermissionOptions(func(in api.RegistryHostRef) string { return in.Host }), b.removeRegistryLogin),
+		extension.Handle(api.RegistryMirror, registryPermissionOptions(func(in api.RegistryMirrorIn) string { return in.Host }), setRegistryMirror),
 		extension.Handle(api.RegistryHosts, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.RegistryHostsOut, error) {
-			hosts, err := registryHosts(ctx, c.Tx)
+			hosts, err := listExternalRegistries(ctx, c.Tx)
 			return api.RegistryHostsOut{Hosts: hosts}, err
 		}),
 	}
 }
 
-// registryScoped names the registry for permissions and the audit log. An invalid host is left out,
-// because it may be a URL with a password.
-func registryScoped[In any](host func(In) string) extension.Options {
+// registryPermissionOptions returns API method options that identify the external registry to permission
+// checks and the audit log. An invalid hostname is omitted, because it may be a URL with a password.
+func registryPermissionOptions[In any](host func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("registry", func(in In) string {
 		parsed, _ := registry.ParseHost(host(in))
 		return parsed
 	})}
 }
 
-func invalidInput(format string, args ...any) error {
+func invalidInputError(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
 }
 
-func parseExternalHost(text string) (string, error) {
+func parseExternalRegistryHostname(text string) (string, error) {
 	host, err := registry.ParseHost(text)
 	if err != nil {
-		return "", invalidInput("%v", err)
+		return "", invalidInputError("%v", err)
 	}
 	if host == schema.RegistryName || host == registry.LocalHost {
-		return "", invalidInput("%s is the mesh's own registry; name an outside one", host)
+		return "", invalidInputError("%s is the mesh's own registry; name an outside one", host)
 	}
 	return host, nil
 }
 
-func loginSecret(host string) extension.Secret {
+func registryPasswordRef(host string) extension.Secret {
 	return extension.Secret{Name: "builds/login/" + host}
 }
 
-func (b *Builds) login(ctx context.Context, c *extension.MethodContext, in api.RegistryLoginIn) (api.RegistryHostRef, error) {
-	host, err := parseExternalHost(in.Host)
+func (b *Builds) storeRegistryLogin(ctx context.Context, c *extension.MethodContext, in api.RegistryLoginIn) (api.RegistryHostRef, error) {
+	host, err := parseExternalRegistryHostname(in.Host)
 	out := api.RegistryHostRef{Host: host}
 	switch {
 	case err != nil:
 		return out, err
 	case in.User == "" || len(in.User) > 255 || strings.Contains(in.User, ":") || strings.ContainsFunc(in.User, unicode.IsControl):
-		return out, invalidInput("the user name must have 1 to 255 bytes and no colon or control character")
+		return out, invalidInputError("the user name must have 1 to 255 bytes and no colon or control character")
 	case in.Password == "" || len(in.Password) > maxSecretBytes:
-		return out, invalidInput("the password must have between 1 byte and %d KiB", maxSecretBytes>>10)
+		return out, invalidInputError("the password must have between 1 byte and %d KiB", maxSecretBytes>>10)
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.registry_logins (host, username) VALUES ($1, $2) ON CONFLICT (host) DO UPDATE SET username = $2`, host, in.User)
 	if err != nil {
 		return out, fmt.Errorf("store the login for %s: %w", host, err)
 	}
-	return out, b.config.Secrets.Put(ctx, c.Tx, loginSecret(host), []byte(in.Password))
+	return out, b.config.Secrets.Put(ctx, c.Tx, registryPasswordRef(host), []byte(in.Password))
 }
 
-func (b *Builds) logout(ctx context.Context, c *extension.MethodContext, in api.RegistryHostRef) (api.RegistryHostRef, error) {
-	host, err := parseExternalHost(in.Host)
+func (b *Builds) removeRegistryLogin(ctx context.Context, c *extension.MethodContext, in api.RegistryHostRef) (api.RegistryHostRef, error) {
+	host, err := parseExternalRegistryHostname(in.Host)
 	out := api.RegistryHostRef{Host: host}
 	if err != nil {
 		return out, err
@@ -86,11 +86,11 @@ func (b *Builds) logout(ctx context.Context, c *extension.MethodContext, in api.
 	if deleted.RowsAffected() == 0 {
 		return out, &api.Error{Code: api.CodeNotFound, Message: "there is no login for " + host, Remedy: "mesh registry hosts"}
 	}
-	return out, b.config.Secrets.Delete(ctx, c.Tx, loginSecret(host))
+	return out, b.config.Secrets.Delete(ctx, c.Tx, registryPasswordRef(host))
 }
 
-func setMirror(ctx context.Context, c *extension.MethodContext, in api.RegistryMirrorIn) (api.RegistryHostRef, error) {
-	host, err := parseExternalHost(in.Host)
+func setRegistryMirror(ctx context.Context, c *extension.MethodContext, in api.RegistryMirrorIn) (api.RegistryHostRef, error) {
+	host, err := parseExternalRegistryHostname(in.Host)
 	out := api.RegistryHostRef{Host: host}
 	if err != nil {
 		return out, err
@@ -103,14 +103,14 @@ func setMirror(ctx context.Context, c *extension.MethodContext, in api.RegistryM
 		return out, err
 	}
 	mirrorHost, prefix, hasPrefix := strings.Cut(in.Mirror, "/")
-	if _, err := parseExternalHost(mirrorHost); err != nil || hasPrefix && !registry.IsRepository(prefix) {
-		return out, invalidInput("a mirror is named by HOST[:PORT][/PREFIX], such as harbor.example.org/hub, without a scheme")
+	if _, err := parseExternalRegistryHostname(mirrorHost); err != nil || hasPrefix && !registry.IsRepository(prefix) {
+		return out, invalidInputError("a mirror is named by HOST[:PORT][/PREFIX], such as harbor.example.org/hub, without a scheme")
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.registry_mirrors (host, mirror) VALUES ($1, $2) ON CONFLICT (host) DO UPDATE SET mirror = $2`, host, in.Mirror)
 	return out, err
 }
 
-func registryHosts(ctx context.Context, q inventory.Queryer) ([]api.RegistryHost, error) {
+func listExternalRegistries(ctx context.Context, q inventory.Queryer) ([]api.RegistryHost, error) {
 	rows, err := q.Query(ctx, `
 SELECT host, coalesce(username, ''), coalesce(mirror, '') FROM mesh.registry_logins FULL JOIN mesh.registry_mirrors USING (host) ORDER BY host`)
 	if err != nil {
@@ -119,10 +119,10 @@ SELECT host, coalesce(username, ''), coalesce(mirror, '') FROM mesh.registry_log
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.RegistryHost])
 }
 
-// registryAccess returns all mirrors and logins, with their passwords.
-func (b *Builds) registryAccess(ctx context.Context, q inventory.Queryer) (schema.BuildAccess, error) {
+// loadRegistryLoginsAndMirrors returns all mirrors and logins, with their passwords.
+func (b *Builds) loadRegistryLoginsAndMirrors(ctx context.Context, q inventory.Queryer) (schema.BuildAccess, error) {
 	access := schema.BuildAccess{Registries: map[string]schema.RegistryLogin{}, Mirrors: map[string]string{}}
-	hosts, err := registryHosts(ctx, q)
+	hosts, err := listExternalRegistries(ctx, q)
 	if err != nil {
 		return access, err
 	}
@@ -133,7 +133,7 @@ func (b *Builds) registryAccess(ctx context.Context, q inventory.Queryer) (schem
 		if h.User == "" {
 			continue
 		}
-		password, err := b.config.Secrets.Resolve(ctx, loginSecret(h.Host))
+		password, err := b.config.Secrets.Resolve(ctx, registryPasswordRef(h.Host))
 		if err != nil {
 			return access, err
 		}

@@ -20,10 +20,11 @@ type MeshFile struct {
 	Commit     string // commit at which this content was first seen; empty before the first poll
 	Document   []byte // nil if the file is missing or invalid
 	Error      string
-	Others     []string // other repositories with a mesh.json, which is ignored
+	Others     []string // other watched repositories that contain a mesh.json; those files are ignored
 }
 
-// ReadMeshFile returns the mesh.json that the catalogue last read, or nil if no state repository is set.
+// ReadMeshFile returns the mesh.json that the catalogue last read, or nil if no repository is configured to
+// define the desired state.
 func ReadMeshFile(ctx context.Context, q inventory.Queryer) (*MeshFile, error) {
 	ready, err := hasTable(ctx, q, meshFilesTable)
 	if err != nil || !ready {

@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// moduleFacts combines a module's source, current manifest, last build and assignments.
-type moduleFacts struct {
+// moduleBuildState combines a module's source, current manifest, last build and assignments.
+type moduleBuildState struct {
 	name, repository, path, ref string
 	source                      catalogue.SourceFacts
 	problem                     string // error that the catalogue found in the source
@@ -35,15 +35,15 @@ type moduleFacts struct {
 }
 
 type moduleIndex struct {
-	modules map[string]*moduleFacts
+	modules map[string]*moduleBuildState
 	refs    map[string]string // watched ref by repository URL
 }
 
 func (f *moduleIndex) sortedNames() []string { return slices.Sorted(maps.Keys(f.modules)) }
 
-func (f *moduleIndex) getOrCreate(name string) *moduleFacts {
+func (f *moduleIndex) getOrCreate(name string) *moduleBuildState {
 	if f.modules[name] == nil {
-		f.modules[name] = &moduleFacts{name: name}
+		f.modules[name] = &moduleBuildState{name: name}
 	}
 	return f.modules[name]
 }
@@ -64,15 +64,15 @@ func (b *Builds) currentToolchains(manifests map[string]inventory.ManifestRow) m
 	return versions
 }
 
-func (b *Builds) behindReasons(m *moduleFacts) []catalogue.Reason {
+func (b *Builds) behindReasons(m *moduleBuildState) []catalogue.Reason {
 	return catalogue.Behind(m.source, m.manifest, m.last, m.recipe)
 }
 
 // loadModules reads the source, manifest, last build and assignments of every module. Pass a transaction to
 // read them together.
 func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleIndex, error) {
-	f := &moduleIndex{modules: map[string]*moduleFacts{}, refs: map[string]string{}}
-	if err := readSources(ctx, q, f); err != nil {
+	f := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
+	if err := addSourcesToIndex(ctx, q, f); err != nil {
 		return nil, err
 	}
 	manifests, err := inventory.Manifests(ctx, q)
@@ -88,16 +88,19 @@ func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleI
 		m := f.getOrCreate(name)
 		m.recipe = recipe.ForRebuild(&row.Document, toolchains)
 		source := row.Document.Source
-		m.manifest = &catalogue.ManifestFacts{Digest: row.Digest, Commit: source.Commit, Tree: source.Tree, Recipe: row.Document.Recipe, Moved: movedTags(row, upstreams), Lost: row.Lost}
+		m.manifest = &catalogue.ManifestFacts{
+			Digest: row.Digest, Commit: source.Commit, Tree: source.Tree,
+			Recipe: row.Document.Recipe, Moved: upstreamTagsChangedSinceBuild(row, upstreams), Lost: row.Lost,
+		}
 		m.recorded, m.build, m.artifacts = row.Recorded, row.Build, row.Document.Artifacts
 		if m.repository == "" {
 			m.repository, m.path = source.Repository, source.Path
 		}
 	}
-	if err := readLastBuilds(ctx, q, f); err != nil {
+	if err := addLastBuildsToIndex(ctx, q, f); err != nil {
 		return nil, err
 	}
-	if err := readSuspended(ctx, q, f); err != nil {
+	if err := markSuspendedModules(ctx, q, f); err != nil {
 		return nil, err
 	}
 	assignments, err := inventory.Assignments(ctx, q)
@@ -108,7 +111,7 @@ func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleI
 	return f, err
 }
 
-func readSources(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
+func addSourcesToIndex(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	ready, err := hasTable(ctx, q, sourcesTable)
 	if err != nil || !ready {
 		return err
@@ -125,11 +128,14 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 	var source catalogue.SourceFacts
 	var document []byte
 	var seen time.Time
-	_, err = pgx.ForEachRow(rows, []any{&name, &holder, &url, &ref, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{
+		&name, &holder, &url, &ref, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen,
+	}, func() error {
 		f.refs[url] = ref
 		m := f.getOrCreate(name)
 		if m.source.State != "" {
-			// A second source uses this name. Keep the name's owner and report the conflict.
+			// Two source directories declare this module name. Keep the one that the catalogue chose, and
+			// report the conflict.
 			if m.problem == "" && problem != "" {
 				m.problem = problem
 			}
@@ -164,8 +170,8 @@ SELECT last.* FROM names n CROSS JOIN LATERAL (
   SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', '')
   FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' ORDER BY requested_at DESC LIMIT 1) AS last`
 
-// readLastBuilds adds each module's last finished build to f, ignoring cancelled builds.
-func readLastBuilds(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
+// addLastBuildsToIndex adds each module's last finished build to f, ignoring cancelled builds.
+func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	rows, err := q.Query(ctx, lastBuildsSQL)
 	if err != nil {
 		return fmt.Errorf("read last builds: %w", err)
@@ -174,7 +180,8 @@ func readLastBuilds(ctx context.Context, q inventory.Queryer, f *moduleIndex) er
 	var last catalogue.BuildFacts
 	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason}, func() error {
 		build := last
-		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated || outcome == string(schema.OutcomeRefused)
+		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated ||
+			outcome == string(schema.OutcomeRefused)
 		f.getOrCreate(name).last = &build
 		return nil
 	})
@@ -184,8 +191,8 @@ func readLastBuilds(ctx context.Context, q inventory.Queryer, f *moduleIndex) er
 	return nil
 }
 
-// moduleStatus converts a module's facts to its API status.
-func (b *Builds) moduleStatus(m *moduleFacts) api.ModuleStatus {
+// moduleStatus converts a module's source and build state to its API status.
+func (b *Builds) moduleStatus(m *moduleBuildState) api.ModuleStatus {
 	status := api.ModuleStatus{
 		Module: m.name, Repository: m.repository, Path: m.path, Commit: m.source.Commit, Tree: m.source.Tree,
 		Error: m.problem, Nodes: m.nodes, Seen: m.seen, Published: m.recorded, Suspended: m.source.Suspended,

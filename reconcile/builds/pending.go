@@ -21,7 +21,7 @@ type pendingBuild struct {
 }
 
 // lockPendingBuilds returns the pending builds with the job's repository, path and ref, oldest first. It
-// locks that source so that concurrent requests cannot both find none.
+// takes a lock so that two concurrent requests cannot both see no pending build and queue duplicates.
 func lockPendingBuilds(ctx context.Context, tx pgx.Tx, job schema.Job) ([]pendingBuild, error) {
 	source := job.Repository + "\n" + job.Path + "\n" + job.Ref
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtextextended('build ' || $1, 0))`, source); err != nil {
@@ -51,12 +51,12 @@ WHERE outcome = '' AND cancelled_at IS NULL AND repository = $1 AND path = $2 AN
 	return pending, nil
 }
 
-// queueOrJoinBuild queues a build, or returns a pending one that will produce the same result.
+// queueOrReusePendingBuild queues a build, or returns a pending one that will produce the same result.
 //
 // Builders resolve the ref when they start, so a build with the same options qualifies if it is still queued
 // or started after the catalogue saw the source's commit. A queued build with different options is
 // superseded.
-func (b *Builds) queueOrJoinBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job plannedJob) (api.Build, error) {
+func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job plannedJob) (api.Build, error) {
 	pending, err := lockPendingBuilds(ctx, tx, job.Job)
 	if err != nil {
 		return api.Build{}, err
@@ -80,9 +80,9 @@ func (b *Builds) queueOrJoinBuild(ctx context.Context, c *extension.Context, tx 
 	return b.queueBuild(ctx, c, tx, caller, job)
 }
 
-// supersedeOlder cancels earlier builds of the same source once a build succeeds, because their manifests
+// cancelOlderBuildsOfSource cancels earlier builds of the same source once a build succeeds, because their manifests
 // would be ignored.
-func (b *Builds) supersedeOlder(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
+func (b *Builds) cancelOlderBuildsOfSource(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
 	if result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil
 	}

@@ -21,9 +21,10 @@ WHERE platform ~ '^[a-z0-9]+/[a-z0-9_]+$'`).Scan(&platforms)
 	return platforms, nil
 }
 
-// defaultPlatforms decides which platforms a build copies of the upstream images that name none;
-// nil means all. rebuild is true if the mesh's copy left out a platform that a node now has.
-func (m *moduleFacts) defaultPlatforms(nodes []string) (platforms []string, rebuild bool) {
+// defaultUpstreamPlatforms returns the platforms (OS/architecture) to copy for upstream images that list none
+// in module.json; nil means all. needsRebuild is true if an image's existing copy lacks a platform that a
+// node now needs.
+func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (platforms []string, needsRebuild bool) {
 	if m.document == nil {
 		return nil, false
 	}
@@ -31,7 +32,7 @@ func (m *moduleFacts) defaultPlatforms(nodes []string) (platforms []string, rebu
 		if artifact.Kind != schema.KindUpstream || len(artifact.Platforms) > 0 {
 			continue
 		}
-		platforms = append(platforms, nodes...)
+		platforms = append(platforms, nodePlatforms...)
 		built := m.artifacts[name]
 		if built.Upstream == nil || built.Upstream.Reference != artifact.Reference || len(m.manifest.Moved) > 0 {
 			continue
@@ -39,17 +40,18 @@ func (m *moduleFacts) defaultPlatforms(nodes []string) (platforms []string, rebu
 		// Dropping a platform from an unchanged image would change its digest and restart containers.
 		if built.Digest != built.Upstream.Digest {
 			platforms = append(platforms, built.Platforms...)
-			rebuild = rebuild || slices.ContainsFunc(nodes, func(p string) bool { return !slices.Contains(built.Platforms, p) })
-		} else if m.copiedAllPlatforms() {
+			needsRebuild = needsRebuild || slices.ContainsFunc(nodePlatforms, func(p string) bool { return !slices.Contains(built.Platforms, p) })
+		} else if m.copiedAllUpstreamPlatforms() {
 			return nil, false
 		}
 	}
 	slices.Sort(platforms)
-	return slices.Compact(platforms), rebuild
+	return slices.Compact(platforms), needsRebuild
 }
 
-// copiedAllPlatforms reports whether the last build left no platform out by default.
-func (m *moduleFacts) copiedAllPlatforms() bool {
+// copiedAllUpstreamPlatforms reports whether the last build copied every platform of each upstream image that
+// lists no platforms in module.json.
+func (m *moduleBuildState) copiedAllUpstreamPlatforms() bool {
 	for name, built := range m.artifacts {
 		if built.Upstream != nil && built.Digest != built.Upstream.Digest && len(m.document.Artifacts[name].Platforms) == 0 {
 			return false

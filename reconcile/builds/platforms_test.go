@@ -27,11 +27,11 @@ func TestDefaultPlatforms(t *testing.T) {
 		"node added":           {built: built("reduced", one), nodes: both, want: both, rebuild: true},
 		"node removed":         {built: built("reduced", both), nodes: one, want: both},
 	} {
-		m := moduleFacts{
+		m := moduleBuildState{
 			document: &schema.Module{Artifacts: map[string]schema.Artifact{"db": {Kind: schema.KindUpstream, Reference: "db:1", Platforms: c.named}}},
 			manifest: &catalogue.ManifestFacts{Moved: c.moved}, artifacts: map[string]schema.Built{"db": c.built},
 		}
-		if got, rebuild := m.defaultPlatforms(c.nodes); !slices.Equal(got, c.want) || rebuild != c.rebuild {
+		if got, rebuild := m.defaultUpstreamPlatforms(c.nodes); !slices.Equal(got, c.want) || rebuild != c.rebuild {
 			t.Errorf("%s: got %v, %t, want %v, %t", name, got, rebuild, c.want, c.rebuild)
 		}
 	}

@@ -44,8 +44,8 @@ func withdrawSigningKeys(ctx context.Context, tx pgx.Tx, builder string) error {
 	return nil
 }
 
-// AdoptSigningKey records a key as already withdrawn, so that it verifies only past builds. It is used for
-// the installer's temporary builder.
+// AdoptSigningKey records a builder's public signing key as already withdrawn (retired), so that it verifies
+// only past builds. It is used for the installer's temporary builder.
 func AdoptSigningKey(ctx context.Context, tx pgx.Tx, builder string, public ed25519.PublicKey) error {
 	if err := putSigningKey(ctx, tx, builder, public); err != nil {
 		return err

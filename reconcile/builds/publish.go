@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// publishJob publishes a pending build's job to the queue. It does so only once, unless sweepQueue finds that
+// publishJob publishes a pending build's job to the queue. It does so only once, unless republishLostJobs finds that
 // the job was lost.
 func (b *Builds) publishJob(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var document []byte
@@ -28,12 +28,13 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if err != nil {
 		return "", fmt.Errorf("read build %s: %w", id, err)
 	}
-	// Read the credential now: it may have been set or changed since the request.
+	// Read the repository's credential at publish time: it may have been set or changed since the build was
+	// requested.
 	var job schema.Job
 	if err := json.Unmarshal(document, &job); err != nil {
 		return "", fmt.Errorf("read build %s: %w", id, err)
 	}
-	credentials, ready, err := jobCredentials(ctx, run.Store, job.Repository)
+	credentials, ready, err := repositoryCredentialsByBuilder(ctx, run.Store, job.Repository)
 	if err != nil {
 		return "", err
 	}
@@ -41,10 +42,10 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		return extension.SyncAgain, nil
 	}
 	job.Credentials = credentials
-	if job.Access, err = b.sealAccess(ctx, run.Store, job.Repository); err != nil {
+	if job.Access, err = b.sealBuildAccess(ctx, run.Store, job.Repository); err != nil {
 		return "", err
 	}
-	if ready, err := b.adaptJob(ctx, run, &job); err != nil || !ready {
+	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job); err != nil || !ready {
 		return extension.SyncAgain, err
 	}
 	if document, err = json.Marshal(job); err != nil {
@@ -66,12 +67,13 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	})
 }
 
-// republishAfter is the minimum age of a job before it can count as lost. The broker's message counts lag.
+// republishAfter is how long after publishing a build job an empty queue means that the job was lost. The
+// delay is needed because the broker's message counts lag.
 const republishAfter = 30 * time.Second
 
-// sweepQueue republishes pending builds when the queue has no ready or unacknowledged messages, which means
+// republishLostJobs republishes pending builds when the queue has no ready or unacknowledged messages, which means
 // that the broker lost their jobs.
-func (b *Builds) sweepQueue(ctx context.Context, run *extension.Run, _ string) (string, error) {
+func (b *Builds) republishLostJobs(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	var open int
 	err := run.Store.QueryRow(ctx, `
 SELECT count(*) FROM mesh.builds
@@ -84,7 +86,7 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval OR cancelle
 	if err != nil {
 		return "", err
 	}
-	if err := b.sweepCancelled(ctx, run, info.Messages == 0); err != nil || info.Messages > 0 {
+	if err := b.sweepCancelledBuilds(ctx, run, info.Messages == 0); err != nil || info.Messages > 0 {
 		return extension.Done, err
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {

@@ -22,7 +22,8 @@ const (
 	stateCancelling = "cancelling"
 )
 
-const buildColumns = `id, repository, path, ref, module, outcome, result, digest, commit, noticed_commit, noticed_tree <> '' AND tree <> '' AND tree <> noticed_tree, builder, requested_at, started_at, ended_at, cancelled_at IS NOT NULL`
+const buildColumns = `id, repository, path, ref, module, outcome, result, digest, commit, noticed_commit,
+  noticed_tree <> '' AND tree <> '' AND tree <> noticed_tree, builder, requested_at, started_at, ended_at, cancelled_at IS NOT NULL`
 
 func scanBuild(row pgx.CollectableRow) (api.Build, error) {
 	var b api.Build

@@ -8,13 +8,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// referencesSQL selects the installer's builds. $1 is their requester name.
+// referencesSQL selects the registry content that the installer built, so that it is never deleted. $1 is the
+// requester name recorded for the installer's builds.
 const referencesSQL = `
 SELECT 'modules/' || module, digest, 'genesis', 'built by the installer' FROM mesh.builds WHERE requested_by = $1 AND module <> ''
 UNION ALL SELECT '', artifacts::text, 'genesis', '' FROM mesh.builds WHERE requested_by = $1`
 
-// listReferences implements [extension.Extension.References].
-func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+// listRegistryReferences implements [extension.Extension.References].
+func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL, inventory.OriginGenesis)
 }
 

@@ -172,7 +172,7 @@ FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY
 	if out == nil {
 		out = []api.Repository{}
 	}
-	return out, errors.Join(readCredentials(ctx, q, out), readHooks(ctx, q, out))
+	return out, errors.Join(attachCredentialStatus(ctx, q, out), attachWebhookStatus(ctx, q, out))
 }
 
 // repositoryRemedy returns the suggested fix for a repository's state, or "" if none is needed.

@@ -21,7 +21,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The work kinds of this extension.
+// Kinds of work queue item that this extension processes.
 const (
 	workPublish = "build.publish"
 	workCancel  = "build.cancel"
@@ -51,7 +51,7 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 	if err := LockRequestsShared(ctx, tx); err != nil {
 		return api.BuildRequestOut{}, err
 	}
-	jobs, err := b.planJobs(ctx, tx, in)
+	jobs, err := b.jobsForBuildRequest(ctx, tx, in)
 	if err != nil {
 		return api.BuildRequestOut{}, err
 	}
@@ -61,7 +61,7 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 		if in.NoCache {
 			job.Current = nil
 		}
-		build, err := b.queueOrJoinBuild(ctx, c, tx, caller, job)
+		build, err := b.queueOrReusePendingBuild(ctx, c, tx, caller, job)
 		if err != nil {
 			return out, err
 		}
@@ -81,7 +81,7 @@ type plannedJob struct {
 	seen         time.Time
 }
 
-func (b *Builds) planJobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]plannedJob, error) {
+func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]plannedJob, error) {
 	facts, err := b.loadModules(ctx, tx)
 	if err != nil {
 		return nil, err
@@ -111,15 +111,17 @@ func (b *Builds) planJobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn)
 			return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no module %s", name), Remedy: "mesh status"}
 		}
 		if module.source.State != catalogue.StateOK {
-			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the source of %s is %s: %s", name, module.source.State, module.problem), Remedy: "mesh why " + name}
+			return nil, &api.Error{
+				Code: api.CodeConflict, Message: fmt.Sprintf("the source of %s is %s: %s", name, module.source.State, module.problem), Remedy: "mesh why " + name,
+			}
 		}
 		jobs = append(jobs, b.jobForModule(module, platforms))
 	}
 	return jobs, nil
 }
 
-// cleanSourcePath normalises a path within a repository. A path that escapes the repository still does
-// afterwards, so checkJob rejects it.
+// cleanSourcePath normalises a path within a repository. A path that escapes the repository keeps its leading
+// "..", so that checkJob can reject it.
 func cleanSourcePath(dir string) string {
 	if clean := path.Clean(dir); clean != "." {
 		return clean
@@ -143,17 +145,18 @@ func checkJob(job schema.Job) error {
 }
 
 // jobForModule returns a job for a module's watched ref. The builder resolves the ref when it starts.
-func (b *Builds) jobForModule(m *moduleFacts, platforms []string) plannedJob {
+func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJob {
 	job := plannedJob{
 		Job: schema.Job{
-			Schema: schema.Version, ID: newID(), Repository: m.repository, Path: m.path, Ref: m.ref,
+			Schema: schema.Version, ID: newBuildID(), Repository: m.repository, Path: m.path, Ref: m.ref,
 			Module: m.name, Recipe: recipe.Version,
 		},
 		recipe: m.recipe, commit: m.source.Commit, tree: m.source.Tree, seen: m.seen,
 	}
 	var rebuild bool
-	job.Platforms, rebuild = m.defaultPlatforms(platforms)
-	// Let the builder reuse the current manifest, unless an upstream tag moved or a platform is missing.
+	job.Platforms, rebuild = m.defaultUpstreamPlatforms(platforms)
+	// Let the builder reuse the current manifest, unless an upstream image tag now has another digest or a
+	// copied image lacks a node's platform.
 	if m.manifest != nil && len(m.manifest.Moved) == 0 && !rebuild {
 		job.Current = &schema.CurrentManifest{Digest: m.manifest.Digest, Tree: m.manifest.Tree, Recipe: m.manifest.Recipe}
 	}
@@ -168,8 +171,9 @@ func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, pla
 		}
 		job := b.jobForModule(module, platforms)
 		if in.Ref != "" && in.Ref != module.ref {
-			// The catalogue's revision belongs to the watched ref, so drop it. Keep job.Current: the manifest
-			// is reusable if the other ref has the same tree.
+			// The request names a different ref from the one the catalogue watches, so clear the catalogue's
+			// commit and tree. Keep job.Current: the builder can reuse that manifest if both refs have the
+			// same Git tree.
 			job.Ref, job.commit, job.tree, job.seen = in.Ref, "", "", time.Time{}
 		}
 		return job
@@ -179,7 +183,7 @@ func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, pla
 		ref = facts.refs[in.Repository]
 	}
 	return plannedJob{Job: schema.Job{
-		Schema: schema.Version, ID: newID(), Repository: in.Repository, Path: in.Path, Ref: ref, Recipe: recipe.Version,
+		Schema: schema.Version, ID: newBuildID(), Repository: in.Repository, Path: in.Path, Ref: ref, Recipe: recipe.Version,
 	}}
 }
 
@@ -201,8 +205,8 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING requested_at`,
 	}, nil
 }
 
-// newID returns a correlation ID: 16 random bytes in hex.
-func newID() string {
+// newBuildID returns a correlation ID: 16 random bytes in hex.
+func newBuildID() string {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails
 	return hex.EncodeToString(id[:])

@@ -22,9 +22,9 @@ const maxLog = 64 << 10
 // errRefused marks a build result that failed validation.
 var errRefused = errors.New("result refused")
 
-// onResult records a result received from the broker. A message that is not from a builder, or matches no
+// handleBuildResultMessage records a result received from the broker. A message that is not from a builder, or matches no
 // requested build, is recorded as rejected and acknowledged. Database errors requeue it.
-func (b *Builds) onResult(ctx context.Context, d bus.Delivery) error {
+func (b *Builds) handleBuildResultMessage(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {
 		return b.rejectMessage(ctx, d, err.Error())
@@ -46,15 +46,15 @@ func (b *Builds) onResult(ctx context.Context, d bus.Delivery) error {
 		return b.rejectMessage(ctx, d, err.Error())
 	}
 	if err != nil {
-		return requeueMessage(ctx, err)
+		return requeueErrorWithBackoff(ctx, err)
 	}
 	b.progress.notifyBuildEnded()
 	return nil
 }
 
-// requeueMessage returns an error that requeues the message. It pauses first if the database is unreachable,
+// requeueErrorWithBackoff returns an error that requeues the message. It pauses first if the database is unreachable,
 // because every redelivery counts against the queue's delivery limit.
-func requeueMessage(ctx context.Context, err error) error {
+func requeueErrorWithBackoff(ctx context.Context, err error) error {
 	if store.Unreachable(err) {
 		select {
 		case <-ctx.Done():
@@ -146,10 +146,10 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	if err := writeResult(ctx, tx, builder, result); err != nil {
 		return err
 	}
-	if err := b.supersedeOlder(ctx, c, tx, result, requested); err != nil {
+	if err := b.cancelOlderBuildsOfSource(ctx, c, tx, result, requested); err != nil {
 		return err
 	}
-	return b.promoteManifest(ctx, c, tx, result, requested)
+	return b.makeManifestCurrent(ctx, c, tx, result, requested)
 }
 
 func writeResult(ctx context.Context, tx pgx.Tx, builder string, result schema.Result) error {
@@ -169,23 +169,23 @@ UPDATE mesh.builds SET outcome = $2, result = $3, log = $4, artifacts = $5, dige
   recipe = CASE WHEN $13 <> '' THEN $13 ELSE recipe END, recorded_at = mesh.mesh_now()
 WHERE id = $1`,
 		result.ID, string(result.Outcome), stored, store.SanitizeText(log), artifacts, result.Digest, result.Commit, result.Tree,
-		result.Module, builder, result.Started, result.Ended, recipeOf(result))
+		result.Module, builder, result.Started, result.Ended, recipeHashOfResult(result))
 	if err != nil {
 		return fmt.Errorf("record result of %s: %w", result.ID, err)
 	}
 	return nil
 }
 
-func recipeOf(result schema.Result) string {
+func recipeHashOfResult(result schema.Result) string {
 	if result.Manifest != nil {
 		return result.Manifest.Recipe
 	}
 	return ""
 }
 
-// promoteManifest makes a result's manifest the module's current one, unless another source owns the module
+// makeManifestCurrent makes a result's manifest the module's current one, unless another source owns the module
 // name or the current manifest comes from a later request.
-func (b *Builds) promoteManifest(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
+func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
 	if result.Manifest == nil || result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil
 	}
@@ -195,7 +195,7 @@ func (b *Builds) promoteManifest(ctx context.Context, c *extension.Context, tx p
 	}
 	existing, exists := current[result.Module]
 	if exists && existing.Digest == result.Digest || exists && result.Outcome == schema.OutcomeUnchanged {
-		return inventory.FoundManifest(ctx, tx, result.Module) // in both cases the builder found it in the registry
+		return inventory.FoundManifest(ctx, tx, result.Module) // the builder found the current manifest in the registry, so clear its lost flag
 	}
 	if exists {
 		var later bool
@@ -204,16 +204,17 @@ func (b *Builds) promoteManifest(ctx context.Context, c *extension.Context, tx p
 			return err
 		}
 	}
-	ownsName, err := b.ownsModuleName(ctx, tx, result, existing, exists)
+	ownsName, err := b.sourceOwnsModuleName(ctx, tx, result, existing, exists)
 	if err != nil || !ownsName {
 		return err
 	}
 	if err := inventory.RecordManifest(ctx, tx, result.Digest, *result.Manifest, result.ID); err != nil {
 		return err
 	}
-	if err := c.Events.Publish(ctx, tx, extension.Event{Type: "build.published", Subject: extension.Resource{Type: "module", ID: result.Module}, Data: map[string]string{
-		"build": result.ID, "digest": result.Digest, "commit": result.Commit,
-	}}); err != nil {
+	if err := c.Events.Publish(ctx, tx, extension.Event{Type: "build.published",
+		Subject: extension.Resource{Type: "module", ID: result.Module}, Data: map[string]string{
+			"build": result.ID, "digest": result.Digest, "commit": result.Commit,
+		}}); err != nil {
 		return err
 	}
 	if err := c.Work.Enqueue(ctx, tx, extension.FollowKind, result.Module, time.Time{}); err != nil {
@@ -222,11 +223,12 @@ func (b *Builds) promoteManifest(ctx context.Context, c *extension.Context, tx p
 	return inventory.InvalidateUsers(ctx, c, tx, result.Module)
 }
 
-// ownsModuleName reports whether the built source owns its module name. The catalogue decides; if no watched
-// repository has the name, the source of the existing manifest owns it.
-func (b *Builds) ownsModuleName(ctx context.Context, tx pgx.Tx, result schema.Result, existing inventory.ManifestRow, exists bool) (bool, error) {
-	f := &moduleIndex{modules: map[string]*moduleFacts{}, refs: map[string]string{}}
-	if err := readSources(ctx, tx, f); err != nil {
+// sourceOwnsModuleName reports whether the repository and path that were built are entitled to the module's
+// name, which several sources may declare. The catalogue decides; if no watched repository has the name, the
+// source of the existing manifest owns it.
+func (b *Builds) sourceOwnsModuleName(ctx context.Context, tx pgx.Tx, result schema.Result, existing inventory.ManifestRow, exists bool) (bool, error) {
+	f := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
+	if err := addSourcesToIndex(ctx, tx, f); err != nil {
 		return false, err
 	}
 	if m := f.modules[result.Module]; m != nil {
@@ -236,8 +238,8 @@ func (b *Builds) ownsModuleName(ctx context.Context, tx pgx.Tx, result schema.Re
 	return !exists || source.Repository == result.Repository && source.Path == result.Path, nil
 }
 
-// onDeadLetter fails a build whose job exceeded the queue's delivery limit.
-func (b *Builds) onDeadLetter(ctx context.Context, d bus.Delivery) error {
+// failDeadLetteredBuild fails a build whose job exceeded the queue's delivery limit.
+func (b *Builds) failDeadLetteredBuild(ctx context.Context, d bus.Delivery) error {
 	err := b.host.Transact(ctx, func(tx pgx.Tx) error {
 		return b.failBuild(ctx, tx, d.CorrelationID, schema.BuildError{
 			Reason:  reasonLost,
@@ -249,7 +251,7 @@ func (b *Builds) onDeadLetter(ctx context.Context, d bus.Delivery) error {
 		return b.rejectMessage(ctx, d, err.Error())
 	}
 	if err != nil {
-		return requeueMessage(ctx, err)
+		return requeueErrorWithBackoff(ctx, err)
 	}
 	b.progress.notifyBuildEnded()
 	return nil
@@ -262,7 +264,7 @@ func Adopt(ctx context.Context, tx pgx.Tx, by string, result schema.Result) erro
 	inserted, err := tx.Exec(ctx, `
 INSERT INTO mesh.builds (id, repository, path, ref, module, job, recipe, requested_by, requested_at, published_at)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $9) ON CONFLICT (id) DO NOTHING`,
-		result.ID, result.Repository, result.Path, result.Ref, result.Module, job, recipeOf(result), by, result.Started)
+		result.ID, result.Repository, result.Path, result.Ref, result.Module, job, recipeHashOfResult(result), by, result.Started)
 	if err != nil {
 		return fmt.Errorf("record build %s: %w", result.ID, err)
 	}

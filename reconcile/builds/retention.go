@@ -52,7 +52,8 @@ UNION SELECT b.module FROM mesh.builds b JOIN picked p ON p.repository = b.repos
 	if err != nil {
 		return nil, fmt.Errorf("list builds in progress: %w", err)
 	}
-	// Read the queue second: a build that ends in between enqueues its copy in the same transaction.
+	// Read pending registry copies after pending builds. A build enqueues its copy in the transaction that
+	// finishes it, so a build that finishes between the two reads is not missed.
 	copying, err := work.Pending(ctx, q, work.Filter{Kinds: map[string][]string{extension.FollowKind: nil}})
 	modules := slices.Concat(building, copying)
 	slices.Sort(modules)

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// checkModules returns findings for modules that cannot currently be built.
-func (b *Builds) checkModules(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
+// findUnbuildableModules returns findings for modules that cannot currently be built.
+func (b *Builds) findUnbuildableModules(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	modules, err := b.Statuses(ctx, q)
 	if err != nil {
 		return nil, err

@@ -56,9 +56,10 @@ func SuspendedModules(ctx context.Context, q inventory.Queryer) ([]string, error
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// readSuspended marks the individually suspended modules in f. This overrides the message for a suspended
-// repository, because resuming the repository would not be enough.
-func readSuspended(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
+// markSuspendedModules marks the individually suspended modules in f. If a module's repository is suspended
+// too, the module's own suspension is reported, because resuming only the repository would leave the module
+// suspended.
+func markSuspendedModules(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	rows, err := q.Query(ctx, `SELECT module, suspended_by, suspended_at FROM mesh.suspended_modules`)
 	if err != nil {
 		return fmt.Errorf("read suspended modules: %w", err)

@@ -77,7 +77,7 @@ func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, _ string
 		return "", err
 	}
 	defer resolver.Close()
-	access, err := b.registryAccess(ctx, run.Store)
+	access, err := b.loadRegistryLoginsAndMirrors(ctx, run.Store)
 	if err != nil {
 		return "", err
 	}
@@ -98,7 +98,7 @@ func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, _ string
 }
 
 // recordUpstream stores a tag's digest, or the lookup error next to the last known digest. polledAt is the
-// start of the poll, so that a later build takes precedence over this result.
+// start of the poll, so that this digest is not compared with a manifest built after that time.
 func recordUpstream(ctx context.Context, tx pgx.Tx, reference, digest string, polledAt time.Time, lookupErr error) error {
 	var err error
 	if lookupErr != nil {
@@ -140,8 +140,8 @@ func readUpstreams(ctx context.Context, q inventory.Queryer) (map[string]resolve
 	return found, nil
 }
 
-// movedTags returns the upstream tags whose digest has changed since the manifest was built.
-func movedTags(row inventory.ManifestRow, current map[string]resolvedTag) []catalogue.Moved {
+// upstreamTagsChangedSinceBuild returns the upstream tags whose digest has changed since the manifest was built.
+func upstreamTagsChangedSinceBuild(row inventory.ManifestRow, current map[string]resolvedTag) []catalogue.Moved {
 	atBuild := upstreamTags(&row.Document)
 	var found []catalogue.Moved
 	for _, reference := range slices.Sorted(maps.Keys(atBuild)) {

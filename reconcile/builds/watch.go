@@ -16,7 +16,7 @@ import (
 // Limits for watching builds.
 const (
 	watchTimeout = 10 * time.Second
-	watchPoll    = time.Second // fallback for changes recorded by another controller
+	watchPoll    = time.Second // database poll interval, to notice builds that another controller updated
 	ringSize     = 4096
 )
 
@@ -25,7 +25,7 @@ type progressFeed struct {
 	mu       sync.Mutex
 	sequence int64
 	ring     []progressEntry
-	watchers map[chan struct{}][]string // the build IDs of each watcher
+	watchers map[chan struct{}][]string // maps each watcher's wake-up channel to the IDs of the builds it watches
 }
 
 type progressEntry struct {
@@ -97,9 +97,9 @@ func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress,
 	return out, f.sequence
 }
 
-// onReply handles builder messages on the reply queue. A result only wakes watchers here; onResult records
+// handleBuilderReply handles builder messages on the reply queue. A result only wakes watchers here; handleBuildResultMessage records
 // it.
-func (b *Builds) onReply(ctx context.Context, d bus.Delivery) error {
+func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {
 		return b.rejectMessage(ctx, d, err.Error())
@@ -112,15 +112,15 @@ func (b *Builds) onReply(ctx context.Context, d bus.Delivery) error {
 	if err := json.Unmarshal(d.Body, &progress); err != nil || progress.ID != d.CorrelationID {
 		return b.rejectMessage(ctx, d, "progress message is malformed or does not match its correlation ID")
 	}
-	if err := b.recordStart(ctx, progress.ID, builder); err != nil {
+	if err := b.recordBuildStart(ctx, progress.ID, builder); err != nil {
 		b.config.Log.Warn("failed to record build start", "build", progress.ID, "error", err)
 	}
 	b.progress.addProgress(progress)
 	return nil
 }
 
-// recordStart stores a build's start time and builder, once per process and build.
-func (b *Builds) recordStart(ctx context.Context, id, builder string) error {
+// recordBuildStart stores a build's start time and builder, once per process and build.
+func (b *Builds) recordBuildStart(ctx context.Context, id, builder string) error {
 	b.mu.Lock()
 	known := b.started[id]
 	if len(b.started) > ringSize {

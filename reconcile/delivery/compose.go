@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// composeNode implements the node.compose reconciler.
+// composeNode implements the node.compose reconciler, which computes and stores a node's declaration.
 func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node string) (string, error) {
 	sections, err := collectExtensionSections(ctx, run.Context, node)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -28,7 +28,7 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 		return "", err
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		stale, err := composeAndStore(ctx, tx, d.config.Secrets, run.Devices, sections, node)
+		stale, err := composeAndStoreDeclaration(ctx, tx, d.config.Secrets, run.Devices, sections, node)
 		if err != nil {
 			if errors.Is(err, secrets.ErrNoNode) {
 				return nil
@@ -41,13 +41,14 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 
 // Compose computes and stores a node's declaration. It returns the other nodes that must be recomposed as a
 // result: providers whose grants changed, and consumers of newly added dependencies. It is for the installer,
-// which runs no extensions, and so books no devices.
+// which runs no extensions, and so allocates no devices (such as GPUs) to modules.
 func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, sections extension.Section, node string) ([]string, error) {
-	return composeAndStore(ctx, tx, secretStore, nil, sections, node)
+	return composeAndStoreDeclaration(ctx, tx, secretStore, nil, sections, node)
 }
 
-// composeAndStore is like [Compose], and also books devices unless devices is nil.
-func composeAndStore(
+// composeAndStoreDeclaration is like [Compose], and also allocates the devices that modules claim, unless
+// devices is nil.
+func composeAndStoreDeclaration(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
 ) ([]string, error) {
 	mesh, stale, err := assignDependencies(ctx, tx, secretStore, node)
@@ -62,9 +63,9 @@ func composeAndStore(
 	if err != nil {
 		return nil, err
 	}
-	previous, err := lockLastPushed(ctx, tx, node)
+	previous, err := lockAndReadLastPushedDeclaration(ctx, tx, node)
 	if err == nil && previous != nil {
-		err = removeAssignedDevices(*previous) // mergeSections adds back the devices that are still assigned
+		err = removeAssignedDevices(*previous) // mergeExtensionSections adds back the devices that are still assigned
 	}
 	if err != nil {
 		return nil, err
@@ -76,7 +77,7 @@ func composeAndStore(
 	if err != nil {
 		return nil, err
 	}
-	declaration, err := mergeSections(out.Declaration, sections)
+	declaration, err := mergeExtensionSections(out.Declaration, sections)
 	if err != nil {
 		return nil, err
 	}
@@ -101,8 +102,8 @@ func assignDependencies(ctx context.Context, tx pgx.Tx, secretStore *secrets.Sec
 	return mesh, slices.DeleteFunc(stale, func(other string) bool { return other == node }), err
 }
 
-// mergeSections adds the other extensions' sections to the composed one.
-func mergeSections(declaration schema.Declaration, sections extension.Section) (schema.Declaration, error) {
+// mergeExtensionSections adds the fields that other extensions contribute to a node's composed declaration.
+func mergeExtensionSections(declaration schema.Declaration, sections extension.Section) (schema.Declaration, error) {
 	merged := extension.Merge(extension.Section{
 		Modules: declaration.Modules, Resources: declaration.Resources, Host: declaration.Host,
 		Devices: declaration.Devices, Instances: declaration.Instances, Site: declaration.Site, Daemon: declaration.Daemon,
@@ -153,9 +154,9 @@ func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error 
 	return nil
 }
 
-// lockLastPushed is like [LastPushed] but blocks pushes until the transaction ends. Otherwise a concurrent
+// lockAndReadLastPushedDeclaration is like [LastPushed] but blocks pushes until the transaction ends. Otherwise a concurrent
 // push could cause a blocked module to revert to an older declaration.
-func lockLastPushed(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
+func lockAndReadLastPushedDeclaration(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
 		return nil, fmt.Errorf("lock state of %s: %w", node, err)
 	}
@@ -179,7 +180,8 @@ func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.
 	return &declaration, nil
 }
 
-// composedState is a row of mesh.node_state.
+// composedState is a row of mesh.node_state: a node's latest composed declaration and its last pushed
+// generation.
 type composedState struct {
 	node        string
 	declaration schema.Declaration

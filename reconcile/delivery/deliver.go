@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Work kinds of this extension, in addition to node.compose.
+// Kinds of work queue item that this extension processes, in addition to node.compose.
 const (
 	workDeliver = "node.deliver"
 	workSweep   = "node.deliver-sweep"
@@ -38,8 +38,8 @@ WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&epoch
 	if err != nil {
 		return "", fmt.Errorf("read declaration of %s: %w", node, err)
 	}
-	// Cloned machines share one queue, so an arbitrary one would get the declaration. Skip the node; the
-	// sweep retries later.
+	// Cloned machines share one queue, so an arbitrary one would get the declaration. Skip the node;
+	// resendUnacknowledged retries later.
 	if machines, err := inventory.Clones(ctx, run.Store, node); err != nil || machines != nil {
 		return extension.Done, err
 	}
@@ -82,8 +82,8 @@ WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_
 	})
 }
 
-// onReport acknowledges the declarations that a node has seen or refused, so that they are not resent.
-func (d *Delivery) onReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+// acknowledgeReportedDeclarations acknowledges the declarations that a node has seen or refused, so that they are not resent.
+func (d *Delivery) acknowledgeReportedDeclarations(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET acknowledged_at = mesh.mesh_now()
 WHERE node = $1 AND acknowledged_at IS NULL AND
@@ -92,5 +92,5 @@ WHERE node = $1 AND acknowledged_at IS NULL AND
 		return fmt.Errorf("acknowledge declarations of %s: %w", report.Node, err)
 	}
 	c.AfterCommit(tx, d.notifyWatchers)
-	return recordOutcomes(ctx, tx, report)
+	return recordGenerationOutcomes(ctx, tx, report)
 }

@@ -60,7 +60,7 @@ func (d *Delivery) Extension() extension.Extension {
 		Requires:     []string{"inventory", "secrets", "builds"},
 		Migrations:   Migrations(),
 		Gives:        extension.Ports{Declarations: d},
-		References:   listReferences,
+		References:   listRegistryReferences,
 		AfterRestore: markNodesBehind,
 		Prune:        pruneDeclarations,
 		API:          func(*extension.Context) []extension.Method { return d.apiMethods() },
@@ -69,23 +69,25 @@ func (d *Delivery) Extension() extension.Extension {
 			{Name: workDeliver, ShardBy: extension.ShardNode, Run: d.publishDeclaration},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: d.resendUnacknowledged, Periodic: []extension.Periodic{{Key: "sweep", Every: 15 * time.Second}}},
 		},
-		StatusHandlers: []extension.StatusHandler{d.onReport},
+		StatusHandlers: []extension.StatusHandler{d.acknowledgeReportedDeclarations},
 		Catalog: extension.Catalog{
 			Actions: []string{api.DeliveryPlan.Action, api.DeliveryPush.Action, api.NodeList.Action, api.NodeSuspend.Action},
 		},
 		SelfCheck: d.selfCheck,
-		Start:     d.startDeclaringQueues,
+		Start:     d.startCreatingNodeQueues,
 		Stop:      d.shutdown,
 	}
 }
 
 func (d *Delivery) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
-	// A rollback can change any module's assignments, so it requires an unscoped permission.
+	// A rollback can change any module's assignments, so it requires permission on the whole mesh.
 	rollback := extension.Options{LongPoll: true}
 	pushed := extension.Options{Resources: extension.OnEach("node", func(in api.PushIn) []string { return slices.Sorted(maps.Keys(in.Plans)) })}
 	planned := extension.Options{LongPoll: true, Resources: extension.OnEach("node", func(in api.PlanIn) []string { return in.Nodes })}
-	watched := extension.Options{LongPoll: true, Resources: extension.OnEach("node", func(in api.DeliveryWatchIn) []string { return slices.Sorted(maps.Keys(in.Generations)) })}
+	watched := extension.Options{
+		LongPoll: true, Resources: extension.OnEach("node", func(in api.DeliveryWatchIn) []string { return slices.Sorted(maps.Keys(in.Generations)) }),
+	}
 	return []extension.Method{
 		extension.Handle(api.DeliveryPlan, planned, func(ctx context.Context, c *mc, in api.PlanIn) (api.PlanOut, error) {
 			return d.planPush(ctx, c.Context, in)
@@ -102,25 +104,31 @@ func (d *Delivery) apiMethods() []extension.Method {
 		extension.Handle(api.DeliveryRollback, rollback, func(ctx context.Context, c *mc, in api.RollbackIn) (api.PushOut, error) {
 			return d.rollBackNode(ctx, c, in)
 		}),
-		extension.Handle(api.NodeSuspend, extension.Options{Resources: extension.On("node", func(in api.NodeSuspendIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeSuspendIn) (api.None, error) {
+		extension.Handle(api.NodeSuspend, extension.Options{
+			Resources: extension.On("node", func(in api.NodeSuspendIn) string { return in.Node }),
+		}, func(ctx context.Context, c *mc, in api.NodeSuspendIn) (api.None, error) {
 			return api.None{}, suspendNode(ctx, c.Tx, c.Caller.Name, in)
 		}),
-		extension.Handle(api.NodeHistory, extension.Options{Resources: extension.On("node", func(in api.NodeHistoryIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
+		extension.Handle(api.NodeHistory, extension.Options{
+			Resources: extension.On("node", func(in api.NodeHistoryIn) string { return in.Node }),
+		}, func(ctx context.Context, c *mc, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
 			return d.listHistory(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.NodeList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.NodeListOut, error) {
 			nodes, err := d.Nodes(ctx, c.Tx, nil, c.Clock.Now())
 			return api.NodeListOut{Nodes: nodes}, err
 		}),
-		extension.Handle(api.NodeShow, extension.Options{LongPoll: true, Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeShowOut, error) {
+		extension.Handle(api.NodeShow, extension.Options{
+			LongPoll: true, Resources: extension.On("node", func(in api.NodeRef) string { return in.Node }),
+		}, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeShowOut, error) {
 			return d.showNode(ctx, c.Store, in.Node, c.Clock.Now())
 		}),
 	}
 }
 
-// startDeclaringQueues declares every node's queues in the background, so that a host finds its queue before
-// the first push.
-func (d *Delivery) startDeclaringQueues(_ context.Context, c *extension.Context) error {
+// startCreatingNodeQueues creates every node's broker queues in the background, so that a host finds its
+// queue before the first push.
+func (d *Delivery) startCreatingNodeQueues(_ context.Context, c *extension.Context) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	d.stop = cancel
 	d.running.Go(func() {

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// composeWithDevices composes a node, books the devices that its modules claim, and holds back the modules that do not
-// get them. devices may be nil.
+// composeWithDevices composes a node, allocates the devices that its modules claim, and holds back the
+// modules that do not get them. devices may be nil.
 func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Devices, input compose.Input) (compose.Output, error) {
 	out, err := compose.Compose(input)
 	if err != nil || devices == nil {
@@ -27,13 +27,14 @@ func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Device
 		manifests[placed.Assignment.Module] = manifest.Document
 	}
 	for _, blocked := range out.Blocked {
-		delete(manifests, blocked.Module) // it keeps its previous release, which needs its previous devices
+		delete(manifests, blocked.Module) // a blocked module keeps its last pushed version, so leave its device allocation unchanged
 	}
 	if input.Blocked, err = devices.Book(ctx, tx, input.Node, manifests); err != nil {
 		return out, err
 	}
 	if len(input.Blocked) > 0 {
-		// Holding these back may free a port or path for a module that was skipped above and so has no booking.
+		// Compose again without the modules that got no device. Modules that were already blocked must stay
+		// blocked even if that frees a port or path for them, because no devices were allocated to them.
 		input.Blocked = append(input.Blocked, out.Blocked...)
 		if out, err = compose.Compose(input); err != nil {
 			return out, err

@@ -14,9 +14,11 @@ func TestAddAndRemoveAssignedDevices(t *testing.T) {
 	t.Parallel()
 	declaration := schema.Declaration{
 		Resources: []schema.Resource{
-			{ID: "web/server", Type: schema.TypeContainer, Devices: []string{"/dev/fuse"}}, {ID: "web/files", Type: schema.TypeArchive}, {ID: "shop/server", Type: schema.TypeContainer},
+			{ID: "web/server", Type: schema.TypeContainer, Devices: []string{"/dev/fuse"}},
+			{ID: "web/files", Type: schema.TypeArchive}, {ID: "shop/server", Type: schema.TypeContainer},
 		},
-		Devices: schema.DeviceSection{Assignments: []json.RawMessage{json.RawMessage(`{"allocationId": "a", "module": "web", "devices": [{"class": "gpu", "path": "/dev/gpu0"}, {"class": "fuse", "path": "/dev/fuse"}]}`)}},
+		Devices: schema.DeviceSection{Assignments: []json.RawMessage{json.RawMessage(
+			`{"allocationId": "a", "module": "web", "devices": [{"class": "gpu", "path": "/dev/gpu0"}, {"class": "fuse", "path": "/dev/fuse"}]}`)}},
 	}
 	for _, step := range []struct {
 		do   func(schema.Declaration) error

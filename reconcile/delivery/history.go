@@ -30,8 +30,8 @@ func hashAssignments(modules map[string]string, assignments []api.Assignment) (s
 	return schema.Digest(text), err
 }
 
-// recordOutcomes stores the reported outcomes of the applied generation and of the last attempted one.
-func recordOutcomes(ctx context.Context, tx pgx.Tx, report schema.Report) error {
+// recordGenerationOutcomes stores the reported outcomes of the applied generation and of the last attempted one.
+func recordGenerationOutcomes(ctx context.Context, tx pgx.Tx, report schema.Report) error {
 	store := func(generation int64, outcome, cause string) error {
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET outcome = $4, cause = $5, settled_at = mesh.mesh_now()
@@ -68,7 +68,7 @@ FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMI
 	if err != nil {
 		return out, fmt.Errorf("read history of %s: %w", in.Node, err)
 	}
-	var after map[string]string // modules of the generation that came after
+	var after map[string]string // modules of the next newer generation; rows are read newest first
 	_, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (none struct{}, err error) {
 		var g api.Generation
 		var settled *time.Time

@@ -6,8 +6,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// describeIgnoredSections returns a warning if a declaration sets sections that no host reads, and "" otherwise. Hosts
-// report such a declaration as applied, so the warning has to come from the controller.
+// describeIgnoredSections returns a warning if a declaration sets top-level fields that no host reads, and ""
+// otherwise. Hosts report such a declaration as applied, so the warning has to come from the controller.
 func describeIgnoredSections(d schema.Declaration) string {
 	var names []string
 	if len(d.Instances) > 0 {

@@ -14,12 +14,14 @@ import (
 // rolledBackPrefix starts a host's message about a resource that it rolled back.
 const rolledBackPrefix = "rolled back"
 
-// normalizeRollbackMessages returns a copy of statuses in which the rollback prefix of older hosts is replaced by the current one.
+// normalizeRollbackMessages returns a copy of statuses in which the message prefix "put back", which older
+// hosts send, is replaced by "rolled back".
 func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.ResourceStatus {
 	statuses = slices.Clone(statuses)
 	for i, status := range statuses {
 		if rest, ok := strings.CutPrefix(status.Message, "put back"); ok {
-			// Older hosts repeat the prefix for a resource that was rolled back along with another.
+			// Older hosts write "put back: put back" for a resource that was rolled back because of another
+			// resource.
 			statuses[i].Message = rolledBackPrefix + strings.TrimPrefix(rest, ": put back")
 		}
 	}
@@ -41,18 +43,19 @@ func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, caus
 	return "", ""
 }
 
-// release is how far one module got in the last push.
-type release struct {
+// moduleApplyState records which version of a module runs on a node, and the result of the last push for that
+// module.
+type moduleApplyState struct {
 	running string   // digest of the manifest last applied completely
 	outcome string   // see [api.NodeModule.Outcome]
 	partial []string // see [api.NodeModule.Partial]
 }
 
-// moduleReleases returns the state of each module. A generation that fails still applies the modules that work, so the
+// moduleApplyStates returns the state of each module. A generation that fails still applies the modules that work, so the
 // last applied generation alone does not determine what runs.
-func (f nodeStatus) moduleReleases() map[string]release {
+func (f nodeStatus) moduleApplyStates() map[string]moduleApplyState {
 	outcome, _ := f.generationOutcome(f.Pushed)
-	var reported map[string]string // older hosts report none
+	var reported map[string]string // running manifest digest by module; older hosts do not report this
 	if f.report.Applied != f.Pushed {
 		_ = json.Unmarshal(f.report.Inventory[schema.InventoryReleases], &reported)
 	}
@@ -60,9 +63,9 @@ func (f nodeStatus) moduleReleases() map[string]release {
 	if reported != nil {
 		running = reported
 	}
-	all := map[string]release{}
+	all := map[string]moduleApplyState{}
 	for _, module := range sortedKeyUnion(running, f.PushedModules) {
-		r := release{running: running[module]}
+		r := moduleApplyState{running: running[module]}
 		changed := r.running != f.PushedModules[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return schema.ModuleOf(id) == module })
 		switch {
 		case f.report.Applied == f.Pushed || !changed:
@@ -86,8 +89,8 @@ func (f nodeStatus) failureCausedByOtherModule(module string) bool {
 }
 
 // describeFailedUpdate returns how a module's update failed, and the updated resources that remain in place.
-// atomic is set for hosts that roll back a module as a unit.
-func (f nodeStatus) describeFailedUpdate(module string, atomic bool) (outcome string, partial []string) {
+// hostRollsBackWholeModule is set for hosts that roll back a module as a unit.
+func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule bool) (outcome string, updatedResourceIDs []string) {
 	outcome = f.report.Outcome
 	for _, status := range f.report.Resources {
 		switch {
@@ -95,12 +98,14 @@ func (f nodeStatus) describeFailedUpdate(module string, atomic bool) (outcome st
 		case strings.HasPrefix(status.Message, rolledBackPrefix):
 			outcome = api.NodeRolledBack
 		case slices.Contains(f.Changed, status.ID) && (status.Phase == "failing" || status.Message == "" && !status.Failing()):
-			partial = append(partial, status.ID)
+			updatedResourceIDs = append(updatedResourceIDs, status.ID)
 		}
 	}
-	// Without a cause that names a resource the pass did not finish, and the statuses may be from before it.
-	if atomic && outcome == api.NodeRolledBack || f.PushedModules[schema.ModuleOf(f.report.Cause)] == "" {
-		partial = nil
+	// No updated resources remain if the host rolled back the whole module. Also list none if the reported
+	// cause names no resource: the host then stopped applying early, so its resource statuses may predate
+	// this push.
+	if hostRollsBackWholeModule && outcome == api.NodeRolledBack || f.PushedModules[schema.ModuleOf(f.report.Cause)] == "" {
+		updatedResourceIDs = nil
 	}
-	return outcome, partial
+	return outcome, updatedResourceIDs
 }

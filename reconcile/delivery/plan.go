@@ -19,16 +19,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// planner computes the plans of one request.
-type planner struct {
+// pushPlanner computes the plan of each node for one API request.
+type pushPlanner struct {
 	q inventory.Queryer
-	// Both are read on first use, once for all nodes.
+	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
 	volumes   []api.Volume
 	pastNodes map[string][]string // by module, the nodes that ever received it
 }
 
 // planNode returns what a push would change on a node, or nil if the node was never composed.
-func (p *planner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, error) {
+func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, error) {
 	now, err := readComposedState(ctx, p.q, f.Name, false)
 	if err != nil || now == nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (p *planner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, er
 		Changes: append([]api.Change{}, compose.Diff(before, after)...), Warnings: compose.UnseenFileChanges(before, after),
 	}
 	if pushed != nil {
-		f.addRetries(plan, pushed, after)
+		f.addRetriesToPlan(plan, pushed, after)
 	}
 	if ignored := describeIgnoredSections(*after); ignored != "" {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: ignored, Remedy: reasons.Nodes.Remedy(SectionIgnored)})
@@ -57,13 +57,14 @@ func (p *planner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, er
 	return plan, err
 }
 
-// baselineDeclaration returns the declaration that a plan is compared with: the last one pushed, in which each module
-// that the host refused or rolled back has the resources that still run.
-func (p *planner) baselineDeclaration(ctx context.Context, f nodeStatus, pushed *schema.Declaration) (*schema.Declaration, error) {
+// baselineDeclaration returns the declaration that a plan is compared with: the last one pushed, except that
+// a module whose update the host refused or rolled back has the resources of its older, still running
+// version.
+func (p *pushPlanner) baselineDeclaration(ctx context.Context, f nodeStatus, pushed *schema.Declaration) (*schema.Declaration, error) {
 	if pushed == nil {
 		return nil, nil
 	}
-	before, releases := *pushed, f.moduleReleases()
+	before, releases := *pushed, f.moduleApplyStates()
 	for _, module := range slices.Sorted(maps.Keys(releases)) {
 		r := releases[module]
 		if r.outcome != api.NodeRolledBack && r.outcome != api.NodeRefused {
@@ -78,7 +79,7 @@ ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name,
 			return nil, fmt.Errorf("read the running release of %s on %s: %w", module, f.Name, err)
 		}
 		if err != nil && r.running != "" {
-			continue // its declaration is no longer stored
+			continue // the declaration with the module's running version has been pruned
 		}
 		reverted := func(resource schema.Resource) bool {
 			return schema.ModuleOf(resource.ID) == module && !slices.Contains(r.partial, resource.ID)
@@ -89,8 +90,9 @@ ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name,
 	return &before, nil
 }
 
-// addRetries adds the work left from the last push. With each new generation a host tries again everything that failed.
-func (f nodeStatus) addRetries(plan *api.NodePlan, pushed, after *schema.Declaration) {
+// addRetriesToPlan adds to plan the changes from the last push that are not applied yet, because a host
+// retries all failed changes with each new generation.
+func (f nodeStatus) addRetriesToPlan(plan *api.NodePlan, pushed, after *schema.Declaration) {
 	outcome, cause := f.generationOutcome(f.Pushed)
 	if outcome == "" {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{
@@ -100,9 +102,9 @@ func (f nodeStatus) addRetries(plan *api.NodePlan, pushed, after *schema.Declara
 	if !api.ApplyFailed(outcome) {
 		return
 	}
-	releases := f.moduleReleases()
+	releases := f.moduleApplyStates()
 	for _, module := range slices.Sorted(maps.Keys(after.Modules)) {
-		if r := releases[module]; r.outcome != "" && sameResources(module, pushed, after) {
+		if r := releases[module]; r.outcome != "" && moduleResourcesEqual(module, pushed, after) {
 			line, _, _ := strings.Cut(cmp.Or(f.moduleFailureCause(module), cause), "\n")
 			plan.Warnings = append(plan.Warnings, api.PlanWarning{
 				Module:  module,
@@ -115,7 +117,7 @@ func (f nodeStatus) addRetries(plan *api.NodePlan, pushed, after *schema.Declara
 		declared := slices.ContainsFunc(after.Resources, func(r schema.Resource) bool { return r.ID == status.ID })
 		listed := slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == status.ID })
 		module := schema.ModuleOf(status.ID)
-		reverted := releases[module].outcome == api.NodeRolledBack && !sameResources(module, pushed, after)
+		reverted := releases[module].outcome == api.NodeRolledBack && !moduleResourcesEqual(module, pushed, after)
 		if declared && !listed && !reverted && releases[module].outcome != "" && status.Message != "" {
 			plan.Changes = append(plan.Changes, api.Change{
 				Resource: status.ID, Type: status.Type, Action: "retry", Detail: fmt.Sprintf("not applied in generation %d", f.Pushed),
@@ -125,7 +127,7 @@ func (f nodeStatus) addRetries(plan *api.NodePlan, pushed, after *schema.Declara
 	}
 }
 
-func sameResources(module string, a, b *schema.Declaration) bool {
+func moduleResourcesEqual(module string, a, b *schema.Declaration) bool {
 	other := func(r schema.Resource) bool { return schema.ModuleOf(r.ID) != module }
 	return reflect.DeepEqual(slices.DeleteFunc(slices.Clone(a.Resources), other), slices.DeleteFunc(slices.Clone(b.Resources), other))
 }

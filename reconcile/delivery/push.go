@@ -47,7 +47,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 	if err != nil {
 		return out, err
 	}
-	planner := planner{q: c.Store}
+	planner := pushPlanner{q: c.Store}
 	for _, f := range all {
 		if in.Behind && len(f.behindReasons()) == 0 && len(f.Blocked) == 0 {
 			continue
@@ -109,7 +109,7 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	}
 	result := api.NodePush{Node: node, Generation: current.pushed, State: api.NodePushed, Blocked: current.blocked}
 	if current.declaration.Hash != hash {
-		result.Generation = 0 // clients wait for the generation given, and would report the previous push's result
+		result.Generation = 0 // nothing was pushed; given a generation, the client would report the previous push's result
 		result.State, result.Message = api.PushConflict, "the node's desired state changed after the plan was shown"
 		return result, nil
 	}
@@ -145,18 +145,21 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 }
 
 // readReportedProgress returns the last generation that the node has seen, and whether it failed to apply the
-// given one, in which case a repeated push is a retry. A machine that was removed and rejoined may have seen
-// a higher generation than was ever pushed to its new node record, and accepts only later ones.
-func readReportedProgress(ctx context.Context, q inventory.Queryer, node string, generation int64, hash string) (seen int64, failed bool, err error) {
+// generation argument, in which case pushing the same declaration again is a retry. A machine that was
+// removed and rejoined may have seen a higher generation than was ever pushed to its new node record, and
+// accepts only generations above that.
+func readReportedProgress(
+	ctx context.Context, q inventory.Queryer, node string, generation int64, hash string,
+) (lastSeenGeneration int64, applyFailed bool, err error) {
 	err = q.QueryRow(ctx, `
 SELECT coalesce(max(seen), 0), coalesce(bool_or(
   seen = $2 AND outcome IN ('failed', 'rolled-back') OR (body->>'refused')::bigint = $2
   OR applied = $2 AND applied_hash NOT IN ('', $3)), false)
-FROM mesh.reports WHERE node = $1`, node, generation, hash).Scan(&seen, &failed)
+FROM mesh.reports WHERE node = $1`, node, generation, hash).Scan(&lastSeenGeneration, &applyFailed)
 	if err != nil {
 		return 0, false, fmt.Errorf("read report of %s: %w", node, err)
 	}
-	return seen, failed, nil
+	return lastSeenGeneration, applyFailed, nil
 }
 
 // Sign sets the declaration's epoch and generation and signs it, so that a host accepts it.

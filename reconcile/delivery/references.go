@@ -19,8 +19,8 @@ SELECT 'modules/' || key, value, 'declared', 'declared for a node or needed for 
   FROM declared, jsonb_each_text(CASE jsonb_typeof(document -> 'modules') WHEN 'object' THEN document -> 'modules' END)
 UNION ALL SELECT '', document::text, 'declared', '' FROM declared`
 
-// listReferences implements [extension.Extension.References].
-func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+// listRegistryReferences implements [extension.Extension.References].
+func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL)
 }
 

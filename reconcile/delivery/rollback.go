@@ -46,7 +46,7 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		plan, err := (&planner{q: c.Tx}).planNode(ctx, all[0])
+		plan, err := (&pushPlanner{q: c.Tx}).planNode(ctx, all[0])
 		if err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		if pushed.State != api.NodePushed { // suspended concurrently, so undo the restore too
+		if pushed.State != api.NodePushed { // the node was suspended concurrently, so also undo the restored assignments
 			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + pushed.Message}
 		}
 		out.Nodes = []api.NodePush{pushed}
@@ -91,9 +91,11 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 	return out, err
 }
 
-// withRestoredGeneration restores a past generation in a new transaction and calls fn, whose MethodContext
-// holds that transaction.
-func (d *Delivery) withRestoredGeneration(ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error) error {
+// withRestoredGeneration restores a node's assignments from a past generation in a new transaction and calls
+// fn, whose MethodContext holds that transaction.
+func (d *Delivery) withRestoredGeneration(
+	ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error,
+) error {
 	if err := inventory.RequireNode(ctx, c.Store, in.Node); err != nil {
 		return err
 	}
@@ -129,7 +131,7 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	if err := inventory.Restore(ctx, c, in.Node, state.assignments, state.modules); err != nil {
 		return state, err
 	}
-	stale, err := composeAndStore(ctx, c.Tx, d.config.Secrets, c.Devices, sections, in.Node)
+	stale, err := composeAndStoreDeclaration(ctx, c.Tx, d.config.Secrets, c.Devices, sections, in.Node)
 	if err == nil {
 		err = c.Work.EnqueueMany(ctx, c.Tx, extension.ComposeKind, stale)
 	}
@@ -152,8 +154,9 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	return state, err
 }
 
-// hashWithoutSecrets hashes a declaration without its ciphertexts. Secrets that a rollback must generate
-// differ between the dry run and the real run, and plans never show them.
+// hashWithoutSecrets hashes a declaration without its ciphertexts. Secrets generated for a rollback's plan
+// differ from those generated for its push, and the two hashes must still match. Plans never show secret
+// values.
 func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 	declaration.Resources = slices.Clone(declaration.Resources)
 	for i, resource := range declaration.Resources {

@@ -30,7 +30,8 @@ const (
 )
 
 // maxSkew is the tolerated difference between a node's clock and the controller's. The measurement includes
-// the report's transit time, which is significant only while no controller is running.
+// the report's transit time, which is negligible unless the report waited in the broker while no controller
+// was running.
 const maxSkew = 30 * time.Second
 
 // describeClockSkew describes the node's clock offset at its last report, or returns "" if it is within
@@ -155,12 +156,14 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 		node.Reasons = append(node.Reasons, api.Reason{Code: SectionIgnored, Message: ignored})
 	}
 	if f.LacksTunnel && f.hasReport {
-		node.Reasons = append(node.Reasons, api.Reason{Code: PlainNetwork, Message: "the node cannot create a tunnel, so its private network traffic is not encrypted"})
+		node.Reasons = append(node.Reasons, api.Reason{
+			Code: PlainNetwork, Message: "the node cannot create a tunnel, so its private network traffic is not encrypted",
+		})
 	}
 	if f.hasReport {
 		node.Applied, node.LastReport, node.Outcome, node.Cause = f.report.Applied, f.received, f.report.Outcome, f.report.Cause
 		if outcome, _ := f.generationOutcome(f.Pushed); outcome == "" && f.Pushed > 0 {
-			node.Outcome, node.Cause = "", "" // they describe another generation
+			node.Outcome, node.Cause = "", "" // the reported outcome and cause are not about the last pushed generation
 		}
 		node.Host = f.report.Agent.Version
 	}
@@ -177,13 +180,13 @@ func (f nodeStatus) cloneRemedy() string {
 	return strings.ReplaceAll(reasons.Nodes.Remedy(Cloned), "NODE", f.Name)
 }
 
-// moduleStatuses returns, for each module, the release that runs and the one that should.
+// moduleStatuses returns, for each module, the version running on the node and the desired version.
 func (f nodeStatus) moduleStatuses() []api.NodeModule {
 	blocked := map[string][]api.Blocked{}
 	for _, b := range f.Blocked {
 		blocked[b.Module] = append(blocked[b.Module], b)
 	}
-	releases, running := f.moduleReleases(), map[string]string{}
+	releases, running := f.moduleApplyStates(), map[string]string{}
 	for name, r := range releases {
 		if r.running != "" {
 			running[name] = r.running
@@ -204,7 +207,7 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 		}
 		module.Outcome, module.Partial = releases[name].outcome, releases[name].partial
 		if module.Outcome == api.NodePushed || module.Outcome == api.NodeRefused {
-			module.Cause = "" // it describes an earlier generation
+			module.Cause = "" // the reported failure predates the last push
 		}
 		if pin, ok := f.Pins[name]; ok {
 			module.Pin = &pin
@@ -244,7 +247,7 @@ func (f nodeStatus) moduleFailureCause(module string) string {
 
 func (f nodeStatus) isModuleFailing(module string) bool {
 	for _, resource := range f.report.Resources {
-		// Hosts report a rolled-back file or archive as failed, although the previous one works.
+		// Hosts report a rolled-back file or archive as failed, although the restored version works.
 		restored := strings.HasPrefix(resource.Message, rolledBackPrefix) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
 		if schema.ModuleOf(resource.ID) == module && resource.Failing() && !restored {
 			return true

@@ -31,7 +31,7 @@ type statusRow struct {
 	Address      string
 	Labels       map[string]string
 	Capabilities []string
-	LacksTunnel  bool          // assigned a private network provider but unable to create a tunnel
+	LacksTunnel  bool          // the node has a private network module but cannot create an encrypted tunnel
 	Clones       []api.Machine // set if several machines report as this node
 
 	Hash       string // hash of the composed declaration; empty if never composed
@@ -52,7 +52,7 @@ type statusRow struct {
 	ReceivedAt *time.Time
 	AppliedAt  *time.Time
 	Running    map[string]string // modules of the generation last applied
-	Changed    []string          // ids of the resources that differ between that generation and the last one pushed
+	Changed    []string          // IDs of the resources that differ between the last applied and last pushed generations
 
 	SuspendedBy     string // empty if not suspended
 	SuspendedAt     *time.Time
@@ -107,21 +107,22 @@ WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.Cap
 	for i, r := range records {
 		all[i] = nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 		if r.Report != nil {
-			all[i].hasReport, all[i].report, all[i].received = true, r.effectiveReport(), timeOrZero(r.ReceivedAt)
+			all[i].hasReport, all[i].report, all[i].received = true, r.reportWithoutStaleResults(), timeOrZero(r.ReceivedAt)
 		}
 	}
 	return all, nil
 }
 
-// effectiveReport returns the node's report with stale results cleared. Generation numbers repeat across
+// reportWithoutStaleResults returns the node's report with stale results cleared. Generation numbers repeat across
 // epochs, so results from an earlier epoch do not apply to the current one.
-func (r statusRow) effectiveReport() schema.Report {
+func (r statusRow) reportWithoutStaleResults() schema.Report {
 	report := *r.Report
 	report.Resources = normalizeRollbackMessages(report.Resources)
 	if report.Epoch < r.PushedEpoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
 	}
-	// A machine that was forgotten and joined again may have applied another declaration with this number.
+	// A machine that was removed from the mesh and rejoined may have applied a different declaration with the
+	// same generation number.
 	if report.Applied == r.Pushed && report.AppliedHash != "" && r.PushedHash != "" && report.AppliedHash != r.PushedHash {
 		report.Applied, report.AppliedHash = 0, ""
 	}

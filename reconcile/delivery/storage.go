@@ -15,8 +15,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// emptyStorageWarnings warns about containers that would start without data that exists under another name or on another node.
-func (p *planner) emptyStorageWarnings(ctx context.Context, f nodeStatus, before, after *schema.Declaration) ([]api.PlanWarning, error) {
+// emptyStorageWarnings warns about containers that would start with empty storage while their existing data
+// is in a differently named volume or directory, or on another node.
+func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, f nodeStatus, before, after *schema.Declaration) ([]api.PlanWarning, error) {
 	manifests, err := inventory.Documents(ctx, p.q, slices.Collect(maps.Values(after.Modules)))
 	if err != nil {
 		return nil, err
@@ -28,12 +29,12 @@ func (p *planner) emptyStorageWarnings(ctx context.Context, f nodeStatus, before
 	}
 	var warnings []api.PlanWarning
 	for _, module := range slices.Sorted(maps.Keys(after.Modules)) {
-		check := storageCheck{module: module, manifest: manifests[after.Modules[module]], after: after, volumes: p.volumes}
+		check := moduleStorageChange{module: module, manifest: manifests[after.Modules[module]], after: after, volumes: p.volumes}
 		if before != nil {
 			check.before = before.Resources
 		}
 		if f.PushedModules[module] == "" && len(check.dataDirectories()) > 0 {
-			if check.pastNodes, err = p.nodesThatReceived(ctx, module); err != nil {
+			if check.pastNodes, err = p.nodesThatReceivedModule(ctx, module); err != nil {
 				return nil, err
 			}
 		}
@@ -42,7 +43,7 @@ func (p *planner) emptyStorageWarnings(ctx context.Context, f nodeStatus, before
 	return warnings, nil
 }
 
-func (p *planner) nodesThatReceived(ctx context.Context, module string) ([]string, error) {
+func (p *pushPlanner) nodesThatReceivedModule(ctx context.Context, module string) ([]string, error) {
 	if nodes, ok := p.pastNodes[module]; ok {
 		return nodes, nil
 	}
@@ -58,17 +59,17 @@ func (p *planner) nodesThatReceived(ctx context.Context, module string) ([]strin
 	return nodes, nil
 }
 
-// storageCheck compares one module's storage on a node before and after a push.
-type storageCheck struct {
+// moduleStorageChange compares one module's storage on a node before and after a push.
+type moduleStorageChange struct {
 	module    string
 	manifest  schema.Manifest
 	before    []schema.Resource
 	after     *schema.Declaration
-	volumes   []api.Volume // of all nodes
-	pastNodes []string     // nodes that ever received the module; set only if it is new here and has directories
+	volumes   []api.Volume // the volumes reported by all nodes
+	pastNodes []string     // nodes that ever received the module; set only if it is new on this node and has data directories
 }
 
-func (s storageCheck) collectWarnings() []api.PlanWarning {
+func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
 	var messages []string
 	for _, container := range s.after.Resources {
 		if schema.ModuleOf(container.ID) != s.module || container.Type != schema.TypeContainer {
@@ -76,11 +77,11 @@ func (s storageCheck) collectWarnings() []api.PlanWarning {
 		}
 		for i, mount := range container.Mounts {
 			if !mount.ReadOnly && !s.isMountDisposable(container.ID, i) {
-				messages = append(messages, s.checkMount(container.ID, mount))
+				messages = append(messages, s.emptyMountWarning(container.ID, mount))
 			}
 		}
-		messages = append(messages, s.checkImageVolumes(container))
-		messages = append(messages, s.checkRemovedMounts(container)...)
+		messages = append(messages, s.emptyImageVolumeWarning(container))
+		messages = append(messages, s.removedVolumeWarnings(container)...)
 	}
 	if len(s.pastNodes) > 0 && !slices.Contains(s.pastNodes, s.after.Node) {
 		messages = append(messages, fmt.Sprintf("%s starts without its data in %s; the existing data stays on %s",
@@ -89,36 +90,43 @@ func (s storageCheck) collectWarnings() []api.PlanWarning {
 	var warnings []api.PlanWarning
 	for _, message := range messages {
 		if message != "" {
-			warnings = append(warnings, api.PlanWarning{Module: s.module, Message: message, Remedy: "Mesh does not copy data; mesh volume ls shows where volumes are stored"})
+			warnings = append(warnings, api.PlanWarning{
+				Module: s.module, Message: message, Remedy: "Mesh does not copy data; mesh volume ls shows where volumes are stored",
+			})
 		}
 	}
 	return warnings
 }
 
 // dataDirectories returns the paths on the node in which the module stores data.
-func (s storageCheck) dataDirectories() []string {
+func (s moduleStorageChange) dataDirectories() []string {
 	return slices.DeleteFunc(compose.LocalData(s.manifest), func(name string) bool { return strings.HasPrefix(name, "volume ") })
 }
 
-// isMountDisposable reads the flag from the manifest, because declarations omit it.
-func (s storageCheck) isMountDisposable(id string, mount int) bool {
-	mounts := resourceByID(s.manifest.Resources, strings.TrimPrefix(id, s.module+"/")).Mounts
-	return mount < len(mounts) && mounts[mount].Disposable
+// isMountDisposable reports whether a container's mount is marked disposable, meaning that its data may be
+// lost. It reads the manifest, because declarations omit that flag.
+func (s moduleStorageChange) isMountDisposable(containerID string, mountIndex int) bool {
+	mounts := resourceByID(s.manifest.Resources, strings.TrimPrefix(containerID, s.module+"/")).Mounts
+	return mountIndex < len(mounts) && mounts[mountIndex].Disposable
 }
 
-// checkMount returns the warning for a writable mount, or "".
-func (s storageCheck) checkMount(id string, mount schema.Mount) string {
+// emptyMountWarning returns a warning if a writable mount would get new storage while its existing data stays
+// elsewhere, and "" otherwise.
+func (s moduleStorageChange) emptyMountWarning(containerID string, mount schema.Mount) string {
 	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
 	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
 		return ""
 	}
-	old := s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Resource == id && v.Target == path.Clean(mount.Target) })
+	old := s.describeMatchingVolume(func(v api.Volume) bool {
+		return here(v) && v.Resource == containerID && v.Target == path.Clean(mount.Target)
+	})
 	for _, container := range s.before {
 		for _, oldMount := range container.Mounts {
 			dropped := !moduleHasMount(s.after.Resources, schema.ModuleOf(container.ID), oldMount)
 			sameTarget := path.Clean(oldMount.Target) == path.Clean(mount.Target)
 			renamed := schema.ModuleOf(container.ID) == s.module && oldMount.Volume != "" && mount.Volume != ""
-			if !oldMount.ReadOnly && (oldMount.Source == "" || oldMount.Source != mount.Source) && (sameTarget && container.ID == id || dropped && (sameTarget || renamed)) {
+			if !oldMount.ReadOnly && (oldMount.Source == "" || oldMount.Source != mount.Source) &&
+				(sameTarget && container.ID == containerID || dropped && (sameTarget || renamed)) {
 				old = cmp.Or(oldMount.Source, "volume "+schema.ModuleOf(container.ID)+"/"+oldMount.Volume)
 			}
 		}
@@ -133,12 +141,12 @@ func (s storageCheck) checkMount(id string, mount schema.Mount) string {
 	if old == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s gets %s at %s; the existing data stays in %s", id, gets, mount.Target, old)
+	return fmt.Sprintf("%s gets %s at %s; the existing data stays in %s", containerID, gets, mount.Target, old)
 }
 
-// checkImageVolumes returns the warning for a new container whose image had a VOLUME on another node or under
-// another name, or "".
-func (s storageCheck) checkImageVolumes(container schema.Resource) string {
+// emptyImageVolumeWarning returns a warning if a new container's Dockerfile VOLUME would start empty while
+// its data exists on another node or under another container name, and "" otherwise.
+func (s moduleStorageChange) emptyImageVolumeWarning(container schema.Resource) string {
 	known := s.describeMatchingVolume(func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID })
 	if known != "" || resourceByID(s.before, container.ID).ID != "" {
 		return ""
@@ -153,20 +161,21 @@ func (s storageCheck) checkImageVolumes(container schema.Resource) string {
 	return fmt.Sprintf("%s gets an empty volume for each VOLUME of its image; the existing data stays in %s", container.ID, old)
 }
 
-// checkRemovedMounts returns a warning for each volume that the container loses without a replacement.
-func (s storageCheck) checkRemovedMounts(container schema.Resource) []string {
+// removedVolumeWarnings returns a warning for each volume that the container loses without a replacement.
+func (s moduleStorageChange) removedVolumeWarnings(container schema.Resource) []string {
 	var messages []string
 	for _, oldMount := range resourceByID(s.before, container.ID).Mounts {
 		replaced := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return m.Target == oldMount.Target || m.Volume == oldMount.Volume })
 		if oldMount.Volume != "" && !oldMount.ReadOnly && !replaced {
-			messages = append(messages, fmt.Sprintf("%s loses its mount at %s; the existing data stays in volume %s/%s", container.ID, oldMount.Target, s.module, oldMount.Volume))
+			messages = append(messages, fmt.Sprintf("%s loses its mount at %s; the existing data stays in volume %s/%s",
+				container.ID, oldMount.Target, s.module, oldMount.Volume))
 		}
 	}
 	return messages
 }
 
 // describeMatchingVolume describes the first volume that matches, or returns "".
-func (s storageCheck) describeMatchingVolume(match func(api.Volume) bool) string {
+func (s moduleStorageChange) describeMatchingVolume(match func(api.Volume) bool) string {
 	i := slices.IndexFunc(s.volumes, match)
 	if i < 0 {
 		return ""

@@ -37,7 +37,7 @@ func TestPlanWarnsAboutEmptyStorage(t *testing.T) {
 		"image volume and rename":  {app("m/old"), app("m/app"), volume("n1", "m", "v", "m/old"), "volume m/v on n1"},
 		"image volume and replica": {nil, app("m/app"), volume("n2", "m", "v", "m/app"), "volume m/v on n2"},
 	} {
-		warnings := storageCheck{
+		warnings := moduleStorageChange{
 			module: "m", manifest: schema.Manifest{Resources: app("app", test.after[0].Mounts...)}, before: test.before, volumes: test.volumes,
 			after: &schema.Declaration{Node: "n1", Modules: map[string]string{"m": "1"}, Resources: test.after},
 		}.collectWarnings()

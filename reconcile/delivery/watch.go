@@ -18,7 +18,7 @@ import (
 // Long-poll timing for watchPushes.
 const (
 	watchTimeout      = 10 * time.Second
-	watchPollInterval = 500 * time.Millisecond // fallback for reports that another process recorded
+	watchPollInterval = 500 * time.Millisecond // database poll interval, to notice reports that another controller stored
 )
 
 // notifyWatchers wakes all pending watchPushes calls.
@@ -29,7 +29,7 @@ func (d *Delivery) notifyWatchers() {
 	d.changed = make(chan struct{})
 }
 
-func (d *Delivery) changeSignal() <-chan struct{} {
+func (d *Delivery) nextChangeChannel() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.changed
@@ -42,7 +42,7 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 	names := slices.Sorted(maps.Keys(in.Generations))
 	var before string
 	for round := 0; ; round++ {
-		wake := d.changeSignal()
+		wake := d.nextChangeChannel()
 		all, err := readNodeStatuses(context.WithoutCancel(ctx), c.Store, names)
 		if err != nil {
 			return api.DeliveryWatchOut{}, err
@@ -52,7 +52,7 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 		for _, f := range all {
 			push, done := f.pushStatus(in.Generations[f.Name], c.Clock.Now())
 			if push.State == api.PushSuperseded {
-				if err := loadRecordedOutcome(context.WithoutCancel(ctx), c.Store, f.PushedEpoch, &push); err != nil {
+				if err := attachRecordedOutcome(context.WithoutCancel(ctx), c.Store, f.PushedEpoch, &push); err != nil {
 					return out, err
 				}
 			}
@@ -113,8 +113,8 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 	return push, false
 }
 
-// loadRecordedOutcome fills in the result of a superseded push, if the node reported one earlier.
-func loadRecordedOutcome(ctx context.Context, q inventory.Queryer, epoch int64, push *api.NodePush) error {
+// attachRecordedOutcome fills in the result of a superseded push, if the node reported one earlier.
+func attachRecordedOutcome(ctx context.Context, q inventory.Queryer, epoch int64, push *api.NodePush) error {
 	err := q.QueryRow(ctx, `SELECT outcome, cause FROM mesh.declarations WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> ''`,
 		push.Node, epoch, push.Generation).Scan(&push.State, &push.Message)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {

@@ -21,7 +21,7 @@ func HandleResponse(ctx context.Context, c *extension.Context, node string, d bu
 		return inventory.Refuse(ctx, c.Store, d, err.Error())
 	}
 	answer.ID, answer.Reason = store.SanitizeText(answer.ID), store.SanitizeText(answer.Reason)
-	trusted, err := isTrustedAnswer(ctx, c, node, answer, d)
+	trusted, err := isCommandResponseTrusted(ctx, c, node, answer, d)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ UPDATE mesh.commands SET state = $3, accepted_at = mesh.mesh_now(), note = '' WH
 			}
 			return nil
 		case command.StateSucceeded, command.StateFailed:
-			return finishCommand(ctx, c, tx, node, answer.ID, outcome{answer.State, answer.Reason, answer.Message, answer.Result})
+			return finishCommand(ctx, c, tx, node, answer.ID, commandOutcome{answer.State, answer.Reason, answer.Message, answer.Result})
 		}
 		return inventory.Refuse(ctx, c.Store, d, fmt.Sprintf("invalid command state %q in host response", answer.State))
 	})

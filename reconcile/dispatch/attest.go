@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// isTrustedAnswer reports whether a response may be recorded. Responses to attested commands must be signed
-// by the node.
-func isTrustedAnswer(ctx context.Context, c *extension.Context, node string, answer command.Answer, d bus.Delivery) (bool, error) {
+// isCommandResponseTrusted reports whether a host's response to a command may be recorded. If the command's
+// kind has Attested set, the node must have signed the response.
+func isCommandResponseTrusted(ctx context.Context, c *extension.Context, node string, answer command.Answer, d bus.Delivery) (bool, error) {
 	var name string
 	var identity []byte
 	var signs bool
@@ -32,7 +32,8 @@ WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs
 	}
 	signature, signed := d.Headers[command.SignatureHeader].([]byte)
 	if !signed && !signs {
-		// Older hosts do not sign. Exec is the only attested kind they run; they report the others as failed.
+		// Older hosts cannot sign responses. Of the commands that require a signature they support only exec,
+		// so accept an unsigned response only if it is for exec or reports a failure.
 		return name == command.Exec.Name || answer.State == command.StateFailed, nil
 	}
 	return command.Attested(identity, node, d.Body, signature), nil

@@ -25,9 +25,10 @@ func (d *Dispatch) CreateBatch(ctx context.Context, tx pgx.Tx, b extension.Batch
 	return d.host.Quorum.Create(ctx, tx, b)
 }
 
-// ReleaseBatch queues the held commands of an approved batch for delivery.
+// ReleaseBatch queues the commands of an approved batch for delivery.
 func (d *Dispatch) ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error {
-	rows, err := tx.Query(ctx, `UPDATE mesh.commands SET state = $2, note = '' WHERE batch = $1 AND state = $3 RETURNING node`, id, command.StatePending, command.StateHeld)
+	rows, err := tx.Query(ctx, `UPDATE mesh.commands SET state = $2, note = '' WHERE batch = $1 AND state = $3 RETURNING node`,
+		id, command.StatePending, command.StateHeld)
 	if err != nil {
 		return fmt.Errorf("release batch %s: %w", id, err)
 	}
@@ -38,7 +39,7 @@ func (d *Dispatch) ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error
 	return d.host.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
 }
 
-// CancelBatch cancels the held commands of a batch.
+// CancelBatch cancels a batch's commands that are still waiting for approval.
 func (d *Dispatch) CancelBatch(ctx context.Context, tx pgx.Tx, id, reason string) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.commands SET state = $2, message = $3, ended_at = mesh.mesh_now(), payload = NULL, note = '' WHERE batch = $1 AND state = $4`,
@@ -49,10 +50,10 @@ UPDATE mesh.commands SET state = $2, message = $3, ended_at = mesh.mesh_now(), p
 	return nil
 }
 
-// handlePruneMany prunes several nodes as one batch. Pruning is destructive because a later rollback has to
-// download its artifacts again.
-func (d *Dispatch) handlePruneMany(ctx context.Context, c *extension.MethodContext, in api.NodePruneManyIn) (api.BatchOut, error) {
-	batch := extension.Batch{Reason: in.Reason, By: c.Caller.Name, NotAfter: startDeadline(c, int(batchStartTimeout.Seconds()))}
+// handlePruneNodes creates a batch of commands that delete unused artifacts from several nodes. Pruning is
+// destructive because a later rollback has to download its artifacts again.
+func (d *Dispatch) handlePruneNodes(ctx context.Context, c *extension.MethodContext, in api.NodePruneManyIn) (api.BatchOut, error) {
+	batch := extension.Batch{Reason: in.Reason, By: c.Caller.Name, NotAfter: commandStartDeadline(c, int(batchStartTimeout.Seconds()))}
 	for _, node := range in.Nodes {
 		batch.Scope = append(batch.Scope, api.BatchLeaf{Subject: node, Kind: command.Prune.Name})
 	}

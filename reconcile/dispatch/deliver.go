@@ -14,12 +14,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// notConnected is the note on a pending command whose node's queue has no consumer.
+// notConnected is the status note of a pending command while the node's host is not consuming its broker
+// queue.
 const notConnected = "its host is not connected"
 
 // deliverCommands publishes a node's pending commands once its host is connected.
 func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node string) (string, error) {
-	orders, err := readPendingOrders(ctx, run.Context, node)
+	orders, err := readPendingCommands(ctx, run.Context, node)
 	if err != nil || len(orders) == 0 {
 		return extension.Done, err
 	}
@@ -39,7 +40,7 @@ func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node
 		})
 	}
 	for _, order := range orders {
-		if err := d.signAndPublishOrder(ctx, order); err != nil {
+		if err := d.signAndPublishCommand(ctx, order); err != nil {
 			return "", err
 		}
 		err := run.Tx(ctx, func(tx pgx.Tx) error {
@@ -54,7 +55,7 @@ func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node
 	return extension.Done, nil
 }
 
-func readPendingOrders(ctx context.Context, c *extension.Context, node string) ([]command.Order, error) {
+func readPendingCommands(ctx context.Context, c *extension.Context, node string) ([]command.Order, error) {
 	rows, err := c.Store.Query(ctx, `
 SELECT id, kind, payload, asked_by, not_after FROM mesh.commands
 WHERE node = $1 AND state = $2 AND not_after > mesh.mesh_now() ORDER BY asked_at, id`, node, command.StatePending)
@@ -73,7 +74,7 @@ WHERE node = $1 AND state = $2 AND not_after > mesh.mesh_now() ORDER BY asked_at
 	return orders, nil
 }
 
-func (d *Dispatch) signAndPublishOrder(ctx context.Context, order command.Order) error {
+func (d *Dispatch) signAndPublishCommand(ctx context.Context, order command.Order) error {
 	order.Epoch = d.config.Epoch
 	if err := order.Sign(d.config.Key); err != nil {
 		return err

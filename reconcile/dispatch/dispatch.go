@@ -16,7 +16,7 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// Work kinds of this extension. workDeliver is keyed by node name.
+// Kinds of work queue item that this extension processes. A workDeliver item's key is a node name.
 const (
 	workDeliver = "command.deliver"
 	workSweep   = "command.sweep"
@@ -25,7 +25,7 @@ const (
 // Config holds the dependencies of the dispatch extension.
 type Config struct {
 	Bus   *bus.Conn
-	Key   ed25519.PrivateKey // the declaration key
+	Key   ed25519.PrivateKey // signs commands; the same key signs declarations
 	Epoch int64
 }
 
@@ -55,7 +55,8 @@ func (d *Dispatch) Extension() extension.Extension {
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: d.sweepCommands, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Second}}},
 		},
 		Catalog: extension.Catalog{Actions: []string{
-			api.ResourceLogs.Action, api.ResourceRestart.Action, api.ResourceExec.Action, api.ResourceRunning.Action, api.NodePrune.Action, api.NodeCollect.Action, api.NodeUpgrade.Action,
+			api.ResourceLogs.Action, api.ResourceRestart.Action, api.ResourceExec.Action, api.ResourceRunning.Action,
+			api.NodePrune.Action, api.NodeCollect.Action, api.NodeUpgrade.Action,
 			api.CommandWatch.Action, api.CommandCancel.Action, api.VolumeList.Action, api.VolumeRemove.Action,
 		}},
 	}
@@ -68,14 +69,15 @@ func (d *Dispatch) apiMethods() []extension.Method {
 		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, handleLogs),
 		extension.Handle(api.ResourceRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, handleRestart),
 		extension.Handle(api.ResourceExec, extension.Options{Resources: extension.On("module", func(in api.ResourceExecIn) string { return in.Module })}, handleExec),
-		extension.Handle(api.ResourceRunning, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, func(ctx context.Context, m *mc, in api.Target) (api.ResourceRunningOut, error) {
-			nodes, err := resolveTarget(ctx, m.Tx, in)
-			return api.ResourceRunningOut{Nodes: nodes}, err
-		}),
+		extension.Handle(api.ResourceRunning, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })},
+			func(ctx context.Context, m *mc, in api.Target) (api.ResourceRunningOut, error) {
+				nodes, err := findTargetResources(ctx, m.Tx, in)
+				return api.ResourceRunningOut{Nodes: nodes}, err
+			}),
 		extension.Handle(api.VolumeList, extension.Options{}, listVolumes),
-		extension.Handle(api.VolumeRemove, extension.Options{Resources: extension.OnAll(volumeScope, "module", "node")}, removeVolume),
+		extension.Handle(api.VolumeRemove, extension.Options{Resources: extension.OnAll(iamResourcesForVolumeRemoval, "module", "node")}, removeVolume),
 		extension.Handle(api.NodePrune, node, nodeCommandHandler(command.Prune)),
-		extension.Handle(api.NodePruneMany, extension.Options{}, d.handlePruneMany),
+		extension.Handle(api.NodePruneMany, extension.Options{}, d.handlePruneNodes),
 		extension.Handle(api.NodeUpgrade, node, nodeCommandHandler(command.Upgrade)),
 		extension.Handle(api.NodeCollect, node, nodeCommandHandler(command.Collect)),
 		extension.Handle(api.CommandWatch, extension.Options{LongPoll: true, Own: true}, watchCommands),

@@ -20,7 +20,7 @@ func handleExec(ctx context.Context, c *extension.MethodContext, in api.Resource
 	if len(in.Command) == 0 || in.Command[0] == "" {
 		return api.CommandsOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "no command was given", Remedy: "mesh exec MODULE -- COMMAND"}
 	}
-	found, err := resolveTarget(ctx, c.Tx, in.Target)
+	found, err := findTargetResources(ctx, c.Tx, in.Target)
 	if err != nil {
 		return api.CommandsOut{}, err
 	}
@@ -34,7 +34,7 @@ func handleExec(ctx context.Context, c *extension.MethodContext, in api.Resource
 	if seconds <= 0 || seconds > maxExecSeconds {
 		seconds = maxExecSeconds
 	}
-	out, err := enqueueForTarget(ctx, c, command.Exec, target, func(api.NodeResources) any {
+	out, err := enqueueCommandsForTarget(ctx, c, command.Exec, target, func(api.NodeResources) any {
 		return command.ExecIn{Resource: resource, Command: in.Command, Input: in.Input, Seconds: seconds}
 	})
 	if err != nil {
@@ -72,8 +72,9 @@ func selectSingleContainer(found []api.NodeResources) (node, resource string, er
 	}
 }
 
-// failIfTruncated marks an exec as failed if it exited with 0 and lost output, so that no client treats it as a success.
-func failIfTruncated(c *api.Command) {
+// markFailedIfOutputTruncated marks an exec command as failed if it exited with 0 but its output was
+// truncated, so that no client treats it as a success.
+func markFailedIfOutputTruncated(c *api.Command) {
 	var out command.ExecOut
 	if c.Kind == command.Exec.Name && c.State == command.StateSucceeded && json.Unmarshal(c.Result, &out) == nil && out.Cut && out.ExitCode == 0 {
 		c.State, c.Reason, c.Message = command.StateFailed, command.Failed, out.Truncation()

@@ -25,7 +25,7 @@ func TestSelectSingleContainer(t *testing.T) {
 	}{
 		{[]api.NodeResources{on("n1", server), on("n2", server)}, "db runs on n1, n2", "choose one: --node n1"},
 		{[]api.NodeResources{on("n1", server, backup)}, "db has 2 containers", "choose one: db/server, or db/backup"},
-		// Choosing a node would not help.
+		// Exec cannot run in a service on either node, so the error must not ask the user to choose a node.
 		{[]api.NodeResources{on("n1", daemon), on("n2", daemon)}, "db/daemon is a service: exec works only in containers", "log in to n1"},
 	} {
 		_, _, err := selectSingleContainer(c.found)

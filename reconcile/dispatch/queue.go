@@ -18,7 +18,7 @@ import (
 )
 
 // Enqueue stores a command in the caller's transaction and returns its ID. If the node already has a command
-// with the same non-empty key, it returns that command's ID.
+// with the same non-empty idempotency key, it returns that command's ID.
 func (d *Dispatch) Enqueue(ctx context.Context, tx pgx.Tx, in extension.Command) (string, error) {
 	kind, known := d.host.Registry.CommandKind(in.Kind)
 	if !known {
@@ -74,15 +74,15 @@ WHERE id = ANY($1) AND ended_at IS NULL AND ($2 = '' OR asked_by = $2)`, ids, by
 	return nil
 }
 
-// outcome is the final state and result of a command.
-type outcome struct {
+// commandOutcome is the final state and result of a command.
+type commandOutcome struct {
 	state, reason, message string
 	result                 []byte
 }
 
-// finishCommand records a command's outcome. If its key has the form "<reconciler>:<work key>:...", that
-// reconciler is queued.
-func finishCommand(ctx context.Context, c *extension.Context, tx pgx.Tx, node, id string, o outcome) error {
+// finishCommand records a command's outcome. If the command's idempotency key has the form
+// "<reconciler>:<work queue key>:...", that reconciler is queued to run with that work queue key.
+func finishCommand(ctx context.Context, c *extension.Context, tx pgx.Tx, node, id string, o commandOutcome) error {
 	var key string
 	err := tx.QueryRow(ctx, `
 UPDATE mesh.commands SET state = $3, reason = $4, message = $5, result = $6, ended_at = mesh.mesh_now(), payload = NULL, note = ''

@@ -16,17 +16,19 @@ const (
 	responseGrace    = 10 * time.Second    // allowance for a host's response in transit
 	resultRetention  = 10 * time.Minute    // long enough for the requester to read the result
 	unkeyedRetention = time.Hour           // for commands without an idempotency key
-	keyedRetention   = 30 * 24 * time.Hour // also the deduplication window for keys
+	keyedRetention   = 30 * 24 * time.Hour // how long commands with an idempotency key are stored, and so deduplicated
 )
 
-// sweepCommands expires overdue commands, resends lost ones and deletes old ones.
+// sweepCommands expires overdue commands, resends those that were published but never accepted, and deletes
+// old ones.
 func (d *Dispatch) sweepCommands(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		if err := expireOverdueCommands(ctx, run.Context, tx); err != nil {
 			return err
 		}
 		rows, err := tx.Query(ctx, `
-UPDATE mesh.commands SET state = $1 WHERE state = $2 AND sent_at < mesh.mesh_now() - $3::interval RETURNING node`, command.StatePending, command.StateSent, responseGrace)
+UPDATE mesh.commands SET state = $1 WHERE state = $2 AND sent_at < mesh.mesh_now() - $3::interval RETURNING node`,
+			command.StatePending, command.StateSent, responseGrace)
 		if err != nil {
 			return fmt.Errorf("read lost commands: %w", err)
 		}
@@ -57,7 +59,7 @@ type overdueCommand struct {
 }
 
 func expireOverdueCommands(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
-	// Allow responseGrace, because a last-moment response may still be in transit.
+	// Wait responseGrace beyond each command's deadline, because a host's response may still be in transit.
 	rows, err := tx.Query(ctx, `
 SELECT id, node, kind, accepted_at IS NOT NULL, timeout FROM mesh.commands WHERE ended_at IS NULL AND (
   state = $1 AND not_after < mesh.mesh_now() OR
@@ -75,9 +77,9 @@ ORDER BY id FOR UPDATE`, command.StatePending, command.StateSent, command.StateA
 		return fmt.Errorf("list overdue commands: %w", err)
 	}
 	for _, l := range all {
-		result := outcome{state: command.StateExpired, reason: command.Expired, message: l.node + " did not accept the command in time"}
+		result := commandOutcome{state: command.StateExpired, reason: command.Expired, message: l.node + " did not accept the command in time"}
 		if l.accepted {
-			result = outcome{
+			result = commandOutcome{
 				state: command.StateTimedOut, reason: command.TimedOut,
 				message: fmt.Sprintf("%s accepted the command but sent no result within %s", l.node, l.timeout),
 			}

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// resolveTarget returns the containers and services that match t in each node's last pushed declaration.
-func resolveTarget(ctx context.Context, q inventory.Queryer, t api.Target) ([]api.NodeResources, error) {
+// findTargetResources returns the containers and services that match t in each node's last pushed declaration.
+func findTargetResources(ctx context.Context, q inventory.Queryer, t api.Target) ([]api.NodeResources, error) {
 	rows, err := q.Query(ctx, `
 SELECT d.node, r->>'id', r->>'type'
 FROM (SELECT DISTINCT ON (node) node, body FROM mesh.declarations WHERE $1 = '' OR node = $1 ORDER BY node, epoch DESC, generation DESC) d,
@@ -59,7 +59,7 @@ SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declaration
 }
 
 // targetNotFoundError explains why t matches no container or service. pushed reports whether the module was
-// pushed to a matching node, and others maps its remaining resource names to their types.
+// pushed to a matching node, and others maps the names of the module's non-matching resources to their types.
 func targetNotFoundError(t api.Target, pushed bool, others map[string]string) error {
 	problem := &api.Error{Code: api.CodeNotFound, Remedy: "mesh status lists modules and the nodes that have them"}
 	kind, exists := others[t.Resource]

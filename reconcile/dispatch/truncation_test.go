@@ -12,10 +12,10 @@ func TestTruncatedExecFails(t *testing.T) {
 	for result, want := range map[string]string{
 		`{"exitCode":0}`:            command.StateSucceeded,
 		`{"exitCode":0,"cut":true}`: command.StateFailed,
-		`{"exitCode":3,"cut":true}`: command.StateSucceeded, // clients exit with 3
+		`{"exitCode":3,"cut":true}`: command.StateSucceeded, // the non-zero exit code already makes the CLI fail
 	} {
 		c := api.Command{Kind: command.Exec.Name, State: command.StateSucceeded, Result: []byte(result)}
-		if failIfTruncated(&c); c.State != want {
+		if markFailedIfOutputTruncated(&c); c.State != want {
 			t.Errorf("%s: state = %s, want %s", result, c.State, want)
 		}
 	}

@@ -29,16 +29,17 @@ SELECT ARRAY(SELECT n.name FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node 
 	return out, err
 }
 
-// volumeScope lists the resources on which the caller needs the permission to remove a volume.
-func volumeScope(in api.VolumeRemoveIn) []extension.Resource {
+// iamResourcesForVolumeRemoval lists the IAM resources on which the caller needs the permission to remove a
+// volume.
+func iamResourcesForVolumeRemoval(in api.VolumeRemoveIn) []extension.Resource {
 	return []extension.Resource{{Type: "module", ID: in.Module}, {Type: "node", ID: in.Node}}
 }
 
 func removeVolume(ctx context.Context, c *extension.MethodContext, in api.VolumeRemoveIn) (api.CommandsOut, error) {
-	if err := checkRemovable(ctx, c, in); err != nil {
+	if err := checkVolumeRemovable(ctx, c, in); err != nil {
 		return api.CommandsOut{}, err
 	}
-	out, err := enqueuePerNode(ctx, c, command.RemoveVolume, in.Within, map[string]any{in.Node: command.RemoveVolumeIn{Module: in.Module, Name: in.Name}})
+	out, err := enqueueCommandPerNode(ctx, c, command.RemoveVolume, in.Within, map[string]any{in.Node: command.RemoveVolumeIn{Module: in.Module, Name: in.Name}})
 	if err != nil {
 		return out, err
 	}
@@ -48,8 +49,9 @@ func removeVolume(ctx context.Context, c *extension.MethodContext, in api.Volume
 	})
 }
 
-// checkRemovable checks the request against the node's last report. The host checks again before it deletes.
-func checkRemovable(ctx context.Context, c *extension.MethodContext, in api.VolumeRemoveIn) error {
+// checkVolumeRemovable checks a request to remove a volume against the node's last report. The host checks
+// again before it deletes.
+func checkVolumeRemovable(ctx context.Context, c *extension.MethodContext, in api.VolumeRemoveIn) error {
 	if in.Module == "" || in.Name == "" || in.Node == "" {
 		return &api.Error{Code: api.CodeInvalidInput, Message: "module, name and node are required", Remedy: "mesh volume rm MODULE/NAME --node NODE"}
 	}

@@ -51,7 +51,7 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, by)
 		var result []byte
 		err = row.Scan(&cmd.ID, &cmd.Node, &cmd.Kind, &cmd.State, &cmd.Ended, &cmd.Note, &cmd.Reason, &cmd.Message, &result)
 		cmd.Result = result
-		failIfTruncated(&cmd)
+		markFailedIfOutputTruncated(&cmd)
 		fmt.Fprintf(&known, "%s %s %s;", cmd.ID, cmd.State, cmd.Note)
 		return cmd, err
 	})

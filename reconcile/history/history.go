@@ -28,8 +28,9 @@ var Default = Bounds{
 	Refused: 30 * 24 * time.Hour, RefusedCount: 10_000, Declarations: 50, Logs: 1 << 30,
 }
 
-// workPrune is the work kind for pruning. Its key is an extension's name, so one failing hook does not hold
-// up the others. The periodic key allExtensions enqueues the names.
+// workPrune is the kind of work queue item that prunes old rows. Each item's key is an extension's name, so
+// one extension's failure does not delay the others. A periodic item with the key allExtensions enqueues one
+// item per extension.
 const (
 	workPrune     = "history.prune"
 	allExtensions = "*"
@@ -38,18 +39,18 @@ const (
 // Extension returns the extension for the controller to register.
 func Extension(bounds Bounds) extension.Extension {
 	return extension.Extension{Name: "history", Reconcilers: []extension.Reconciler{{
-		Name: workPrune, ShardBy: extension.ShardNone, Run: bounds.pruneBatch,
+		Name: workPrune, ShardBy: extension.ShardNone, Run: bounds.pruneExtensionHistory,
 		Periodic: []extension.Periodic{{Key: allExtensions, Every: time.Hour}},
 	}}}
 }
 
-func (b Bounds) pruneBatch(ctx context.Context, run *extension.Run, key string) (string, error) {
+func (b Bounds) pruneExtensionHistory(ctx context.Context, run *extension.Run, extensionName string) (string, error) {
 	var more bool
 	err := run.Tx(ctx, func(tx pgx.Tx) (err error) {
-		if key == allExtensions {
+		if extensionName == allExtensions {
 			return run.Work.EnqueueMany(ctx, tx, workPrune, run.Registry.Extensions())
 		}
-		more, err = run.Prune(ctx, tx, key, extension.PruneLimits(b))
+		more, err = run.Prune(ctx, tx, extensionName, extension.PruneLimits(b))
 		return err
 	})
 	if more {

@@ -21,14 +21,14 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// fixture is a controller database with an extension host that prunes it.
-type fixture struct {
+// pruneFixture is a controller database with the history extension running on it.
+type pruneFixture struct {
 	t    *testing.T
 	pool *store.Pool
 	host *extension.Host
 }
 
-func newFixture(t *testing.T, bounds history.Bounds, plugins ...extension.Extension) *fixture {
+func newFixture(t *testing.T, bounds history.Bounds, plugins ...extension.Extension) *pruneFixture {
 	t.Helper()
 	t.Parallel()
 	pool, err := store.Open(t.Context(), testenv.Database(t))
@@ -49,10 +49,10 @@ func newFixture(t *testing.T, bounds history.Bounds, plugins ...extension.Extens
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &fixture{t: t, pool: pool, host: host}
+	return &pruneFixture{t: t, pool: pool, host: host}
 }
 
-func (f *fixture) exec(sql string, args ...any) {
+func (f *pruneFixture) execSQL(sql string, args ...any) {
 	f.t.Helper()
 	if _, err := f.pool.Exec(f.t.Context(), sql, args...); err != nil {
 		f.t.Fatal(err)
@@ -60,14 +60,14 @@ func (f *fixture) exec(sql string, args ...any) {
 }
 
 // pruneAll runs the pruner until nothing is left to delete.
-func (f *fixture) pruneAll() {
+func (f *pruneFixture) pruneAll() {
 	f.t.Helper()
-	f.exec(`UPDATE mesh.work SET due = now() - interval '1 day'`)
+	f.execSQL(`UPDATE mesh.work SET due = now() - interval '1 day'`)
 	for {
 		if _, err := f.host.Tick(f.t.Context(), "history.prune"); err != nil {
 			f.t.Fatal(err)
 		}
-		// Work that is due again within a minute has more rows to delete.
+		// A pruning item in the work queue that is due again within a minute still has rows to delete.
 		var more int
 		err := f.pool.QueryRow(f.t.Context(), `
 WITH again AS (UPDATE mesh.work SET due = now() - interval '1 day' WHERE kind = 'history.prune' AND due < now() + interval '1 minute' RETURNING last_error)
@@ -85,7 +85,7 @@ SELECT count(*) FROM again`).Scan(&more)
 }
 
 // queryColumn returns the values of a single-column query, joined by spaces.
-func (f *fixture) queryColumn(sql string, args ...any) string {
+func (f *pruneFixture) queryColumn(sql string, args ...any) string {
 	f.t.Helper()
 	rows, err := f.pool.Query(f.t.Context(), sql, args...)
 	if err != nil {
@@ -98,7 +98,7 @@ func (f *fixture) queryColumn(sql string, args ...any) string {
 	return strings.Join(found, " ")
 }
 
-func (f *fixture) expectRows(want, sql string, args ...any) {
+func (f *pruneFixture) expectRows(want, sql string, args ...any) {
 	f.t.Helper()
 	if got := f.queryColumn(sql, args...); got != want {
 		f.t.Errorf("got  %s\nwant %s", got, want)
@@ -108,14 +108,14 @@ func (f *fixture) expectRows(want, sql string, args ...any) {
 func TestPruneEventsByAgeAndCursor(t *testing.T) {
 	f := newFixture(t, history.Bounds{Batch: 3, Events: 2 * time.Hour, UnreadEvents: 20 * time.Hour, RefusedCount: 1})
 	for hours := 30; hours > 0; hours-- {
-		f.exec(`INSERT INTO mesh.outbox (type, subject, data, at) VALUES ('t', $1::text, '{}', now() - $2::interval)`,
+		f.execSQL(`INSERT INTO mesh.outbox (type, subject, data, at) VALUES ('t', $1::text, '{}', now() - $2::interval)`,
 			fmt.Sprint(hours), time.Duration(hours)*time.Hour)
 	}
-	f.exec(`INSERT INTO mesh.cursors (consumer, xid, id) SELECT 'slow', xid, id FROM mesh.outbox WHERE subject = '10'`)
+	f.execSQL(`INSERT INTO mesh.cursors (consumer, xid, id) SELECT 'slow', xid, id FROM mesh.outbox WHERE subject = '10'`)
 	f.pruneAll()
 	f.expectRows("9 8 7 6 5 4 3 2 1", `SELECT subject FROM mesh.outbox ORDER BY id`)
-	f.exec(`UPDATE mesh.cursors SET id = 0, xid = '0'`)
-	f.exec(`UPDATE mesh.outbox SET at = at - interval '15 hours'`)
+	f.execSQL(`UPDATE mesh.cursors SET id = 0, xid = '0'`)
+	f.execSQL(`UPDATE mesh.outbox SET at = at - interval '15 hours'`)
 	f.pruneAll()
 	f.expectRows("4 3 2 1", `SELECT subject FROM mesh.outbox ORDER BY id`)
 }
@@ -123,12 +123,12 @@ func TestPruneEventsByAgeAndCursor(t *testing.T) {
 func TestPruneRefusedMessagesByAgeAndCount(t *testing.T) {
 	f := newFixture(t, history.Bounds{Batch: 4, Refused: 8 * time.Hour, RefusedCount: 5})
 	for hours := 20; hours > 0; hours-- {
-		f.exec(`INSERT INTO mesh.refused_messages (queue, user_id, key, reason, at) VALUES ('', '', '', $1::text, now() - $2::interval)`,
+		f.execSQL(`INSERT INTO mesh.refused_messages (queue, user_id, key, reason, at) VALUES ('', '', '', $1::text, now() - $2::interval)`,
 			fmt.Sprint(hours), time.Duration(hours)*time.Hour)
 	}
 	f.pruneAll()
 	f.expectRows("5 4 3 2 1", `SELECT reason FROM mesh.refused_messages ORDER BY id`)
-	f.exec(`UPDATE mesh.refused_messages SET at = at - interval '5 hours'`)
+	f.execSQL(`UPDATE mesh.refused_messages SET at = at - interval '5 hours'`)
 	f.pruneAll()
 	f.expectRows("2 1", `SELECT reason FROM mesh.refused_messages ORDER BY id`)
 }
@@ -136,10 +136,10 @@ func TestPruneRefusedMessagesByAgeAndCount(t *testing.T) {
 func TestPruneRetainsDeclarationsInUse(t *testing.T) {
 	f := newFixture(t, history.Bounds{Batch: 7, Declarations: 10, RefusedCount: 1})
 	for _, node := range []string{"n1", "quiet"} {
-		f.exec(`INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint) VALUES ($1, '', '', '', '')`, node)
+		f.execSQL(`INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint) VALUES ($1, '', '', '', '')`, node)
 	}
-	// The module db has been the same since generation 4; web changes each time, and from 20 on
-	// each declaration is pushed twice.
+	// Create 40 generations. Module db does not change after generation 4. Module web changes in every
+	// generation before 20, and in every second one from then on.
 	for generation := 1; generation <= 40; generation++ {
 		db, web := "a", generation
 		if generation >= 4 {
@@ -148,14 +148,14 @@ func TestPruneRetainsDeclarationsInUse(t *testing.T) {
 		if generation >= 20 {
 			web -= generation % 2
 		}
-		f.exec(`INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by) VALUES ('n1', 1, $1, $2, $3, '')`,
+		f.execSQL(`INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by) VALUES ('n1', 1, $1, $2, $3, '')`,
 			generation, fmt.Sprint(web), map[string]any{"modules": map[string]string{"db": db, "web": fmt.Sprint(web)}})
 	}
 	for generation := 1; generation <= 15; generation++ {
-		f.exec(`INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by) VALUES ('quiet', 1, $1, '', '{}', '')`, generation)
+		f.execSQL(`INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by) VALUES ('quiet', 1, $1, '', '{}', '')`, generation)
 	}
 	// n1 runs generation 23, which is identical to 22, so its rollback target is 21.
-	f.exec(`INSERT INTO mesh.reports (node, epoch, sequence, seen, applied, body) VALUES ('n1', 1, 1, 23, 23, '{}')`)
+	f.execSQL(`INSERT INTO mesh.reports (node, epoch, sequence, seen, applied, body) VALUES ('n1', 1, 1, 23, 23, '{}')`)
 	f.pruneAll()
 	f.expectRows("4 21 23 31 32 33 34 35 36 37 38 39 40", `SELECT generation::text FROM mesh.declarations WHERE node = 'n1' ORDER BY declarations.generation`)
 	f.expectRows("15", `SELECT count(*)::text FROM mesh.declarations WHERE node = 'quiet'`)
@@ -164,7 +164,7 @@ func TestPruneRetainsDeclarationsInUse(t *testing.T) {
 func TestPruneBuildLogsByTotalSize(t *testing.T) {
 	f := newFixture(t, history.Bounds{Batch: 2, RefusedCount: 1, Logs: 5000})
 	for hours := 9; hours > 0; hours-- {
-		f.exec(`
+		f.execSQL(`
 INSERT INTO mesh.builds (id, repository, path, job, outcome, log, requested_at)
 VALUES ($1::text, '', '', '{}', 'built', (SELECT string_agg(md5($1::text || i), '') FROM generate_series(1, 30) i), now() - $2::interval)`,
 			fmt.Sprint(hours), time.Duration(hours)*time.Hour)

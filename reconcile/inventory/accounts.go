@@ -19,8 +19,8 @@ const workAccounts = "broker.accounts"
 
 const (
 	accountSyncInterval = time.Minute
-	// orphanGrace is how long an unrecorded broker account survives. The transaction that records a new
-	// account may not have committed yet.
+	// orphanGrace is how long a broker account without a database row is kept before it is deleted. The
+	// transaction that records a new account may not have committed yet.
 	orphanGrace = 10 * time.Minute
 )
 
@@ -62,16 +62,16 @@ func (a accountRow) toBrokerAccount() bus.Account {
 
 // loadAccounts returns the accounts recorded in the database, and the broker's password hashes by account
 // name.
-func (i *Inventory) loadAccounts(ctx context.Context, q Queryer) (wanted []accountRow, onBroker map[string]string, err error) {
+func (i *Inventory) loadAccounts(ctx context.Context, q Queryer) (inDatabase []accountRow, brokerPasswordHashes map[string]string, err error) {
 	rows, err := q.Query(ctx, `SELECT name, node, password_hash FROM mesh.accounts ORDER BY name`)
 	if err == nil {
-		wanted, err = pgx.CollectRows(rows, pgx.RowToStructByPos[accountRow])
+		inDatabase, err = pgx.CollectRows(rows, pgx.RowToStructByPos[accountRow])
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("read broker accounts: %w", err)
 	}
-	onBroker, err = i.config.Admin.PasswordHashes(ctx)
-	return wanted, onBroker, err
+	brokerPasswordHashes, err = i.config.Admin.PasswordHashes(ctx)
+	return inDatabase, brokerPasswordHashes, err
 }
 
 // syncAccounts recreates accounts that the broker has lost, including the controller's, and deletes orphaned

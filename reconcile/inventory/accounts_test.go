@@ -31,7 +31,7 @@ func TestOrphanedAccountIsDeletedAfterGracePeriod(t *testing.T) {
 		}
 	}
 	sweep(0, "node.joins", "node.gone", "builder.gone")
-	sweep(orphanGrace-time.Second, "node.gone", "builder.gone") // node.joins has been recorded by now
+	sweep(orphanGrace-time.Second, "node.gone", "builder.gone") // the account node.joins now has a database row, so it is no longer an orphan
 	if len(deleted) != 0 {
 		t.Fatalf("deleted before the grace period ended: %v", deleted)
 	}

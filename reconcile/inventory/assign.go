@@ -18,8 +18,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Place assigns a module to the node that the scheduler chose, with the settings and bindings in as. A pin is
-// preserved if its manifest still exists, and a rollback pin only if no newer manifest has been built.
+// Place assigns a module to the node that the scheduler chose, with the settings and bindings of the given
+// assignment. Its pin is preserved if its manifest still exists, but a pin set by a rollback is preserved
+// only if no newer manifest has been built.
 func Place(ctx context.Context, c *extension.Context, tx pgx.Tx, as api.Assignment) error {
 	in := api.AssignIn{Module: as.Module, Node: as.Node, Settings: as.Settings, Bindings: as.Bindings}
 	var pinValid bool
@@ -43,7 +44,7 @@ SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND digest 
 		if before.Origin != OriginPlacer {
 			continue
 		}
-		// Already placed here: replace the pin, settings and bindings.
+		// The module is already assigned to this node, so replace the pin, settings and bindings.
 		in.Latest = in.At == ""
 		in.Unset = slices.AppendSeq(slices.Collect(maps.Keys(before.Settings)), maps.Keys(before.Bindings))
 	}
@@ -64,7 +65,7 @@ func Displace(ctx context.Context, c *extension.Context, tx pgx.Tx, module, node
 	if err != nil || len(existing) == 0 {
 		return nil, err
 	}
-	_, err = removeWithDependencies(ctx, c, tx, api.UnassignIn{Module: module, Node: node})
+	_, err = unassignWithUnusedDependencies(ctx, c, tx, api.UnassignIn{Module: module, Node: node})
 	return &existing[0], err
 }
 
@@ -73,7 +74,7 @@ func Displace(ctx context.Context, c *extension.Context, tx pgx.Tx, module, node
 func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.AssignIn, origin string) (api.AssignOut, error) {
 	var out api.AssignOut
 	if !namePattern.MatchString(in.Module) {
-		return out, invalidInput("module name %q must match %s", in.Module, namePattern)
+		return out, invalidInputError("module name %q must match %s", in.Module, namePattern)
 	}
 	if err := LockAssignments(ctx, tx); err != nil {
 		return out, err
@@ -137,9 +138,9 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	}
 	unbooked := added
 	if origin == OriginPlacer {
-		unbooked = added[1:] // the scheduler has booked the module's own devices
+		unbooked = added[1:] // the scheduler has already allocated devices for added[0], the requested module
 	}
-	if err := refuseUnmet(bookDevices(ctx, c, tx, updated, in.Node, unbooked)); err != nil {
+	if err := unmetDeviceClaimsError(allocateClaimedDevices(ctx, c, tx, updated, in.Node, unbooked)); err != nil {
 		return out, err
 	}
 	for _, placed := range compose.Resolve(updated, in.Node).Modules {
@@ -151,7 +152,7 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 		}
 	}
 	out.Assignment = assignment
-	return out, invalidateAffectedNodes(ctx, c, tx, in.Node, added...)
+	return out, scheduleRecomposeOfAffectedNodes(ctx, c, tx, in.Node, added...)
 }
 
 // mergeAssignment applies a request to the existing assignment, and returns the result with the manifest that
@@ -172,13 +173,13 @@ func mergeAssignment(
 			maps.Copy(out.Bindings, before.Bindings)
 			out.At, out.RolledBack = before.At, before.RolledBack
 			if before.Origin == OriginPlacer || origin == OriginPlacer && before.Origin != OriginBrought {
-				out.Origin = before.Origin // reassigning does not change the owner
+				out.Origin = before.Origin // reassigning does not change whether the scheduler manages the assignment
 			}
 		}
 	}
 	switch {
 	case in.At != "" && in.Latest:
-		return out, manifest, invalidInput("module %s: --at cannot be combined with --latest", in.Module)
+		return out, manifest, invalidInputError("module %s: --at cannot be combined with --latest", in.Module)
 	case in.At != "":
 		out.At, out.RolledBack = in.At, ""
 	case in.Latest:
@@ -260,12 +261,13 @@ func validateAssignment(mesh compose.Mesh, node compose.Node, manifest compose.M
 		}
 		for _, claim := range document.Claims {
 			if label := compose.ClaimLabel(claim); label != "" && claimed[label] {
-				return refuse("mesh unassign "+other.Module+" --node "+node.Name, "%s is claimed by %s on node %s, and %s claims it too", label, other.Module, node.Name, a.Module)
+				return refuse("mesh unassign "+other.Module+" --node "+node.Name, "%s is claimed by %s on node %s, and %s claims it too",
+					label, other.Module, node.Name, a.Module)
 			}
 		}
 	}
 	if err := compose.CheckSettings(document.Settings, a.Settings); err != nil {
-		return invalidInput("%s: %v", a.Module, err)
+		return invalidInputError("%s: %v", a.Module, err)
 	}
 	for provision, bound := range a.Bindings {
 		if err := checkBinding(mesh, document, provision, bound); err != nil {
@@ -281,11 +283,11 @@ func checkBinding(mesh compose.Mesh, consumer schema.Manifest, provision, bound 
 		required = required || requirement.Name == provision
 	}
 	if !required {
-		return invalidInput("%s does not require %s", consumer.Module, provision)
+		return invalidInputError("%s does not require %s", consumer.Module, provision)
 	}
 	module, node, ok := strings.Cut(bound, "@")
 	if !ok {
-		return invalidInput("bind %s=%s: expected module@node", provision, bound)
+		return invalidInputError("bind %s=%s: expected module@node", provision, bound)
 	}
 	if _, known := findNode(mesh, node); !known {
 		return api.NoNode(node)
@@ -295,7 +297,7 @@ func checkBinding(mesh compose.Mesh, consumer schema.Manifest, provision, bound 
 			return nil
 		}
 	}
-	return invalidInput("bind %s=%s: %s does not provide %s", provision, bound, module, provision)
+	return invalidInputError("bind %s=%s: %s does not provide %s", provision, bound, module, provision)
 }
 
 // unassignModule removes a module at an operator's request. It refuses a module that the scheduler placed,
@@ -314,17 +316,17 @@ func unassignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api
 	if err != nil {
 		return api.UnassignOut{}, err
 	}
-	return removeWithDependencies(ctx, c, tx, in)
+	return unassignWithUnusedDependencies(ctx, c, tx, in)
 }
 
-func removeWithDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) (out api.UnassignOut, err error) {
+func unassignWithUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) (out api.UnassignOut, err error) {
 	if err := deleteAssignment(ctx, c, tx, in); err != nil {
 		return out, err
 	}
 	if out.Dropped, err = removeUnusedDependencies(ctx, c, tx); err != nil {
 		return out, err
 	}
-	return out, errors.Join(invalidateAffectedNodes(ctx, c, tx, in.Node, in.Module), enqueuePlacement(ctx, c, tx))
+	return out, errors.Join(scheduleRecomposeOfAffectedNodes(ctx, c, tx, in.Node, in.Module), enqueuePlacement(ctx, c, tx))
 }
 
 // enqueuePlacement makes the scheduler retry reservations that are waiting for a node or have lost theirs.

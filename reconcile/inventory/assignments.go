@@ -95,7 +95,7 @@ func LockAssignments(ctx context.Context, tx pgx.Tx) error {
 }
 
 // AddDependencies assigns providers for the unmet requirements of a node's modules. It returns the updated
-// [MeshOf] and the added assignments.
+// mesh state, as [MeshOf] loads it, and the added assignments.
 func AddDependencies(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh, added []compose.Assignment, err error) {
 	if mesh, err = MeshOf(ctx, tx, node); err != nil || len(compose.Resolve(mesh, node).Brought()) == 0 {
 		return mesh, nil, err
@@ -135,7 +135,7 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 				}
 			}
 		}
-		if err := keepAwaitedProviders(ctx, c, tx, mesh, needed); err != nil {
+		if err := markProvidersOfUnassignedConsumersNeeded(ctx, c, tx, mesh, needed); err != nil {
 			return nil, err
 		}
 		rows, err := tx.Query(ctx, `DELETE FROM mesh.assignments WHERE origin = 'brought' AND NOT (module || '@' || node = ANY($1)) RETURNING module || '@' || node`,
@@ -150,7 +150,7 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 		dropped = append(dropped, removed...)
 		for _, name := range removed {
 			module, node, _ := strings.Cut(name, "@")
-			if err := invalidateAffectedNodes(ctx, c, tx, node, module); err != nil {
+			if err := scheduleRecomposeOfAffectedNodes(ctx, c, tx, node, module); err != nil {
 				return dropped, err
 			}
 		}

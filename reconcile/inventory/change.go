@@ -17,16 +17,18 @@ import (
 // assignment in put gets exactly the given settings and bindings.
 //
 // Validation runs against the final state, so a module can replace another that claims the same port.
-// Dependencies are recorded later, when the nodes are composed, unless devices have to be booked.
+// Dependencies are recorded later, when the nodes are composed, unless devices such as GPUs have to be
+// allocated now.
 func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, put []api.Assignment, remove []api.UnassignIn) ([]string, error) {
 	notes, err := storeAssignmentChanges(ctx, c, tx, put, remove)
 	if err != nil || len(put) == 0 {
 		return notes, err
 	}
-	return notes, refuseUnmet(bookDevicesWithDependencies(ctx, c, tx, put))
+	return notes, unmetDeviceClaimsError(allocateDevicesWithDependencies(ctx, c, tx, put))
 }
 
-// storeAssignmentChanges is like [ChangeAssignments] but books no devices.
+// storeAssignmentChanges is like [ChangeAssignments] but does not allocate the devices that the modules
+// claim.
 func storeAssignmentChanges(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, put []api.Assignment, remove []api.UnassignIn,
 ) ([]string, error) {

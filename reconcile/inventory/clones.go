@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// cloneThreshold is how many times an older session must report after a newer one before it counts as a
-// second machine. Requeued or slowly processed reports can cause one or two such reorderings.
+// cloneThreshold is how many times a node's older host session must report after a newer session before the
+// two count as cloned machines. Requeued or slowly processed reports can cause one or two such reorderings.
 const cloneThreshold = 3
 
 // sessionTTL is how long a host session is retained after its last report.
@@ -25,10 +25,10 @@ const sessionTTL = 10 * time.Minute
 // eventCloned is published when two machines report as the same node.
 const eventCloned = "node.cloned"
 
-// trackSession records the host session that sent a report, to detect cloned machines. fresh means that the
-// report is the newest regardless of its sequence number, which goes backwards when a machine is restored
-// from a snapshot.
-func trackSession(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) (fresh bool, err error) {
+// recordHostSession records the host session that sent a report, to detect cloned machines. isNewestReport
+// means that the report is the newest regardless of its sequence number, which goes backwards when a machine
+// is restored from a snapshot.
+func recordHostSession(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) (isNewestReport bool, err error) {
 	var machine schema.Machine
 	if json.Unmarshal(report.Inventory[schema.InventoryMachine], &machine) != nil || machine.Session == "" {
 		return false, nil //nolint:nilerr // older hosts do not report a session
@@ -42,7 +42,7 @@ FROM mesh.speakers WHERE node = $1`, report.Node, machine.Session).Scan(&known, 
 		return false, fmt.Errorf("read host sessions of node %s: %w", report.Node, err)
 	}
 	if known && alone {
-		return false, nil // with a single session, avoid a write per report
+		return false, nil // only one host session reports for this node, so skip the database write
 	}
 	var returns int
 	rows, err := tx.Query(ctx, `
@@ -57,7 +57,8 @@ WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Se
 		return false, nil // stale or duplicate report
 	}
 	if err == nil {
-		// When a session expires, reset the reordering counts that it caused in the others.
+		// Clones are detected by counting how often a node's host sessions report out of order. When one
+		// session expires, reset the counts of the others.
 		_, err = tx.Exec(ctx, `
 WITH gone AS (DELETE FROM mesh.speakers WHERE node = $1 AND heard_at < mesh.mesh_now() - $2::interval RETURNING session)
 UPDATE mesh.speakers s SET returns = 0 WHERE node = $1 AND returns > 0

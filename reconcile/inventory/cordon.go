@@ -60,8 +60,8 @@ AND NOT EXISTS (SELECT FROM mesh.assignments WHERE node = $1 AND module = $2)`, 
 	}
 }
 
-// uncordonNode allows new assignments again and restores the drained ones. Modules that were reassigned in
-// the meantime are left unchanged.
+// uncordonNode allows new assignments again and restores the assignments that a drain removed. Modules that
+// were reassigned in the meantime are left unchanged.
 func uncordonNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.NodeUncordonOut, error) {
 	out := api.NodeUncordonOut{Back: []string{}}
 	if err := errors.Join(LockAssignments(ctx, tx), RequireNode(ctx, tx, node)); err != nil {
@@ -93,8 +93,8 @@ WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.
 	if out.Notes, err = storeAssignmentChanges(ctx, c, tx, drained, nil); err != nil {
 		return out, err
 	}
-	unmet, err := bookDevicesWithDependencies(ctx, c, tx, drained)
-	for _, blocked := range unmet { // a device removed during maintenance must not keep the other modules off the node
+	unmet, err := allocateDevicesWithDependencies(ctx, c, tx, drained)
+	for _, blocked := range unmet { // a module whose device is gone must not prevent restoring the node's other modules
 		out.Notes = append(out.Notes, blocked.Module+" is held back: "+blocked.Message)
 	}
 	return out, err
@@ -128,7 +128,7 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 		}
 		plan.Moved(moved)
 	}
-	remaining, err := AssignmentsOf(ctx, tx, in.Node) // moving modules also removed their dependencies
+	remaining, err := AssignmentsOf(ctx, tx, in.Node) // read again: moving modules to other nodes also unassigned their dependencies
 	if err != nil {
 		return plan, err
 	}
@@ -139,7 +139,8 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 	for _, module := range removable {
 		remove = append(remove, api.UnassignIn{Module: module, Node: in.Node})
 	}
-	// Unpinned dependencies need not be saved: they are added again with the modules that require them.
+	// Save the drained assignments so that uncordoning can restore them. Skip unpinned dependencies, which
+	// are added again with the modules that require them.
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.drained_assignments (node, module, settings, bindings, origin, pinned, rolled_back)
 SELECT node, module, settings, bindings, origin, pinned, rolled_back FROM mesh.assignments

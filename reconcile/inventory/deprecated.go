@@ -42,7 +42,7 @@ func ByWhom(state, by string, at time.Time, reason string) string {
 
 // ToldRegistry returns the nodes that pull from a registry, according to their last applied declarations.
 //
-// Deprecated: use the Declarations port of extension.Context.
+// Deprecated: use the Declarations field of extension.Context.
 func ToldRegistry(ctx context.Context, q Queryer, r Registry) ([]string, error) {
 	rows, err := q.Query(ctx, `
 SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)

@@ -13,11 +13,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// bookDevices books the devices that newly assigned modules claim on node, and returns the claims that cannot be met.
-func bookDevices(
+// allocateClaimedDevices allocates the devices that newly assigned modules claim on node, and returns the
+// claims that cannot be met.
+func allocateClaimedDevices(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, modules []string,
 ) ([]api.Blocked, error) {
-	if c.Devices == nil || !claimsDevices(mesh, node, modules) {
+	if c.Devices == nil || !anyModuleClaimsDevices(mesh, node, modules) {
 		return nil, nil
 	}
 	manifests := map[string]schema.Manifest{}
@@ -27,21 +28,22 @@ func bookDevices(
 	return c.Devices.Book(ctx, tx, node, manifests)
 }
 
-func claimsDevices(mesh compose.Mesh, node string, modules []string) bool {
+func anyModuleClaimsDevices(mesh compose.Mesh, node string, modules []string) bool {
 	return slices.ContainsFunc(modules, func(module string) bool {
 		return slices.ContainsFunc(mesh.On(module, node).Document.Claims, func(claim schema.Claim) bool { return claim.Device != "" })
 	})
 }
 
-// bookDevicesWithDependencies is bookDevices for assignments on any nodes whose dependencies are not recorded yet.
-func bookDevicesWithDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx, put []api.Assignment) ([]api.Blocked, error) {
+// allocateDevicesWithDependencies allocates the devices claimed by new assignments and by their dependencies,
+// which it first assigns if necessary. It returns the claims that cannot be met.
+func allocateDevicesWithDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx, assignments []api.Assignment) ([]api.Blocked, error) {
 	mesh, err := Mesh(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
 	mesh = mesh.Indexed()
 	byNode := map[string][]string{}
-	for _, a := range put {
+	for _, a := range assignments {
 		byNode[a.Node] = append(byNode[a.Node], a.Module)
 	}
 	var unmet []api.Blocked
@@ -50,18 +52,18 @@ func bookDevicesWithDependencies(ctx context.Context, c *extension.Context, tx p
 		for _, dependency := range compose.Resolve(mesh, node).Brought() {
 			modules = append(modules, dependency.Module)
 		}
-		if !claimsDevices(mesh, node, modules) {
+		if !anyModuleClaimsDevices(mesh, node, modules) {
 			continue
 		}
-		updated, added, err := AddDependencies(ctx, tx, node) // a booking refers to its assignment
+		updated, added, err := AddDependencies(ctx, tx, node) // a device can be allocated only to a stored assignment
 		if err != nil {
 			return nil, err
 		}
-		modules = byNode[node] // a provider that was just added to another node may serve this one too
+		modules = byNode[node] // rebuild the list: a provider just added to another node may have made a local dependency unnecessary
 		for _, dependency := range added {
 			modules = append(modules, dependency.Module)
 		}
-		more, err := bookDevices(ctx, c, tx, updated, node, modules)
+		more, err := allocateClaimedDevices(ctx, c, tx, updated, node, modules)
 		if err != nil {
 			return nil, err
 		}
@@ -70,8 +72,9 @@ func bookDevicesWithDependencies(ctx context.Context, c *extension.Context, tx p
 	return unmet, nil
 }
 
-// refuseUnmet turns the result of booking devices into an error.
-func refuseUnmet(unmet []api.Blocked, err error) error {
+// unmetDeviceClaimsError returns err if it is not nil, and otherwise a conflict error if any device claim is
+// unmet.
+func unmetDeviceClaimsError(unmet []api.Blocked, err error) error {
 	if err != nil || len(unmet) == 0 {
 		return err
 	}

@@ -34,7 +34,7 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	if err != nil {
 		return plan, err
 	}
-	addEssentialModules(mesh, node, stays)
+	exemptEssentialModulesFromDrain(mesh, node, stays)
 	for _, a := range mesh.Assignments {
 		if a.Node != node {
 			continue
@@ -61,8 +61,9 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	return plan, nil
 }
 
-// unmovableStatefulModules returns the stateful modules that a drain must not move, with the reason. A provider stays even
-// with relocateStateful: its consumers can reach it from their new node.
+// unmovableStatefulModules returns the stateful modules that a drain must not move, with the reason.
+// relocateStateful permits moving only those that the scheduler placed. Other stateful providers stay,
+// because their consumers can reach them from another node.
 func unmovableStatefulModules(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool,
 ) (map[string]string, error) {
@@ -90,21 +91,21 @@ func unmovableStatefulModules(
 	return stays, nil
 }
 
-// addEssentialModules adds to stays the modules that the mesh itself needs, and the providers of modules that
-// are not drained. No flag overrides these reasons, so they replace existing ones.
-func addEssentialModules(mesh compose.Mesh, node string, stays map[string]string) {
+// exemptEssentialModulesFromDrain adds the modules that the mesh itself needs, and the providers of modules
+// that are not drained, to reasonsToStay. No flag overrides these reasons, so they replace existing entries.
+func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToStay map[string]string) {
 	count, required := map[string]int{}, map[string]bool{}
 	for _, a := range mesh.Assignments {
 		count[a.Module]++
 	}
 	for _, module := range controlPlane {
 		if count[module] == 1 {
-			stays[module], required[module] = "the mesh has no other "+module, true
+			reasonsToStay[module], required[module] = "the mesh has no other "+module, true
 		}
 	}
 	for _, used := range mesh.InUse {
 		if used.Node == node {
-			stays[used.Module], required[used.Module] = "the whole mesh uses it; switch to another with mesh registry move", true
+			reasonsToStay[used.Module], required[used.Module] = "the whole mesh uses it; switch to another with mesh registry move", true
 		}
 	}
 	for changed := true; changed; {
@@ -112,12 +113,12 @@ func addEssentialModules(mesh compose.Mesh, node string, stays map[string]string
 		for _, consumer := range mesh.Nodes {
 			for _, placed := range compose.Resolve(mesh, consumer.Name).Modules {
 				name := placed.Assignment.Module
-				if consumer.Name == node && stays[name] == "" {
+				if consumer.Name == node && reasonsToStay[name] == "" {
 					continue // this consumer is drained too
 				}
 				for _, binding := range placed.Bindings {
 					if binding.Node == node && binding.Module != compose.FoundationModule && !required[binding.Module] {
-						stays[binding.Module] = fmt.Sprintf("%s on %s needs its %s", name, consumer.Name, binding.Provision)
+						reasonsToStay[binding.Module] = fmt.Sprintf("%s on %s needs its %s", name, consumer.Name, binding.Provision)
 						required[binding.Module], changed = true, true
 					}
 				}

@@ -38,16 +38,17 @@ func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 // that require one of its past or present provisions, and those whose declarations contain a private address
 // that it provides.
 func InvalidateUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	err := invalidateByQuery(ctx, c, tx, providedSQL+`
+	err := scheduleRecomposeByQuery(ctx, c, tx, providedSQL+`
 SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consumersSQL+`(SELECT name FROM provided))
   OR EXISTS (SELECT FROM provided WHERE name = $2) AND module IN (`+nodeListUsersSQL+` AND module IN (
     SELECT module FROM mesh.assignments WHERE node IN (SELECT node FROM mesh.assignments WHERE module = ANY($1))))`, []string{module}, compose.PrivateNetwork)
 	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // a reservation may have been waiting for this build
 }
 
-// invalidateAffectedNodes recomposes the nodes returned by [AffectedNodes] after modules were added, removed or
-// readdressed. It locks assignments so that a concurrent assignment sees this change.
-func invalidateAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
+// scheduleRecomposeOfAffectedNodes recomposes the nodes returned by [AffectedNodes] after modules were added
+// to or removed from node, or its address changed. It locks assignments so that a concurrent assignment sees
+// this change.
+func scheduleRecomposeOfAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
@@ -92,8 +93,8 @@ func HoldNodesOf(ctx context.Context, tx pgx.Tx, module string, into map[string]
 	return err
 }
 
-func invalidateByQuery(ctx context.Context, c *extension.Context, tx pgx.Tx, sql string, args ...any) error {
-	names, err := queryNodeNames(ctx, tx, sql, args...)
+func scheduleRecomposeByQuery(ctx context.Context, c *extension.Context, tx pgx.Tx, nodeNamesSQL string, args ...any) error {
+	names, err := queryNodeNames(ctx, tx, nodeNamesSQL, args...)
 	if err != nil {
 		return err
 	}
@@ -112,9 +113,9 @@ func queryNodeNames(ctx context.Context, q Queryer, sql string, args ...any) ([]
 	return names, nil
 }
 
-// invalidateNode recomposes a node and the consumers of its modules. Call it when the node is added or
+// scheduleRecomposeOfNodeAndConsumers recomposes a node and the consumers of its modules. Call it when the node is added or
 // removed, or changes its address or keys.
-func invalidateNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
+func scheduleRecomposeOfNodeAndConsumers(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
@@ -126,5 +127,5 @@ func invalidateNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node s
 	if err != nil {
 		return fmt.Errorf("read assignments of %s: %w", node, err)
 	}
-	return invalidateAffectedNodes(ctx, c, tx, node, modules...)
+	return scheduleRecomposeOfAffectedNodes(ctx, c, tx, node, modules...)
 }

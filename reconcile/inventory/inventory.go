@@ -42,7 +42,7 @@ type Inventory struct {
 	host          *extension.Context
 	running       sync.WaitGroup
 	stop          context.CancelFunc
-	orphanedSince map[string]time.Time // by broker account name; used only by syncAccounts, which never runs concurrently
+	orphanedSince map[string]time.Time // when each broker account was first seen without a database row; only syncAccounts uses it, so no lock
 }
 
 // New creates the extension. It does no I/O until it is started.
@@ -62,7 +62,7 @@ func (i *Inventory) Extension() extension.Extension {
 	return extension.Extension{
 		Name:         "inventory",
 		Migrations:   Migrations(),
-		References:   listReferences,
+		References:   listRegistryReferences,
 		AfterRestore: resetAfterRestore,
 		Prune:        pruneRefusedMessages,
 		API: func(c *extension.Context) []extension.Method {
@@ -103,9 +103,10 @@ func (i *Inventory) apiMethods() []extension.Method {
 	meshWide := extension.Options{} // drain and uncordon can affect any module, so they need mesh-wide permission
 	nodeScoped := extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })}
 	return []extension.Method{
-		extension.Handle(api.NodeAdd, extension.Options{Resources: extension.On("node", func(in api.NodeAddIn) string { return in.Name })}, func(ctx context.Context, c *mc, in api.NodeAddIn) (api.Node, error) {
-			return i.addNode(ctx, c.Context, c.Tx, in)
-		}),
+		extension.Handle(api.NodeAdd, extension.Options{Resources: extension.On("node", func(in api.NodeAddIn) string { return in.Name })},
+			func(ctx context.Context, c *mc, in api.NodeAddIn) (api.Node, error) {
+				return i.addNode(ctx, c.Context, c.Tx, in)
+			}),
 		extension.Handle(api.NodeForget, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
 			if err := checkCanForgetNode(ctx, c.Context, c.Tx, in.Node); err != nil {
 				return api.None{}, err
@@ -115,31 +116,38 @@ func (i *Inventory) apiMethods() []extension.Method {
 		extension.Handle(api.NodeAbandon, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
 			return api.None{}, i.forgetNode(ctx, c.Context, c.Tx, in.Node)
 		}),
-		extension.Handle(api.NodeInvite, extension.Options{Secret: true, Resources: extension.On("node", func(in api.NodeInviteIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeInviteIn) (api.NodeInviteOut, error) {
+		extension.Handle(api.NodeInvite, extension.Options{
+			Secret: true, Resources: extension.On("node", func(in api.NodeInviteIn) string { return in.Node }),
+		}, func(ctx context.Context, c *mc, in api.NodeInviteIn) (api.NodeInviteOut, error) {
 			return i.inviteNode(ctx, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.NodeJoin, extension.Options{Open: true}, func(ctx context.Context, c *mc, in api.NodeJoinIn) (api.NodeJoinOut, error) {
 			return i.joinNode(ctx, c.Context, c.Tx, in)
 		}),
-		extension.Handle(api.NodeLabel, extension.Options{Resources: extension.On("node", func(in api.NodeLabelIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeLabelIn) (api.Node, error) {
-			return Label(ctx, c.Context, c.Tx, in)
-		}),
-		extension.Handle(api.NodeCordon, extension.Options{Resources: extension.On("node", func(in api.NodeCordonIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeCordonIn) (api.None, error) {
-			return api.None{}, errors.Join(cordonNode(ctx, c.Tx, c.Caller.Name, in), enqueuePlacement(ctx, c.Context, c.Tx))
-		}),
+		extension.Handle(api.NodeLabel, extension.Options{Resources: extension.On("node", func(in api.NodeLabelIn) string { return in.Node })},
+			func(ctx context.Context, c *mc, in api.NodeLabelIn) (api.Node, error) {
+				return Label(ctx, c.Context, c.Tx, in)
+			}),
+		extension.Handle(api.NodeCordon, extension.Options{Resources: extension.On("node", func(in api.NodeCordonIn) string { return in.Node })},
+			func(ctx context.Context, c *mc, in api.NodeCordonIn) (api.None, error) {
+				return api.None{}, errors.Join(cordonNode(ctx, c.Tx, c.Caller.Name, in), enqueuePlacement(ctx, c.Context, c.Tx))
+			}),
 		extension.Handle(api.NodeUncordon, meshWide, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeUncordonOut, error) {
 			return uncordonNode(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeDrainPlan, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.DrainPlan, error) {
 			return planDrain(ctx, c.Context, c.Tx, in.Node, false)
 		}),
-		extension.Handle(api.NodeDrainPreview, extension.Options{Resources: extension.On("node", func(in api.NodeDrainIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
-			return planDrain(ctx, c.Context, c.Tx, in.Node, in.RelocateStateful)
-		}),
+		extension.Handle(api.NodeDrainPreview, extension.Options{Resources: extension.On("node", func(in api.NodeDrainIn) string { return in.Node })},
+			func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
+				return planDrain(ctx, c.Context, c.Tx, in.Node, in.RelocateStateful)
+			}),
 		extension.Handle(api.NodeDrain, meshWide, func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
 			return drainNode(ctx, c.Context, c.Tx, c.Caller.Name, in)
 		}),
-		extension.Handle(api.AssignmentAdd, extension.Options{Resources: extension.OnAll(func(in api.AssignIn) []extension.Resource { return assignmentResources(in.Module, in.Node) }, "module", "node")}, func(ctx context.Context, c *mc, in api.AssignIn) (api.AssignOut, error) {
+		extension.Handle(api.AssignmentAdd, extension.Options{
+			Resources: extension.OnAll(func(in api.AssignIn) []extension.Resource { return iamResourcesForAssignment(in.Module, in.Node) }, "module", "node"),
+		}, func(ctx context.Context, c *mc, in api.AssignIn) (api.AssignOut, error) {
 			if c.Capacity != nil {
 				admission := c.Admission("", api.AssignmentAdd.Action, extension.Resource{Type: "module", ID: in.Module})
 				if err := c.Capacity.Admit(ctx, c.Tx, in.Module, in.Node, &admission); err != nil {
@@ -148,7 +156,9 @@ func (i *Inventory) apiMethods() []extension.Method {
 			}
 			return assignModule(ctx, c.Context, c.Tx, in, OriginHand)
 		}),
-		extension.Handle(api.AssignmentRemove, extension.Options{Resources: extension.OnAll(func(in api.UnassignIn) []extension.Resource { return assignmentResources(in.Module, in.Node) }, "module", "node")}, func(ctx context.Context, c *mc, in api.UnassignIn) (api.UnassignOut, error) {
+		extension.Handle(api.AssignmentRemove, extension.Options{
+			Resources: extension.OnAll(func(in api.UnassignIn) []extension.Resource { return iamResourcesForAssignment(in.Module, in.Node) }, "module", "node"),
+		}, func(ctx context.Context, c *mc, in api.UnassignIn) (api.UnassignOut, error) {
 			return unassignModule(ctx, c.Context, c.Tx, in)
 		}),
 		extension.Handle(api.AssignmentList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.AssignmentListOut, error) {
@@ -161,8 +171,8 @@ func (i *Inventory) apiMethods() []extension.Method {
 	}
 }
 
-// assignmentResources returns the resources on which changing an assignment requires permission.
-func assignmentResources(module, node string) []extension.Resource {
+// iamResourcesForAssignment returns the IAM resources on which changing an assignment requires permission.
+func iamResourcesForAssignment(module, node string) []extension.Resource {
 	return []extension.Resource{{Type: "module", ID: module}, {Type: "node", ID: node}}
 }
 
@@ -174,7 +184,7 @@ func (i *Inventory) startReportConsumer(_ context.Context, c *extension.Context)
 	i.running.Go(func() {
 		err := bus.Declare(ctx, i.config.Bus, bus.MeshTopology())
 		if err == nil {
-			err = i.config.Bus.Consume(ctx, bus.Reports, 16, i.onReport)
+			err = i.config.Bus.Consume(ctx, bus.Reports, 16, i.handleHostMessage)
 		}
 		if err != nil && ctx.Err() == nil {
 			i.config.Log.Error("failed to consume node reports", "error", err)
@@ -202,8 +212,8 @@ INSERT INTO mesh.refused_messages (queue, user_id, key, reason, correlation_id) 
 	return nil
 }
 
-// onReport stores a report and runs the extensions' report handlers in one transaction.
-func (i *Inventory) onReport(ctx context.Context, d bus.Delivery) error {
+// handleHostMessage stores a report and runs the extensions' report handlers in one transaction.
+func (i *Inventory) handleHostMessage(ctx context.Context, d bus.Delivery) error {
 	node, topic, err := d.Reporter()
 	if err != nil {
 		return Refuse(ctx, i.host.Store, d, err.Error())

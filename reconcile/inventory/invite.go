@@ -80,7 +80,7 @@ func validateInvitation(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn) err
 	}
 	for key, value := range in.Labels {
 		if key == "" || value == "" {
-			return invalidInput("label %q=%q: a name and a value are needed", key, value)
+			return invalidInputError("label %q=%q: a name and a value are needed", key, value)
 		}
 	}
 	var known bool
@@ -106,7 +106,7 @@ func nameTakenError(node string) error {
 // localAddressWarnings warns if the controller, broker or registry has a loopback or container bridge
 // address. That is not an error, because the new node may run on the same machine.
 func (i *Inventory) localAddressWarnings(used *Registry) []string {
-	parts := []struct{ name, host string }{{"controller", hostOf(i.config.Joining.Controller)}, {"broker", hostOf(i.config.Joining.Broker)}}
+	parts := []struct{ name, host string }{{"controller", hostnameOfAddress(i.config.Joining.Controller)}, {"broker", hostnameOfAddress(i.config.Joining.Broker)}}
 	if used != nil {
 		parts = append(parts, struct{ name, host string }{"registry", used.asProvider().Host})
 	}
@@ -124,7 +124,7 @@ func (i *Inventory) localAddressWarnings(used *Registry) []string {
 		": use mesh-genesis install --address ADDRESS to install a mesh at a reachable address"}
 }
 
-func hostOf(address string) string {
+func hostnameOfAddress(address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	return host
 }

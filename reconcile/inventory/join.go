@@ -28,7 +28,7 @@ func (i *Inventory) joinNode(ctx context.Context, c *extension.Context, tx pgx.T
 		return out, err
 	}
 	if net.ParseIP(in.Address) == nil {
-		return out, invalidInput("node %s: the address %q is not an IP address", in.Node, in.Address)
+		return out, invalidInputError("node %s: the address %q is not an IP address", in.Node, in.Address)
 	}
 	if !in.Proved() {
 		return out, &api.Error{
@@ -74,7 +74,7 @@ type invitation struct {
 	rejoin  bool
 	expires time.Time
 	expired bool
-	broker  *schema.Sealed // nil until it is used
+	broker  *schema.Sealed // the node's sealed broker credential; nil until the invitation is used
 }
 
 func (i invitation) reinviteCommand(node string) string {
@@ -152,7 +152,7 @@ func (i *Inventory) createNodeAccount(ctx context.Context, tx pgx.Tx, machine ap
 		err = PutAccount(ctx, tx, i.config.Admin, machine.Name, account)
 	}
 	if err == nil {
-		err = i.declareNodeQueues(ctx, machine.Name)
+		err = i.createNodeBrokerQueues(ctx, machine.Name)
 	}
 	if err != nil {
 		i.config.Log.Error("failed to create broker account", "node", machine.Name, "error", err)
@@ -167,7 +167,7 @@ func (i *Inventory) createNodeAccount(ctx context.Context, tx pgx.Tx, machine ap
 // brokerTimeout limits broker operations during an API call.
 const brokerTimeout = 10 * time.Second
 
-func (i *Inventory) declareNodeQueues(ctx context.Context, node string) error {
+func (i *Inventory) createNodeBrokerQueues(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
 	return bus.DeclareNode(ctx, i.config.Bus, node)

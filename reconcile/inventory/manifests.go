@@ -154,8 +154,8 @@ func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	return nil
 }
 
-// addToManifestHistory stores a manifest so that it stays available after it is superseded, and releases
-// rollback pins that were waiting for a newer manifest.
+// addToManifestHistory stores a manifest so that it stays available after it is superseded, and removes the
+// module's pins that were set by a rollback, which last only until a newer manifest is built.
 func addToManifestHistory(ctx context.Context, tx pgx.Tx, module, digest string, document []byte) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.manifest_documents (module, digest, document) VALUES ($1, $2, $3)
@@ -175,7 +175,7 @@ var digestPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 func FindManifest(ctx context.Context, q Queryer, module, prefix string) (compose.Manifest, error) {
 	var found compose.Manifest
 	if !digestPattern.MatchString(prefix) {
-		return found, invalidInput("invalid manifest digest %q: expected a digest or a prefix of at least four hex digits", prefix)
+		return found, invalidInputError("invalid manifest digest %q: expected a digest or a prefix of at least four hex digits", prefix)
 	}
 	rows, err := q.Query(ctx, `
 SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND starts_with(digest, $2) ORDER BY digest`,
@@ -199,13 +199,13 @@ SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND start
 			Remedy: "mesh builds --module " + module + " lists its builds",
 		}
 	case len(digests) > 1:
-		return found, invalidInput("digest prefix matches several manifests of %s: %s", module, strings.Join(digests, ", "))
+		return found, invalidInputError("digest prefix matches several manifests of %s: %s", module, strings.Join(digests, ", "))
 	}
 	return found, nil
 }
 
-// ResolvePin is like [FindManifest], but its error distinguishes a manifest that was never built from one that
-// retention deleted, and includes the command to rebuild the latter.
+// ResolvePin is like [FindManifest], but its error distinguishes a manifest that was never built from one
+// that registry cleanup deleted, and includes the command to rebuild the latter.
 func ResolvePin(ctx context.Context, c *extension.Context, q Queryer, module, prefix string) (compose.Manifest, error) {
 	found, err := FindManifest(ctx, q, module, prefix)
 	var missing *api.Error

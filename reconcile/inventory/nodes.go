@@ -24,14 +24,14 @@ var namePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 // sealingKeySize is the length of an X25519 public key in bytes.
 const sealingKeySize = 32
 
-func invalidInput(format string, args ...any) error {
+func invalidInputError(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
 }
 
 // CheckName validates a node name.
 func CheckName(name string) error {
 	if !namePattern.MatchString(name) {
-		return invalidInput("node name %q must match %s", name, namePattern)
+		return invalidInputError("node name %q must match %s", name, namePattern)
 	}
 	return nil
 }
@@ -43,11 +43,11 @@ func checkNode(in api.NodeAddIn) error {
 	}
 	switch {
 	case in.Address == "":
-		return invalidInput("node %s: address is required", in.Name)
+		return invalidInputError("node %s: address is required", in.Name)
 	case len(in.Identity) != ed25519.PublicKeySize:
-		return invalidInput("node %s: the identity must be an ed25519 public key", in.Name)
+		return invalidInputError("node %s: the identity must be an ed25519 public key", in.Name)
 	case len(in.SealingKey) != sealingKeySize:
-		return invalidInput("node %s: the sealing key must be an X25519 public key", in.Name)
+		return invalidInputError("node %s: the sealing key must be an X25519 public key", in.Name)
 	}
 	return nil
 }
@@ -102,7 +102,8 @@ UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint
 	if put.RowsAffected() == 0 {
 		return api.NoNode(in.Name)
 	}
-	// The new machine restarts its report sequence, and earlier sessions are disconnected.
+	// Delete the old machine's report and host sessions: the new machine numbers its reports from the start,
+	// and the old one is disconnected.
 	for _, statement := range []string{`DELETE FROM mesh.reports WHERE node = $1`, `DELETE FROM mesh.speakers WHERE node = $1`} {
 		if _, err := tx.Exec(ctx, statement, in.Name); err != nil {
 			return fmt.Errorf("rejoin node %s: %w", in.Name, err)
@@ -111,7 +112,7 @@ UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return err
 	}
-	return invalidateNode(ctx, c, tx, in.Name)
+	return scheduleRecomposeOfNodeAndConsumers(ctx, c, tx, in.Name)
 }
 
 func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAddIn) (api.Node, error) {
@@ -124,7 +125,7 @@ func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return api.Node{}, err
 	}
-	if err := errors.Join(invalidateNode(ctx, c, tx, in.Name), enqueuePlacement(ctx, c, tx)); err != nil {
+	if err := errors.Join(scheduleRecomposeOfNodeAndConsumers(ctx, c, tx, in.Name), enqueuePlacement(ctx, c, tx)); err != nil {
 		return api.Node{}, err
 	}
 	return api.Node{Name: in.Name, Address: in.Address, State: api.NodeNeverHeard, Labels: in.Labels}, nil
@@ -140,7 +141,7 @@ func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx
 			return err
 		}
 	}
-	if err := invalidateNode(ctx, c, tx, name); err != nil {
+	if err := scheduleRecomposeOfNodeAndConsumers(ctx, c, tx, name); err != nil {
 		return err
 	}
 	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.nodes WHERE name = $1`, name)
@@ -196,7 +197,7 @@ func Label(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeLabe
 	}
 	for _, key := range slices.Sorted(maps.Keys(in.Labels)) {
 		if key == "" {
-			return api.Node{}, invalidInput("a label has no name")
+			return api.Node{}, invalidInputError("a label has no name")
 		}
 		if in.Labels[key] == "" {
 			delete(node.Labels, key)

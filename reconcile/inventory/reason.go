@@ -11,7 +11,7 @@ const maxReason = 500
 // CheckReason rejects a reason that is too long to display in a table.
 func CheckReason(reason string) error {
 	if len(reason) > maxReason {
-		return invalidInput("the reason is %d bytes long; the limit is %d", len(reason), maxReason)
+		return invalidInputError("the reason is %d bytes long; the limit is %d", len(reason), maxReason)
 	}
 	return nil
 }

@@ -28,13 +28,14 @@ UNION ALL SELECT '', document::text, 'declared', '' FROM mesh.foundation_resourc
 UNION ALL SELECT '', settings::text, 'declared', '' FROM assigned
 UNION ALL SELECT '', body::text, 'running', '' FROM mesh.reports`
 
-// listReferences implements [extension.Extension.References].
-func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+// listRegistryReferences implements [extension.Extension.References].
+func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL, schema.RegistryName)
 }
 
-// FreezeAssignments blocks every write to assignments until tx ends, so that no pin or setting can add a
-// reference. Unlike [LockAssignments], it needs no cooperation from the writer.
+// FreezeAssignments blocks every write to assignments until tx ends, so that no pin or setting can start
+// referring to registry content that is being deleted. Unlike [LockAssignments], it needs no cooperation from
+// the writer.
 func FreezeAssignments(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `LOCK TABLE mesh.assignments IN SHARE MODE`)
 	if err != nil {
@@ -52,8 +53,8 @@ func FreezeManifests(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// ForgetManifests deletes the stored manifests among content that was deleted from the registry, so that they
-// cannot be pinned. Each entry has the form "repository@digest".
+// ForgetManifests deletes the database rows of manifests that were deleted from the registry, so that they
+// cannot be pinned. Each entry of deleted has the form "repository@digest".
 func ForgetManifests(ctx context.Context, tx pgx.Tx, deleted []string) error {
 	_, err := tx.Exec(ctx, `DELETE FROM mesh.manifest_documents WHERE 'modules/' || module || '@' || digest = ANY($1)`, deleted)
 	if err != nil {

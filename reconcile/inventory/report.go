@@ -15,8 +15,8 @@ import (
 var errUnknownNode = errors.New("the mesh has no such node")
 
 // Report stores a node's report if it is newer than the stored one: it has a higher epoch or sequence, or is
-// the first of a new session. If the node's platform, schema version or capabilities changed, it updates the
-// node and recomposes its declaration.
+// the first of a new host session. If the node's platform, schema version or capabilities changed, it updates
+// the node and recomposes its declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var platform string
 	var schemaVersion int
@@ -29,7 +29,7 @@ func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.
 	if err != nil {
 		return fmt.Errorf("lock node %s to store its report: %w", report.Node, err)
 	}
-	fresh, err := trackSession(ctx, c, tx, report)
+	fresh, err := recordHostSession(ctx, c, tx, report)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ WHERE $10 OR (r.epoch, r.sequence) < (excluded.epoch, excluded.sequence)`,
 			return fmt.Errorf("update capabilities of node %s: %w", report.Node, err)
 		}
 		if slices.Contains(reported, schema.CapabilityTunnel) != slices.Contains(capabilities, schema.CapabilityTunnel) {
-			err = invalidateNode(ctx, c, tx, report.Node) // other nodes' declarations contain its private address
+			err = scheduleRecomposeOfNodeAndConsumers(ctx, c, tx, report.Node) // other nodes' declarations contain this node's private address
 		} else {
 			err = c.Desired.Invalidate(ctx, tx, report.Node)
 		}

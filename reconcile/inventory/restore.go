@@ -9,8 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// resetAfterRestore forgets the reports of the lost machine, and marks manifests missing from the backup as
-// lost. It also clears the host's broker password hash, because the installer sets that password again.
+// resetAfterRestore deletes the reports of the control-plane machine that the restore replaces, and marks
+// manifests missing from the backup as lost. It also clears the host's broker password hash, because the
+// installer sets that password again.
 func resetAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, restore extension.Restore) error {
 	for _, sql := range []string{
 		`DELETE FROM mesh.reports WHERE node = $1`,

@@ -25,10 +25,10 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 			return err
 		}
 	}
-	if err := invalidateNode(ctx, c.Context, c.Tx, node); err != nil {
+	if err := scheduleRecomposeOfNodeAndConsumers(ctx, c.Context, c.Tx, node); err != nil {
 		return err
 	}
-	kept := make([]string, len(assignments)) // updated in place, because deleting an assignment releases its devices
+	kept := make([]string, len(assignments)) // these modules' assignments are updated, since deleting them would free their devices
 	for i, a := range assignments {
 		kept[i] = a.Module
 	}
@@ -40,7 +40,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 		manualPin := a.At != "" && a.RolledBack == ""
 		switch {
 		case manualPin && (target == "" || target == a.At):
-		case target == "" || target == latest: // target is empty if the module was blocked at the time
+		case target == "" || target == latest: // target is empty if the module was blocked in the generation being restored
 			a.At, a.RolledBack = "", ""
 		default:
 			a.At, a.RolledBack = target, latest
@@ -54,5 +54,5 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 			return err
 		}
 	}
-	return invalidateNode(ctx, c.Context, c.Tx, node)
+	return scheduleRecomposeOfNodeAndConsumers(ctx, c.Context, c.Tx, node)
 }

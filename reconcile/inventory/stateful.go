@@ -27,7 +27,7 @@ FROM mesh.nodes WHERE name = $2`,
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return nil, fmt.Errorf("read the manifest of %s on %s: %w", module, node, err)
 	}
-	if digest == "" { // not built, or the node was forgotten
+	if digest == "" { // the module has no manifest, or the node was removed from the mesh
 		return nil, nil
 	}
 	documents, err := Documents(ctx, q, []string{digest})
@@ -65,17 +65,18 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 	return nil
 }
 
-// relocatableModules returns the modules that would start elsewhere if they were removed from a node: the placed ones,
-// and the mesh-wide providers that they, other nodes or drained modules use.
+// relocatableModules returns the modules that would start elsewhere if they were removed from a node: modules
+// that the scheduler placed, and mesh-wide providers whose consumers are scheduler-placed, drained or on
+// other nodes.
 func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
-	absent, err := absentConsumers(ctx, c, tx)
+	absent, err := listDrainedOrUnplacedModules(ctx, c, tx)
 	if err != nil {
 		return nil, err
 	}
 	here, err := AssignmentsOf(ctx, tx, node)
 	moves := map[string]bool{}
 	for _, a := range here {
-		moves[a.Module] = a.Origin == OriginPlacer || providesForAny(mesh, a, absent)
+		moves[a.Module] = a.Origin == OriginPlacer || providesForAnyConsumer(mesh, a, absent)
 	}
 	for changed := true; changed; {
 		changed = false
@@ -85,7 +86,7 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 					continue
 				}
 				for _, b := range placed.Bindings {
-					if b.Node == node && !b.Token && !moves[b.Module] && sharesProvision(mesh.On(b.Module, node), b.Provision) {
+					if b.Node == node && !b.Token && !moves[b.Module] && providesMeshWide(mesh.On(b.Module, node), b.Provision) {
 						moves[b.Module], changed = true, true
 					}
 				}
@@ -96,8 +97,8 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 	return moves, err
 }
 
-func sharesProvision(provider compose.Manifest, name string) bool {
-	return slices.ContainsFunc(provider.Document.Provides, func(p schema.Provision) bool { return p.Name == name && p.Scope == "mesh" })
+func providesMeshWide(provider compose.Manifest, provision string) bool {
+	return slices.ContainsFunc(provider.Document.Provides, func(p schema.Provision) bool { return p.Name == provision && p.Scope == "mesh" })
 }
 
 // checkCanForgetNode refuses to forget a node if a stateful module would then start elsewhere.
@@ -121,16 +122,16 @@ func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, no
 	return nil
 }
 
-// keepAwaitedProviders adds to needed the stateful providers, as module@node, of consumers that have no node for
+// markProvidersOfUnassignedConsumersNeeded adds to needed the stateful providers, as module@node, of consumers that have no node for
 // the moment because they are drained or being moved. If dropped, such a provider would be added again, empty,
 // on the consumer's next node.
-func keepAwaitedProviders(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, needed map[string]bool) error {
+func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, needed map[string]bool) error {
 	unused, err := queryAssignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
 		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(needed)))
 	if err != nil || len(unused) == 0 {
 		return err
 	}
-	consumers, err := absentConsumers(ctx, c, tx)
+	consumers, err := listDrainedOrUnplacedModules(ctx, c, tx)
 	if err != nil {
 		return err
 	}
@@ -139,23 +140,23 @@ func keepAwaitedProviders(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 		if err != nil {
 			return err
 		}
-		if len(data) > 0 && providesForAny(mesh, provider, consumers) {
+		if len(data) > 0 && providesForAnyConsumer(mesh, provider, consumers) {
 			needed[provider.Module+"@"+provider.Node] = true
 		}
 	}
 	return nil
 }
 
-func providesForAny(mesh compose.Mesh, provider api.Assignment, consumers []string) bool {
+func providesForAnyConsumer(mesh compose.Mesh, provider api.Assignment, consumers []string) bool {
 	return slices.ContainsFunc(consumers, func(consumer string) bool {
 		return slices.ContainsFunc(mesh.Manifests[consumer].Document.Requires, func(r schema.Requirement) bool {
-			return sharesProvision(mesh.On(provider.Module, provider.Node), r.Name)
+			return providesMeshWide(mesh.On(provider.Module, provider.Node), r.Name)
 		})
 	})
 }
 
-// absentConsumers lists the modules that are drained, or have a reservation and no assignment.
-func absentConsumers(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
+// listDrainedOrUnplacedModules lists the modules that are drained, or have a reservation and no assignment.
+func listDrainedOrUnplacedModules(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
 	var drained, reserved []string
 	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.drained_assignments)`).Scan(&drained)
 	if err == nil && c.Reservations != nil {
@@ -172,7 +173,7 @@ func DropUnneeded(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	var found bool // avoids resolving every node in the common case
+	var found bool // whether any assignment is a dependency; if none is, skip resolving every node's requirements
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.assignments WHERE origin = 'brought')`).Scan(&found); err != nil || !found {
 		return err
 	}

@@ -16,7 +16,8 @@ import (
 // Volumes returns the volumes in the nodes' last reports, sorted by module, name and node.
 func Volumes(ctx context.Context, q Queryer, filter api.VolumeListIn) ([]api.Volume, error) {
 	rows, err := q.Query(ctx, `
-SELECT node, received_at, body->'inventory'->$2::text FROM mesh.reports WHERE $1 IN ('', node) AND body->'inventory' ? $2`, filter.Node, schema.InventoryVolumes)
+SELECT node, received_at, body->'inventory'->$2::text FROM mesh.reports WHERE $1 IN ('', node) AND body->'inventory' ? $2`,
+		filter.Node, schema.InventoryVolumes)
 	if err != nil {
 		return nil, fmt.Errorf("list volumes: %w", err)
 	}
@@ -25,7 +26,7 @@ SELECT node, received_at, body->'inventory'->$2::text FROM mesh.reports WHERE $1
 	var text []byte
 	_, err = pgx.ForEachRow(rows, []any{&volume.Node, &volume.Reported, &text}, func() error {
 		var reported []schema.Volume
-		_ = json.Unmarshal(text, &reported) // one node's malformed inventory must not fail every plan
+		_ = json.Unmarshal(text, &reported) // one node's malformed volume list must not fail every plan
 		for _, volume.Volume = range reported {
 			if volume.Name != "" && (filter.Module == "" || volume.Module == filter.Module) {
 				all = append(all, volume)

@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Backup writes a backup with node, which must have joined, as the control-plane node. Calling restore stops the
-// controller, recreates its database from the backup as the installer would, and starts the controller again.
+// Backup writes a backup of the test mesh. node names the control-plane node and must have joined. Calling
+// restore stops the controller, recreates its database from the backup as the installer would, and starts the
+// controller again.
 func (m *Mesh) Backup(node string) (restore func()) {
 	m.T.Helper()
 	ctx := m.T.Context()
@@ -45,7 +46,7 @@ func (m *Mesh) Backup(node string) (restore func()) {
 }
 
 func restoreDatabase(ctx context.Context, config reconcile.Config, file []byte, key archive.Key) error {
-	config.Plugins = nil // the installer has none
+	config.Plugins = nil // the real installer is built without plugins
 	entries, err := archive.Open(bytes.NewReader(file), key)
 	if err != nil {
 		return err

@@ -41,7 +41,8 @@ func (m *Mesh) Source(module, version string) {
 	if err == nil {
 		_, err = m.Pool.Exec(m.T.Context(), `
 WITH repository AS (
-  INSERT INTO catalogue.repositories (url, ref, state, last_success) VALUES ($1, '', 'ok', now()) ON CONFLICT (url) DO UPDATE SET url = excluded.url RETURNING id)
+  INSERT INTO catalogue.repositories (url, ref, state, last_success) VALUES ($1, '', 'ok', now())
+  ON CONFLICT (url) DO UPDATE SET url = excluded.url RETURNING id)
 INSERT INTO catalogue.sources (module, holder, repository_id, path, commit, tree, blob, document, state, seen_at)
 SELECT $2, true, id, $3, $4, $5, '', $6, 'ok', now() FROM repository
 ON CONFLICT (module) WHERE holder DO UPDATE SET commit = excluded.commit, tree = excluded.tree`,
@@ -55,7 +56,8 @@ ON CONFLICT (module) WHERE holder DO UPDATE SET commit = excluded.commit, tree =
 // SetSourceError records that the catalogue found a module's source invalid, removed or in conflict.
 func (m *Mesh) SetSourceError(module, state, problem string) {
 	m.T.Helper()
-	if _, err := m.Pool.Exec(m.T.Context(), `UPDATE catalogue.sources SET state = $2, error = $3, holder = $2 <> 'conflict' WHERE module = $1`, module, state, problem); err != nil {
+	if _, err := m.Pool.Exec(m.T.Context(), `UPDATE catalogue.sources SET state = $2, error = $3, holder = $2 <> 'conflict' WHERE module = $1`,
+		module, state, problem); err != nil {
 		m.T.Fatal(err)
 	}
 }
@@ -66,7 +68,9 @@ func Manifest(module, version string, change func(*schema.Manifest)) schema.Mani
 	image := Digest(module + version)
 	m := schema.Manifest{
 		Schema: 1, Module: module, Recipe: Digest("recipe"),
-		Source: schema.Source{Repository: Repository, Path: "modules/" + module, Ref: "refs/heads/main", Commit: Hex40(module + version), Tree: Hex40("tree" + module + version)},
+		Source: schema.Source{
+			Repository: Repository, Path: "modules/" + module, Ref: "refs/heads/main", Commit: Hex40(module + version), Tree: Hex40("tree" + module + version),
+		},
 		Artifacts: map[string]schema.Built{
 			"server": {Kind: "image", Digest: image, Size: 10, MediaType: "application/vnd.oci.image.manifest.v1+json", Platforms: []string{"linux/amd64"}},
 		},
@@ -106,11 +110,11 @@ func (m *Mesh) Hold(results ...schema.Result) {
 		if err != nil {
 			return err
 		}
-		return m.invalidateNodes(tx, nodes)
+		return m.scheduleRecompose(tx, nodes)
 	})
 }
 
-// Work is a job that a builder has taken.
+// Work is a build job that a fake builder has taken from the queue.
 type Work struct {
 	schema.Job
 	builder *Builder
@@ -139,7 +143,8 @@ type Builder struct {
 	conn *bus.Conn
 }
 
-// Builder starts a fake builder that calls build for each job and publishes the result, unless it is nil.
+// Builder starts a fake builder that calls build for each job and publishes the result, unless build returns
+// nil.
 func (m *Mesh) Builder(node string, build func(Work) *schema.Result) *Builder {
 	m.T.Helper()
 	b := &Builder{m: m, node: node, conn: m.Dial(node, bus.BuilderAccount)}
@@ -157,7 +162,7 @@ func (m *Mesh) Builder(node string, build func(Work) *schema.Result) *Builder {
 	return b
 }
 
-// Answer publishes a result, whether or not this builder received the job.
+// Answer publishes a build result, whether or not this builder received the job.
 func (b *Builder) Answer(r schema.Result) {
 	b.m.Publish(b.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildResult, CorrelationID: r.ID}, r)
 }

@@ -56,7 +56,8 @@ func (n *Machine) AwaitKnown() {
 	Until(n.m.T, n.Name+" has reported", func() bool { return n.m.Node(n.Name).State != "never-heard" })
 }
 
-// Report sends the next report, after change has filled in an empty one.
+// Report creates an empty report with the next sequence number, lets change fill it in, and sends it to the
+// controller.
 func (n *Machine) Report(change func(*schema.Report)) {
 	n.Sequence++
 	report := schema.Report{

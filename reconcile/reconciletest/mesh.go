@@ -29,7 +29,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Patience is a timeout for a single message from a running controller.
+// Patience is how long a test waits for one message from the controller.
 const Patience = 30 * time.Second
 
 // databases provides pre-migrated databases, because migrating takes longer than many tests.
@@ -40,7 +40,7 @@ var databases = testenv.Migrated(func(ctx context.Context, pool *store.Pool) err
 // placeholderRegistry is recorded for tests that need no running registry.
 var placeholderRegistry = inventory.Registry{URL: "https://10.0.0.1:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
 
-// Mesh is a controller on real servers. Its methods can be called while it runs.
+// Mesh is a test controller that uses a real database and broker. Its methods can be called while it runs.
 type Mesh struct {
 	*reconcile.Controller
 	T      testing.TB
@@ -70,7 +70,7 @@ func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 	return m
 }
 
-// Uses records a registry as the installer would.
+// Uses records a registry in the controller's database, as the installer would.
 func (m *Mesh) Uses(r inventory.Registry) {
 	m.T.Helper()
 	m.Transact(func(tx pgx.Tx) error { return inventory.PutRegistry(m.T.Context(), tx, r) })
@@ -129,7 +129,7 @@ func (m *Mesh) Post(ctx context.Context, path string, body []byte) ([]byte, erro
 // Operator is an in-process [api.Caller] with all permissions.
 type Operator struct{ Host *extension.Host }
 
-// Post calls a method.
+// Post calls the controller API method at path in process, with a JSON body.
 func (o Operator) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	caller := extension.Caller{Name: "anna", Actions: []string{"mesh:*:*"}}
 	out, err := o.Host.Invoke(ctx, caller, strings.TrimPrefix(path, "/api/mesh/"), body)
@@ -162,10 +162,10 @@ func (m *Mesh) Transact(fn func(tx pgx.Tx) error) {
 // Recompose schedules the nodes' declarations to be recomposed.
 func (m *Mesh) Recompose(nodes ...string) {
 	m.T.Helper()
-	m.Transact(func(tx pgx.Tx) error { return m.invalidateNodes(tx, nodes) })
+	m.Transact(func(tx pgx.Tx) error { return m.scheduleRecompose(tx, nodes) })
 }
 
-func (m *Mesh) invalidateNodes(tx pgx.Tx, nodes []string) error {
+func (m *Mesh) scheduleRecompose(tx pgx.Tx, nodes []string) error {
 	for _, node := range nodes {
 		if err := m.Host.Context().Desired.Invalidate(m.T.Context(), tx, node); err != nil {
 			return err

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Publish pushes a module with one image, one archive and two attachments to a registry, and returns the
-// build result. All digests depend only on module and version.
+// Publish pushes a module with one image, one archive and two attachments (OCI referrers) to a registry, and
+// returns the build result. All digests depend only on module and version.
 func Publish(ctx context.Context, client *registry.Client, module, version string) (schema.Result, error) {
 	image, err := registrytest.PushImage(ctx, client, registry.ImageRepository(module, "server"), "server "+module+version)
 	if err != nil {
@@ -36,7 +36,8 @@ func Publish(ctx context.Context, client *registry.Client, module, version strin
 	r.Digest, err = client.PublishManifest(ctx, m, []registry.Layer{layer}, func(ctx context.Context, subject registry.Subject) error {
 		for _, kind := range []string{"first", "second"} {
 			_, err := client.Attach(ctx, subject, registry.Attachment{
-				ArtifactType: "application/vnd.mesh.test." + kind, Files: []registry.AttachedFile{{Name: kind, MediaType: "text/plain", Data: []byte(kind + " " + module + version)}},
+				ArtifactType: "application/vnd.mesh.test." + kind,
+				Files:        []registry.AttachedFile{{Name: kind, MediaType: "text/plain", Data: []byte(kind + " " + module + version)}},
 			})
 			if err != nil {
 				return err

@@ -54,7 +54,7 @@ func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (
 	if used == nil {
 		return nil, ErrNone
 	}
-	copied, err := readCopy(ctx, q, used.Node)
+	copied, err := readRegistryCopyStatus(ctx, q, used.Node)
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,8 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// workCopy is the work kind that copies a registry. Its key is the target registry's name.
+// workCopy is the kind of work queue item that copies content between registries. Its key is the target
+// registry's name.
 const workCopy = "registry.copy"
 
 // activateRegistry makes a node's registry the active one and recomposes all declarations.
@@ -24,15 +25,17 @@ func (r *Registries) activateRegistry(ctx context.Context, c *extension.Context,
 	if err := inventory.UseRegistry(ctx, tx, node); err != nil {
 		return err
 	}
-	err := c.Events.Publish(ctx, tx, extension.Event{Type: "registry.moved", Subject: extension.Resource{Type: "registry", ID: inventory.Registry{Node: node}.Name()}})
+	err := c.Events.Publish(ctx, tx, extension.Event{
+		Type: "registry.moved", Subject: extension.Resource{Type: "registry", ID: inventory.Registry{Node: node}.Name()},
+	})
 	if err != nil {
 		return err
 	}
 	return inventory.InvalidateAll(ctx, c, tx)
 }
 
-// reconcileCopy runs or resumes the copy to the named registry and stores its outcome.
-func (r *Registries) reconcileCopy(ctx context.Context, run *extension.Run, name string) (string, error) {
+// runRegistryCopy runs or resumes the copy to the named registry and stores its outcome.
+func (r *Registries) runRegistryCopy(ctx context.Context, run *extension.Run, name string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
 	if err != nil {
 		return "", err
@@ -41,11 +44,11 @@ func (r *Registries) reconcileCopy(ctx context.Context, run *extension.Run, name
 	if at < 0 {
 		return extension.Done, nil // the registry has been removed
 	}
-	job, err := readCopy(ctx, run.Store, known[at].Node)
+	job, err := readRegistryCopyStatus(ctx, run.Store, known[at].Node)
 	if err != nil || job == nil || job.State == api.CopyDone {
 		return extension.Done, err
 	}
-	c := &copyRun{Registries: r, run: run, job: *job, to: known[at]}
+	c := &registryCopy{Registries: r, run: run, job: *job, to: known[at]}
 	if err := c.execute(ctx); errors.Is(err, errSuperseded) {
 		return extension.Done, nil
 	} else if err != nil {
@@ -59,40 +62,43 @@ func (r *Registries) reconcileCopy(ctx context.Context, run *extension.Run, name
 	return extension.Done, c.saveState(ctx)
 }
 
-// copyRun is one attempt at a copy or move.
-type copyRun struct {
+// registryCopy is one attempt to copy all content to another registry and, for `mesh registry move`, to make
+// that registry the active one.
+type registryCopy struct {
 	*Registries
 	run *extension.Run
 	job copyRow
 	to  inventory.Registry
 }
 
-// errSuperseded means that a newer request replaced this copy. Another run handles that request.
+// errSuperseded means that a newer request replaced this registry copy. The reconciler's next run handles
+// that request.
 var errSuperseded = errors.New("registry copy superseded by a newer request")
 
-// execute performs the copy and, for a move, switches registries. It resumes from the state in the database:
-// if the target is already active, only the final copy remains.
-func (c *copyRun) execute(ctx context.Context) error {
+// execute performs the copy and, for `mesh registry move`, switches registries. It resumes from the state in
+// the database: if the target is already active, it copies only the content published to the old registry
+// just before the switch.
+func (c *registryCopy) execute(ctx context.Context) error {
 	c.job.State, c.job.Message = api.CopyCopying, ""
 	switch {
 	case !c.job.Use:
 		return c.copyFromActive(ctx)
 	case c.job.source == c.to.Node:
-		return c.checkTargetContent(ctx)
+		return c.recordContentMissingFromTarget(ctx)
 	case !c.to.InUse:
-		if err := c.copyAndSwitch(ctx); err != nil {
+		if err := c.copyAndActivateTarget(ctx); err != nil {
 			return fmt.Errorf("the mesh still uses %s: %w", c.job.From, err)
 		}
 	}
 	if err := c.copyMissing(ctx, true); err != nil {
 		return fmt.Errorf("the mesh uses %s now, but the final copy from %s failed (skip it with mesh registry move --to %s --lost): %w",
-			c.to.Name(), c.job.From, cliName(c.to), err)
+			c.to.Name(), c.job.From, flagValueForRegistry(c.to), err)
 	}
 	return nil
 }
 
 // copyFromActive copies from the active registry, and repeats if another one became active during the copy.
-func (c *copyRun) copyFromActive(ctx context.Context) error {
+func (c *registryCopy) copyFromActive(ctx context.Context) error {
 	for {
 		used, err := inventory.RegistryInUse(ctx, c.run.Store)
 		if err != nil {
@@ -111,8 +117,8 @@ func (c *copyRun) copyFromActive(ctx context.Context) error {
 	}
 }
 
-// copyAndSwitch copies until the target has all required content, then makes it the active registry.
-func (c *copyRun) copyAndSwitch(ctx context.Context) error {
+// copyAndActivateTarget copies until the target has all required content, then makes it the active registry.
+func (c *registryCopy) copyAndActivateTarget(ctx context.Context) error {
 	if err := c.copyMissing(ctx, false); err != nil {
 		return err
 	}
@@ -121,7 +127,7 @@ func (c *copyRun) copyAndSwitch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := c.copyMissing(ctx, false); err != nil { // pick up content published during the previous pass
+		if err := c.copyMissing(ctx, false); err != nil { // pick up content published during the previous copy
 			return err
 		}
 		missing, err := c.findMissingContent(ctx, c.to, needed)
@@ -131,7 +137,7 @@ func (c *copyRun) copyAndSwitch(ctx context.Context) error {
 		if len(missing) > 0 {
 			return fmt.Errorf("%s is missing required content: %s; "+
 				"rebuild it with mesh build MODULE, or continue without it with mesh registry move --to %s --lost",
-				c.job.From, strings.Join(missing, "; "), cliName(c.to))
+				c.job.From, strings.Join(missing, "; "), flagValueForRegistry(c.to))
 		}
 		if switched, err := c.trySwitchRegistry(ctx, needed); err != nil || switched {
 			return err
@@ -139,22 +145,22 @@ func (c *copyRun) copyAndSwitch(ctx context.Context) error {
 	}
 }
 
-// trySwitchRegistry activates the target, which must contain everything in needed. It returns false if more
-// content has become required since.
-func (c *copyRun) trySwitchRegistry(ctx context.Context, needed map[string]string) (switched bool, err error) {
+// trySwitchRegistry activates the target registry, which must contain everything in needed. It returns false
+// if more content has become required since needed was read.
+func (c *registryCopy) trySwitchRegistry(ctx context.Context, needed map[string]string) (switched bool, err error) {
 	err = c.run.Tx(ctx, func(tx pgx.Tx) error {
-		if err := lockMoves(ctx, tx); err != nil {
+		if err := lockRegistryMoves(ctx, tx); err != nil {
 			return err
 		}
-		current, err := readCopy(ctx, tx, c.to.Node)
+		current, err := readRegistryCopyStatus(ctx, tx, c.to.Node)
 		if err != nil {
 			return err
 		}
 		if current == nil || !current.Asked.Equal(c.job.Asked) {
 			return errSuperseded
 		}
-		// Block new manifests until the switch commits. copyPublishedModule handles those recorded
-		// afterwards.
+		// Block new manifests until the change of active registry commits. copyPublishedModule handles those
+		// recorded afterwards.
 		if err := inventory.FreezeManifests(ctx, tx); err != nil {
 			return err
 		}
@@ -173,8 +179,9 @@ func (c *copyRun) trySwitchRegistry(ctx context.Context, needed map[string]strin
 	return switched, err
 }
 
-// copyMissing copies all content that the target lacks. keepTags preserves the target's existing tags.
-func (c *copyRun) copyMissing(ctx context.Context, keepTags bool) error {
+// copyMissing copies all content that the target registry lacks. keepTags preserves the target's existing
+// tags.
+func (c *registryCopy) copyMissing(ctx context.Context, keepTags bool) error {
 	from, err := inventory.RegistryOf(ctx, c.run.Store, c.job.source)
 	if err != nil {
 		return err
@@ -190,7 +197,7 @@ func (c *copyRun) copyMissing(ctx context.Context, keepTags bool) error {
 // progressInterval is how often copy progress is saved to the database.
 const progressInterval = time.Second
 
-func (c *copyRun) progressCallback(ctx context.Context) func(registry.Replication) {
+func (c *registryCopy) progressCallback(ctx context.Context) func(registry.Replication) {
 	last := time.Now()
 	return func(progress registry.Replication) {
 		if time.Since(last) < progressInterval {
@@ -204,12 +211,12 @@ func (c *copyRun) progressCallback(ctx context.Context) func(registry.Replicatio
 	}
 }
 
-func (c *copyRun) updateProgress(progress registry.Replication) {
+func (c *registryCopy) updateProgress(progress registry.Replication) {
 	c.job.Done, c.job.Total, c.job.Missing = progress.Done, progress.Total, progress.Missing
 	c.job.Bytes = max(c.job.Bytes, progress.Bytes)
 }
 
-func (c *copyRun) saveState(ctx context.Context) error {
+func (c *registryCopy) saveState(ctx context.Context) error {
 	return c.run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET state = $2, done = $3, total = $4, bytes = $5, message = left($6, 2000), missing = coalesce($7::text[], '{}'),
@@ -223,8 +230,8 @@ WHERE node = $1 AND asked_at = $8`,
 	})
 }
 
-// checkTargetContent lists the required content missing from a registry that was activated without a copy.
-func (c *copyRun) checkTargetContent(ctx context.Context) error {
+// recordContentMissingFromTarget lists the required content missing from a registry that was activated without a copy.
+func (c *registryCopy) recordContentMissingFromTarget(ctx context.Context) error {
 	needed, err := readRequiredContent(ctx, c.run.Context, c.run.Store)
 	if err != nil {
 		return err
@@ -255,8 +262,9 @@ func (r *Registries) replicate(ctx context.Context, from, to inventory.Registry,
 	return source.Replicate(ctx, target, options)
 }
 
-// forgetCopies runs after a restore, which replaces the registry that the copies were made from.
-func forgetCopies(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+// deleteRegistryCopyRecords deletes the status of all registry copies after a restore from backup, because
+// the restore replaces their source registry.
+func deleteRegistryCopyRecords(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies`)
 	if err != nil {
 		return fmt.Errorf("delete registry copy records: %w", err)

@@ -13,12 +13,13 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// attachmentCopyTimeout limits copying from an old registry when only attachments can be missing. That
-// registry may be gone permanently, and plans wait for the copy.
+// attachmentCopyTimeout limits the wait for a previously active registry when a module can lack only
+// attachments, such as SBOMs. That registry may be gone permanently, and `mesh plan` waits for the copy.
 const attachmentCopyTimeout = 10 * time.Second
 
-// copyPublishedModule handles [extension.FollowKind] by copying a newly built module to the active registry.
-// The builder may have published to an old registry that its last declaration still names.
+// copyPublishedModule handles work queue items of [extension.FollowKind] by copying a newly built module to
+// the active registry. The builder may have published to an old registry that its last declaration still
+// names.
 func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run, module string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
 	at := slices.IndexFunc(known, func(r inventory.Registry) bool { return r.InUse })

@@ -26,7 +26,7 @@ func listRegistries(ctx context.Context, c *extension.Context, q inventory.Query
 		if entry.Told, err = c.Declarations.NodesUsingRegistry(ctx, q, r.URL); err != nil {
 			return nil, err
 		}
-		copied, err := readCopy(ctx, q, r.Node)
+		copied, err := readRegistryCopyStatus(ctx, q, r.Node)
 		if err != nil {
 			return nil, err
 		}
@@ -54,7 +54,7 @@ type copyRow struct {
 	source string // node of the source registry
 }
 
-func readCopy(ctx context.Context, q inventory.Queryer, node string) (*copyRow, error) {
+func readRegistryCopyStatus(ctx context.Context, q inventory.Queryer, node string) (*copyRow, error) {
 	var c copyRow
 	var completed *time.Time
 	err := q.QueryRow(ctx, `
@@ -73,13 +73,16 @@ SELECT source, use, state, done, total, bytes, message, missing, asked_at, compl
 	return &c, nil
 }
 
-// nodeFromCLIName converts a --to value to a node name, which is empty for the installer's registry.
-func nodeFromCLIName(name string) string {
+// registryNodeFromFlagValue converts the --to flag of `mesh registry move` to a node name, which is empty for
+// the installer's registry.
+func registryNodeFromFlagValue(name string) string {
 	if name == compose.FoundationModule {
 		return ""
 	}
 	return name
 }
 
-// cliName returns the --to value that selects a registry.
-func cliName(r inventory.Registry) string { return cmp.Or(r.Node, compose.FoundationModule) }
+// flagValueForRegistry returns the value of `mesh registry move --to` that selects a registry.
+func flagValueForRegistry(r inventory.Registry) string {
+	return cmp.Or(r.Node, compose.FoundationModule)
+}

@@ -13,22 +13,25 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-func (r *Registries) mappingMethods() []extension.Method {
+func (r *Registries) imageMappingAPIMethods() []extension.Method {
 	return []extension.Method{
-		mappingMethod(r, api.ImageUpload, uploadChunk), mappingMethod(r, api.ImageMap, mapImage),
-		mappingMethod(r, api.ImageMappings, listMappings), mappingMethod(r, api.ImageUnmap, unmapImage),
+		imageMappingAPIMethod(r, api.ImageUpload, uploadChunk), imageMappingAPIMethod(r, api.ImageMap, createImageMapping),
+		imageMappingAPIMethod(r, api.ImageMappings, listImageMappings), imageMappingAPIMethod(r, api.ImageUnmap, deleteImageMapping),
 	}
 }
 
-// mappingMethod serves a call with a client that can change mapped images and nothing else.
-func mappingMethod[In, Out any](r *Registries, call api.Call[In, Out], handle func(context.Context, *registry.Client, In) (Out, error)) extension.Method {
+// imageMappingAPIMethod returns an API method that calls handle with a registry client that can write only to
+// the repositories of carried images.
+func imageMappingAPIMethod[In, Out any](
+	r *Registries, call api.Call[In, Out], handle func(context.Context, *registry.Client, In) (Out, error),
+) extension.Method {
 	return extension.Handle(call, extension.Options{LongPoll: true}, func(ctx context.Context, c *extension.MethodContext, in In) (out Out, _ error) {
 		used, err := inventory.RegistryInUse(ctx, c.Store)
 		if err != nil {
 			return out, err
 		}
 		if used == nil {
-			return out, registryError(ErrNone)
+			return out, registryErrorToAPIError(ErrNone)
 		}
 		client, err := r.newClient(*used, []registry.Access{
 			{Repository: repositoryPatterns[1], Actions: []string{registry.ActionPull, registry.ActionPush, registry.ActionDelete}}, listAccess,
@@ -38,12 +41,12 @@ func mappingMethod[In, Out any](r *Registries, call api.Call[In, Out], handle fu
 		}
 		defer client.Close()
 		out, err = handle(ctx, client, in)
-		return out, registryError(err)
+		return out, registryErrorToAPIError(err)
 	})
 }
 
-// registryError converts err to an API error, distinguishing a rejected image from an unavailable registry.
-func registryError(err error) error {
+// registryErrorToAPIError converts err to an API error, distinguishing a rejected image from an unavailable registry.
+func registryErrorToAPIError(err error) error {
 	var known *api.Error
 	var status *registry.StatusError
 	switch {
@@ -55,7 +58,7 @@ func registryError(err error) error {
 	return &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Remedy: "mesh registry ls"}
 }
 
-func parseMappingName(text string) (registry.Reference, error) {
+func parseMappedImageReference(text string) (registry.Reference, error) {
 	name, err := registry.ParseMappingName(text)
 	if err != nil {
 		return name, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "write the name as in FROM, such as node:22 or local.mesh/base:1"}
@@ -64,7 +67,7 @@ func parseMappingName(text string) (registry.Reference, error) {
 }
 
 func uploadChunk(ctx context.Context, client *registry.Client, in api.ImageChunkIn) (api.ImageChunkOut, error) {
-	name, err := parseMappingName(in.Name)
+	name, err := parseMappedImageReference(in.Name)
 	if err != nil {
 		return api.ImageChunkOut{}, err
 	}
@@ -80,8 +83,8 @@ func uploadChunk(ctx context.Context, client *registry.Client, in api.ImageChunk
 	return api.ImageChunkOut{Session: session, Complete: in.Last}, err
 }
 
-func mapImage(ctx context.Context, client *registry.Client, in api.ImageMapIn) (api.ImageMapping, error) {
-	name, err := parseMappingName(in.Name)
+func createImageMapping(ctx context.Context, client *registry.Client, in api.ImageMapIn) (api.ImageMapping, error) {
+	name, err := parseMappedImageReference(in.Name)
 	if err != nil {
 		return api.ImageMapping{}, err
 	}
@@ -92,7 +95,7 @@ func mapImage(ctx context.Context, client *registry.Client, in api.ImageMapIn) (
 	return api.ImageMapping(mapping), err
 }
 
-func listMappings(ctx context.Context, client *registry.Client, _ api.None) (api.ImageMappingsOut, error) {
+func listImageMappings(ctx context.Context, client *registry.Client, _ api.None) (api.ImageMappingsOut, error) {
 	mappings, err := client.Mappings(ctx)
 	out := api.ImageMappingsOut{Mappings: []api.ImageMapping{}}
 	for _, mapping := range mappings {
@@ -102,8 +105,8 @@ func listMappings(ctx context.Context, client *registry.Client, _ api.None) (api
 	return out, err
 }
 
-func unmapImage(ctx context.Context, client *registry.Client, in api.ImageRef) (api.None, error) {
-	name, err := parseMappingName(in.Name)
+func deleteImageMapping(ctx context.Context, client *registry.Client, in api.ImageRef) (api.None, error) {
+	name, err := parseMappedImageReference(in.Name)
 	if err != nil {
 		return api.None{}, err
 	}

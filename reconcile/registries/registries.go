@@ -42,13 +42,13 @@ func (r *Registries) Extension() extension.Extension {
 		Name:         "registries",
 		Requires:     []string{"inventory", "secrets", "delivery"},
 		Migrations:   store.Embedded(migrationFiles, "registries"),
-		AfterRestore: forgetCopies,
+		AfterRestore: deleteRegistryCopyRecords,
 		Reconcilers: []extension.Reconciler{
-			{Name: workCopy, ShardBy: extension.ShardNone, Run: r.reconcileCopy},
+			{Name: workCopy, ShardBy: extension.ShardNone, Run: r.runRegistryCopy},
 			{Name: extension.FollowKind, ShardBy: extension.ShardNone, Run: r.copyPublishedModule},
 		},
 		API: func(*extension.Context) []extension.Method {
-			return append(r.mappingMethods(),
+			return append(r.imageMappingAPIMethods(),
 				extension.Handle(api.RegistryIssue, extension.Options{
 					Resources: extension.On("node", func(in api.NodeRef) string { return in.Node }),
 				}, func(ctx context.Context, c *mc, in api.NodeRef) (api.Registry, error) {

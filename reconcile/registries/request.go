@@ -13,9 +13,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// startCopy schedules a copy or move, or retries one in progress immediately.
+// startCopy schedules a copy of all content to another registry, optionally followed by a switch to it. If
+// that copy is already in progress, it is retried immediately.
 func (r *Registries) startCopy(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.RegistryCopyIn) (api.Registry, error) {
-	if err := lockMoves(ctx, tx); err != nil {
+	if err := lockRegistryMoves(ctx, tx); err != nil {
 		return api.Registry{}, err
 	}
 	to, used, err := resolveCopyEndpoints(ctx, tx, in)
@@ -37,12 +38,13 @@ func (r *Registries) startCopy(ctx context.Context, c *extension.Context, tx pgx
 	return findRegistry(ctx, c, tx, to.Node)
 }
 
-// recordCopyRequest stores a copy or move request and resets its progress.
-func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context, tx pgx.Tx, to, used inventory.Registry, in api.RegistryCopyIn) error {
-	source := used.Node
+// recordCopyRequest stores a request to copy or move to another registry, and resets its progress.
+func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context, tx pgx.Tx, to, active inventory.Registry, in api.RegistryCopyIn) error {
+	source := active.Node
 	if in.Lost {
 		source = to.Node // nothing to copy from; only check the target for missing content
-		// Cancel unfinished moves: one that resumed when its registries came back would undo this one.
+		// Cancel unfinished moves to other registries. One could otherwise resume after an outage and switch
+		// away from the registry chosen here.
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies WHERE use AND state <> 'done'`); err != nil {
 			return fmt.Errorf("cancel other registry moves: %w", err)
 		}
@@ -60,8 +62,8 @@ ON CONFLICT (node) DO UPDATE SET source = excluded.source, use = excluded.use, s
 	return nil
 }
 
-// skipFinalCopy lets a move that has already switched registries finish without the last copy from the old
-// one.
+// skipFinalCopy lets a registry move whose target is already active finish without copying the remaining
+// content from the old registry.
 func skipFinalCopy(ctx context.Context, tx pgx.Tx, to inventory.Registry) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', asked_at = mesh.mesh_now() WHERE node = $1 AND state <> 'done'`, to.Node)
@@ -71,51 +73,56 @@ UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', 
 	return nil
 }
 
-// lockMoves serialises starting a move and switching registries, until tx ends.
-func lockMoves(ctx context.Context, tx pgx.Tx) error {
+// lockRegistryMoves serialises requests for `mesh registry move` and changes of the active registry, until tx
+// ends.
+func lockRegistryMoves(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.registries'))`)
 	return err
 }
 
 // resolveCopyEndpoints validates a copy request and returns the target and the active registry.
-func resolveCopyEndpoints(ctx context.Context, tx pgx.Tx, in api.RegistryCopyIn) (to, used *inventory.Registry, err error) {
+func resolveCopyEndpoints(ctx context.Context, tx pgx.Tx, in api.RegistryCopyIn) (target, active *inventory.Registry, err error) {
 	refuse := func(code, remedy, format string, args ...any) (to, used *inventory.Registry, err error) {
 		return nil, nil, &api.Error{Code: code, Message: fmt.Sprintf(format, args...), Remedy: remedy}
 	}
-	if to, err = inventory.RegistryOf(ctx, tx, nodeFromCLIName(in.To)); err != nil {
+	if target, err = inventory.RegistryOf(ctx, tx, registryNodeFromFlagValue(in.To)); err != nil {
 		return nil, nil, err
 	}
-	if used, err = inventory.RegistryInUse(ctx, tx); err != nil {
+	if active, err = inventory.RegistryInUse(ctx, tx); err != nil {
 		return nil, nil, err
 	}
 	switch {
-	case to == nil:
-		return refuse(api.CodeNotFound, "mesh registry issue --node "+in.To+", then mesh assign registry --node "+in.To+" and push", "there is no registry on %s", in.To)
-	case to.InUse:
-		if moved, err := readCopy(ctx, tx, to.Node); err != nil || in.Use && moved != nil && moved.Use {
-			return to, used, err
+	case target == nil:
+		return refuse(api.CodeNotFound, "mesh registry issue --node "+in.To+", then mesh assign registry --node "+in.To+" and push",
+			"there is no registry on %s", in.To)
+	case target.InUse:
+		if moved, err := readRegistryCopyStatus(ctx, tx, target.Node); err != nil || in.Use && moved != nil && moved.Use {
+			return target, active, err
 		}
-		return refuse(api.CodeConflict, "mesh registry ls", "%s is the registry the mesh uses", to.Name())
-	case used == nil:
+		return refuse(api.CodeConflict, "mesh registry ls", "%s is the registry the mesh uses", target.Name())
+	case active == nil:
 		return refuse(api.CodeConflict, "mesh registry ls", "the mesh uses no registry yet")
 	case in.Lost && !in.Use:
 		return refuse(api.CodeInvalidInput, "mesh registry move --to "+in.To+" --lost", "nothing can be copied from a registry that is lost")
 	case !in.Use || in.Lost:
-		return to, used, nil
+		return target, active, nil
 	}
-	// Allow one move at a time. With two, a builder could publish to a registry that only one of them reads.
+	// Allow one registry move at a time. With two, a builder could publish to a registry that only one of the
+	// moves copies from.
 	var other inventory.Registry
-	err = tx.QueryRow(ctx, `SELECT node FROM mesh.registry_copies WHERE use AND state <> 'done' AND node <> $1`, to.Node).Scan(&other.Node)
+	err = tx.QueryRow(ctx, `SELECT node FROM mesh.registry_copies WHERE use AND state <> 'done' AND node <> $1`, target.Node).Scan(&other.Node)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return to, used, nil
+		return target, active, nil
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("check for another registry move: %w", err)
 	}
-	if other.Node == used.Node {
-		return refuse(api.CodeConflict, "wait for it (mesh registry ls) or, if the previous registry is lost, run mesh registry move --to "+cliName(other)+" --lost",
+	if other.Node == active.Node {
+		return refuse(api.CodeConflict,
+			"wait for it (mesh registry ls) or, if the previous registry is lost, run mesh registry move --to "+flagValueForRegistry(other)+" --lost",
 			"the mesh has moved to %s and is still copying the last uploads from the previous registry", other.Name())
 	}
-	return refuse(api.CodeConflict, "wait for it (mesh registry ls), or cancel it: mesh registry copy --to "+cliName(other)+" turns it into a plain copy",
+	return refuse(api.CodeConflict,
+		"wait for it (mesh registry ls), or cancel it: mesh registry copy --to "+flagValueForRegistry(other)+" turns it into a plain copy",
 		"the mesh is moving to %s already", other.Name())
 }

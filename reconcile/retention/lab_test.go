@@ -28,8 +28,8 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// lab is a registry and a minimal controller that runs the retention extension.
-type lab struct {
+// retentionFixture is a registry and a minimal controller that runs the retention extension.
+type retentionFixture struct {
 	t            *testing.T
 	store        *registrytest.Registry
 	client       *registry.Client
@@ -39,40 +39,41 @@ type lab struct {
 	plugins      []extension.Extension
 }
 
-func newLab(t *testing.T, from *registrytest.Registry, plugins ...extension.Extension) *lab {
+func newRetentionFixture(t *testing.T, from *registrytest.Registry, plugins ...extension.Extension) *retentionFixture {
 	t.Helper()
 	pool, err := store.Open(t.Context(), testenv.Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(pool.Close)
-	l := &lab{t: t, store: from, client: from.Client(t), pool: pool, plugins: plugins}
-	l.host = l.startController(l.directClient)
+	l := &retentionFixture{t: t, store: from, client: from.Client(t), pool: pool, plugins: plugins}
+	l.host = l.startController(l.newRegistryClient)
 	return l
 }
 
 // clientFactory creates a controller's registry client.
 type clientFactory = func(context.Context, inventory.Queryer) (*registry.Client, error)
 
-func (l *lab) directClient(context.Context, inventory.Queryer) (*registry.Client, error) {
+func (l *retentionFixture) newRegistryClient(context.Context, inventory.Queryer) (*registry.Client, error) {
 	return registry.NewClient(l.clientConfig())
 }
 
 // clientConfig returns a client configuration with the permissions that retention needs.
-func (l *lab) clientConfig() registry.Config {
+func (l *retentionFixture) clientConfig() registry.Config {
 	config := l.store.Config()
 	config.Token = l.store.Token("*", registry.ActionPull, registry.ActionDelete, registry.ActionList, registry.ActionCollect)
 	config.Attempts, config.Delay = 3, time.Millisecond
 	return config
 }
 
-// tablesOf reduces an extension to its tables and the queries on them, which need no broker.
-func tablesOf(e extension.Extension) extension.Extension {
+// databaseOnlyExtension returns e with only its migrations and database queries, so that it runs without a
+// broker.
+func databaseOnlyExtension(e extension.Extension) extension.Extension {
 	return extension.Extension{Name: e.Name, Migrations: e.Migrations, References: e.References, Gives: e.Gives}
 }
 
-// startController starts a controller on the lab's database. Several can run at once.
-func (l *lab) startController(client clientFactory) *extension.Host {
+// startController starts a controller on the fixture's database. Several can run at once.
+func (l *retentionFixture) startController(client clientFactory) *extension.Host {
 	l.t.Helper()
 	scheduler, err := capacity.New(capacity.Config{})
 	if err != nil {
@@ -80,11 +81,11 @@ func (l *lab) startController(client clientFactory) *extension.Host {
 	}
 	host, err := extension.New(extension.Config{
 		Store: l.pool, Mesh: "lab", Plugins: l.plugins, Extensions: []extension.Extension{
-			tablesOf(inventory.New(inventory.Config{}).Extension()),
-			tablesOf(secrets.New(secrets.Config{}).Extension()),
-			tablesOf(builds.New(builds.Config{}).Extension()),
-			tablesOf(delivery.New(delivery.Config{}).Extension()),
-			tablesOf(scheduler.Extension()),
+			databaseOnlyExtension(inventory.New(inventory.Config{}).Extension()),
+			databaseOnlyExtension(secrets.New(secrets.Config{}).Extension()),
+			databaseOnlyExtension(builds.New(builds.Config{}).Extension()),
+			databaseOnlyExtension(delivery.New(delivery.Config{}).Extension()),
+			databaseOnlyExtension(scheduler.Extension()),
 			retention.New(retention.Config{Registry: client, Interval: l.scanInterval}).Extension(),
 		},
 	})
@@ -98,20 +99,20 @@ func (l *lab) startController(client clientFactory) *extension.Host {
 	return host
 }
 
-func (l *lab) stopController(host *extension.Host) {
+func (l *retentionFixture) stopController(host *extension.Host) {
 	if err := host.Stop(l.t.Context()); err != nil && l.t.Context().Err() == nil {
 		l.t.Error(err)
 	}
 }
 
-func (l *lab) transact(fn func(tx pgx.Tx) error) {
+func (l *retentionFixture) transact(fn func(tx pgx.Tx) error) {
 	l.t.Helper()
 	if err := l.host.Context().Transact(l.t.Context(), fn); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-func (l *lab) exec(sql string, args ...any) {
+func (l *retentionFixture) execSQL(sql string, args ...any) {
 	l.t.Helper()
 	if _, err := l.pool.Exec(l.t.Context(), sql, args...); err != nil {
 		l.t.Fatal(err)
@@ -119,7 +120,7 @@ func (l *lab) exec(sql string, args ...any) {
 }
 
 // publishModule pushes a module version to the registry without recording a build.
-func (l *lab) publishModule(module, version string) schema.Result {
+func (l *retentionFixture) publishModule(module, version string) schema.Result {
 	l.t.Helper()
 	r, err := reconciletest.Publish(l.t.Context(), l.client, module, version)
 	if err != nil {
@@ -129,7 +130,7 @@ func (l *lab) publishModule(module, version string) schema.Result {
 }
 
 // buildVersions publishes and records each version. The last one becomes current.
-func (l *lab) buildVersions(module string, versions ...string) (results []schema.Result) {
+func (l *retentionFixture) buildVersions(module string, versions ...string) (results []schema.Result) {
 	l.t.Helper()
 	for _, version := range versions {
 		r := l.publishModule(module, version)
@@ -140,18 +141,18 @@ func (l *lab) buildVersions(module string, versions ...string) (results []schema
 	return results
 }
 
-func (l *lab) addNode(name string) {
+func (l *retentionFixture) addNode(name string) {
 	l.t.Helper()
 	l.transact(func(tx pgx.Tx) error {
 		return inventory.PutNode(l.t.Context(), tx, api.NodeAddIn{
 			Name: name, Address: "10.0.0.1", Identity: make([]byte, 32), SealingKey: []byte(fmt.Sprintf("%-32s", name)),
 		})
 	})
-	l.exec(`INSERT INTO mesh.node_state (node, hash, document) VALUES ($1, '', '{}')`, name)
+	l.execSQL(`INSERT INTO mesh.node_state (node, hash, document) VALUES ($1, '', '{}')`, name)
 }
 
-// push records a node's next declaration, containing the module of r.
-func (l *lab) push(node string, r schema.Result) (generation int64) {
+// recordPushedDeclaration records a node's next declaration, containing the module of r.
+func (l *retentionFixture) recordPushedDeclaration(node string, r schema.Result) (generation int64) {
 	l.t.Helper()
 	if err := l.pool.QueryRow(l.t.Context(), `SELECT pushed + 1 FROM mesh.node_state WHERE node = $1`, node).Scan(&generation); err != nil {
 		l.t.Fatal(err)
@@ -166,21 +167,21 @@ func (l *lab) push(node string, r schema.Result) (generation int64) {
 }
 
 // reportApplied records that a node has applied a generation.
-func (l *lab) reportApplied(node string, generation int64) {
+func (l *retentionFixture) reportApplied(node string, generation int64) {
 	l.t.Helper()
-	l.exec(`
+	l.execSQL(`
 INSERT INTO mesh.reports (node, epoch, sequence, seen, applied, body) VALUES ($1, 1, $2, $2, $2, '{}')
 ON CONFLICT (node) DO UPDATE SET sequence = $2, seen = $2, applied = $2`, node, generation)
 }
 
 // callAPI calls a controller method as an operator with all permissions.
-func callAPI[In, Out any](l *lab, host *extension.Host, c api.Call[In, Out], in In) (Out, error) {
+func callAPI[In, Out any](l *retentionFixture, host *extension.Host, c api.Call[In, Out], in In) (Out, error) {
 	l.t.Helper()
 	return c.Do(l.t.Context(), reconciletest.Operator{Host: host}, in)
 }
 
-// createPlan requests a retention plan and waits for it.
-func (l *lab) createPlan(in api.RegistryPlanIn) api.Retention {
+// createRetentionPlan requests a retention plan and waits for it.
+func (l *retentionFixture) createRetentionPlan(in api.RegistryPlanIn) api.Retention {
 	l.t.Helper()
 	in.Keep = max(in.Keep, 1)
 	for {
@@ -195,8 +196,8 @@ func (l *lab) createPlan(in api.RegistryPlanIn) api.Retention {
 	}
 }
 
-// applyPlan confirms a plan and waits until the run ends.
-func (l *lab) applyPlan(id string) api.Retention {
+// applyRetentionPlan confirms a retention plan and waits until its deletions finish.
+func (l *retentionFixture) applyRetentionPlan(id string) api.Retention {
 	l.t.Helper()
 	for {
 		out, err := callAPI(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: id})
@@ -210,10 +211,10 @@ func (l *lab) applyPlan(id string) api.Retention {
 }
 
 // planAndApply runs retention and checks that every planned deletion succeeded.
-func (l *lab) planAndApply(in api.RegistryPlanIn) api.Retention {
+func (l *retentionFixture) planAndApply(in api.RegistryPlanIn) api.Retention {
 	l.t.Helper()
-	plan := l.createPlan(in)
-	out := l.applyPlan(plan.ID)
+	plan := l.createRetentionPlan(in)
+	out := l.applyRetentionPlan(plan.ID)
 	if out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes || out.Trouble != "" {
 		l.t.Fatalf("want %d deletions without errors, got %+v", plan.Plan.Goes, out)
 	}
@@ -221,7 +222,7 @@ func (l *lab) planAndApply(in api.RegistryPlanIn) api.Retention {
 }
 
 // expectPullable checks that the modules can be downloaded completely.
-func (l *lab) expectPullable(results ...schema.Result) {
+func (l *retentionFixture) expectPullable(results ...schema.Result) {
 	l.t.Helper()
 	for _, r := range results {
 		if err := reconciletest.Pull(l.t.Context(), l.client, r.Module, r.Digest); err != nil {
@@ -231,7 +232,7 @@ func (l *lab) expectPullable(results ...schema.Result) {
 }
 
 // expectDeleted checks that the modules' manifests and images are gone from the registry.
-func (l *lab) expectDeleted(results ...schema.Result) {
+func (l *retentionFixture) expectDeleted(results ...schema.Result) {
 	l.t.Helper()
 	for _, r := range results {
 		image := r.Manifest.Artifacts["server"].Digest

@@ -16,17 +16,19 @@ type Place struct {
 	Digest     string
 }
 
-// Facts is the registry and mesh state from which [Make] computes a plan.
+// Facts is the registry and mesh state from which [Make] computes which registry content to delete.
 type Facts struct {
 	Contents []registry.Content
 	// Named maps each referenced digest to the reason for retaining it. A digest with reason
-	// [api.StaysRecent] is retained but counts as unneeded.
+	// [api.StaysRecent] is retained only as one of its module's newest builds, so its grace period before
+	// deletion is already running.
 	Named map[string]string
 	// Images maps the digest of a module manifest to the images it references.
 	Images map[string][]Place
 	// Building lists the modules being built. "" stands for a build whose module name is not known yet.
 	Building []string
-	// Since records when each item was first found to be unneeded.
+	// Since records when each registry manifest was first found to be unneeded, which starts its grace
+	// period.
 	Since map[Place]time.Time
 	Now   time.Time
 }
@@ -44,12 +46,12 @@ const (
 	Goes  = "goes"
 )
 
-// Entry is a manifest in the registry with the plan's decision about it.
+// Entry is an OCI manifest in the registry, with the decision to retain or delete it.
 type Entry struct {
 	registry.Content
 	State    string
-	Why      string // one of the api.Stays constants; empty if the entry is to be deleted
-	Unneeded bool   // nothing needs the entry, even if it is retained
+	Why      string // reason for retaining the entry (an api.Stays constant); empty if it is to be deleted
+	Unneeded bool   // the mesh does not use the entry; it may still be retained, e.g. during its grace period
 	Since    time.Time
 	Bytes    int64 // bytes freed by deleting it; a shared blob counts for the first entry only
 }
@@ -57,14 +59,15 @@ type Entry struct {
 // Place returns the entry's repository and digest.
 func (e *Entry) Place() Place { return Place{e.Repository, e.Digest} }
 
-// Plan lists all entries. Those to delete come first, in deletion order.
+// Plan lists every OCI manifest in the registry with its retention decision. Those to delete come first, in
+// deletion order.
 type Plan []*Entry
 
 // Make decides which content to retain and which to delete. Retained content stays complete: an index keeps
 // its manifests, a module manifest keeps its images, and both keep their attachments.
 func Make(f Facts, r Rules) Plan {
 	p := newPlanner(f)
-	p.markUndecided(Kept, func(e *Entry) string {
+	p.setStateOfUndecidedEntries(Kept, func(e *Entry) string {
 		switch {
 		case !hasExplicitTag(e.Content):
 		case repositoryModule(e.Repository) == "":
@@ -72,7 +75,8 @@ func Make(f Facts, r Rules) Plan {
 		default:
 			return api.StaysPinned
 		}
-		// Retain attachments of a needed digest even if their subject has not been uploaded yet.
+		// Retain an attachment (an OCI referrer, such as an SBOM) of a needed digest even if that digest has
+		// not been uploaded yet.
 		return cmp.Or(p.neededReason(e.Digest), p.neededReason(e.Subject))
 	})
 	p.retainReferencedBlobs()
@@ -85,20 +89,20 @@ func Make(f Facts, r Rules) Plan {
 			e.Since = since
 		}
 	}
-	p.markUndecided(Kept, func(e *Entry) string { return cmp.Or(f.Named[e.Digest], f.Named[e.Subject]) })
-	p.markUndecided(Kept, func(e *Entry) string {
+	p.setStateOfUndecidedEntries(Kept, func(e *Entry) string { return cmp.Or(f.Named[e.Digest], f.Named[e.Subject]) })
+	p.setStateOfUndecidedEntries(Kept, func(e *Entry) string {
 		if r.Carried || repositoryModule(e.Repository) != "" {
 			return ""
 		}
 		return api.StaysCarried
 	})
-	p.markUndecided(Waits, func(e *Entry) string {
-		if usedByBuild(f.Building, e.Repository) {
+	p.setStateOfUndecidedEntries(Waits, func(e *Entry) string {
+		if isRepositoryUsedByBuild(f.Building, e.Repository) {
 			return api.StaysBuilding
 		}
 		return ""
 	})
-	p.markUndecided(Waits, func(e *Entry) string {
+	p.setStateOfUndecidedEntries(Waits, func(e *Entry) string {
 		if f.Now.Sub(e.Since) < r.Grace {
 			return api.StaysYoung
 		}
@@ -122,16 +126,16 @@ func Building(modules []string, module string) bool {
 	return slices.Contains(modules, module) || slices.Contains(modules, "")
 }
 
-// usedByBuild reports whether a build of one of the modules may be using a repository.
-func usedByBuild(building []string, repository string) bool {
+// isRepositoryUsedByBuild reports whether a build of one of the modules may be using a registry repository.
+func isRepositoryUsedByBuild(modulesBeingBuilt []string, repository string) bool {
 	if repository == registry.UpstreamRepository {
-		return len(building) > 0 // any build may have a base there
+		return len(modulesBeingBuilt) > 0 // any build may use a base image from the upstream image cache
 	}
 	module := repositoryModule(repository)
-	return module != "" && Building(building, module)
+	return module != "" && Building(modulesBeingBuilt, module)
 }
 
-// repositoryModule returns the module that owns a repository, or "" for imported images.
+// repositoryModule returns the module that owns a registry repository, or "" for imported images.
 func repositoryModule(repository string) string {
 	rest, ok := strings.CutPrefix(repository, registry.ManifestRepository(""))
 	if !ok {
@@ -141,14 +145,14 @@ func repositoryModule(repository string) string {
 	return module
 }
 
-type planner struct {
+type retentionPlanner struct {
 	Facts
 	entries  []*Entry
 	children map[*Entry][]*Entry // each entry's child manifests, images and attachments
 }
 
-func newPlanner(f Facts) *planner {
-	p := &planner{Facts: f, children: map[*Entry][]*Entry{}}
+func newPlanner(f Facts) *retentionPlanner {
+	p := &retentionPlanner{Facts: f, children: map[*Entry][]*Entry{}}
 	byPlace := map[Place]*Entry{}
 	for _, content := range f.Contents {
 		e := &Entry{Content: content}
@@ -176,38 +180,39 @@ func newPlanner(f Facts) *planner {
 }
 
 // neededReason returns why a digest is needed, or "" if it is not.
-func (p *planner) neededReason(digest string) string {
+func (p *retentionPlanner) neededReason(digest string) string {
 	if why := p.Named[digest]; why != api.StaysRecent {
 		return why
 	}
 	return ""
 }
 
-// markUndecided sets state on every undecided entry for which reasonFor returns a reason, and on its
-// descendants.
-func (p *planner) markUndecided(state string, reasonFor func(*Entry) string) {
+// setStateOfUndecidedEntries sets state on every registry entry that has no state yet and for which reasonFor
+// returns a reason, and on its descendants.
+func (p *retentionPlanner) setStateOfUndecidedEntries(state string, reasonFor func(*Entry) string) {
 	for _, e := range p.entries {
 		if e.State != "" {
 			continue
 		}
 		if reason := reasonFor(e); reason != "" {
-			p.markTree(e, state, reason)
+			p.setStateOfEntryAndDescendants(e, state, reason)
 		}
 	}
 }
 
-func (p *planner) markTree(e *Entry, state, reason string) {
+func (p *retentionPlanner) setStateOfEntryAndDescendants(e *Entry, state, reason string) {
 	e.State, e.Why = state, reason
 	for _, part := range p.children[e] {
 		if part.State == "" {
-			p.markTree(part, state, reason)
+			p.setStateOfEntryAndDescendants(part, state, reason)
 		}
 	}
 }
 
-// retainReferencedBlobs retains one manifest for each blob that is referenced directly. Archives are pulled
-// as blobs, and a host may identify an image by its config digest.
-func (p *planner) retainReferencedBlobs() {
+// retainReferencedBlobs retains one OCI manifest containing each blob whose digest the mesh references, so
+// that the blob survives garbage collection. Archives are pulled as blobs, and a host may identify an image
+// by its config digest.
+func (p *retentionPlanner) retainReferencedBlobs() {
 	retained := map[Place]bool{}
 	retainBlobs := func(e *Entry) {
 		for _, blob := range e.Blobs {
@@ -225,7 +230,7 @@ func (p *planner) retainReferencedBlobs() {
 		}
 		for _, blob := range e.Blobs {
 			if why := p.neededReason(blob.Digest); why != "" && !retained[Place{e.Repository, blob.Digest}] {
-				p.markTree(e, Kept, why)
+				p.setStateOfEntryAndDescendants(e, Kept, why)
 				retainBlobs(e)
 				break
 			}
@@ -233,9 +238,9 @@ func (p *planner) retainReferencedBlobs() {
 	}
 }
 
-// buildPlan schedules the undecided entries for deletion, parents first, so that no remaining manifest
-// references deleted content.
-func (p *planner) buildPlan() Plan {
+// buildPlan schedules the registry entries that nothing retains for deletion, parents first, so that no
+// remaining manifest references deleted content.
+func (p *retentionPlanner) buildPlan() Plan {
 	seen := map[*Entry]bool{}
 	var deletions Plan // children first until reversed
 	var visit func(e *Entry)
@@ -258,7 +263,8 @@ func (p *planner) buildPlan() Plan {
 	return append(deletions, retained...)
 }
 
-// markForDeletion sets the state of each deletion and the bytes it frees. Shared blobs are counted once.
+// markForDeletion marks each entry in deletions as to be deleted, and records the bytes that this frees.
+// Shared blobs are counted once.
 func markForDeletion(deletions, retained Plan) {
 	counted := map[string]bool{}
 	countBytes := func(e *Entry) (size int64) {
@@ -278,7 +284,7 @@ func markForDeletion(deletions, retained Plan) {
 	}
 }
 
-// Summary returns the plan in API form, with totals per repository.
+// Summary returns the retention plan in API form, with totals per repository.
 func (p Plan) Summary(grace time.Duration) api.RetentionPlan {
 	out := api.RetentionPlan{Repositories: []api.RetentionRepository{}, Items: []api.RetentionItem{}}
 	byRepository := map[string]*api.RetentionRepository{}

@@ -16,13 +16,13 @@ import (
 
 var now = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 
-func digest(name string) string { return schema.Digest([]byte(name)) }
+func digestOfName(name string) string { return schema.Digest([]byte(name)) }
 
 // newContent returns a standalone manifest with one unique layer.
 func newContent(repository, name string, change func(*registry.Content)) registry.Content {
 	c := registry.Content{
-		Repository: repository, Digest: digest(name), Size: 1, Tags: []string{registry.ContentTag(digest(name))},
-		Blobs: []registry.Blob{{Digest: digest("layer of " + name), Size: 10}},
+		Repository: repository, Digest: digestOfName(name), Size: 1, Tags: []string{registry.ContentTag(digestOfName(name))},
+		Blobs: []registry.Blob{{Digest: digestOfName("layer of " + name), Size: 10}},
 	}
 	if change != nil {
 		change(&c)
@@ -30,12 +30,12 @@ func newContent(repository, name string, change func(*registry.Content)) registr
 	return c
 }
 
-// statesByName returns the plan's decision for each name, as "state reason".
+// statesByName returns the retention decision for each named test manifest, as "state reason".
 func statesByName(plan Plan, names ...string) map[string]string {
 	found := map[string]string{}
 	for _, e := range plan {
 		for _, name := range names {
-			if e.Digest == digest(name) {
+			if e.Digest == digestOfName(name) {
 				found[name] = e.State + " " + e.Why
 			}
 		}
@@ -47,12 +47,12 @@ func TestMakeRetainsChildrenOfRetainedContent(t *testing.T) {
 	old := now.Add(-time.Hour)
 	web := func(name string) registry.Content { return newContent("modules/web", name, nil) }
 	attached := func(name, to string) registry.Content {
-		return newContent("modules/web", name, func(c *registry.Content) { c.Subject = digest(to) })
+		return newContent("modules/web", name, func(c *registry.Content) { c.Subject = digestOfName(to) })
 	}
 	index := func(repository, name string, children ...string) registry.Content {
 		return newContent(repository, name, func(c *registry.Content) {
 			for _, child := range children {
-				c.Children = append(c.Children, digest(child))
+				c.Children = append(c.Children, digestOfName(child))
 			}
 		})
 	}
@@ -67,10 +67,10 @@ func TestMakeRetainsChildrenOfRetainedContent(t *testing.T) {
 			newContent(postgres, "tagged", func(c *registry.Content) { c.Tags = append(c.Tags, "15") }), newContent(postgres, "by digest", nil),
 		},
 		Images: map[string][]Place{
-			digest("declared"): {{"modules/web/server", digest("image")}}, digest("young"): {{"modules/web/server", digest("of young")}},
+			digestOfName("declared"): {{"modules/web/server", digestOfName("image")}}, digestOfName("young"): {{"modules/web/server", digestOfName("of young")}},
 		},
 		Named: map[string]string{
-			digest("declared"): api.StaysDeclared, digest("recent"): api.StaysRecent, digest("layer of archive's"): api.StaysRunning,
+			digestOfName("declared"): api.StaysDeclared, digestOfName("recent"): api.StaysRecent, digestOfName("layer of archive's"): api.StaysRunning,
 		},
 		Building: []string{"db"},
 		Since:    map[Place]time.Time{},
@@ -78,7 +78,7 @@ func TestMakeRetainsChildrenOfRetainedContent(t *testing.T) {
 	for _, c := range facts.Contents {
 		facts.Since[Place{c.Repository, c.Digest}] = old
 	}
-	delete(facts.Since, Place{"modules/web", digest("young")})
+	delete(facts.Since, Place{"modules/web", digestOfName("young")})
 	names := []string{
 		"declared", "signed", "image", "amd64", "arm64", "recent", "young", "of young", "gone", "of gone", "being built", "archive's", "tagged", "by digest",
 	}
@@ -100,9 +100,9 @@ func TestMakeRetainsChildrenOfRetainedContent(t *testing.T) {
 	}
 }
 
-// drawFacts generates a registry of manifests that reference each other, some of which the mesh references
+// drawRandomRegistryState generates a registry of manifests that reference each other, some of which the mesh references
 // too.
-func drawFacts(t *rapid.T) Facts {
+func drawRandomRegistryState(t *rapid.T) Facts {
 	repositories := []string{"modules/web", "modules/web/server", "modules/db", "modules/db/server", "carried/docker.io/library/postgres"}
 	f := Facts{Now: now, Named: map[string]string{}, Images: map[string][]Place{}, Since: map[Place]time.Time{}}
 	reasons := []string{api.StaysDeclared, api.StaysRunning, api.StaysCurrent, api.StaysRecent}
@@ -140,12 +140,12 @@ func drawFacts(t *rapid.T) Facts {
 	return f
 }
 
-func drawRules(t *rapid.T) Rules {
+func drawRandomRetentionRules(t *rapid.T) Rules {
 	return Rules{Grace: time.Duration(rapid.IntRange(0, 8).Draw(t, "grace")) * 24 * time.Hour, Carried: rapid.Bool().Draw(t, "carried")}
 }
 
-// referencedPlaces returns an entry's child manifests and images.
-func referencedPlaces(f Facts, e *Entry) (places []Place) {
+// referencedRegistryContent returns an entry's child manifests and images.
+func referencedRegistryContent(f Facts, e *Entry) (places []Place) {
 	for _, child := range e.Children {
 		places = append(places, Place{e.Repository, child})
 	}
@@ -154,12 +154,12 @@ func referencedPlaces(f Facts, e *Entry) (places []Place) {
 
 func TestMakeLeavesNoDanglingReferences(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		f, r := drawFacts(t), drawRules(t)
+		f, r := drawRandomRegistryState(t), drawRandomRetentionRules(t)
 		plan := Make(f, r)
 		if len(plan) != len(f.Contents) {
 			t.Fatalf("plan has %d entries, want %d", len(plan), len(f.Contents))
 		}
-		deleted := map[Place]int{} // position in the plan
+		deleted := map[Place]int{} // each deleted entry's index in the deletion order
 		blobs := map[Place]bool{}
 		for position, e := range plan {
 			if e.State == Goes {
@@ -171,7 +171,7 @@ func TestMakeLeavesNoDanglingReferences(t *testing.T) {
 			}
 		}
 		for position, e := range plan {
-			for _, part := range referencedPlaces(f, e) {
+			for _, part := range referencedRegistryContent(f, e) {
 				if at, ok := deleted[part]; ok && (e.State != Goes || at < position) {
 					t.Errorf("%v (state %s, position %d) references %v, which is deleted at position %d", e.Place(), e.State, position, part, at)
 				}
@@ -194,7 +194,7 @@ func TestMakeLeavesNoDanglingReferences(t *testing.T) {
 
 func TestMakeNeverDeletesProtectedContent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		f, r := drawFacts(t), drawRules(t)
+		f, r := drawRandomRegistryState(t), drawRandomRetentionRules(t)
 		for _, e := range Make(f, r) {
 			if e.State != Goes {
 				continue
@@ -217,7 +217,7 @@ func TestMakeNeverDeletesProtectedContent(t *testing.T) {
 
 func TestMakeIsIdempotent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		f, r := drawFacts(t), drawRules(t)
+		f, r := drawRandomRegistryState(t), drawRandomRetentionRules(t)
 		sizes := func(contents []registry.Content) (total int64) {
 			named := map[string]int64{}
 			for _, c := range contents {
@@ -250,9 +250,9 @@ func TestMakeIsIdempotent(t *testing.T) {
 
 func TestMoreReferencesNeverCauseMoreDeletions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		f, r := drawFacts(t), drawRules(t)
+		f, r := drawRandomRegistryState(t), drawRandomRetentionRules(t)
 		for _, c := range f.Contents {
-			delete(f.Named, c.Blobs[0].Digest) // the choice of manifest retained for a blob may change
+			delete(f.Named, c.Blobs[0].Digest) // exclude blob references: more references can change which manifest is retained for a blob
 		}
 		deletions := func() (places []Place) {
 			for _, e := range Make(f, r) {
@@ -281,11 +281,11 @@ func TestBaseImageIsRetainedWhileReferencedOrBuilding(t *testing.T) {
 	contents := []registry.Content{
 		newContent(registry.UpstreamRepository, "amd64", nil),
 		newContent(registry.UpstreamRepository, "reduced index", func(c *registry.Content) {
-			c.Subject, c.Children = digest("upstream"), []string{digest("amd64")}
+			c.Subject, c.Children = digestOfName("upstream"), []string{digestOfName("amd64")}
 		}),
 	}
 	for want, facts := range map[string]Facts{
-		Kept:  {Named: map[string]string{digest("upstream"): api.StaysRecent}},
+		Kept:  {Named: map[string]string{digestOfName("upstream"): api.StaysRecent}},
 		Waits: {Building: []string{"web"}},
 		Goes:  {},
 	} {

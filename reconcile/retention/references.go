@@ -19,8 +19,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reasonRank decides which of a digest's reasons is reported: the highest. The reasons of plugins rank 0.
-// StaysRecent must be lowest, because it does not make content needed.
+// reasonRank orders the reasons for retaining a digest. If several apply, the highest is reported. Reasons
+// from plugins rank 0. StaysRecent must be lowest, because it alone lets the grace period before deletion
+// run.
 var reasonRank = map[string]int{api.StaysDeclared: 4, api.StaysRunning: 3, api.StaysCurrent: 2, api.StaysGenesis: 1, api.StaysRecent: -1}
 
 // readReferencedDigests maps each digest that an extension references, or that belongs to the newest keep
@@ -43,7 +44,7 @@ func readReferencedDigests(ctx context.Context, c *extension.Context, q extensio
 	return reasons, nil
 }
 
-func readUnneededSince(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, error) {
+func readFirstUnneededTimes(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, error) {
 	rows, err := q.Query(ctx, `SELECT repository, digest, since FROM mesh.unneeded`)
 	if err != nil {
 		return nil, fmt.Errorf("list unneeded registry content: %w", err)
@@ -69,9 +70,9 @@ func isRequestFailure(err error) bool {
 	return errors.As(err, &urlErr) || errors.As(err, &status) && status.Status != http.StatusNotFound
 }
 
-// readImages returns the images of each module manifest in contents, keyed by manifest digest. It uses the
+// readImagesByManifest returns the images of each module manifest in contents, keyed by manifest digest. It uses the
 // build record if there is one, and otherwise fetches the manifest.
-func readImages(ctx context.Context, q inventory.Queryer, client *registry.Client, contents []registry.Content) (map[string][]Place, error) {
+func readImagesByManifest(ctx context.Context, q inventory.Queryer, client *registry.Client, contents []registry.Content) (map[string][]Place, error) {
 	module := map[string]string{} // module name by manifest digest
 	for _, content := range contents {
 		if content.ArtifactType == schema.MediaTypeManifest {

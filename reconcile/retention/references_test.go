@@ -14,35 +14,36 @@ import (
 
 func TestRetentionPreservesReferencesOfPlugins(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t), extension.Plugin("acme", extension.Extension{
+	l := newRetentionFixture(t, registrytest.Start(t), extension.Plugin("acme", extension.Extension{
 		Migrations: []extension.Migration{{Name: "acme/0001_releases", SQL: `CREATE TABLE acme_releases (digest text)`}},
 		References: func(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 			return extension.QueryReferences(ctx, q, `SELECT 'modules/web', digest, '', '' FROM mesh.acme_releases`)
 		},
 	}))
 	web := l.buildVersions("web", "1", "2", "3")
-	l.exec(`INSERT INTO mesh.acme_releases VALUES ($1)`, web[0].Digest)
+	l.execSQL(`INSERT INTO mesh.acme_releases VALUES ($1)`, web[0].Digest)
 	l.planAndApply(api.RegistryPlanIn{})
 	l.expectPullable(web[0], web[2])
 	l.expectDeleted(web[1])
 
-	l.exec(`DROP TABLE mesh.acme_releases`)
-	if run := l.createPlan(api.RegistryPlanIn{}); run.State != api.RetentionFailed || !strings.Contains(run.Trouble, "extension acme") {
+	l.execSQL(`DROP TABLE mesh.acme_releases`)
+	if run := l.createRetentionPlan(api.RegistryPlanIn{}); run.State != api.RetentionFailed || !strings.Contains(run.Trouble, "extension acme") {
 		t.Errorf("plan with a failing hook is %s (%q), want a failure that names the plugin", run.State, run.Trouble)
 	}
 }
 
-// A registry move checks only the references that name a repository.
+// Digests used by drained assignments and pending reservations must count as referenced. Pins must include
+// their registry repository, because `mesh registry move` verifies only references that have one.
 func TestReferencesCoverModulesWithoutNode(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web, setting := l.buildVersions("web", "1", "2", "3"), reconciletest.Digest("image")
 	l.addNode("n1")
-	l.exec(`INSERT INTO mesh.cordoned_nodes (node, cordoned_by) VALUES ('n1', 'test')`)
-	l.exec(`
+	l.execSQL(`INSERT INTO mesh.cordoned_nodes (node, cordoned_by) VALUES ('n1', 'test')`)
+	l.execSQL(`
 INSERT INTO mesh.drained_assignments (node, module, settings, bindings, origin, pinned)
 VALUES ('n1', 'web', '{}', '{}', 'hand', $1)`, web[0].Digest)
-	l.exec(`
+	l.execSQL(`
 INSERT INTO mesh.reservations
   (id, state, tenant, pool, module, replica, assignment, wanted, seed, demand, priority, spot, starts_at, created_by)
 VALUES ('r', 'pending', '', 'default', 'web', true, $1, '{}', 0, '{}', 0, false, now(), 'test')`,

@@ -15,16 +15,17 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// applyPlan starts a plan's deletions and long-polls for the outcome.
-func (r *Retention) applyPlan(ctx context.Context, c *extension.MethodContext, id string) (api.Retention, error) {
+// applyRetentionPlan starts a retention plan's deletions and long-polls for the outcome.
+func (r *Retention) applyRetentionPlan(ctx context.Context, c *extension.MethodContext, id string) (api.Retention, error) {
 	if err := c.Transact(ctx, func(tx pgx.Tx) error { return startDeletion(ctx, c.Context, tx, id) }); err != nil {
 		return api.Retention{}, err
 	}
 	return waitForState(ctx, c.Store, id, func(state string) bool { return state == api.RetentionDone || state == api.RetentionFailed })
 }
 
-// startDeletion rechecks a plan against the current references, skips modules built since it was requested,
-// and queues the deletions. Builds that add references later are found through [builds.Underway].
+// startDeletion rechecks a retention plan against the digests now in use, skips modules built since it was
+// requested, and queues the deletions. Builds that add references later are found through
+// [builds.ModulesBeingBuilt].
 func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	var state string
 	var keep int
@@ -44,13 +45,13 @@ func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id stri
 	if err != nil {
 		return err
 	}
-	if err := checkPlan(ctx, tx, id, referenced); err != nil {
+	if err := checkDeletionsStillUnreferenced(ctx, tx, id, referenced); err != nil {
 		return err
 	}
 	if err := builds.HoldRequests(ctx, tx); err != nil {
 		return err
 	}
-	// A newer build may reuse content that the plan found unreferenced.
+	// A build since the scan may reuse registry content that the retention plan found unreferenced.
 	built, err := builds.ModulesBeingBuilt(ctx, tx, requested)
 	if err != nil {
 		return err
@@ -67,8 +68,9 @@ WHERE retention = $1 AND repository LIKE 'modules/%' AND (split_part(repository,
 	return c.Work.Enqueue(ctx, tx, workRetain, id, time.Time{})
 }
 
-// checkPlan returns an error if the plan would delete a digest that is now referenced.
-func checkPlan(ctx context.Context, tx pgx.Tx, id string, referenced map[string]string) error {
+// checkDeletionsStillUnreferenced returns an error if the retention plan would delete a digest that is now
+// referenced.
+func checkDeletionsStillUnreferenced(ctx context.Context, tx pgx.Tx, id string, referenced map[string]string) error {
 	var repository, digest string
 	err := tx.QueryRow(ctx, `
 SELECT repository, digest FROM mesh.retention_items WHERE retention = $1 AND digest = ANY($2) ORDER BY position LIMIT 1`,

@@ -18,7 +18,8 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// The work kinds of this extension. The key of workRetain is the ID of a retention run.
+// Kinds of work queue item that this extension processes. A workRetain item's key is the ID of a retention
+// run.
 const (
 	workRetain = "registry.retain"
 	workScan   = "registry.look"
@@ -51,16 +52,16 @@ func (r *Retention) Extension() extension.Extension {
 			return []extension.Method{
 				extension.Handle(api.RegistryPlan, extension.Options{LongPoll: true, Validate: extension.Valid(validatePlanRequest)},
 					func(ctx context.Context, c *mc, in api.RegistryPlanIn) (api.Retention, error) {
-						return r.requestPlan(ctx, c, in)
+						return r.requestRetentionPlan(ctx, c, in)
 					}),
 				extension.Handle(api.RegistryRetain, extension.Options{LongPoll: true},
 					func(ctx context.Context, c *mc, in api.RegistryRetainIn) (api.Retention, error) {
-						return r.applyPlan(ctx, c, in.ID)
+						return r.applyRetentionPlan(ctx, c, in.ID)
 					}),
 			}
 		},
 		Catalog:     extension.Catalog{Actions: []string{api.RegistryPlan.Action, api.RegistryRetain.Action}},
-		Reconcilers: []extension.Reconciler{{Name: workRetain, ShardBy: extension.ShardNone, Run: r.reconcileRun}},
+		Reconcilers: []extension.Reconciler{{Name: workRetain, ShardBy: extension.ShardNone, Run: r.advanceRetentionRun}},
 		SelfCheck:   selfCheck,
 	}
 	if r.config.Interval > 0 {
@@ -88,12 +89,13 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
-// requestPlan starts a registry scan, unless in.ID names an existing one, and long-polls for its plan.
-func (r *Retention) requestPlan(ctx context.Context, c *extension.MethodContext, in api.RegistryPlanIn) (api.Retention, error) {
+// requestRetentionPlan starts a registry scan, unless in.ID names an existing one, and long-polls for the
+// resulting retention plan.
+func (r *Retention) requestRetentionPlan(ctx context.Context, c *extension.MethodContext, in api.RegistryPlanIn) (api.Retention, error) {
 	id := in.ID
 	if id == "" {
 		err := c.Transact(ctx, func(tx pgx.Tx) (err error) {
-			id, err = createRun(ctx, c.Context, tx, c.Caller.Name, in)
+			id, err = createRetentionRun(ctx, c.Context, tx, c.Caller.Name, in)
 			return err
 		})
 		if err != nil {
@@ -108,10 +110,11 @@ func (r *Retention) requestPlan(ctx context.Context, c *extension.MethodContext,
 	return out, err
 }
 
-// startPeriodicScan queues a scan so that grace periods start running before an operator requests a plan.
+// startPeriodicScan queues a registry scan, so that the grace period of unneeded content starts without
+// waiting for an operator to run retention.
 func startPeriodicScan(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := createRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: api.DefaultKeep, Grace: int64(api.DefaultGrace / time.Second)})
+		_, err := createRetentionRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: api.DefaultKeep, Grace: int64(api.DefaultGrace / time.Second)})
 		return err
 	})
 }
@@ -137,4 +140,5 @@ func waitForState(ctx context.Context, pool *store.Pool, id string, done func(st
 	}
 }
 
-var errPlanNotFound = &api.Error{Code: api.CodeNotFound, Message: "retention plan not found; newer plans may have replaced it", Remedy: "run mesh registry retain to create a new plan"}
+var errPlanNotFound = &api.Error{Code: api.CodeNotFound, Message: "retention plan not found; newer plans may have replaced it",
+	Remedy: "run mesh registry retain to create a new plan"}

@@ -25,33 +25,34 @@ import (
 func TestRetentionPreservesRunningAndRollbackReleases(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		l := newLab(t, store)
+		l := newRetentionFixture(t, store)
 		web := l.buildVersions("web", "1", "2", "3", "4", "5", "6", "7", "8")
 		db := l.buildVersions("db", "1", "2")
 		l.addNode("n1")
 		var generations []int64
 		for _, r := range web[:6] {
-			generations = append(generations, l.push("n1", r))
+			generations = append(generations, l.recordPushedDeclaration("n1", r))
 		}
-		// n1 was last pushed version 6 (after 5) and runs version 3 (after 2).
+		// Versions 5 and then 6 were the last pushed to n1, but it has applied only versions 2 and then 3.
 		l.reportApplied("n1", generations[2])
 		retained := slices.Concat(web[1:3], web[4:6], web[7:], db[1:])
 		deleted := slices.Concat(web[:1], web[3:4], web[6:7], db[:1])
 
-		plan := l.createPlan(api.RegistryPlanIn{})
-		// Each release has five entries: a manifest, an image, two attachments and their index.
+		plan := l.createRetentionPlan(api.RegistryPlanIn{})
+		// Each module version has five registry entries: a manifest, an image, two attachments and their
+		// index.
 		if plan.State != api.RetentionPlanned || plan.Plan.Goes != 5*len(deleted) || plan.Plan.Kept != 5*len(retained) ||
 			plan.Plan.ByHand == (store.Process == nil) {
 			t.Fatalf("run = %+v, plan = %+v; want 20 entries deleted and 30 kept", plan, plan.Plan)
 		}
 		l.expectPullable(slices.Concat(retained, deleted)...)
-		out := l.applyPlan(plan.ID)
+		out := l.applyRetentionPlan(plan.ID)
 		if out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes || out.Failed+out.Left != 0 || (out.Freed == nil) != plan.Plan.ByHand {
 			t.Errorf("run = %+v, want done with every planned entry deleted", out)
 		}
 		l.expectPullable(retained...)
 		l.expectDeleted(deleted...)
-		if again := l.createPlan(api.RegistryPlanIn{}).Plan; again.Goes != 0 || again.Kept != plan.Plan.Kept {
+		if again := l.createRetentionPlan(api.RegistryPlanIn{}).Plan; again.Goes != 0 || again.Kept != plan.Plan.Kept {
 			t.Errorf("second plan = %+v, want no deletions and the same entries kept", again)
 		}
 	})
@@ -59,29 +60,29 @@ func TestRetentionPreservesRunningAndRollbackReleases(t *testing.T) {
 
 func TestRetentionGracePeriod(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
 	day := int64(24 * time.Hour / time.Second)
-	plan := l.createPlan(api.RegistryPlanIn{Grace: 7 * day})
+	plan := l.createRetentionPlan(api.RegistryPlanIn{Grace: 7 * day})
 	if p := plan.Plan; p.Goes != 0 || p.Waits != 5 || time.Until(p.Next).Round(time.Hour) != 7*24*time.Hour {
 		t.Fatalf("first plan = %+v, want 5 entries waiting 7 days", p)
 	}
-	l.exec(`UPDATE mesh.unneeded SET since = since - interval '8 days'`)
-	if p := l.createPlan(api.RegistryPlanIn{Grace: 9 * day}).Plan; p.Goes != 0 {
+	l.execSQL(`UPDATE mesh.unneeded SET since = since - interval '8 days'`)
+	if p := l.createRetentionPlan(api.RegistryPlanIn{Grace: 9 * day}).Plan; p.Goes != 0 {
 		t.Errorf("plan after 8 of 9 days = %+v, want no deletions", p)
 	}
-	if p := l.createPlan(api.RegistryPlanIn{Grace: 7 * day, Keep: 2}).Plan; p.Goes != 0 || p.Waits != 0 {
+	if p := l.createRetentionPlan(api.RegistryPlanIn{Grace: 7 * day, Keep: 2}).Plan; p.Goes != 0 || p.Waits != 0 {
 		t.Errorf("plan with Keep 2 = %+v, want everything kept", p)
 	}
 	// Content that is needed again restarts its grace period.
 	l.addNode("n1")
-	l.push("n1", web[0])
-	l.createPlan(api.RegistryPlanIn{})
-	l.exec(`DELETE FROM mesh.declarations`)
-	if p := l.createPlan(api.RegistryPlanIn{Grace: 7 * day}).Plan; p.Goes != 0 || p.Waits != 5 {
+	l.recordPushedDeclaration("n1", web[0])
+	l.createRetentionPlan(api.RegistryPlanIn{})
+	l.execSQL(`DELETE FROM mesh.declarations`)
+	if p := l.createRetentionPlan(api.RegistryPlanIn{Grace: 7 * day}).Plan; p.Goes != 0 || p.Waits != 5 {
 		t.Errorf("plan for recently needed content = %+v, want 5 entries waiting", p)
 	}
-	l.exec(`UPDATE mesh.unneeded SET since = since - interval '8 days'`)
+	l.execSQL(`UPDATE mesh.unneeded SET since = since - interval '8 days'`)
 	l.planAndApply(api.RegistryPlanIn{Grace: 7 * day})
 	l.expectPullable(web[1])
 	l.expectDeleted(web[0])
@@ -90,7 +91,7 @@ func TestRetentionGracePeriod(t *testing.T) {
 func TestDeletedReleaseCanBeRepublished(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		l := newLab(t, store)
+		l := newRetentionFixture(t, store)
 		web := l.buildVersions("web", "1", "2")
 		for range 2 {
 			l.planAndApply(api.RegistryPlanIn{})
@@ -99,7 +100,7 @@ func TestDeletedReleaseCanBeRepublished(t *testing.T) {
 				t.Errorf("republished digest = %s, want %s", again.Digest, web[0].Digest)
 			}
 			l.expectPullable(web...)
-			if store.Process == nil { // let the second round also delete the blobs
+			if store.Process == nil { // age the blobs, so that the second retention run deletes them too
 				store.Age(t, 100*time.Hour)
 			}
 		}
@@ -109,7 +110,7 @@ func TestDeletedReleaseCanBeRepublished(t *testing.T) {
 // Leftovers of interrupted publishes are deleted together with their unshared blobs.
 func TestRetentionDeletesUnrecordedContent(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
 	if _, err := registrytest.PushImage(t.Context(), l.client, "modules/web/server", "of no manifest"); err != nil {
 		t.Fatal(err)
@@ -143,11 +144,11 @@ func TestRetentionDeletesUnrecordedContent(t *testing.T) {
 
 func TestStalePlanIsRejected(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
 	l.addNode("n1")
-	plan := l.createPlan(api.RegistryPlanIn{})
-	l.push("n1", web[0])
+	plan := l.createRetentionPlan(api.RegistryPlanIn{})
+	l.recordPushedDeclaration("n1", web[0])
 	_, err := callAPI(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
 	expectAPIError(t, err, api.CodeConflict, "nothing was deleted", "modules/web", "declared")
 	l.expectPullable(web...)
@@ -156,55 +157,55 @@ func TestStalePlanIsRejected(t *testing.T) {
 }
 
 // addPendingBuild records a build of r's module that has no result yet.
-func (l *lab) addPendingBuild(r schema.Result) {
+func (l *retentionFixture) addPendingBuild(r schema.Result) {
 	l.t.Helper()
-	l.exec(`INSERT INTO mesh.builds (id, repository, path, module, job) VALUES ($1, $2, $3, $4, '{}')`, r.ID, r.Repository, r.Path, r.Module)
+	l.execSQL(`INSERT INTO mesh.builds (id, repository, path, module, job) VALUES ($1, $2, $3, $4, '{}')`, r.ID, r.Repository, r.Path, r.Module)
 }
 
 func TestRetentionSkipsModulesBeingBuilt(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web, db := l.buildVersions("web", "1", "2"), l.buildVersions("db", "1", "2")
 	again := reconciletest.Result(*web[0].Manifest)
-	plan := l.createPlan(api.RegistryPlanIn{})
+	plan := l.createRetentionPlan(api.RegistryPlanIn{})
 	l.addPendingBuild(again)
-	if p := l.createPlan(api.RegistryPlanIn{}).Plan; p.Goes != 5 || p.Waits != 5 {
+	if p := l.createRetentionPlan(api.RegistryPlanIn{}).Plan; p.Goes != 5 || p.Waits != 5 {
 		t.Errorf("plan during web's build = %+v, want 5 deleted and 5 waiting", p)
 	}
-	if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || out.Left != 5 || out.Deleted != 5 {
+	if out := l.applyRetentionPlan(plan.ID); out.State != api.RetentionDone || out.Left != 5 || out.Deleted != 5 {
 		t.Errorf("run planned before the build = %+v, want 5 skipped and 5 deleted", out)
 	}
 	l.expectPullable(web...)
 	l.expectDeleted(db[0])
 	unknown := reconciletest.Result(schema.Manifest{Source: schema.Source{Repository: "https://forge.example/new.git"}})
 	l.addPendingBuild(unknown)
-	l.exec(`UPDATE mesh.builds SET outcome = 'failed' WHERE id = $1`, again.ID)
-	if p := l.createPlan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Waits != 5 {
+	l.execSQL(`UPDATE mesh.builds SET outcome = 'failed' WHERE id = $1`, again.ID)
+	if p := l.createRetentionPlan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Waits != 5 {
 		t.Errorf("plan during a build of an unknown module = %+v, want 5 waiting and no deletions", p)
 	}
 }
 
-// The plan includes attachments orphaned by an interrupted deletion. Their module is rebuilt before the plan
-// is confirmed.
+// The retention plan deletes attachments (OCI referrers) orphaned by an interrupted deletion. Their module is
+// rebuilt before the plan is confirmed.
 func TestRetentionSkipsAttachmentsOfRebuiltModule(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
 	for repository, digest := range map[string]string{"modules/web": web[0].Digest, "modules/web/server": web[0].Manifest.Artifacts["server"].Digest} {
 		if err := l.client.DeleteManifest(t.Context(), repository, digest); err != nil {
 			t.Fatal(err)
 		}
 	}
-	plan := l.createPlan(api.RegistryPlanIn{})
+	plan := l.createRetentionPlan(api.RegistryPlanIn{})
 	again := l.rebuildVersion("web", "1")
-	if out := l.applyPlan(plan.ID); plan.Plan.Goes != 3 || out.Left != 3 || out.Deleted != 0 {
+	if out := l.applyRetentionPlan(plan.ID); plan.Plan.Goes != 3 || out.Left != 3 || out.Deleted != 0 {
 		t.Errorf("planned %d deletions, run = %+v; want 3 planned and all skipped", plan.Plan.Goes, out)
 	}
 	l.expectPullable(again)
 }
 
 // interceptDeletes returns a client factory whose DELETE requests pass through fault.
-func (l *lab) interceptDeletes(fault func(deletion int64, w http.ResponseWriter, pass func())) clientFactory {
+func (l *retentionFixture) interceptDeletes(fault func(deletion int64, w http.ResponseWriter, pass func())) clientFactory {
 	front := registrytest.NewFront(l.t, l.store)
 	var deletions atomic.Int64
 	front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -226,7 +227,7 @@ func (l *lab) interceptDeletes(fault func(deletion int64, w http.ResponseWriter,
 func TestRetentionResumesAfterCrash(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		l := newLab(t, store)
+		l := newRetentionFixture(t, store)
 		web := l.buildVersions("web", "1", "2")
 		l.stopController(l.host)
 		for crashAt := int64(1); ; crashAt++ {
@@ -234,12 +235,12 @@ func TestRetentionResumesAfterCrash(t *testing.T) {
 			l.host = l.startController(l.interceptDeletes(func(deletion int64, _ http.ResponseWriter, pass func()) {
 				pass()
 				if deletion == crashAt {
-					l.exec(`
+					l.execSQL(`
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction'`)
 					close(reached)
 				}
 			}))
-			plan := l.createPlan(api.RegistryPlanIn{})
+			plan := l.createRetentionPlan(api.RegistryPlanIn{})
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan struct{})
 			go func() {
@@ -255,15 +256,15 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_d
 			select {
 			case <-reached:
 			default: // the run had fewer than crashAt deletions
-				if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || crashAt < 5 {
+				if out := l.applyRetentionPlan(plan.ID); out.State != api.RetentionDone || crashAt < 5 {
 					t.Errorf("run with %d deletions = %+v, want done after at least 4", crashAt-1, out)
 				}
 				return
 			}
 			l.stopController(l.host)
 			l.expectPullable(web[1])
-			l.host = l.startController(l.directClient)
-			if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes {
+			l.host = l.startController(l.newRegistryClient)
+			if out := l.applyRetentionPlan(plan.ID); out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes {
 				t.Errorf("run after a crash at deletion %d of %d = %+v, want all deleted", crashAt, plan.Plan.Goes, out)
 			}
 			l.expectPullable(web[1])
@@ -276,11 +277,11 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_d
 
 func TestRetentionRetriesRegistryOutage(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
 	l.stopController(l.host)
 	l.host = l.startController(l.interceptDeletes(func(deletion int64, w http.ResponseWriter, pass func()) {
-		if deletion > 2 && deletion < 7 { // outlasts the client's own retries
+		if deletion > 2 && deletion < 7 { // fail more consecutive requests than the registry client retries
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
@@ -291,9 +292,10 @@ func TestRetentionRetriesRegistryOutage(t *testing.T) {
 	l.expectDeleted(web[0])
 }
 
-// applyWithOutage applies a plan while the registry fails all deletions. It calls during inside the first
-// deletion, then calls between and ends the outage. It returns the run as planned and as finished.
-func (l *lab) applyWithOutage(during, between func()) (plan, ended api.Retention) {
+// applyWithRegistryOutage applies a retention plan while the registry fails all deletions. It calls
+// onFirstDelete inside the first DELETE request, and beforeRecovery before it ends the outage. It returns the
+// retention run as planned and as finished.
+func (l *retentionFixture) applyWithRegistryOutage(onFirstDelete, beforeRecovery func()) (plan, ended api.Retention) {
 	l.t.Helper()
 	l.stopController(l.host)
 	started, over := make(chan struct{}), make(chan struct{})
@@ -305,12 +307,12 @@ func (l *lab) applyWithOutage(during, between func()) (plan, ended api.Retention
 		default:
 		}
 		if deletion == 1 {
-			during()
+			onFirstDelete()
 			close(started)
 		}
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
-	plan = l.createPlan(api.RegistryPlanIn{})
+	plan = l.createRetentionPlan(api.RegistryPlanIn{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if _, err := callAPI(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID}); err != nil {
@@ -318,28 +320,28 @@ func (l *lab) applyWithOutage(during, between func()) (plan, ended api.Retention
 		}
 	})
 	<-started
-	between()
+	beforeRecovery()
 	close(over)
 	wg.Wait()
-	return plan, l.applyPlan(plan.ID)
+	return plan, l.applyRetentionPlan(plan.ID)
 }
 
 func TestRetentionSkipsModuleBuiltBetweenBatches(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	l.buildVersions("web", "1", "2")
 	var again schema.Result
-	plan, out := l.applyWithOutage(func() {}, func() { again = l.rebuildVersion("web", "1") })
+	plan, out := l.applyWithRegistryOutage(func() {}, func() { again = l.rebuildVersion("web", "1") })
 	if out.State != api.RetentionDone || out.Left != plan.Plan.Goes {
 		t.Errorf("run = %+v, want done with all entries skipped", out)
 	}
 	l.expectPullable(again)
 }
 
-// A run can resume days after it started, so references may have changed.
+// A retention run can resume days after it started, when an image that it planned to delete is in use again.
 func TestRetentionSkipsImageReferencedBetweenBatches(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
 	l.addNode("n1")
 	image := web[0].Manifest.Artifacts["server"].Digest
@@ -348,7 +350,7 @@ func TestRetentionSkipsImageReferencedBetweenBatches(t *testing.T) {
 			map[string]string{"base": schema.RegistryName + "/modules/web/server@" + image})
 		return err
 	}
-	plan, out := l.applyWithOutage(func() {
+	plan, out := l.applyWithRegistryOutage(func() {
 		err := pgx.BeginFunc(context.Background(), l.pool, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(context.Background(), `SET LOCAL lock_timeout = '50ms'`); err != nil {
 				return err
@@ -373,11 +375,11 @@ func TestRetentionSkipsImageReferencedBetweenBatches(t *testing.T) {
 // pinned.
 func TestRetentionPreservesPinnedManifests(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web, shop := l.buildVersions("web", "1", "2", "3"), l.buildVersions("shop", "1", "2")
 	l.addNode("n1")
-	l.exec(`INSERT INTO mesh.assignments (module, node, origin, pinned) VALUES ('web', 'n1', 'hand', $1)`, web[0].Digest)
-	l.exec(`
+	l.execSQL(`INSERT INTO mesh.assignments (module, node, origin, pinned) VALUES ('web', 'n1', 'hand', $1)`, web[0].Digest)
+	l.execSQL(`
 INSERT INTO mesh.reservations (id, state, tenant, pool, module, replica, assignment, wanted, seed, demand, priority, spot, starts_at, created_by)
 VALUES ('waits', 'pending', '', 'default', 'shop', true, jsonb_build_object('at', $1::text), '{}', 0, '{}', 0, false, now(), 'anna')`, shop[0].Digest)
 	l.planAndApply(api.RegistryPlanIn{Keep: 1})
@@ -394,14 +396,16 @@ VALUES ('waits', 'pending', '', 'default', 'shop', true, jsonb_build_object('at'
 	}
 }
 
-// If a needed manifest is lost, the content that it references looks unneeded.
+// If the registry has lost a needed manifest, the manifest's images look unreferenced. Retention must fail
+// rather than delete them.
 func TestPlanFailsIfNeededManifestIsLost(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	web := l.buildVersions("web", "1", "2")
 	l.store.Lose(t, web[1].Digest)
-	out := l.createPlan(api.RegistryPlanIn{})
-	if out.State != api.RetentionFailed || !strings.Contains(out.Trouble, "modules/web:"+registry.ContentTag(web[1].Digest)) || !strings.Contains(out.Trouble, "mesh build") {
+	out := l.createRetentionPlan(api.RegistryPlanIn{})
+	if out.State != api.RetentionFailed || !strings.Contains(out.Trouble, "modules/web:"+registry.ContentTag(web[1].Digest)) ||
+		!strings.Contains(out.Trouble, "mesh build") {
 		t.Errorf("run = %+v, want a failure that names the manifest and mesh build", out)
 	}
 	l.publishModule("web", "2")
@@ -411,7 +415,7 @@ func TestPlanFailsIfNeededManifestIsLost(t *testing.T) {
 
 func TestRetentionReportsRefusedDeletions(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	l.buildVersions("web", "1", "2")
 	l.stopController(l.host)
 	l.host = l.startController(l.interceptDeletes(func(deletion int64, w http.ResponseWriter, pass func()) {
@@ -421,24 +425,24 @@ func TestRetentionReportsRefusedDeletions(t *testing.T) {
 		}
 		pass()
 	}))
-	plan := l.createPlan(api.RegistryPlanIn{})
-	if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || out.Failed != 1 || out.Deleted != plan.Plan.Goes-1 || out.Trouble == "" {
+	plan := l.createRetentionPlan(api.RegistryPlanIn{})
+	if out := l.applyRetentionPlan(plan.ID); out.State != api.RetentionDone || out.Failed != 1 || out.Deleted != plan.Plan.Goes-1 || out.Trouble == "" {
 		t.Errorf("run = %+v, want done with one failed deletion and its error", out)
 	}
 	l.stopController(l.host)
 	l.host = l.startController(l.interceptDeletes(func(_ int64, w http.ResponseWriter, _ func()) { w.WriteHeader(http.StatusMethodNotAllowed) }))
 	l.publishModule("web", "1")
-	if out := l.applyPlan(l.createPlan(api.RegistryPlanIn{}).ID); out.State != api.RetentionFailed || out.Deleted != 0 || out.Trouble == "" {
+	if out := l.applyRetentionPlan(l.createRetentionPlan(api.RegistryPlanIn{}).ID); out.State != api.RetentionFailed || out.Deleted != 0 || out.Trouble == "" {
 		t.Errorf("run with deletion disabled = %+v, want failed with an error", out)
 	}
 }
 
-// Two controllers run retention while a builder rebuilds a release that is about to be deleted.
+// Two controllers run retention while a builder rebuilds a module version that is about to be deleted.
 func TestConcurrentRetentionAndBuilds(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		l := newLab(t, store)
-		second := l.startController(l.directClient)
+		l := newRetentionFixture(t, store)
+		second := l.startController(l.newRegistryClient)
 		versions := []string{"1", "2", "3"}
 		l.buildVersions("web", versions...)
 		for round := range 8 {
@@ -446,11 +450,11 @@ func TestConcurrentRetentionAndBuilds(t *testing.T) {
 				store.Age(t, 100*time.Hour)
 			}
 			var wg sync.WaitGroup
-			for _, runner := range []*lab{l, {t: t, store: store, client: l.client, pool: l.pool, host: second}} {
+			for _, runner := range []*retentionFixture{l, {t: t, store: store, client: l.client, pool: l.pool, host: second}} {
 				wg.Go(func() {
-					plan := runner.createPlan(api.RegistryPlanIn{})
+					plan := runner.createRetentionPlan(api.RegistryPlanIn{})
 					_, err := callAPI(runner, runner.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
-					if err != nil { // the build made the plan stale
+					if err != nil { // the build made the retention plan stale
 						expectAPIError(t, err, api.CodeConflict)
 					}
 				})
@@ -464,7 +468,7 @@ func TestConcurrentRetentionAndBuilds(t *testing.T) {
 }
 
 // rebuildVersion follows the steps of a real build: request, publish, record.
-func (l *lab) rebuildVersion(module, version string) schema.Result {
+func (l *retentionFixture) rebuildVersion(module, version string) schema.Result {
 	l.t.Helper()
 	pending := reconciletest.Result(reconciletest.Manifest(module, version, nil))
 	l.transact(func(tx pgx.Tx) error {
@@ -488,7 +492,7 @@ func (l *lab) rebuildVersion(module, version string) schema.Result {
 
 func TestImportedImagesAreDeletedOnlyOnRequest(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	const repository = "carried/docker.io/library/golang"
 	push := func(text string) string {
 		image, err := registrytest.PushImage(t.Context(), l.client, repository, text)
@@ -499,9 +503,9 @@ func TestImportedImagesAreDeletedOnlyOnRequest(t *testing.T) {
 	}
 	unused, used := push("1.25"), push("1.26")
 	l.addNode("n1")
-	l.exec(`INSERT INTO mesh.assignments (module, node, settings, origin) VALUES ('builder', 'n1', $1, 'hand')`,
+	l.execSQL(`INSERT INTO mesh.assignments (module, node, settings, origin) VALUES ('builder', 'n1', $1, 'hand')`,
 		map[string]string{"toolchain-go": "docker.io/library/golang@" + used})
-	if p := l.createPlan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Kept != 2 {
+	if p := l.createRetentionPlan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Kept != 2 {
 		t.Errorf("plan without Carried = %+v, want both images kept", p)
 	}
 	l.planAndApply(api.RegistryPlanIn{Carried: true})
@@ -513,10 +517,11 @@ func TestImportedImagesAreDeletedOnlyOnRequest(t *testing.T) {
 	}
 }
 
-// The pin makes a toolchain tag resolve to the same image on every builder.
+// Builders copy a toolchain image into the mesh's registry so that its tag resolves to the same image on all
+// of them. Retention must not delete that copy.
 func TestRetentionPreservesPinnedToolchains(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	if _, err := registrytest.PushImage(t.Context(), l.client, "carried/docker.io/library/golang", "1.26"); err != nil {
 		t.Fatal(err)
 	}
@@ -538,14 +543,14 @@ func TestRetentionPreservesPinnedToolchains(t *testing.T) {
 
 func TestUnreadableRegistryFailsPlan(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	l.stopController(l.host)
 	l.host = l.startController(func(context.Context, inventory.Queryer) (*registry.Client, error) {
 		config := l.clientConfig()
 		config.Token = l.store.Token("modules/*", registry.ActionPull)
 		return registry.NewClient(config)
 	})
-	if out := l.createPlan(api.RegistryPlanIn{}); out.State != api.RetentionFailed || out.Trouble == "" {
+	if out := l.createRetentionPlan(api.RegistryPlanIn{}); out.State != api.RetentionFailed || out.Trouble == "" {
 		t.Errorf("run = %+v, want failed with an error", out)
 	}
 	check := l.host.SelfCheck(t.Context())
@@ -556,11 +561,11 @@ func TestUnreadableRegistryFailsPlan(t *testing.T) {
 
 func TestPeriodicScanReportsReclaimableSpace(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, registrytest.Start(t))
+	l := newRetentionFixture(t, registrytest.Start(t))
 	l.buildVersions("web", "1", "2")
 	l.stopController(l.host)
 	l.scanInterval = time.Hour
-	l.host = l.startController(l.directClient)
+	l.host = l.startController(l.newRegistryClient)
 	count := func(sql string) (n int) {
 		if err := l.pool.QueryRow(t.Context(), sql).Scan(&n); err != nil {
 			t.Fatal(err)
@@ -579,7 +584,7 @@ func TestPeriodicScanReportsReclaimableSpace(t *testing.T) {
 	if reported() {
 		t.Error("unexpected registry.garbage finding below the threshold")
 	}
-	l.exec(`UPDATE mesh.retentions SET plan = jsonb_set(plan, '{bytes}', '2000000000')`)
+	l.execSQL(`UPDATE mesh.retentions SET plan = jsonb_set(plan, '{bytes}', '2000000000')`)
 	if !reported() {
 		t.Error("no registry.garbage finding for 2 GB")
 	}

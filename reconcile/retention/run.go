@@ -18,31 +18,32 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// retryWindow is how long registry errors are retried before the run fails.
+// retryWindow is how long registry errors are retried before the retention run fails.
 const retryWindow = time.Hour
 
-// runStep holds the state for one step of a retention run.
-type runStep struct {
+// retentionStep holds the state for one step of a retention run.
+type retentionStep struct {
 	*extension.Run
-	*runRecord
+	*retentionRun
 	client *registry.Client
 }
 
-// reconcileRun advances a retention run until it finishes or needs an operator's confirmation.
-func (r *Retention) reconcileRun(ctx context.Context, reconcileRun *extension.Run, id string) (string, error) {
-	steps := map[string]func(*runStep, context.Context) error{
-		api.RetentionLooking: (*runStep).scanRegistry, api.RetentionDeleting: (*runStep).deleteNextBatch,
-		api.RetentionCollecting: (*runStep).collectGarbageAndFinish,
+// advanceRetentionRun advances a retention run until it finishes or needs an operator's confirmation.
+func (r *Retention) advanceRetentionRun(ctx context.Context, advanceRetentionRun *extension.Run, id string) (string, error) {
+	steps := map[string]func(*retentionStep, context.Context) error{
+		api.RetentionLooking: (*retentionStep).scanRegistry, api.RetentionDeleting: (*retentionStep).deleteNextBatch,
+		api.RetentionCollecting: (*retentionStep).collectGarbageAndFinish,
 	}
 	for {
-		found, err := readRun(ctx, reconcileRun.Store, id)
+		found, err := readRun(ctx, advanceRetentionRun.Store, id)
 		if err != nil || found == nil || steps[found.State] == nil {
 			return extension.Done, err
 		}
-		s := &runStep{Run: reconcileRun, runRecord: found}
-		// Create a client per step, because the active registry may change. The plan stays valid: content is
-		// unneeded regardless of which registry stores it.
-		if s.client, err = r.config.Registry(ctx, reconcileRun.Store); err == nil {
+		s := &retentionStep{Run: advanceRetentionRun, retentionRun: found}
+		// Create a registry client for each step of the retention run, because the active registry may
+		// change. The list of deletions stays valid: content is unneeded regardless of which registry stores
+		// it.
+		if s.client, err = r.config.Registry(ctx, advanceRetentionRun.Store); err == nil {
 			err = steps[found.State](s, ctx)
 			s.client.Close()
 		} else if !store.Unreachable(err) {
@@ -57,8 +58,8 @@ func (r *Retention) reconcileRun(ctx context.Context, reconcileRun *extension.Ru
 	}
 }
 
-// registryError is a registry failure that is stored with the run and shown to the operator. A permanent one
-// is not retried.
+// registryError is a registry failure that is stored with the retention run and shown to the operator. A
+// permanent one is not retried.
 type registryError struct {
 	error
 	permanent bool
@@ -76,9 +77,10 @@ func wrapRegistryError(err error) error {
 	return registryError{err, false}
 }
 
-// handleStepError stores a registry error and returns it if the step should be retried. It fails the run
-// instead if the error is permanent, an operator is waiting for the plan, or retryWindow has passed.
-func (s *runStep) handleStepError(ctx context.Context, err error) error {
+// handleStepError stores a registry error and returns it if the step should be retried. It fails the
+// retention run instead if the error is permanent, an operator is waiting for the scan's result, or
+// retryWindow has passed.
+func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	var regErr registryError
 	if ctx.Err() != nil || !errors.As(err, &regErr) {
 		return err
@@ -96,9 +98,9 @@ func (s *runStep) handleStepError(ctx context.Context, err error) error {
 	}))
 }
 
-// setState moves the run to its next state. It clears the stored error, unless that explains a failed
-// deletion.
-func (s *runStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
+// setState moves the retention run to its next state. It clears the stored error, unless that explains a
+// failed deletion.
+func (s *retentionStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.retentions SET state = $2, freed = $3,
   trouble = CASE WHEN EXISTS (SELECT FROM mesh.retention_items WHERE retention = id AND state = 'failed') THEN trouble ELSE '' END
@@ -109,12 +111,12 @@ WHERE id = $1`, s.ID, state, freed)
 	return nil
 }
 
-// errConcurrentDelete means that another run deleted content during the scan, so the listing of an index or
-// module may be incomplete.
+// errConcurrentDelete means that another retention run deleted content during the scan, so the listing of an
+// index or module may be incomplete.
 var errConcurrentDelete = errors.New("the registry changed during the scan")
 
-// scanRegistry lists the registry's content, then computes and stores the plan.
-func (s *runStep) scanRegistry(ctx context.Context) error {
+// scanRegistry lists the registry's content, then computes and stores the retention plan.
+func (s *retentionStep) scanRegistry(ctx context.Context) error {
 	var started time.Time
 	if err := s.Store.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&started); err != nil {
 		return err
@@ -127,27 +129,28 @@ func (s *runStep) scanRegistry(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	images, err := readImages(ctx, s.Store, s.client, contents)
+	images, err := readImagesByManifest(ctx, s.Store, s.client, contents)
 	if err != nil {
 		return err
 	}
 	facts := Facts{Contents: contents, Images: images}
-	// Read the builds before the references, so that a build finishing in between appears in at least one.
+	// Read the builds in progress before the referenced digests. A build that finishes between the two reads
+	// then appears in at least one, so its content is retained.
 	if facts.Building, err = s.modulesBeingBuilt(ctx, started); err != nil {
 		return err
 	}
 	return s.Tx(ctx, func(tx pgx.Tx) error {
-		// Serialise scans, because each one rewrites mesh.unneeded.
+		// Serialise registry scans, because each one rewrites the mesh.unneeded table.
 		if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.unneeded'))`); err != nil {
 			return err
 		}
 		if facts.Named, err = readReferencedDigests(ctx, s.Context, tx, s.Keep); err != nil {
-			return registryError{error: err} // report a failing hook to the waiting operator
+			return registryError{error: err} // wrap the extension's error so that it is stored and shown to the operator
 		}
 		if err := checkLostManifests(dangling, facts.Named); err != nil {
 			return err
 		}
-		if facts.Since, err = readUnneededSince(ctx, tx); err != nil {
+		if facts.Since, err = readFirstUnneededTimes(ctx, tx); err != nil {
 			return err
 		}
 		if err := tx.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&facts.Now); err != nil {
@@ -156,7 +159,7 @@ func (s *runStep) scanRegistry(ctx context.Context) error {
 		plan := Make(facts, Rules{Grace: s.gracePeriod(), Carried: s.Carried})
 		summary := plan.Summary(s.gracePeriod())
 		summary.Unnamed, summary.ByHand = unnamed, offlineOnly
-		return savePlan(ctx, tx, s.ID, plan, summary)
+		return saveRetentionPlan(ctx, tx, s.ID, plan, summary)
 	})
 }
 
@@ -179,9 +182,9 @@ func checkLostManifests(dangling []registry.Tag, referenced map[string]string) e
 	return nil
 }
 
-// modulesBeingBuilt returns the modules with a build in progress, or errConcurrentDelete if any run has
-// deleted content since the given time.
-func (s *runStep) modulesBeingBuilt(ctx context.Context, since time.Time) (building []string, err error) {
+// modulesBeingBuilt returns the modules with a build in progress, or errConcurrentDelete if any retention run
+// has deleted content since the given time.
+func (s *retentionStep) modulesBeingBuilt(ctx context.Context, since time.Time) (building []string, err error) {
 	err = s.Tx(ctx, func(tx pgx.Tx) error {
 		if err := builds.HoldRequests(ctx, tx); err != nil { // also waits for a deletion batch in progress
 			return err
@@ -201,7 +204,7 @@ func (s *runStep) modulesBeingBuilt(ctx context.Context, since time.Time) (build
 
 // collectGarbage asks the registry to free unreferenced blobs, or only to count them if dryRun is set.
 // offlineOnly is true if the registry cannot collect garbage while it is running.
-func (s *runStep) collectGarbage(ctx context.Context, dryRun bool) (freed api.Freed, offlineOnly bool, err error) {
+func (s *retentionStep) collectGarbage(ctx context.Context, dryRun bool) (freed api.Freed, offlineOnly bool, err error) {
 	for run := int64(0); ; {
 		response, err := s.client.Collect(ctx, max(s.gracePeriod(), registry.MinGrace), dryRun, run)
 		switch {
@@ -218,7 +221,7 @@ func (s *runStep) collectGarbage(ctx context.Context, dryRun bool) (freed api.Fr
 	}
 }
 
-func (s *runStep) collectGarbageAndFinish(ctx context.Context) error {
+func (s *retentionStep) collectGarbageAndFinish(ctx context.Context) error {
 	freed, offlineOnly, err := s.collectGarbage(ctx, false)
 	if err != nil {
 		return err
@@ -230,22 +233,23 @@ func (s *runStep) collectGarbageAndFinish(ctx context.Context) error {
 	return s.Tx(ctx, func(tx pgx.Tx) error { return s.setState(ctx, tx, api.RetentionDone, result) })
 }
 
-// Limits of a deletion batch, which blocks build requests while it runs.
+// Limits on one transaction of registry deletions, which blocks build requests while it runs.
 const (
 	batchItems = 200
 	batchTime  = 2 * time.Second  // no deletion starts after this time
 	batchLimit = 10 * time.Second // hard timeout; below the idle-in-transaction timeout
 )
 
-// planItem is a manifest that is still to be deleted.
-type planItem struct {
+// pendingDeletion is an OCI manifest that a retention run has yet to delete.
+type pendingDeletion struct {
 	Position           int
 	Repository, Digest string
 	Earlier            []string
 }
 
-// deleteNextBatch deletes the plan's next items, or moves on to garbage collection if none remain.
-func (s *runStep) deleteNextBatch(ctx context.Context) error {
+// deleteNextBatch deletes the next group of manifests in the retention plan, or moves on to garbage
+// collection if none remain.
+func (s *retentionStep) deleteNextBatch(ctx context.Context) error {
 	var failure error
 	err := s.Tx(ctx, func(tx pgx.Tx) error {
 		if err := builds.HoldRequests(ctx, tx); err != nil {
@@ -260,7 +264,7 @@ SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE ret
 		if err != nil {
 			return fmt.Errorf("read plan %s: %w", s.ID, err)
 		}
-		items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[planItem])
+		items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[pendingDeletion])
 		if err != nil {
 			return fmt.Errorf("read plan %s: %w", s.ID, err)
 		}
@@ -281,11 +285,12 @@ SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE ret
 	return wrapRegistryError(failure)
 }
 
-// abortIfReferenced reports whether any item has become referenced, for example by a setting. If so, it skips
-// the rest of the plan, which may contain that item's children.
-func (s *runStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []planItem, building []string) (bool, error) {
-	// The hooks read one after another. The lock also keeps a pin from moving unseen between a reservation, a
-	// declaration and an assignment.
+// abortIfReferenced reports whether any manifest about to be deleted has become referenced, for example by a
+// setting. If so, it skips the rest of the retention plan, which may include content that this manifest
+// needs.
+func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []pendingDeletion, building []string) (bool, error) {
+	// Each extension lists its referenced digests in a separate query. Lock assignments, or a pin that moves
+	// between a reservation, a declaration and an assignment could be missed by every query.
 	if err := inventory.FreezeAssignments(ctx, tx); err != nil {
 		return false, err
 	}
@@ -293,8 +298,8 @@ func (s *runStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []plan
 	if err != nil {
 		return false, err
 	}
-	if !slices.ContainsFunc(items, func(it planItem) bool {
-		return referenced[it.Digest] != "" && !usedByBuild(building, it.Repository) // deleteBatch already skips content used by a build
+	if !slices.ContainsFunc(items, func(it pendingDeletion) bool {
+		return referenced[it.Digest] != "" && !isRepositoryUsedByBuild(building, it.Repository) // deleteBatch already skips content used by a build
 	}) {
 		return false, nil
 	}
@@ -304,30 +309,32 @@ func (s *runStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []plan
 	return true, nil
 }
 
-// deleteBatch deletes items until batchTime passes. It returns the state of each processed item and the
-// registry's last refusal.
+// deleteBatch deletes manifests from the registry until batchTime passes. It returns the state of each
+// processed item and the registry's last refusal.
 //
 // A deletion in flight is not cancelled on shutdown: the registry could still execute it after builds have
 // resumed.
-func (s *runStep) deleteBatch(stopping context.Context, items []planItem, building []string) (states []string, refusal string, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(stopping), batchLimit)
+func (s *retentionStep) deleteBatch(
+	shutdownCtx context.Context, items []pendingDeletion, modulesBeingBuilt []string,
+) (itemStates []string, lastRefusal string, err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(shutdownCtx), batchLimit)
 	defer cancel()
-	for started := time.Now(); len(states) < len(items) && time.Since(started) < batchTime && stopping.Err() == nil; {
-		it := items[len(states)]
+	for started := time.Now(); len(itemStates) < len(items) && time.Since(started) < batchTime && shutdownCtx.Err() == nil; {
+		it := items[len(itemStates)]
 		state := "deleted"
-		if usedByBuild(building, it.Repository) {
+		if isRepositoryUsedByBuild(modulesBeingBuilt, it.Repository) {
 			state = "left"
-		} else if err := s.deleteItem(ctx, it); isDeletionRefused(err) {
-			state, refusal = "failed", err.Error()
+		} else if err := s.deleteFromRegistry(ctx, it); isDeletionRefused(err) {
+			state, lastRefusal = "failed", err.Error()
 		} else if err != nil {
-			return states, refusal, err
+			return itemStates, lastRefusal, err
 		}
-		states = append(states, state)
+		itemStates = append(itemStates, state)
 	}
-	return states, refusal, nil
+	return itemStates, lastRefusal, nil
 }
 
-func (s *runStep) deleteItem(ctx context.Context, it planItem) error {
+func (s *retentionStep) deleteFromRegistry(ctx context.Context, it pendingDeletion) error {
 	for _, digest := range append(it.Earlier, it.Digest) {
 		if err := s.client.DeleteManifest(ctx, it.Repository, digest); err != nil {
 			return err
@@ -346,7 +353,7 @@ func isDeletionRefused(err error) bool {
 
 // recordDeletions stores the outcome of each item. Deleted content is removed from mesh.unneeded, so it gets
 // a new grace period if it is uploaded again.
-func recordDeletions(ctx context.Context, tx pgx.Tx, id string, items []planItem, states []string, refusal string) error {
+func recordDeletions(ctx context.Context, tx pgx.Tx, id string, items []pendingDeletion, states []string, refusal string) error {
 	positions := make([]int, len(items))
 	var deleted []string
 	for i, it := range items {

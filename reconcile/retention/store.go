@@ -17,8 +17,8 @@ import (
 // maxStoredRuns is the number of retention runs kept in the database.
 const maxStoredRuns = 10
 
-// createRun stores a new retention run, queues its scan and prunes old runs.
-func createRun(ctx context.Context, c *extension.Context, tx pgx.Tx, by string, in api.RegistryPlanIn) (string, error) {
+// createRetentionRun stores a new retention run, queues its scan and prunes old runs.
+func createRetentionRun(ctx context.Context, c *extension.Context, tx pgx.Tx, by string, in api.RegistryPlanIn) (string, error) {
 	id := rand.Text()
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.retentions (id, keep, grace, carried, asked_by) VALUES ($1, $2, $3, $4, $5)`,
 		id, in.Keep, secondsToDuration(in.Grace), in.Carried, by)
@@ -35,18 +35,18 @@ DELETE FROM mesh.retentions WHERE state NOT IN ('deleting', 'collecting') AND
 
 func secondsToDuration(n int64) time.Duration { return time.Duration(n) * time.Second }
 
-// runRecord is a stored retention run, without its plan's items.
-type runRecord struct {
+// retentionRun is a stored retention run, without its list of planned deletions.
+type retentionRun struct {
 	api.Retention
 	started time.Time
 }
 
 // gracePeriod returns how long unneeded content is retained.
-func (r *runRecord) gracePeriod() time.Duration { return secondsToDuration(r.Grace) }
+func (r *retentionRun) gracePeriod() time.Duration { return secondsToDuration(r.Grace) }
 
 // readRun returns a retention run, or nil if it does not exist.
-func readRun(ctx context.Context, q inventory.Queryer, id string) (*runRecord, error) {
-	var r runRecord
+func readRun(ctx context.Context, q inventory.Queryer, id string) (*retentionRun, error) {
+	var r retentionRun
 	var started *time.Time
 	err := q.QueryRow(ctx, `
 SELECT id, state, keep, extract(epoch FROM grace)::bigint, carried, asked_by, asked_at, plan, trouble, freed, begun_at,
@@ -79,16 +79,16 @@ func readPlanItems(ctx context.Context, q inventory.Queryer, id string) ([]api.R
 	return items, nil
 }
 
-// savePlan stores a plan and updates mesh.unneeded. If the run has been pruned in the meantime, the plan's
-// items are not stored.
-func savePlan(ctx context.Context, tx pgx.Tx, id string, plan Plan, summary api.RetentionPlan) error {
+// saveRetentionPlan stores a retention plan and updates the table of unneeded registry content. If the
+// retention run has been pruned in the meantime, the plan's items are not stored.
+func saveRetentionPlan(ctx context.Context, tx pgx.Tx, id string, plan Plan, summary api.RetentionPlan) error {
 	summary.Items = nil
 	updated, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, plan = $3 WHERE id = $1`, id, api.RetentionPlanned, summary)
 	if err != nil {
 		return fmt.Errorf("write plan %s: %w", id, err)
 	}
 	if updated.RowsAffected() > 0 {
-		if err := writePlanItems(ctx, tx, id, plan); err != nil {
+		if err := storePlannedDeletions(ctx, tx, id, plan); err != nil {
 			return fmt.Errorf("write plan %s: %w", id, err)
 		}
 	}
@@ -112,7 +112,7 @@ INSERT INTO mesh.unneeded (repository, digest) SELECT * FROM unnest($1::text[], 
 	return nil
 }
 
-func writePlanItems(ctx context.Context, tx pgx.Tx, id string, plan Plan) error {
+func storePlannedDeletions(ctx context.Context, tx pgx.Tx, id string, plan Plan) error {
 	var rows [][]any
 	for _, e := range plan {
 		if e.State != Goes {

@@ -37,7 +37,7 @@ WHERE consumer = $1 AND node = $2 AND provision = $3 FOR UPDATE`, consumer, node
 
 // ensureCredential generates a consumer's credential unless the stored one is up to date. It returns the
 // provider nodes whose grants changed.
-func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipient, consumer string, binding compose.Binding) ([]string, error) {
+func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipientNode, consumer string, binding compose.Binding) ([]string, error) {
 	before, err := readCredential(ctx, tx, consumer, to.node, binding.Provision)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipient,
 	if binding.Token {
 		return s.ensureRegistryCredential(ctx, tx, to, consumer, binding, before)
 	}
-	provider, err := lockRecipient(ctx, tx, binding.Node)
+	provider, err := lockNodeAndReadSealingKey(ctx, tx, binding.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,11 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipient,
 		User: user, Password: password, Database: user,
 	}
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
-	if after.credential, err = s.sealDocument(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
+	if after.credential, err = s.sealAsJSON(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
 		return nil, err
 	}
 	name := "grant." + binding.Provision + "." + consumer + "." + to.node
-	sealed, err := s.sealDocument(provider, binding.Module, name, after.version, grant)
+	sealed, err := s.sealAsJSON(provider, binding.Module, name, after.version, grant)
 	if err != nil {
 		return nil, err
 	}
@@ -81,9 +81,11 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipient,
 	return changed, nil
 }
 
-// ensureRegistryCredential is ensureCredential for the active registry. It needs no grant, because the
-// registry verifies the token's signature.
-func (s *Secrets) ensureRegistryCredential(ctx context.Context, tx pgx.Tx, to recipient, consumer string, binding compose.Binding, before credentialRow) ([]string, error) {
+// ensureRegistryCredential issues a consumer's token for the active registry unless the stored one is up to
+// date. No grant is sent to the registry, because the registry verifies the token's signature.
+func (s *Secrets) ensureRegistryCredential(
+	ctx context.Context, tx pgx.Tx, to recipientNode, consumer string, binding compose.Binding, before credentialRow,
+) ([]string, error) {
 	registry, err := inventory.RegistryInUse(ctx, tx)
 	if err != nil {
 		return nil, err
@@ -103,7 +105,7 @@ func (s *Secrets) ensureRegistryCredential(ctx context.Context, tx pgx.Tx, to re
 	}
 	credential.Password = s.config.Token(consumer+"/"+to.node, slices.Contains(s.config.Pushes, consumer))
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
-	if after.credential, err = s.sealDocument(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
+	if after.credential, err = s.sealAsJSON(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
 		return nil, err
 	}
 	var changed []string
@@ -113,7 +115,7 @@ func (s *Secrets) ensureRegistryCredential(ctx context.Context, tx pgx.Tx, to re
 	return changed, upsertCredential(ctx, tx, consumer, to.node, binding.Provision, after)
 }
 
-func (s *Secrets) sealDocument(to recipient, module, name string, version int, document any) (schema.Sealed, error) {
+func (s *Secrets) sealAsJSON(to recipientNode, module, name string, version int, document any) (schema.Sealed, error) {
 	plaintext, err := schema.Canonical(document)
 	if err != nil {
 		return schema.Sealed{}, fmt.Errorf("seal %s of %s: %w", name, module, err)

@@ -19,7 +19,7 @@ type Kept struct {
 	Secrets       []compose.Secret
 	Credentials   []compose.Credential
 	Grants        []compose.Grant
-	PublicKeys    []compose.PublicKey // keys of this node's modules, from all nodes that run them
+	PublicKeys    []compose.PublicKey // public keys of the key-pair secrets of this node's modules, from every node that runs them
 	ArtifactStore *schema.ArtifactStore
 	Stale         []string
 }
@@ -27,7 +27,7 @@ type Kept struct {
 // Ensure generates the node's missing secrets, regenerates those sealed to an old key, deletes unused
 // credentials and returns the result.
 func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (Kept, error) {
-	to, err := lockRecipient(ctx, tx, node)
+	to, err := lockNodeAndReadSealingKey(ctx, tx, node)
 	if err != nil {
 		return Kept{}, err
 	}
@@ -82,11 +82,12 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 	if result.PublicKeys, err = readPublicKeys(ctx, tx, slices.Sorted(maps.Keys(keyPairModules))); err != nil {
 		return result, err
 	}
-	return result, loadSealedValues(ctx, tx, node, &result)
+	return result, loadSealedSecretsInto(ctx, tx, node, &result)
 }
 
-// deleteUnusedCredentials deletes the node's credentials that are not in wanted, and adds their providers to
-// stale. The query needs coalesce because an empty list is sent as NULL, which would delete nothing.
+// deleteUnusedCredentials deletes the node's credentials that are not in wanted, and adds their providers'
+// nodes to stale, the set of nodes to recompose. The query needs coalesce because an empty list is sent as
+// NULL, which would delete nothing.
 func deleteUnusedCredentials(ctx context.Context, tx pgx.Tx, node string, wanted, stale map[string]bool) error {
 	rows, err := tx.Query(ctx, `
 DELETE FROM mesh.credentials WHERE node = $1 AND NOT (consumer || ' ' || provision = ANY(coalesce($2::text[], '{}')))
@@ -106,7 +107,7 @@ RETURNING provider_node`, node, slices.Sorted(maps.Keys(wanted)))
 	return nil
 }
 
-func loadSealedValues(ctx context.Context, tx pgx.Tx, node string, result *Kept) error {
+func loadSealedSecretsInto(ctx context.Context, tx pgx.Tx, node string, result *Kept) error {
 	rows, err := tx.Query(ctx, `
 SELECT module, name, origin = 'given', recipient, info, sealed FROM mesh.secrets
 WHERE node = $1 AND module <> $2 ORDER BY module, name`, node, compose.FoundationModule)

@@ -76,8 +76,8 @@ func (s *Secrets) Delete(ctx context.Context, tx pgx.Tx, secret extension.Secret
 		if err != nil {
 			return err
 		}
-		// Delete only after the commit. An orphan left by a crash is harmless, whereas a rollback could not
-		// restore a deleted secret.
+		// Delete from the external secret store only after the database commit. An orphan left by a crash is
+		// harmless, whereas a rollback could not restore a deleted secret.
 		s.host.AfterCommit(tx, func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 			defer cancel()

@@ -36,8 +36,10 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 			Remedy: compose.SetSecretCommand(in.Module, in.Name, in.Node),
 		}
 	case own:
-		// Clearing the recipient makes Ensure regenerate the secret, as after a key change.
-		_, err = tx.Exec(ctx, `UPDATE mesh.secrets SET recipient = '', origin = $4 WHERE node = $1 AND module = $2 AND name = $3`, in.Node, in.Module, in.Name, OriginGenerated)
+		// Clearing the recipient key's fingerprint makes Ensure regenerate the secret, as if the node's
+		// sealing key had changed.
+		_, err = tx.Exec(ctx, `UPDATE mesh.secrets SET recipient = '', origin = $4 WHERE node = $1 AND module = $2 AND name = $3`,
+			in.Node, in.Module, in.Name, OriginGenerated)
 	case !slices.Contains(compose.CredentialsUsed(document), in.Name):
 		return out, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("module %s has no secret %q", in.Module, in.Name), Remedy: "mesh secret ls"}
 	case bound && binding.Token:
@@ -49,7 +51,8 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 	case !bound || binding.Grants == "":
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has no password for %s on %s", in.Module, in.Name, in.Node), Remedy: "mesh secret ls"}
 	default:
-		// Clearing the variant makes Ensure regenerate the credential.
+		// The variant column records the inputs that a credential was generated from. Clearing it makes
+		// Ensure regenerate the credential.
 		_, err = tx.Exec(ctx, `UPDATE mesh.credentials SET variant = '' WHERE consumer = $1 AND node = $2 AND provision = $3`, in.Module, in.Node, in.Name)
 	}
 	if err != nil {

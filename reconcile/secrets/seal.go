@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Origins of a secret.
+// Origins record how a stored secret got its value.
 const (
 	OriginGenerated = "generated"
 	OriginGiven     = "given"
@@ -26,15 +26,15 @@ const (
 // ErrNoNode is returned when sealing to a node that does not exist.
 var ErrNoNode = errors.New("no such node")
 
-// recipient holds a node's sealing key. lockRecipient locks the node's row, so the key cannot change until
+// recipientNode holds a node's sealing key. lockNodeAndReadSealingKey locks the node's row, so the key cannot change until
 // the transaction ends.
-type recipient struct {
+type recipientNode struct {
 	node, address, fingerprint string
 	key                        []byte
 }
 
-func lockRecipient(ctx context.Context, tx pgx.Tx, node string) (recipient, error) {
-	r := recipient{node: node}
+func lockNodeAndReadSealingKey(ctx context.Context, tx pgx.Tx, node string) (recipientNode, error) {
+	r := recipientNode{node: node}
 	err := tx.QueryRow(ctx, `SELECT address, fingerprint, sealing_key FROM mesh.nodes WHERE name = $1 FOR SHARE`, node).
 		Scan(&r.address, &r.fingerprint, &r.key)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -51,7 +51,7 @@ func lockRecipient(ctx context.Context, tx pgx.Tx, node string) (recipient, erro
 
 // sealValue encrypts plaintext to r and binds it to the mesh, node, key, module, name and version.
 // "<module>/<name>" is the ID of the resource that carries the value.
-func (s *Secrets) sealValue(r recipient, module, name string, version int, plaintext []byte) (schema.Sealed, error) {
+func (s *Secrets) sealValue(r recipientNode, module, name string, version int, plaintext []byte) (schema.Sealed, error) {
 	info := pki.SealInfo(s.config.Mesh, r.node, r.fingerprint, module, name, strconv.Itoa(version))
 	sealed, err := pki.Seal(r.key, info, plaintext)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 type Config struct {
 	Mesh   string
 	Key    []byte   // 32-byte key that encrypts the secrets stored by extensions
-	Pushes []string // modules whose artifact-store credential may push
+	Pushes []string // modules that are allowed to upload to the registry
 	// Token issues a token that all of the mesh's registries accept. It allows pulls, and also pushes if push
 	// is set. TokenKey identifies the signing key; changing it reissues all tokens.
 	Token    func(subject string, push bool) string
@@ -41,7 +41,7 @@ type secretRow struct {
 	version                             int
 }
 
-func readSecretForUpdate(ctx context.Context, tx pgx.Tx, node, module, name string) (secretRow, bool, error) {
+func readAndLockSecret(ctx context.Context, tx pgx.Tx, node, module, name string) (secretRow, bool, error) {
 	r := secretRow{node: node, module: module, name: name}
 	err := tx.QueryRow(ctx, `
 SELECT origin, variant, recipient, info, sealed, version FROM mesh.secrets
@@ -57,7 +57,7 @@ WHERE node = $1 AND module = $2 AND name = $3 FOR UPDATE`, node, module, name).
 }
 
 // storeSecretVersion seals a value and stores it as the next version.
-func (s *Secrets) storeSecretVersion(ctx context.Context, tx pgx.Tx, to recipient, next secretRow, plaintext []byte) error {
+func (s *Secrets) storeSecretVersion(ctx context.Context, tx pgx.Tx, to recipientNode, next secretRow, plaintext []byte) error {
 	next.version++
 	field := "secret." + next.name
 	if next.module == compose.FoundationModule {
@@ -82,11 +82,11 @@ ON CONFLICT (node, module, name) DO UPDATE SET origin = excluded.origin, variant
 
 // Give seals and stores an externally supplied secret, replacing any existing value.
 func (s *Secrets) Give(ctx context.Context, tx pgx.Tx, node, module, name string, value []byte) error {
-	to, err := lockRecipient(ctx, tx, node)
+	to, err := lockNodeAndReadSealingKey(ctx, tx, node)
 	if err != nil {
 		return err
 	}
-	before, _, err := readSecretForUpdate(ctx, tx, node, module, name)
+	before, _, err := readAndLockSecret(ctx, tx, node, module, name)
 	if err != nil {
 		return err
 	}
@@ -96,8 +96,8 @@ func (s *Secrets) Give(ctx context.Context, tx pgx.Tx, node, module, name string
 
 // ensureGeneratedSecret generates a secret that is missing or sealed to an old key, and reports whether it
 // did so. For a key pair, the variant column holds the public key.
-func (s *Secrets) ensureGeneratedSecret(ctx context.Context, tx pgx.Tx, to recipient, module, name string, declared schema.OwnSecret) (bool, error) {
-	before, found, err := readSecretForUpdate(ctx, tx, to.node, module, name)
+func (s *Secrets) ensureGeneratedSecret(ctx context.Context, tx pgx.Tx, to recipientNode, module, name string, declared schema.OwnSecret) (bool, error) {
+	before, found, err := readAndLockSecret(ctx, tx, to.node, module, name)
 	if err != nil {
 		return false, err
 	}
@@ -135,12 +135,12 @@ WHERE s.module = ANY($1) AND s.variant <> '' ORDER BY s.node, s.module, s.name`,
 
 // ensureHostPullToken issues the host's registry token if needed, and returns the registry configuration for
 // its declaration.
-func (s *Secrets) ensureHostPullToken(ctx context.Context, tx pgx.Tx, to recipient) (*schema.ArtifactStore, error) {
+func (s *Secrets) ensureHostPullToken(ctx context.Context, tx pgx.Tx, to recipientNode) (*schema.ArtifactStore, error) {
 	registry, err := inventory.RegistryInUse(ctx, tx)
 	if err != nil || registry == nil {
 		return nil, err
 	}
-	before, found, err := readSecretForUpdate(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore)
+	before, found, err := readAndLockSecret(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (s *Secrets) ensureHostPullToken(ctx context.Context, tx pgx.Tx, to recipie
 		if err := s.storeSecretVersion(ctx, tx, to, before, []byte(s.config.Token("host/"+to.node, false))); err != nil {
 			return nil, err
 		}
-		if before, _, err = readSecretForUpdate(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {
+		if before, _, err = readAndLockSecret(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {
 			return nil, err
 		}
 	}

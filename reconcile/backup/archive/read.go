@@ -133,7 +133,7 @@ func (r *Reader) JSON(into any) error {
 }
 
 // classifyError maps a read error to one of this package's errors. Decrypted data is authenticated, so a zstd
-// or tar error means that the file is not a backup, rather than damaged.
+// or tar error means that the file is not a backup, and not that it was corrupted.
 func (r *Reader) classifyError(err error) error {
 	if r.file.readErr != nil {
 		return r.file.readErr

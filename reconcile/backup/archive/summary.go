@@ -10,14 +10,14 @@ import (
 // Format is the file format version that this package writes, and the newest that it reads.
 const Format = 1
 
-// Names of the entries. The summary comes first.
+// Names of the tar entries in a backup file. The summary comes first.
 const (
 	SummaryName      = "backup.json"
 	InstallationName = "installation.json"
 	TablesName       = "database/tables.json"
 	RowsName         = "database/rows/"    // followed by schema.table
 	PieceName        = "registry/pieces/"  // followed by a number; describes one registry object
-	ContentName      = "registry/content/" // followed by the same number; that object's content
+	ContentName      = "registry/content/" // prefix of an entry with a registry object's bytes; numbered like its PieceName entry
 )
 
 // Summary is a backup's metadata.
@@ -28,7 +28,7 @@ type Summary struct {
 	Version string    `json:"version"` // version of the controller that wrote the backup
 	Made    time.Time `json:"made"`
 	Node    string    `json:"node"`    // the first node, which runs the control plane
-	Address string    `json:"address"` // that node's address
+	Address string    `json:"address"` // address of the control-plane node
 	Epoch   int64     `json:"epoch"`   // declaration epoch at the time of the backup
 	Nodes   []string  `json:"nodes"`
 	// Migrations lists the applied migrations by database schema.
@@ -41,11 +41,14 @@ type Summary struct {
 	// after a restore.
 	Held    []Module `json:"held"`
 	Rebuilt []Module `json:"rebuilt"`
-	// Included are the modules that need no rebuild, because their newest release is in Releases.
+	// Included lists the modules that need no rebuild after a restore, because Releases contains their newest
+	// version.
 	Included []Module `json:"included,omitempty"`
-	// Releases are the deployed and pinned releases in a backup with images.
+	// Releases lists the deployed and pinned module versions whose artifacts the backup contains. It is set
+	// only if the backup was requested with images.
 	Releases []Release `json:"releases,omitempty"`
-	// Mappings are the mapped image names. Only a backup with images contains their images.
+	// Mappings lists the external image names that resolve to images imported into the mesh's registry. The
+	// images themselves are included only if the backup was requested with images.
 	Mappings []string `json:"mappings,omitempty"`
 }
 
@@ -53,7 +56,7 @@ type Summary struct {
 type Release struct {
 	Module  string `json:"module"`
 	Digest  string `json:"digest"`            // manifest digest
-	Current bool   `json:"current,omitempty"` // the module's newest release
+	Current bool   `json:"current,omitempty"` // whether this is the module's newest built version
 }
 
 // Module identifies a module's version at the time of the backup.
@@ -63,7 +66,7 @@ type Module struct {
 	Repository string `json:"repository"`
 }
 
-// ReadSummary reads the first entry.
+// ReadSummary reads the backup's metadata, which is the file's first entry.
 func (r *Reader) ReadSummary() (Summary, error) {
 	var summary Summary
 	name, _, err := r.Next()

@@ -12,7 +12,7 @@ import (
 )
 
 // dependencyGraph returns the dependency graph of all modules, or the subgraph around in.Module.
-func (s *service) dependencyGraph(ctx context.Context, q inventory.Queryer, in api.GraphIn) (api.GraphOut, error) {
+func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer, in api.GraphIn) (api.GraphOut, error) {
 	out := api.GraphOut{Modules: []api.GraphModule{}, Edges: []api.GraphEdge{}}
 	parts, err := s.Builds.Parts(ctx, q)
 	if err != nil {

@@ -18,14 +18,15 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Limits on the registry requests of one trace.
+// Limits on the registry requests that one `mesh trace` call makes to fetch provenance.
 const (
 	provenanceTimeout     = 20 * time.Second
 	provenanceConcurrency = 4
 )
 
-// verifyProvenance verifies the signed provenance of each chain's manifest and sets the chain's Check field.
-func (s *service) verifyProvenance(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) error {
+// verifyProvenance verifies the signed provenance of the manifest in each commit-to-node chain of `mesh
+// trace`, and sets the chain's Check field.
+func (s *statusService) verifyProvenance(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) error {
 	keys, err := builds.SigningKeys(ctx, q)
 	if err != nil {
 		return err
@@ -48,7 +49,7 @@ func (s *service) verifyProvenance(ctx context.Context, q inventory.Queryer, cha
 			return errors.Join(err, group.Wait())
 		}
 		group.Go(func() error {
-			check := c.verify(chain.Module, chain.Provenance, record, recorded)
+			check := c.fetchAndVerify(chain.Module, chain.Provenance, record, recorded)
 			chain.Check = &check
 			return nil
 		})
@@ -56,8 +57,8 @@ func (s *service) verifyProvenance(ctx context.Context, q inventory.Queryer, cha
 	return group.Wait()
 }
 
-// loadBuildRecord returns the stored record of the build that produced a chain's provenance.
-func (s *service) loadBuildRecord(ctx context.Context, q inventory.Queryer, chain *api.TraceChain) (provenance.Build, time.Time, error) {
+// loadBuildRecord returns the stored record of the build that produced the provenance of a traced manifest.
+func (s *statusService) loadBuildRecord(ctx context.Context, q inventory.Queryer, chain *api.TraceChain) (provenance.Build, time.Time, error) {
 	for _, build := range chain.Builds {
 		if build.Provenance != "" && build.Provenance == chain.Provenance {
 			return builds.Recorded(ctx, q, build.ID)
@@ -66,7 +67,7 @@ func (s *service) loadBuildRecord(ctx context.Context, q inventory.Queryer, chai
 	return provenance.Build{}, time.Time{}, nil
 }
 
-// provenanceVerifier holds the keys and registry client for one trace.
+// provenanceVerifier holds the builders' public keys and registry client for one `mesh trace` call.
 type provenanceVerifier struct {
 	ctx         context.Context //nolint:containedctx // the verifier lives for one call
 	keys        []provenance.Key
@@ -74,9 +75,9 @@ type provenanceVerifier struct {
 	registryErr error // set if no registry client could be created
 }
 
-// verify fetches the provenance with the given digest, checks its signature and compares it with the build
+// fetchAndVerify fetches the provenance with the given digest, checks its signature and compares it with the build
 // record.
-func (c *provenanceVerifier) verify(module, digest string, record provenance.Build, recorded time.Time) api.ProvenanceCheck {
+func (c *provenanceVerifier) fetchAndVerify(module, digest string, record provenance.Build, recorded time.Time) api.ProvenanceCheck {
 	out := api.ProvenanceCheck{State: api.ProvenanceVerified, Digest: digest}
 	fail := func(state, format string, args ...any) api.ProvenanceCheck {
 		out.State, out.Message = state, fmt.Sprintf(format, args...)
@@ -112,7 +113,7 @@ func (c *provenanceVerifier) verify(module, digest string, record provenance.Bui
 	case err != nil:
 		return fail(api.ProvenanceAltered, "%s", err)
 	}
-	copyStatementDetails(&out, statement)
+	copyProvenanceDetails(&out, statement)
 	differences := provenance.Differences(statement, key.Builder, record)
 	if subject != record.Digest {
 		differences = append(differences, "it is attached to "+subject)
@@ -126,7 +127,7 @@ func (c *provenanceVerifier) verify(module, digest string, record provenance.Bui
 	return out
 }
 
-func copyStatementDetails(out *api.ProvenanceCheck, s provenance.Statement) {
+func copyProvenanceDetails(out *api.ProvenanceCheck, s provenance.Statement) {
 	run := s.Predicate.RunDetails
 	out.Build, out.Commit = run.Metadata.InvocationID, s.Predicate.BuildDefinition.ExternalParameters.Commit
 	out.Started, out.Finished = run.Metadata.StartedOn, run.Metadata.FinishedOn
@@ -145,8 +146,8 @@ func publicPEM(key provenance.Key) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// fetchSBOMs downloads the SBOMs listed in the provenance of each chain.
-func (s *service) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
+// fetchSBOMs downloads the SBOMs listed in the provenance of each traced manifest.
+func (s *statusService) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
 	found := []api.SBOM{}
 	for _, chain := range chains {
 		if chain.Check == nil || len(chain.Check.SBOMs) == 0 {
@@ -161,7 +162,7 @@ func (s *service) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []
 	return found, nil
 }
 
-func (s *service) fetchChainSBOMs(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
+func (s *statusService) fetchChainSBOMs(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
 	client, err := s.Registry(ctx, q)
 	if err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Config holds the sources of the data.
+// Config holds the extensions and the registry client that the status methods read from.
 type Config struct {
 	Mesh, Version string
 	Builds        *builds.Builds
@@ -23,12 +23,12 @@ type Config struct {
 	Registry      func(context.Context, inventory.Queryer) (*registry.Client, error) // returns a read-only client for the active registry
 }
 
-// service implements the methods.
-type service struct{ Config }
+// statusService implements the API methods behind `mesh status`, `mesh why` and related commands.
+type statusService struct{ Config }
 
 // Extension returns the extension for the controller to register. Plugins refer to it by its name, "glance".
 func Extension(config Config) extension.Extension {
-	s := &service{config}
+	s := &statusService{config}
 	type mc = extension.MethodContext
 	return extension.Extension{
 		Name:     "glance",
@@ -58,7 +58,7 @@ func Extension(config Config) extension.Extension {
 	}
 }
 
-func (s *service) meshStatus(ctx context.Context, c *extension.Context) (api.Status, error) {
+func (s *statusService) meshStatus(ctx context.Context, c *extension.Context) (api.Status, error) {
 	status := api.Status{Mesh: s.Mesh, Version: s.Version}
 	var err error
 	if status.Catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
@@ -86,7 +86,7 @@ func (s *service) meshStatus(ctx context.Context, c *extension.Context) (api.Sta
 	return status, err
 }
 
-func (s *service) listOutOfDate(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
+func (s *statusService) listOutOfDate(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
 	out := api.BehindOut{Modules: []api.ModuleStatus{}}
 	if err := s.Delivery.Await(ctx, c, nil); err != nil {
 		return out, err

@@ -22,12 +22,12 @@ var hexPrefixPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 
 // traceDeployment follows a node, module, commit, digest or build from source to the nodes that run it. Node
 // and module names take precedence over hex prefixes.
-func (s *service) traceDeployment(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
+func (s *statusService) traceDeployment(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
 	out := api.TraceOut{Subject: in.Subject, Chains: []api.TraceChain{}}
 	if err := s.Delivery.Await(ctx, c, nil); err != nil {
 		return out, err
 	}
-	t := &tracer{api: s, c: c}
+	t := &deploymentTracer{api: s, c: c}
 	if err := t.loadStatuses(ctx); err != nil {
 		return out, err
 	}
@@ -39,7 +39,7 @@ func (s *service) traceDeployment(ctx context.Context, c *extension.Context, in 
 	case t.moduleStatus(in.Subject) != nil:
 		out.Kind = "module"
 		status := t.moduleStatus(in.Subject)
-		err = t.appendChain(ctx, &out, *status, status.BuiltFrom, status.Digest, nil)
+		err = t.appendManifestTrace(ctx, &out, *status, status.BuiltFrom, status.Digest, nil)
 	case hexPrefixPattern.MatchString(in.Subject):
 		err = t.traceHexPrefix(ctx, &out)
 	default:
@@ -57,15 +57,15 @@ func (s *service) traceDeployment(ctx context.Context, c *extension.Context, in 
 	return out, err
 }
 
-// tracer holds the module and node statuses for one trace.
-type tracer struct {
-	api     *service
+// deploymentTracer holds the module and node statuses that one `mesh trace` call reads.
+type deploymentTracer struct {
+	api     *statusService
 	c       *extension.Context
 	modules []api.ModuleStatus
 	nodes   []api.Node
 }
 
-func (t *tracer) loadStatuses(ctx context.Context) (err error) {
+func (t *deploymentTracer) loadStatuses(ctx context.Context) (err error) {
 	if t.modules, err = t.api.Builds.Statuses(ctx, t.c.Store); err != nil {
 		return err
 	}
@@ -73,11 +73,11 @@ func (t *tracer) loadStatuses(ctx context.Context) (err error) {
 	return err
 }
 
-func (t *tracer) hasNode(name string) bool {
+func (t *deploymentTracer) hasNode(name string) bool {
 	return slices.ContainsFunc(t.nodes, func(n api.Node) bool { return n.Name == name })
 }
 
-func (t *tracer) moduleStatus(module string) *api.ModuleStatus {
+func (t *deploymentTracer) moduleStatus(module string) *api.ModuleStatus {
 	at := slices.IndexFunc(t.modules, func(m api.ModuleStatus) bool { return m.Module == module })
 	if at < 0 {
 		return nil
@@ -85,8 +85,9 @@ func (t *tracer) moduleStatus(module string) *api.ModuleStatus {
 	return &t.modules[at]
 }
 
-// traceNode traces each module of a node, using the running manifest or else the declared one.
-func (t *tracer) traceNode(ctx context.Context, out *api.TraceOut) error {
+// traceNode adds to out the commit, build and deployment state of each module on a node. It describes the
+// running manifest, or the declared one if none runs.
+func (t *deploymentTracer) traceNode(ctx context.Context, out *api.TraceOut) error {
 	at := slices.IndexFunc(t.nodes, func(n api.Node) bool { return n.Name == out.Subject })
 	for _, on := range t.nodes[at].Modules {
 		status := t.moduleStatus(on.Module)
@@ -105,7 +106,7 @@ func (t *tracer) traceNode(ctx context.Context, out *api.TraceOut) error {
 		if len(matches) > 0 && digest != status.Digest {
 			commit = matches[0].Commit
 		}
-		if err := t.appendChain(ctx, out, *status, commit, digest, matches); err != nil {
+		if err := t.appendManifestTrace(ctx, out, *status, commit, digest, matches); err != nil {
 			return err
 		}
 		last := &out.Chains[len(out.Chains)-1]
@@ -118,7 +119,7 @@ func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256
 
 // traceHexPrefix traces every module whose source commit, or one of whose builds, matches the prefix in
 // out.Subject.
-func (t *tracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
+func (t *deploymentTracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
 	prefix := digestHex(out.Subject)
 	matches, err := t.api.Builds.FindByPrefix(ctx, t.c.Store, prefix)
 	if err != nil {
@@ -131,7 +132,7 @@ func (t *tracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
 			continue
 		}
 		groups[key{build.Module, build.Commit}] = append(groups[key{build.Module, build.Commit}], build)
-		out.Kind = matchedFieldName(build, prefix)
+		out.Kind = buildFieldMatchingPrefix(build, prefix)
 	}
 	for _, module := range t.modules {
 		if strings.HasPrefix(module.Commit, prefix) && groups[key{module.Module, module.Commit}] == nil {
@@ -155,7 +156,7 @@ func (t *tracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
 				digest = build.Digest
 			}
 		}
-		if err := t.appendChain(ctx, out, *status, k.commit, digest, groups[k]); err != nil {
+		if err := t.appendManifestTrace(ctx, out, *status, k.commit, digest, groups[k]); err != nil {
 			return err
 		}
 	}
@@ -165,7 +166,7 @@ func (t *tracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
 	return nil
 }
 
-func matchedFieldName(build api.Build, prefix string) string {
+func buildFieldMatchingPrefix(build api.Build, prefix string) string {
 	switch {
 	case strings.HasPrefix(build.Commit, prefix):
 		return "commit"
@@ -175,9 +176,9 @@ func matchedFieldName(build api.Build, prefix string) string {
 	return "build"
 }
 
-// traceRepositoryHead handles a prefix that matches no module. If it is the head of a watched repository,
-// that commit changed no module. Otherwise the result is a not-found error.
-func (t *tracer) traceRepositoryHead(ctx context.Context, out *api.TraceOut, prefix string) error {
+// traceRepositoryHead handles a hex prefix that matches no module's commit or build. If it is the head of a
+// watched repository, that commit changed no module. Otherwise the result is a not-found error.
+func (t *deploymentTracer) traceRepositoryHead(ctx context.Context, out *api.TraceOut, prefix string) error {
 	repositories, err := builds.Repositories(ctx, t.c.Store)
 	if err != nil {
 		return err
@@ -198,8 +199,10 @@ func (t *tracer) traceRepositoryHead(ctx context.Context, out *api.TraceOut, pre
 	}
 }
 
-// appendChain adds the trace of one module's manifest to out.
-func (t *tracer) appendChain(ctx context.Context, out *api.TraceOut, module api.ModuleStatus, commit, digest string, matches []api.Build) error {
+// appendManifestTrace adds the commit, builds and per-node deployment state of one module's manifest to out.
+func (t *deploymentTracer) appendManifestTrace(
+	ctx context.Context, out *api.TraceOut, module api.ModuleStatus, commit, digest string, matches []api.Build,
+) error {
 	chain := api.TraceChain{
 		Module: module.Module, Repository: module.Repository, Path: module.Path, Commit: commit, Digest: digest,
 		Builds: matches, Nodes: []api.TraceNode{}, Current: digest != "" && digest == module.Digest,
@@ -217,7 +220,7 @@ func (t *tracer) appendChain(ctx context.Context, out *api.TraceOut, module api.
 		}
 		chain.Builds = found
 	}
-	if matches == nil && digest == "" { // no manifest yet; the last build shows why
+	if matches == nil && digest == "" { // the module has no manifest yet, so show its last build, which explains why
 		last, err := t.api.Builds.Last(ctx, t.c.Store, module.Module)
 		if err != nil {
 			return err
@@ -232,7 +235,7 @@ func (t *tracer) appendChain(ctx context.Context, out *api.TraceOut, module api.
 		}
 	}
 	if digest != "" {
-		pushes, err := t.firstPushes(ctx, module.Module, digest)
+		pushes, err := t.firstPushOfManifestByNode(ctx, module.Module, digest)
 		if err != nil {
 			return err
 		}
@@ -260,8 +263,8 @@ const (
 	stateAbsent   = "absent"
 )
 
-// firstPushes returns, per node, the first push that included a manifest.
-func (t *tracer) firstPushes(ctx context.Context, module, digest string) (map[string]api.TraceNode, error) {
+// firstPushOfManifestByNode returns, per node, the first push that included a manifest.
+func (t *deploymentTracer) firstPushOfManifestByNode(ctx context.Context, module, digest string) (map[string]api.TraceNode, error) {
 	rows, err := t.c.Store.Query(ctx, `
 SELECT DISTINCT ON (node) node, generation, pushed_at, pushed_by FROM mesh.declarations
 WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, digest)
@@ -281,7 +284,7 @@ WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, diges
 }
 
 // manifestStateOnNode returns a manifest's deployment state on a node. If pushed is true, entry describes the
-// first push.
+// first push that included the manifest.
 func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNode, pushed bool) api.TraceNode {
 	entry.Node, entry.State = node.Name, stateAbsent
 	deployed := node.On(module)
@@ -302,7 +305,7 @@ func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNo
 		}
 	case len(deployed.Blocked) > 0:
 		entry.State, entry.Note = stateBlocked, api.Messages(deployed.Blocked)
-	case deployed.Declared == digest && pushed && isLatestPushed(node):
+	case deployed.Declared == digest && pushed && isCurrentDeclarationPushed(node):
 		entry.State, entry.Note = statePushed, node.Cause
 		if api.ApplyFailed(node.State) {
 			entry.State = stateFailed
@@ -317,8 +320,8 @@ func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNo
 	return entry
 }
 
-// isLatestPushed reports whether the node's current declaration has been pushed.
-func isLatestPushed(node api.Node) bool {
+// isCurrentDeclarationPushed reports whether the node's current declaration has been pushed.
+func isCurrentDeclarationPushed(node api.Node) bool {
 	return !slices.ContainsFunc(node.Reasons, func(r api.Reason) bool {
 		return r.Code == delivery.DeclarationChanged || r.Code == delivery.NeverPushed
 	})

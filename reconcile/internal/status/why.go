@@ -17,7 +17,7 @@ import (
 )
 
 // explainModule returns a module's status at each stage from commit to node, and the suggested next command.
-func (s *service) explainModule(ctx context.Context, c *extension.Context, in api.WhyIn) (api.WhyOut, error) {
+func (s *statusService) explainModule(ctx context.Context, c *extension.Context, in api.WhyIn) (api.WhyOut, error) {
 	if err := s.Delivery.Await(ctx, c, nil); err != nil {
 		return api.WhyOut{}, err
 	}
@@ -32,14 +32,14 @@ func (s *service) explainModule(ctx context.Context, c *extension.Context, in ap
 type moduleDetails struct {
 	module           api.ModuleStatus
 	catalogue        api.Catalogue
-	repository       *api.Repository // nil when it is not watched
+	repository       *api.Repository // nil if the catalogue does not watch the module's repository
 	last             *api.Build      // nil if no build was ever requested
-	builderConnected bool            // checked only while the last build is pending
+	builderConnected bool            // whether any builder is connected; checked only while the module's last build is pending
 	nodes            []api.Node      // the requested node, or all nodes that have the module
 	unplacedReason   string          // why the scheduler has not placed the module, if it is waiting
 }
 
-func (s *service) loadModuleDetails(ctx context.Context, c *extension.Context, in api.WhyIn) (moduleDetails, error) {
+func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Context, in api.WhyIn) (moduleDetails, error) {
 	var d moduleDetails
 	modules, err := s.Builds.Statuses(ctx, c.Store)
 	if err != nil {
@@ -87,16 +87,17 @@ func (s *service) loadModuleDetails(ctx context.Context, c *extension.Context, i
 // depend on it.
 type explanation struct{ api.WhyOut }
 
-// addFact appends a fact. If the fact reports a problem, next is suggested as the fix.
+// addFact appends a line to the output of `mesh why`. If the line reports a problem, the command next is
+// suggested as the fix.
 func (e *explanation) addFact(fact api.Fact, next string) {
 	fact.OK = fact.Reason == ""
 	e.Facts = append(e.Facts, fact)
 	if !fact.OK {
-		e.suggestNext(next)
+		e.suggestNextCommand(next)
 	}
 }
 
-func (e *explanation) suggestNext(next string) { e.Next = cmp.Or(e.Next, next) }
+func (e *explanation) suggestNextCommand(next string) { e.Next = cmp.Or(e.Next, next) }
 
 func (d moduleDetails) buildExplanation() api.WhyOut {
 	var e explanation
@@ -174,7 +175,7 @@ func (d moduleDetails) explainBuild(e *explanation) {
 		case b.Ended.IsZero() && !d.builderConnected:
 			fact.Reason, fact.Message, next = api.NoBuilder, fact.Message+", and no builder is connected", "mesh doctor"
 		case b.Ended.IsZero():
-			e.suggestNext("mesh builds logs -f " + id)
+			e.suggestNextCommand("mesh builds logs -f " + id)
 		}
 		e.addFact(fact, next)
 	}
@@ -188,7 +189,7 @@ func (d moduleDetails) explainOutOfDate(e *explanation) {
 		next := "mesh build --behind"
 		switch {
 		case reason.Code == catalogue.Suspended:
-			next = "" // the preceding reason already suggests resuming
+			next = "" // the module's previous reason for being behind already suggests the resume command
 		case d.module.Suspended != "" && d.repository != nil && d.repository.State == "suspended":
 			next = "mesh repo resume " + d.module.Repository
 		case d.module.Suspended != "":
@@ -198,7 +199,7 @@ func (d moduleDetails) explainOutOfDate(e *explanation) {
 	}
 }
 
-// explainNode adds whether the module is declared, pushed and applied on a node.
+// explainNode adds to the output of `mesh why` whether the module is declared, pushed and applied on a node.
 func (d moduleDetails) explainNode(e *explanation, node api.Node) {
 	name := d.module.Module
 	on := node.On(name)
@@ -237,7 +238,7 @@ func (d moduleDetails) explainNode(e *explanation, node api.Node) {
 		push = "mesh node resume " + node.Name + ", then " + push
 	}
 	e.addFact(pushed, push)
-	applied := appliedFact(node, *on)
+	applied := describeAppliedState(node, *on)
 	next := "mesh node show " + node.Name
 	switch {
 	case applied.Reason == delivery.Silent || applied.Reason == delivery.NeverHeard:
@@ -248,8 +249,8 @@ func (d moduleDetails) explainNode(e *explanation, node api.Node) {
 	e.addFact(applied, next)
 }
 
-// appliedFact describes what a node runs of a module, and the result of the last push.
-func appliedFact(node api.Node, on api.NodeModule) api.Fact {
+// describeAppliedState describes which version of a module a node runs, and the result of the last push.
+func describeAppliedState(node api.Node, on api.NodeModule) api.Fact {
 	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: notAppliedReason(node, on)}
 	running, verb := cmp.Or(on.Running, "none of it"), "runs"
 	if fact.Reason == delivery.Silent {
@@ -280,7 +281,7 @@ func appliedFact(node api.Node, on api.NodeModule) api.Fact {
 // setting, a secret or another node changed.
 func onlyConfigChanged(node api.Node) bool {
 	changed := func(m api.NodeModule) bool { return m.Told != m.Declared }
-	return !isLatestPushed(node) && !slices.ContainsFunc(node.Modules, changed)
+	return !isCurrentDeclarationPushed(node) && !slices.ContainsFunc(node.Modules, changed)
 }
 
 // notAppliedReason returns a reason code if the node is unreachable or is not running the module as declared,

@@ -12,7 +12,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Every reason must suggest a command that fixes it, never mesh why itself.
+// For every problem that `mesh why` reports, it must suggest a command that fixes it, and never `mesh why`
+// again.
 func TestWhyReasonsAndNextStep(t *testing.T) {
 	t.Parallel()
 	const id = "0123456789abcdef0123456789abcdef"
