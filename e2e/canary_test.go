@@ -54,8 +54,8 @@ func (l testMesh) collectSecrets() map[string]string {
 	return found
 }
 
-// collectAPIResponses returns the responses to every API query, and to invalid requests that contain
-// canaries, the secret values that must not leak.
+// collectAPIResponses calls every API query, sends invalid requests that contain the canary secrets, and
+// returns all responses so that the caller can search them for leaks.
 func (l testMesh) collectAPIResponses(canaries ...string) string {
 	l.t.Helper()
 	operator, err := apiclient.ReadContext(filepath.Join(shared.dir, "operator.json"))

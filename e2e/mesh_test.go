@@ -86,7 +86,8 @@ func sharedMesh(t testing.TB) testMesh {
 	return testMesh{t}
 }
 
-// runLockFile is locked in the installation directory for as long as the tests run.
+// runLockFile names a file in the installation directory that stays locked while the tests run, so that other
+// test runs do not uninstall the mesh as abandoned.
 const runLockFile = "under-test"
 
 // uninstallAbandonedMeshes removes the meshes of killed test runs. Their hosts keep running, and would

@@ -61,8 +61,9 @@ func TestRegistryAddressIsNotHardCoded(t *testing.T) {
 	}
 }
 
-// The mesh moves to the registry module. The test then freezes the original registry and restarts the control
-// plane. On a machine without internet access, this also shows that the mesh needs no public registry.
+// The test switches the mesh from the installer's registry to the registry module, suspends the installer's
+// registry, and restarts the control plane. On a machine without internet access, this also shows that the
+// mesh needs no public registry.
 func TestMeshNeedsOnlyItsRegistryModule(t *testing.T) {
 	l := sharedMesh(t)
 	script := func(name string) {

@@ -31,22 +31,22 @@ func (l testMesh) cloneSource() sourceClone {
 	return s
 }
 
-// insertAfter inserts text after the first occurrence of after in a module's file.
-func (s sourceClone) insertAfter(file, after, text string) {
+// insertAfter inserts text after the first occurrence of marker in a module's file.
+func (s sourceClone) insertAfter(file, marker, text string) {
 	s.t.Helper()
-	s.replaceFirst(file, after, after+text)
+	s.replaceFirst(file, marker, marker+text)
 }
 
-// replaceFirst replaces the first occurrence of old in a module's file.
-func (s sourceClone) replaceFirst(file, old, text string) {
+// replaceFirst replaces the first occurrence of oldText with newText in a module's file.
+func (s sourceClone) replaceFirst(file, oldText, newText string) {
 	s.t.Helper()
 	path := filepath.Join(s.dir, "modules", file)
 	content, err := os.ReadFile(path)
-	before, rest, found := strings.Cut(string(content), old)
+	before, rest, found := strings.Cut(string(content), oldText)
 	if err != nil || !found {
-		s.t.Fatalf("%s has no %q: %v", file, old, err)
+		s.t.Fatalf("%s has no %q: %v", file, oldText, err)
 	}
-	if err := os.WriteFile(path, []byte(before+text+rest), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(before+newText+rest), 0o644); err != nil {
 		s.t.Fatal(err)
 	}
 }

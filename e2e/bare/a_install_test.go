@@ -149,7 +149,7 @@ func TestInitBuildPrecedesFoundation(t *testing.T) {
 	journal := m.readJournal()
 	for _, module := range bootstrapModules {
 		built := slices.IndexFunc(journal, func(e journalEntry) bool { return e.Module == module })
-		for _, later := range []string{"foundation", "database", "hand-over"} { // these start the servers and the control plane
+		for _, later := range []string{"foundation", "database", "hand-over"} { // these installer phases start the servers and the control plane
 			if built < 0 || built > m.phaseStartIndex(later) {
 				t.Errorf("%s was not published before phase %s started", module, later)
 			}

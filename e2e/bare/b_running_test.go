@@ -186,8 +186,8 @@ func (m machine) connectDatabase() *pgx.Conn {
 	return conn
 }
 
-// An image ID looks like a manifest digest. The test pauses the host, and replaces the controller's digest in
-// the stored report with its image ID.
+// An image ID has the same format as a manifest digest, but verification must not confuse them. The test
+// pauses the host, and replaces the controller's digest in the stored report with its image ID.
 func TestVerifyRejectsImageID(t *testing.T) {
 	m := sharedMachine(t)
 	_, current := m.declarations()

@@ -60,8 +60,8 @@ func (m machine) publishNewImageVersion(reference string) (digest string) {
 	return pushed.Digest
 }
 
-// The controller depends on both servers, so the host must replace them without its help and preserve their
-// data.
+// The controller cannot work while PostgreSQL or the broker is down, so the host must upgrade both servers on
+// its own, and preserve their data.
 func TestPostgresAndBrokerUpgradeByBuildAndPush(t *testing.T) {
 	m := sharedMachine(t)
 	m.runMesh("assign", "controller", "--node", "n1", "--set", "upstream-interval=1s")

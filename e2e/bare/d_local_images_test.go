@@ -25,7 +25,7 @@ func (m machine) installResult() (manifests map[string]string, fields string) {
 	}
 	first, _ := m.declarations()
 	for i := range first.Resources {
-		if first.Resources[i].Sealed != nil { // keys differ between installations
+		if first.Resources[i].Sealed != nil { // sealed values cannot be compared, because each installation has its own keys
 			first.Resources[i].Sealed = &schema.Sealed{}
 		}
 	}
@@ -36,7 +36,8 @@ func (m machine) installResult() (manifests map[string]string, fields string) {
 	return manifests, string(text)
 }
 
-// The test reinstalls on the same machine from its packages and a checkout, and expects an identical result.
+// The test reinstalls the mesh from the machine's system packages and a checkout. The result must match the
+// installation from the carried directory.
 func TestSoakCarriedAndLocalInstallsAreIdentical(t *testing.T) {
 	m := sharedMachine(t)
 	manifests, fields := m.installResult()

@@ -107,14 +107,15 @@ func setUpLab(ctx context.Context) (err error) {
 	return err
 }
 
-// buildCarriedDirectory compiles the binaries into programs and runs scripts/carried to fill dir.
-func buildCarriedDirectory(ctx context.Context, dir, programs string) error {
-	err := testenv.InstallPrograms(programs,
+// buildCarriedDirectory compiles the Mesh binaries into binDir, then runs scripts/carried to write the
+// offline installation files to dir.
+func buildCarriedDirectory(ctx context.Context, dir, binDir string) error {
+	err := testenv.InstallPrograms(binDir,
 		"../../cmd/mesh", "../../cmd/mesh-host", "../../cmd/mesh-registry", "../../cmd/mesh-genesis", "../../cmd/mesh-carried", "../../cmd/mesh-lab")
 	if err != nil {
 		return err
 	}
-	return runCommand(exec.CommandContext(ctx, "../../scripts/carried", dir, programs, "go"))
+	return runCommand(exec.CommandContext(ctx, "../../scripts/carried", dir, binDir, "go"))
 }
 
 // shareGoCache gives the lab machine the real machine's Go build cache, so that it compiles the control plane

@@ -41,7 +41,8 @@ func exportedPackages(t *testing.T, dir string) *apidiff.Module {
 	return module
 }
 
-// Controllers checksum applied migrations, comments included.
+// Released migrations must not change, even in a comment: the controller rejects an applied migration whose
+// checksum differs.
 func TestShippedMigrationsAreUnchanged(t *testing.T) {
 	releasedCheckout(t)
 	changed := mustRun(t, repositoryRoot(t), "git", "diff", "--name-only", "--no-renames", "--diff-filter=MD", releaseCommit, "--", "*/migrations/*.sql")

@@ -31,7 +31,7 @@ func installRelease(t *testing.T) *installation {
 	if os.Getuid() != 0 {
 		t.Skip("installing a mesh requires root")
 	}
-	parent, err := os.MkdirTemp("/var/tmp", "compat") // PostgreSQL's account must reach it
+	parent, err := os.MkdirTemp("/var/tmp", "compat") // not t.TempDir, which the postgres user cannot access
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(parent)) })
 	must(t, os.Chmod(parent, 0o711))
@@ -52,7 +52,7 @@ func installRelease(t *testing.T) *installation {
 	return in
 }
 
-// shareGoCache gives the builder this machine's compiled packages, which saves minutes.
+// shareGoCache lets the builder use this machine's Go build cache, which saves minutes of compilation.
 func (in *installation) shareGoCache() {
 	in.runShell(`docker volume create --opt type=none --opt o=bind --opt "device=$(go env GOCACHE)" mesh-` + node + `-go-build`)
 }

@@ -57,7 +57,7 @@ func TestMixedVersionsWorkTogether(t *testing.T) {
 	assertEqual(t, "version of the other module", in.readContainerFiles("pinned", "/www/version"), "one")
 }
 
-// deployVersion takes a change from commit to running container.
+// deployVersion commits, builds and pushes a new version of the test application.
 func (in *installation) deployVersion(version string) {
 	in.t.Helper()
 	in.writeAppFile("notes/version", version)

@@ -48,7 +48,8 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	mustRun(t, in.apps, "git", "reset", "--quiet", "--hard", "HEAD~")
 	in.serveAppsRepository()
 	in.runMesh("repo", "refresh")
-	// The release's backups have no application images, so the pinned manifest is gone.
+	// Unpin the module: the last release's backups omit application images, so its pinned manifest was not
+	// restored.
 	in.runMesh("assign", "pinned", "--node", node, "--latest")
 	in.deploy(applications...)
 	assertEqual(t, "secrets after the restore", in.applicationSecrets(), secrets)
@@ -112,7 +113,8 @@ func (in *installation) runDocumentedUpgrade() {
 	}
 }
 
-// applicationState removes Mesh's own assignments, which an upgrade changes, from an export.
+// applicationState returns an exported mesh.json without the assignments of Mesh's own modules, which an
+// upgrade is expected to change.
 func applicationState(t *testing.T, export string) string {
 	t.Helper()
 	state, err := schema.ParseMesh("mesh.json", []byte(export))

@@ -146,8 +146,8 @@ func (f fleet) waitAllApplied() {
 }
 
 // commitModules commits testdata/fleet to the lab's Git server, and waits until the catalogue has read the
-// commit. changed overrides file contents by path.
-func (f fleet) commitModules(changed map[string]string) {
+// commit. The overrides map replaces the contents of individual files, by path.
+func (f fleet) commitModules(overrides map[string]string) {
 	f.Helper()
 	work, url := f.TempDir(), "http://"+f.git.Address+"/fleet.git"
 	git := func(args ...string) string {
@@ -165,7 +165,7 @@ func (f fleet) commitModules(changed map[string]string) {
 		return strings.TrimSpace(string(out))
 	}
 	f.must(os.CopyFS(work, os.DirFS("testdata/fleet")))
-	for name, text := range changed {
+	for name, text := range overrides {
 		f.must(os.WriteFile(filepath.Join(work, name), []byte(text), 0o644))
 	}
 	git("init", "-q")
@@ -218,7 +218,7 @@ func (f fleet) deployDatabaseAndClient() {
 	f.Helper()
 	f.runMesh("assign", "postgres", "--node", "m2")
 	f.runMesh("assign", "asker", "--node", "m3")
-	f.runMesh("push", "m2", "-y") // the provider first, so that the client's account exists
+	f.runMesh("push", "m2", "-y") // push the database's node first, so that the client's account exists when the client starts
 	f.runMesh("push", "m3", "-y")
 }
 

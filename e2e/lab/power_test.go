@@ -48,8 +48,8 @@ func TestNodesRecoverFromPowerCut(t *testing.T) {
 	})
 }
 
-// mesh-lab up is killed twice while it creates a second lab. A third run must complete that lab, and Down
-// must remove all of it.
+// `mesh-lab up` is killed twice while it creates a second lab. A third run must finish creating that lab, and
+// Down must then leave nothing behind.
 func TestLabRecoversFromKilledUpAndLeavesNothing(t *testing.T) {
 	f := sharedFleet(t)
 	name := "beside-" + strconv.Itoa(os.Getpid())

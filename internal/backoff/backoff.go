@@ -17,16 +17,17 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Exponential returns first doubled n times, but at most limit. A negative n counts as 0.
-func Exponential(first, limit time.Duration, n int) time.Duration {
+// Exponential returns initialDelay * 2^n, capped at limit. A negative n counts as 0.
+func Exponential(initialDelay, limit time.Duration, n int) time.Duration {
 	n = max(n, 0)
-	if first > limit>>n {
+	if initialDelay > limit>>n {
 		return limit
 	}
-	return first << n
+	return initialDelay << n
 }
 
-// Jitter returns d multiplied by a random factor between low and high, so that callers that started together drift apart.
+// Jitter returns d multiplied by a random factor between low and high, so that callers do not all retry at
+// the same moment.
 func Jitter(d time.Duration, low, high float64) time.Duration {
 	return time.Duration(float64(d) * (low + (high-low)*rand.Float64()))
 }

@@ -82,7 +82,8 @@ func publishOnlyPermissions(routingKeyPattern string) []TopicPermission {
 }
 
 // ControllerAccount returns an account with full access to Mesh's exchanges and queues, but not to the
-// default exchange or other queues. It creates the other accounts through the management API.
+// default exchange or other queues. Its administrator tag lets the controller create the other accounts
+// through the management API.
 func ControllerAccount(password string) Account {
 	meshNames := `^(mesh|mesh\.orders|builds|builds\.dead|builds\.cancelled|build-results|reports|node\..+|reply\..+)$`
 	return Account{
@@ -91,8 +92,8 @@ func ControllerAccount(password string) Account {
 	}
 }
 
-// ForgedError reports a message whose sender is not allowed to use its routing key. Consumers reject and
-// record such messages.
+// ForgedError reports that a message was published with a routing key that its sender may not use. Consumers
+// reject and record the message.
 type ForgedError struct {
 	User string // sender; "" if the message has no user ID
 	Key  string
@@ -100,7 +101,7 @@ type ForgedError struct {
 }
 
 func (e *ForgedError) Error() string {
-	return fmt.Sprintf("message %q was sent by %q; allowed sender: %s", e.Key, e.User, e.Want)
+	return fmt.Sprintf("message with routing key %q was sent by account %q; allowed sender: %s", e.Key, e.User, e.Want)
 }
 
 // Builder returns the node of the builder that sent d. It returns a *ForgedError if d is not a build result

@@ -31,7 +31,7 @@ type Admin struct {
 	Client       *http.Client // nil uses a client with a 30-second timeout
 }
 
-// NewAdmin returns an Admin that uses the credential.
+// NewAdmin returns a management API client for the URL, login and certificate fingerprints in c.
 func NewAdmin(c schema.Credential) Admin {
 	return Admin{URL: c.URL, User: c.User, Password: c.Password, Fingerprints: strings.Fields(c.Fingerprint)}
 }
@@ -79,7 +79,7 @@ func (a Admin) PutAccount(ctx context.Context, account Account) error {
 	}})
 	for _, r := range requests {
 		err := a.doRequest(ctx, http.MethodPut, r.path, r.body, nil)
-		if errors.Is(err, errUserExists) { // created concurrently, so the retry is an update
+		if errors.Is(err, errUserExists) { // another request created the user first; repeat the PUT to update that user
 			err = a.doRequest(ctx, http.MethodPut, r.path, r.body, nil)
 		}
 		if err != nil {
@@ -172,7 +172,7 @@ func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
 		State      string          `json:"state"`
 		Properties json.RawMessage `json:"client_properties"`
 	}
-	// With all columns, the response for a few thousand nodes would exceed MaxBody.
+	// Request only the needed columns. The full response for a few thousand nodes would exceed MaxBody.
 	const path = "/api/connections?columns=name,user,peer_host,state,client_properties.connection_name"
 	if err := a.doRequest(ctx, http.MethodGet, path, nil, &response); err != nil {
 		return nil, fmt.Errorf("list broker connections: %w", err)
@@ -182,7 +182,7 @@ func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
 		var properties struct {
 			Name string `json:"connection_name"`
 		}
-		_ = json.Unmarshal(c.Properties, &properties) // the broker sends [] if there are no properties
+		_ = json.Unmarshal(c.Properties, &properties) // ignore the error: without properties, the broker sends [] instead of an object
 		connections = append(connections, Connection{
 			Name: c.Name, User: c.User, ClientName: properties.Name, Peer: c.Peer, State: c.State,
 		})

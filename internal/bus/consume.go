@@ -26,7 +26,7 @@ type Delivery struct {
 	Headers       map[string]any
 	Timestamp     time.Time
 	Redelivered   bool
-	// Attempts counts deliveries that were not acknowledged before this one.
+	// Attempts is the number of earlier deliveries of this message that were not acknowledged.
 	Attempts int64
 }
 
@@ -74,7 +74,7 @@ func (c *Conn) Consume(ctx context.Context, queue string, prefetch int, handle f
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("consume %s: %w", queue, err)
+			return fmt.Errorf("consume from queue %s: %w", queue, err)
 		}
 		start := time.Now()
 		err = c.runSubscription(ctx, s, sub, prefetch, handle)
@@ -114,9 +114,9 @@ func (c *Conn) runSubscription(ctx context.Context, s *session, sub *subscriptio
 	closed := channel.NotifyClose(make(chan *amqp.Error, 1))
 	s.inFlight.Go(func() {
 		if reason := <-closed; reason != nil {
-			cancel(fmt.Errorf("the delivery's channel closed: %w", reason))
+			cancel(fmt.Errorf("the AMQP channel closed: %w", reason))
 		} else {
-			cancel(errors.New("the delivery's channel closed"))
+			cancel(errors.New("the AMQP channel closed"))
 		}
 	})
 	if err := channel.Qos(prefetch, 0, false); err != nil {
@@ -172,8 +172,8 @@ func (c *Conn) ackOrReject(d amqp.Delivery, err error) (requeue bool, _ error) {
 	return false, d.Nack(false, false)
 }
 
-// requeueDelay returns the backoff after the given number of failed deliveries. The broker redelivers within
-// a millisecond, which is too soon for a failure such as a database outage to clear.
+// requeueDelay returns how long to hold a failed message before requeuing it. Without a delay, the broker
+// would redeliver it within a millisecond, too soon for a failure such as a database outage to clear.
 func (c *Conn) requeueDelay(attempts int64) time.Duration {
 	return backoff.Exponential(firstBackoff, c.config.MaxBackoff, int(attempts))
 }

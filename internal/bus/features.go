@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// FeatureApplications is advertised by builders that use BuildKit. Older builders do not accept the build
-// request and module.json fields that were introduced with it.
+// FeatureApplications is advertised by builders that use BuildKit. Builders without this feature reject the
+// build request and module.json fields that were added along with BuildKit support.
 const FeatureApplications = "applications"
 
 // WithFeatures appends feature names to a connection name, for use as [Config.Name]. Features are advertised
@@ -21,6 +21,6 @@ func (c Connection) HasFeature(feature string) bool {
 	return slices.Contains(strings.Fields(c.ClientName), "+"+feature)
 }
 
-// Consumes reports whether the client uses this connection for consuming. Each client has a second one for
-// publishing.
+// Consumes reports whether c is a client's consuming connection. Each client opens two connections: one to
+// consume and one to publish.
 func (c Connection) Consumes() bool { return strings.HasSuffix(c.ClientName, " consume") }

@@ -21,7 +21,7 @@ import (
 const (
 	firstBackoff = 100 * time.Millisecond
 	dialTimeout  = 10 * time.Second // TCP, TLS and AMQP handshakes together
-	closeTimeout = 2 * time.Second  // needed because a broker with a memory or disk alarm never confirms a close
+	closeTimeout = 2 * time.Second  // limits the wait for a graceful close, which a broker with a memory or disk alarm never confirms
 	heartbeat    = 10 * time.Second
 )
 
@@ -46,11 +46,11 @@ func newReconnector(config Config, name string, log *slog.Logger, onConnect func
 	return &reconnector{config: config, name: name, log: log.With("connection", name), onConnect: onConnect, changed: make(chan struct{})}
 }
 
-// updateState applies change under the lock and wakes all waiters.
-func (l *reconnector) updateState(change func()) {
+// updateState calls mutate with l.mu held, then wakes the goroutines that wait on l.changed.
+func (l *reconnector) updateState(mutate func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	change()
+	mutate()
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
@@ -163,7 +163,7 @@ func (l *reconnector) runSession(ctx context.Context) error {
 	}
 	s, err := l.dial(ctx, config)
 	if err != nil {
-		return fmt.Errorf("connect: %w", err)
+		return fmt.Errorf("open AMQP connection: %w", err)
 	}
 	defer s.close()
 	if l.onConnect != nil {
@@ -212,7 +212,7 @@ func (l *reconnector) dial(ctx context.Context, config Config) (*session, error)
 			if raw, err = dialer.DialContext(dialCtx, network, address); err != nil {
 				return nil, err
 			}
-			// The library clears the deadline once the handshakes are over.
+			// This deadline limits only the TLS and AMQP handshakes: the AMQP library clears it afterwards.
 			return raw, raw.SetDeadline(time.Now().Add(dialTimeout))
 		},
 	})
@@ -269,9 +269,9 @@ func (s *session) close() {
 	s.inFlight.Wait()
 }
 
-// withChannel runs work on a temporary channel. If ctx is done first, it returns and lets work finish in the
-// background.
-func (s *session) withChannel(ctx context.Context, work func(*amqp.Channel) error) error {
+// withChannel calls fn with a temporary AMQP channel. If ctx is done first, withChannel returns and fn
+// finishes in the background.
+func (s *session) withChannel(ctx context.Context, fn func(*amqp.Channel) error) error {
 	result := make(chan error, 1)
 	s.inFlight.Go(func() {
 		channel, err := s.conn.Channel()
@@ -279,7 +279,7 @@ func (s *session) withChannel(ctx context.Context, work func(*amqp.Channel) erro
 			result <- err
 			return
 		}
-		result <- work(channel)
+		result <- fn(channel)
 		channel.Close()
 	})
 	select {
@@ -318,19 +318,20 @@ func isPermanent(err error) bool {
 	return errors.Is(err, ErrUnrouted) || errors.Is(err, ErrNacked)
 }
 
-// withRetry calls try on successive sessions until it succeeds, fails permanently, or ctx is done.
-func (l *reconnector) withRetry(ctx context.Context, requireUnblocked bool, try func(*session) error) error {
+// withRetry calls fn with the current session, and retries across reconnects until fn succeeds, its error is
+// permanent, or ctx is done.
+func (l *reconnector) withRetry(ctx context.Context, requireUnblocked bool, fn func(*session) error) error {
 	for {
 		s, err := l.waitSession(ctx, requireUnblocked)
 		if err != nil {
 			return err
 		}
-		err = try(s)
+		err = fn(s)
 		if err == nil || isPermanent(err) || ctx.Err() != nil {
 			return translateError(err)
 		}
-		// A failed session usually closes, and the retry uses the next one. If it stays open, this delay
-		// prevents a busy loop.
+		// Wait for the failed session to close, so that the retry uses a new connection. If the session stays
+		// open, retry after one second to avoid a busy loop.
 		pause, cancel := context.WithTimeout(ctx, time.Second)
 		select {
 		case <-s.done:

@@ -32,13 +32,13 @@ func dialRaw(t *testing.T, m mesh, address, user string) rawClient {
 
 func clientTLS(m mesh) *tls.Config { return pki.ClientConfig(m.Fingerprint) }
 
-// wantRefused runs try on a new channel and expects ACCESS_REFUSED.
-func (i rawClient) wantRefused(t *testing.T, action string, try func(*amqp.Channel) error) {
+// wantRefused calls fn with a new AMQP channel, and fails the test unless the broker returns ACCESS_REFUSED.
+func (i rawClient) wantRefused(t *testing.T, action string, fn func(*amqp.Channel) error) {
 	t.Helper()
 	channel, err := i.conn.Channel()
 	must(t, err)
 	defer channel.Close()
-	err = try(channel)
+	err = fn(channel)
 	var refusal *amqp.Error
 	if !errors.As(err, &refusal) || refusal.Code != amqp.AccessRefused {
 		t.Errorf("%s: %v, want ACCESS_REFUSED", action, err)
@@ -78,14 +78,14 @@ func (i rawClient) publish(t *testing.T, exchange, key string, headers amqp.Tabl
 	}
 }
 
-// wantEmptyQueues checks that a node's queues are empty. after describes the preceding action.
-func (m mesh) wantEmptyQueues(t *testing.T, node, after string) {
+// wantEmptyQueues fails the test unless a node's queues are empty. The failure message mentions lastAction.
+func (m mesh) wantEmptyQueues(t *testing.T, node, lastAction string) {
 	t.Helper()
 	for _, queue := range []string{bus.DeclareQueue(node), bus.CommandQueue(node)} {
 		state, err := m.controller.Inspect(timeoutContext(t), queue)
 		must(t, err)
 		if state.Ready != 0 {
-			t.Errorf("%s put %d messages into %s", after, state.Ready, queue)
+			t.Errorf("%s put %d messages into %s", lastAction, state.Ready, queue)
 		}
 	}
 }
@@ -286,7 +286,8 @@ func TestHostIsLimitedToOwnQueuesAndReports(t *testing.T) {
 	}
 }
 
-// Consumers must reject messages that CC and BCC headers route past the topic permissions.
+// CC and BCC headers let a sender bypass the broker's topic permissions, so consumers must detect and reject
+// the forged messages.
 func TestForgedMessagesAreDetected(t *testing.T) {
 	t.Parallel()
 	m := exclusiveMesh(t)

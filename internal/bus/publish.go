@@ -30,7 +30,7 @@ type Message struct {
 // does not retry ErrUnrouted, ErrRefused, ErrNotFound, ErrNacked, ErrTooLarge or ErrClosed.
 func (c *Conn) Publish(ctx context.Context, m Message) error {
 	if len(m.Body) > MaxBody {
-		return fmt.Errorf("publish %s to %s: %w: %d bytes, %d allowed", m.Key, m.Exchange, ErrTooLarge, len(m.Body), MaxBody)
+		return fmt.Errorf("publish to exchange %s with routing key %s: %w: %d bytes, %d allowed", m.Exchange, m.Key, ErrTooLarge, len(m.Body), MaxBody)
 	}
 	if m.MessageID == "" {
 		m.MessageID = rand.Text()
@@ -44,7 +44,7 @@ func (c *Conn) Publish(ctx context.Context, m Message) error {
 		return s.publish(ctx, m.Exchange, m.Key, publishing)
 	})
 	if err != nil {
-		return fmt.Errorf("publish %s to %s: %w", m.Key, m.Exchange, err)
+		return fmt.Errorf("publish to exchange %s with routing key %s: %w", m.Exchange, m.Key, err)
 	}
 	return nil
 }
@@ -107,8 +107,8 @@ func newPublisher(conn *amqp.Connection) (*publisher, error) {
 	return p, nil
 }
 
-// send publishes a message and waits for the confirmation. The broker returns an unroutable message before it
-// confirms it.
+// send publishes a message and waits for the confirmation. The broker sends an unroutable message back before
+// confirming it, so p.returned can be checked afterwards without blocking.
 func (p *publisher) send(exchange, key string, message amqp.Publishing) error {
 	confirmation, err := p.channel.PublishWithDeferredConfirm(exchange, key, true, false, message)
 	if err != nil {

@@ -60,7 +60,7 @@ func CommandQueue(node string) string { return "node." + node + ".command" }
 // ReplyQueue returns the name of a client's reply queue.
 func ReplyQueue(client string) string { return "reply." + client }
 
-// Topology is a set of exchanges and queues. Declaring one is idempotent.
+// Topology is a set of exchanges and queues. It is safe to declare the same topology repeatedly.
 type Topology struct {
 	Exchanges []string
 	Queues    []Queue
@@ -130,7 +130,8 @@ func Declare(ctx context.Context, c *Conn, t Topology) error {
 	return nil
 }
 
-// DeclareNode declares the shared topology and then a node's queues, since the broker may have lost both.
+// DeclareNode declares a node's queues. It first declares the shared exchanges and queues, in case the broker
+// has lost its data.
 func DeclareNode(ctx context.Context, c *Conn, node string) error {
 	if err := Declare(ctx, c, MeshTopology()); err != nil {
 		return err
@@ -180,7 +181,7 @@ func (c *Conn) redeclareTopologies(ctx context.Context, s *session) error {
 	slices.SortStableFunc(topologies, func(a, b Topology) int { return len(b.Exchanges) - len(a.Exchanges) })
 	for _, t := range topologies {
 		if err := s.withChannel(ctx, t.declare); err != nil {
-			return fmt.Errorf("redeclare queues: %w", translateError(err))
+			return fmt.Errorf("redeclare queues after reconnecting: %w", translateError(err))
 		}
 	}
 	return nil
@@ -252,8 +253,8 @@ func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	return state, nil
 }
 
-// withChannel runs an idempotent request with retries. It uses the consuming connection, which alarms do not
-// block.
+// withChannel runs an idempotent AMQP request with retries. It uses the consuming connection, which the
+// broker does not block during a memory or disk alarm.
 func (c *Conn) withChannel(ctx context.Context, work func(*amqp.Channel) error) error {
 	return c.consuming.withRetry(ctx, false, func(s *session) error { return s.withChannel(ctx, work) })
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// importBind converts a bind mount. If the source is a small file, it is embedded in the container resource,
-// with the target and permissions in file. docs/guides/compose.md has the rules as a table.
-func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolumeConfig, file schema.ContainerFile) {
+// importBind converts a bind mount. A small source file is embedded in the container resource, with the
+// target path and permissions from fileSpec. docs/guides/compose.md lists the rules for every kind of source.
+func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolumeConfig, fileSpec schema.ContainerFile) {
 	m := schema.Mount{Target: v.Target, ReadOnly: v.ReadOnly}
 	source := realPath(v.Source)
 	relative, inside := c.moduleRelativePath(source)
@@ -29,7 +29,7 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 		m.Source, m.Create = schema.Escape(filepath.Clean(v.Source)), shouldCreateBindSource(v)
 		c.addWarning(c.keyPath("volumes"), "%s is a path on the node; its content is not copied there", m.Source)
 	case isRegular(source) && isSmallEnoughToEmbed(source) && !c.isWritableDataFile(source):
-		c.importMountedFile(ctx, source, file, v.ReadOnly)
+		c.importMountedFile(ctx, source, fileSpec, v.ReadOnly)
 		return
 	case isRegular(source) && !c.repository.hasCommittableContent(ctx, source):
 		m.Source = c.persistentNodePath(source)
@@ -89,8 +89,9 @@ func isSmallEnoughToEmbed(file string) bool {
 // configExtensions lists the extensions of configuration files, which applications read but do not write.
 var configExtensions = []string{".conf", ".config", ".cnf", ".env", ".sh", ".sql", ".template", ".pem", ".crt", ".key"}
 
-// isWritableDataFile reports whether a file is mounted writable and may hold data. Most writable
-// single-file mounts are configuration whose author left out ":ro".
+// isWritableDataFile reports whether a file is mounted writable and looks like data rather than
+// configuration. A writable mount alone is not enough, because authors often omit ":ro" on configuration
+// files.
 func (c *converter) isWritableDataFile(file string) bool {
 	for _, s := range c.services {
 		for _, v := range s.Volumes {

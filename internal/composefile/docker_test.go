@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// docker runs commands against the test engine. The names of the Docker objects that it creates contain the
-// name field.
+// docker runs Docker commands against the test engine. Its name field is included in the name of every Docker
+// object that it creates.
 type docker struct {
 	t             *testing.T
 	address, name string
@@ -27,7 +27,7 @@ func (d docker) runIn(dir string, words ...string) string {
 	var stderr bytes.Buffer
 	command := exec.Command(words[0], words[1:]...)
 	command.Dir, command.Stderr = dir, &stderr
-	// The classic builder needs no buildx plugin.
+	// Use Docker's classic builder, so that the test does not need the buildx plugin.
 	command.Env = append(command.Environ(), "DOCKER_HOST="+d.address, "DOCKER_BUILDKIT=0")
 	out, err := command.Output()
 	if err != nil {
@@ -51,7 +51,7 @@ func (d docker) importBusyBox() string {
 		tar -c bin etc | docker import --change "LABEL test=$0" --change 'ENV PATH=/bin' --change 'CMD ["sleep", "600"]' - $0`, image)
 	d.t.Cleanup(func() {
 		images := strings.Fields(d.run("images", "-q", "--filter", "label=test="+image))
-		for _, id := range appendUnique(nil, images...) { // removing an image can also remove its parent image
+		for _, id := range appendUnique(nil, images...) { // ignore errors: a parent image may already have been removed along with its child
 			_ = exec.Command("docker", "-H", d.address, "rmi", "--force", id).Run()
 		}
 	})
@@ -109,7 +109,7 @@ func (d docker) inspectContainer(id string) (string, containerSnapshot) {
 		return generated || alias == identity.ID[:12]
 	})
 	slices.Sort(o.Aliases)
-	// Compose 1 adds a scheduling hint for Swarm when it recreates a container.
+	// Ignore the Swarm scheduling hint that Compose v1 adds to a recreated container's environment.
 	o.Config.Env = slices.DeleteFunc(o.Config.Env, func(v string) bool { return strings.HasPrefix(v, "affinity:container=") })
 	slices.Sort(o.Config.Env)
 	slices.SortFunc(o.Mounts, func(a, b observedMount) int { return strings.Compare(a.Destination, b.Destination) })

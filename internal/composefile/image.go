@@ -16,21 +16,21 @@ import (
 func (c *converter) importImage(s types.ServiceConfig) string {
 	s = c.serviceThatBuildsImage(s)
 	where, name := "services."+s.Name, c.serviceResourceID(s.Name)
-	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: canonicalImage(s.Image)}
+	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: qualifyImageReference(s.Image)}
 	if s.Build != nil {
 		artifact = c.importBuild(where+".build", name, s.Build)
 	} else if strings.HasSuffix(artifact.Reference, ":latest") && !strings.HasSuffix(s.Image, ":latest") {
 		c.addWarning(where+".image", "%s has no tag, so the build pins the current :latest; prefer a version", s.Image)
 	}
 	if s.Platform != "" && len(artifact.Platforms) == 0 {
-		artifact.Platforms = []string{normalizePlatform(s.Platform)}
+		artifact.Platforms = []string{canonicalPlatformName(s.Platform)}
 	}
 	c.module.Artifacts[name] = artifact
 	return name
 }
 
-// serviceThatBuildsImage returns the service that builds the image of s, or s itself. A worker often names the
-// image that another service builds, and no registry has that image.
+// serviceThatBuildsImage returns the service that builds the image that s runs, or s if there is no other. A
+// service can name an image that another service builds; that image cannot be pulled from a registry.
 func (c *converter) serviceThatBuildsImage(s types.ServiceConfig) types.ServiceConfig {
 	if s.Build != nil {
 		return s
@@ -40,15 +40,15 @@ func (c *converter) serviceThatBuildsImage(s types.ServiceConfig) types.ServiceC
 			continue
 		}
 		tags := append([]string{cmp.Or(other.Image, c.Name+"-"+name)}, other.Build.Tags...)
-		if slices.Contains(mapStrings(tags, canonicalImage), canonicalImage(s.Image)) {
+		if slices.Contains(mapStrings(tags, qualifyImageReference), qualifyImageReference(s.Image)) {
 			return other
 		}
 	}
 	return s
 }
 
-// canonicalImage adds the default registry and tag to an image reference.
-func canonicalImage(image string) string {
+// qualifyImageReference adds the default registry and tag to an image reference.
+func qualifyImageReference(image string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
 		return image // module validation reports the invalid reference later
@@ -56,9 +56,9 @@ func canonicalImage(image string) string {
 	return reference.TagNameOnly(named).String()
 }
 
-// normalizePlatform converts a platform alias that Docker accepts, such as x86_64, to its canonical form,
+// canonicalPlatformName converts a platform alias that Docker accepts, such as x86_64, to its canonical form,
 // linux/amd64.
-func normalizePlatform(name string) string {
+func canonicalPlatformName(name string) string {
 	if !strings.Contains(name, "/") {
 		name = "linux/" + name
 	}
@@ -66,7 +66,7 @@ func normalizePlatform(name string) string {
 }
 
 func (c *converter) importBuild(keyPath, artifactName string, b *types.BuildConfig) schema.Artifact {
-	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, normalizePlatform), Args: b.Args.ToMapping()}
+	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, canonicalPlatformName), Args: b.Args.ToMapping()}
 	var inside bool
 	if a.Context, inside = c.moduleRelativePath(b.Context); !inside {
 		c.addError(keyPath+".context", "%s is outside the repository, so the service would be missing; add it as a submodule, or use an image", b.Context)
@@ -82,12 +82,12 @@ func (c *converter) importBuild(keyPath, artifactName string, b *types.BuildConf
 	if b.Network == schema.NetworkNone {
 		a.Network = b.Network
 	} else if b.Network != "" && b.Network != schema.NetworkDefault {
-		c.addWarning(keyPath+".network", "%s is not imported: steps use the builder's isolated network", b.Network)
+		c.addWarning(keyPath+".network", "%s is not imported: build steps use the builder's isolated network", b.Network)
 	}
 	for _, secret := range b.Secrets {
 		id := path.Base(cmp.Or(secret.Target, secret.Source))
 		a.Secrets = appendUnique(a.Secrets, id)
-		c.addWarning(keyPath+".secrets", "grant it before building: mesh repo secret set URL %s", shellQuote(id))
+		c.addWarning(keyPath+".secrets", "set the build secret before building: mesh repo secret set URL %s", shellQuote(id))
 	}
 	return a
 }

@@ -58,9 +58,9 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 	c.warnOfMissingHealthChecks()
 	c.warnOfExposedSecrets()
 	if len(c.failures) > 0 {
-		return nil, fmt.Errorf("cannot import %s:\n%s", options.Files[0], strings.Join(c.failures, "\n"))
+		return nil, fmt.Errorf("cannot import Compose file %s:\n%s", options.Files[0], strings.Join(c.failures, "\n"))
 	}
-	dir := c.moduleDirWithWarning(filepath.Dir(options.Files[0]))
+	dir := c.chooseModuleDir(filepath.Dir(options.Files[0]))
 	return &Result{Module: c.module, Dir: dir, Files: c.generated, Notes: c.notes}, nil
 }
 

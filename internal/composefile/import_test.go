@@ -104,7 +104,7 @@ var refused = map[string]string{
 	composeFileWithService("volumes: [{type: image, source: b, target: /b}]"):                  "the data at /b would be missing",
 	composeFileWithService("profiles: [a]"):                                                    "no service is enabled",
 	composeFileWithService("user: '${WHO:?}'"):                                                 "set variables in .env",
-	composeFileWithService("env_file: wide.env"):                                               "wide.env: is UTF-16",
+	composeFileWithService("env_file: wide.env"):                                               "wide.env is UTF-16",
 	composeFileWithService("extends: {file: compose.yaml, service: app}"):                      "Circular reference",
 	"services:\n  app:\n\timage: a:1\n":                                                        "line 3 is indented with a tab",
 	"services:\n  app:\n    image: a:1\n    \u00a0read_only: true\n":                           "line 4 has a no-break space",
@@ -134,7 +134,7 @@ func TestImportRefusesHugeFilesUnread(t *testing.T) {
 		"sub/.env": "include: [{path: [sub/a.yaml]}]", "sub.env": "include: [{path: sub/a.yaml, env_file: sub.env}]",
 	} {
 		dir := tree{"compose.yaml": file, "sub/a.yaml": "include: [nested.yaml]", huge: ""}.write(t, t.TempDir())
-		must(t, os.Truncate(filepath.Join(dir, huge), maxFile+1))
+		must(t, os.Truncate(filepath.Join(dir, huge), maxFileSize+1))
 		if _, err := importFile(t, Find(dir)); err == nil || !strings.Contains(err.Error(), huge+": the document has 4194305 bytes") {
 			t.Errorf("import with a huge %s = %v, want a refusal of its size", huge, err)
 		}

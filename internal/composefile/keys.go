@@ -41,9 +41,9 @@ var handledKeys = map[string]string{
 	"configs.*":                          "name external file environment content",
 }
 
-// consequences maps an unsupported Compose key to its warning text: the effect of dropping the key, or an
+// unsupportedKeyHints maps an unsupported Compose key to its warning text: the effect of dropping the key, or an
 // alternative.
-var consequences = map[string]string{
+var unsupportedKeyHints = map[string]string{
 	"additional_contexts": "move the files into the build context, or name the image in the Dockerfile",
 	"cache_from":          "the builder keeps its own cache",
 	"cache_to":            "the builder keeps its own cache",
@@ -84,7 +84,7 @@ func (p *project) warnOfUnsupportedKeys(value any, pattern, keyPath string) {
 		case slices.Contains(handled, key):
 			p.warnOfUnsupportedKeys(child, strings.TrimPrefix(pattern+"."+key, "."), at)
 		default:
-			p.addWarning(at, "not imported: %s", cmp.Or(consequences[key], "modules have no equivalent"))
+			p.addWarning(at, "not imported: %s", cmp.Or(unsupportedKeyHints[key], "modules have no equivalent"))
 		}
 	}
 }

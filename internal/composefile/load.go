@@ -72,10 +72,10 @@ func (p *project) selectComposeFiles(options Options) []string {
 }
 
 func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDetails, options Options) (err error) {
-	// compose-go panics on some values of the wrong type, because it uses type assertions before validation.
+	// compose-go panics on some values of the wrong type, so convert its panic into an error.
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = fmt.Errorf("a key has a value of the wrong type (%v); `docker compose config` may show which", cause)
+			err = fmt.Errorf("a Compose key has a value of the wrong type (%v); run `docker compose config` to find the key", cause)
 		}
 	}()
 	configure := func(o *loader.Options) {

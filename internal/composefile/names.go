@@ -16,18 +16,18 @@ type nameAllocator struct {
 	taken map[string]bool
 }
 
-// uniqueName returns the name assigned to key. A new key gets preferred, with a numeric suffix if another key
-// has that name.
-func (n *nameAllocator) uniqueName(key, preferred string) string {
+// uniqueName returns the name assigned to key. A new key is assigned preferredName, plus a numeric suffix if
+// that name is taken.
+func (n *nameAllocator) uniqueName(key, preferredName string) string {
 	if name, ok := n.byKey[key]; ok {
 		return name
 	}
 	if n.byKey == nil {
 		n.byKey, n.taken = map[string]string{}, map[string]bool{"artifact": true} // the module schema reserves the name "artifact"
 	}
-	name := preferred
+	name := preferredName
 	for i := 2; n.taken[name]; i++ {
-		name = preferred + "-" + strconv.Itoa(i)
+		name = preferredName + "-" + strconv.Itoa(i)
 	}
 	n.byKey[key], n.taken[name] = name, true
 	return name

@@ -23,8 +23,8 @@ func (c *converter) moduleRoot() string {
 	return root
 }
 
-// moduleDirWithWarning returns the directory for module.json, and adds a warning if it is not composeDir.
-func (c *converter) moduleDirWithWarning(composeDir string) string {
+// chooseModuleDir returns the directory for module.json, and adds a warning if it is not composeDir.
+func (c *converter) chooseModuleDir(composeDir string) string {
 	if c.root == c.dir {
 		return composeDir
 	}
@@ -50,20 +50,20 @@ func (c *converter) referencedLocalPaths() []string {
 	return slices.DeleteFunc(list, func(name string) bool { return !filepath.IsAbs(name) })
 }
 
-// moduleRelativePath returns name relative to the module's directory. It reports false if name is outside
+// moduleRelativePath makes a path relative to the module's directory. It returns false if the path is outside
 // that directory after resolving symbolic links.
-func (c *converter) moduleRelativePath(name string) (string, bool) {
-	relative, err := filepath.Rel(c.root, realPath(name))
+func (c *converter) moduleRelativePath(path string) (string, bool) {
+	relative, err := filepath.Rel(c.root, realPath(path))
 	return filepath.ToSlash(relative), err == nil && filepath.IsLocal(relative)
 }
 
-// isWithinDir reports whether name is dir or below it.
-func isWithinDir(name, dir string) bool {
-	relative, err := filepath.Rel(dir, name)
+// isWithinDir reports whether path is dir or is inside dir.
+func isWithinDir(path, dir string) bool {
+	relative, err := filepath.Rel(dir, path)
 	return err == nil && filepath.IsLocal(relative)
 }
 
-// realPath resolves the symbolic links in a path that exists.
+// realPath resolves the symbolic links in a path. If that fails, it returns the cleaned path.
 func realPath(name string) string {
 	if resolved, err := filepath.EvalSymlinks(name); err == nil {
 		return resolved
@@ -78,7 +78,8 @@ func absolutePath(dir, name string) string {
 	return filepath.Join(dir, name)
 }
 
-// displayPath shortens a path below the working directory.
+// displayPath returns a path for use in messages: relative if it is inside the working directory, and
+// otherwise unchanged.
 func displayPath(name string) string {
 	if dir, err := os.Getwd(); err == nil {
 		return strings.TrimPrefix(name, realPath(dir)+"/")

@@ -51,8 +51,9 @@ func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	slices.Sort(c.persistent)
 }
 
-// missingMountPoints returns the uncommitted directories, such as node_modules, on which
-// volumes are mounted inside a read-only bind mount. The engine cannot create them there.
+// missingMountPoints returns the directories inside a read-only bind mount, such as node_modules, that serve
+// as mount points but are not committed. The module must create them, because the engine cannot create a
+// directory in a read-only mount.
 func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfig, outer types.ServiceVolumeConfig) []string {
 	var missing []string
 	for _, inner := range s.Volumes {
@@ -65,7 +66,7 @@ func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfi
 	return missing
 }
 
-// persistentParent returns the outermost persistent directory that contains name, or "".
+// persistentParent returns the outermost persistent directory that contains the given path, or "".
 func (c *converter) persistentParent(name string) string {
 	for _, dir := range c.persistent {
 		if isWithinDir(name, dir) {

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/internal/input"
 )
 
-// maxFile is the size limit of Compose, env and label files.
-const maxFile = 4 << 20
+// maxFileSize is the size limit of Compose, env and label files.
+const maxFileSize = 4 << 20
 
 // checkFileTypeAndSize refuses a file that would block or exhaust memory when read.
 func checkFileTypeAndSize(name string) error {
@@ -25,8 +25,8 @@ func checkFileTypeAndSize(name string) error {
 		return err
 	case !info.Mode().IsRegular():
 		return fmt.Errorf("read %s: not a regular file", name)
-	case info.Size() > maxFile:
-		return &input.TooLargeError{Name: name, Size: info.Size(), Limit: maxFile}
+	case info.Size() > maxFileSize:
+		return &input.TooLargeError{Name: name, Size: info.Size(), Limit: maxFileSize}
 	}
 	return nil
 }
@@ -35,7 +35,7 @@ func readFile(name string) ([]byte, error) {
 	if err := checkFileTypeAndSize(name); err != nil {
 		return nil, err
 	}
-	return input.ReadFile(name, maxFile)
+	return input.ReadFile(name, maxFileSize)
 }
 
 // readCompose reads and checks a top-level Compose file. It quotes YAML dates in the result, so that
@@ -92,7 +92,7 @@ func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string
 }
 
 func (p *project) checkIncludedFile(file string) error {
-	if p.scanned[realPath(file)] || !exists(file) { // compose-go reports cycles and missing files
+	if p.scanned[realPath(file)] || !exists(file) { // skip include cycles and missing files; compose-go reports both later
 		return nil
 	}
 	p.scanned[realPath(file)] = true

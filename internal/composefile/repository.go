@@ -23,23 +23,22 @@ func findRepository(ctx context.Context, dir string) repository {
 // placeholders are the names of files that exist only to make git track an otherwise empty directory.
 var placeholders = []string{".gitkeep", ".keep", ".gitignore"}
 
-// hasCommittableContent reports whether name is a file that git does not ignore, or a directory that contains
-// such a file.
-func (r repository) hasCommittableContent(ctx context.Context, name string) bool {
-	dir, pathspec := name, "."
-	if !isDirectory(name) {
-		dir, pathspec = filepath.Split(name)
+// hasCommittableContent reports whether path is, or contains, a file that git does not ignore.
+func (r repository) hasCommittableContent(ctx context.Context, path string) bool {
+	dir, pathspec := path, "."
+	if !isDirectory(path) {
+		dir, pathspec = filepath.Split(path)
 	}
 	var content []string
 	switch {
-	case !exists(name):
+	case !exists(path):
 	case r != "":
 		list, _ := runGit(ctx, dir, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
 		content = strings.Split(list, "\x00")
 	case pathspec != ".":
 		return true
 	default:
-		entries, _ := os.ReadDir(name) // treat an unreadable directory as empty: it is probably data that a container wrote
+		entries, _ := os.ReadDir(path) // treat an unreadable directory as empty: it is probably data that a container wrote
 		for _, entry := range entries {
 			content = append(content, entry.Name())
 		}

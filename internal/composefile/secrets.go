@@ -48,10 +48,10 @@ func (c *converter) declareSecretReference(keyPath, preferredName string, object
 	return new("${secret." + c.declareGivenSecret(keyPath, preferredName, from) + "}")
 }
 
-// containerFile returns the target path and permissions of a Compose secret or config. As in Docker Compose,
+// containerFileFromReference returns the target path and permissions of a Compose secret or config. As in Docker Compose,
 // the file is world-readable by default, because many images drop privileges before they read it.
-func containerFile(ref types.FileReferenceConfig, dir string) schema.ContainerFile {
-	file := schema.ContainerFile{Target: containerPath(absolutePath(dir, cmp.Or(ref.Target, ref.Source))), Mode: "0444"}
+func containerFileFromReference(ref types.FileReferenceConfig, dir string) schema.ContainerFile {
+	file := schema.ContainerFile{Target: escapedAbsolutePath(absolutePath(dir, cmp.Or(ref.Target, ref.Source))), Mode: "0444"}
 	if ref.Mode != nil {
 		file.Mode = fmt.Sprintf("%04o", int64(*ref.Mode))
 	}
@@ -63,7 +63,7 @@ func containerFile(ref types.FileReferenceConfig, dir string) schema.ContainerFi
 
 func (c *containerConverter) importSecrets() {
 	for _, ref := range c.service.Secrets {
-		file := containerFile(types.FileReferenceConfig(ref), "/run/secrets")
+		file := containerFileFromReference(types.FileReferenceConfig(ref), "/run/secrets")
 		file.Content = c.declareSecretReference("secrets."+ref.Source, ref.Source, types.FileObjectConfig(c.Secrets[ref.Source]))
 		c.resource.Files = append(c.resource.Files, file)
 	}
@@ -71,7 +71,7 @@ func (c *containerConverter) importSecrets() {
 
 func (c *containerConverter) importConfigs(ctx context.Context) {
 	for _, ref := range c.service.Configs {
-		config, file := c.Configs[ref.Source], containerFile(types.FileReferenceConfig(ref), "/")
+		config, file := c.Configs[ref.Source], containerFileFromReference(types.FileReferenceConfig(ref), "/")
 		switch {
 		case exists(config.File):
 			if ref.Mode == nil {

@@ -42,23 +42,23 @@ func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 	}
 	artifact := c.importImage(s)
 	for replica, id := range c.containerIDs(s) {
-		one := &containerConverter{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
-		one.importProcessOptions()
-		one.importPrivileges()
-		one.importLimits()
-		one.importDependencies()
-		one.importRestartPolicy()
-		one.importHealthCheck()
-		one.importEnvironment()
-		one.importEnvFiles()
-		one.importLabels()
-		one.importNetworks()
-		one.importPorts()
-		one.importMounts(ctx)
-		one.importSecrets()
-		one.importConfigs(ctx)
-		slices.Sort(one.resource.After)
-		c.addResource(one.resource)
+		container := &containerConverter{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
+		container.importProcessOptions()
+		container.importPrivileges()
+		container.importLimits()
+		container.importDependencies()
+		container.importRestartPolicy()
+		container.importHealthCheck()
+		container.importEnvironment()
+		container.importEnvFiles()
+		container.importLabels()
+		container.importNetworks()
+		container.importPorts()
+		container.importMounts(ctx)
+		container.importSecrets()
+		container.importConfigs(ctx)
+		slices.Sort(container.resource.After)
+		c.addResource(container.resource)
 	}
 }
 
@@ -66,10 +66,10 @@ func (c *containerConverter) importProcessOptions() {
 	s, r := c.service, &c.resource
 	r.Command, r.Entrypoint = escapeReferences(s.Command), escapeReferences(s.Entrypoint)
 	if s.Entrypoint != nil && len(s.Entrypoint) == 0 {
-		r.Entrypoint = []string{""} // the engine's way to clear the image's entrypoint
+		r.Entrypoint = []string{""} // a single empty string tells the engine to clear the image's entrypoint
 	}
 	if s.WorkingDir != "" {
-		r.WorkingDir = containerPath(s.WorkingDir)
+		r.WorkingDir = escapedAbsolutePath(s.WorkingDir)
 	}
 	r.Init, r.StdinOpen, r.TTY = s.Init != nil && *s.Init, s.StdinOpen, s.Tty
 	r.StopSignal, r.StopTimeout = strings.ToUpper(s.StopSignal), roundUpSeconds(s.StopGracePeriod, 0)
@@ -116,7 +116,7 @@ func (c *containerConverter) importLimits() {
 		l := s.Deploy.Resources.Limits
 		limits = schema.Limits{Memory: max(limits.Memory, int64(l.MemoryBytes)), CPUs: max(limits.CPUs, float64(l.NanoCPUs)), PIDs: max(limits.PIDs, l.Pids)}
 	}
-	limits.CPUs = math.Round(limits.CPUs*1e4) / 1e4 // round off the error of compose-go's float32
+	limits.CPUs = math.Round(limits.CPUs*1e4) / 1e4 // compose-go stores CPUs as a float32; round to four decimals to remove the conversion error
 	if limits != (schema.Limits{}) {
 		r.Limits = &limits
 	}

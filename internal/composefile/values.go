@@ -47,9 +47,9 @@ func mapStrings(list []string, convert func(string) string) []string {
 // ${secret.NAME}.
 func escapeReferences(list []string) []string { return mapStrings(list, schema.Escape) }
 
-// containerPath makes a path inside a container absolute and clean, and escapes "${", as module.json
+// escapedAbsolutePath makes a path inside a container absolute and clean, and escapes "${", as module.json
 // requires.
-func containerPath(name string) string { return schema.Escape(path.Join("/", name)) }
+func escapedAbsolutePath(name string) string { return schema.Escape(path.Join("/", name)) }
 
 // roundUpSeconds rounds d up to whole seconds, or returns fallback if d is nil. It rounds 0 up to 1, because
 // 0 in module.json means the default.

@@ -65,7 +65,7 @@ func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error)
 		return nil, err
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, fmt.Errorf("%s: is UTF-16 or binary; save the file as UTF-8", file)
+		return nil, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
 	}
 	values, err := dotenv.ParseWithLookup(bytes.NewReader(text), lookup)
 	if err != nil {
@@ -112,7 +112,7 @@ func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.Con
 		o.Interpolate.Substitute, o.SkipConsistencyCheck = template.Substitute, true
 	})
 	if err != nil {
-		return fmt.Errorf("%s; a variable of the ignored .env that is named like a secret cannot be used there: rename it",
+		return fmt.Errorf("%s; this field cannot hold a secret, but uses a variable from the git-ignored .env that is named like one: rename it",
 			strings.ReplaceAll(v.mark.Replace(err.Error()), "\x00", ""))
 	}
 	return nil

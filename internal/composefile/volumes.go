@@ -53,7 +53,7 @@ func (c *converter) serviceMounts(s types.ServiceConfig, containerID string) []m
 func (c *containerConverter) importMounts(ctx context.Context) {
 	c.resource.Tmpfs = escapeReferences(c.service.Tmpfs)
 	for _, m := range c.serviceMounts(c.service, c.resource.ID) {
-		m.Target = containerPath(m.Target)
+		m.Target = escapedAbsolutePath(m.Target)
 		switch {
 		case m.Volume != nil && m.Volume.Subpath != "":
 			c.addError(c.keyPath("volumes.volume.subpath"), "not supported, and %s would show other data without it; use a separate volume", m.Target)

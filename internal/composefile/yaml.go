@@ -37,7 +37,8 @@ func parseYAML(text []byte) ([]*yaml.Node, error) {
 		} else if err != nil {
 			return nil, explainSyntaxError(text, err)
 		}
-		// A misplaced no-break space can be valid YAML, as part of a key or a value.
+		// Check for invisible characters even though parsing succeeded: YAML accepts a misplaced no-break
+		// space as part of a key or value.
 		for key, value := range mappingEntries(&document) {
 			if cause := describeInvisibleCharacter(lineSyntax.FindString(value.Value)); cause != "" && value.Style == 0 && value.Line > key.Line {
 				return nil, fmt.Errorf("line %d %s", value.Line, cause)
@@ -57,7 +58,7 @@ var lineSyntax = regexp.MustCompile(`^[\s\p{Z}\p{Cf}-]*([\w.-]+:[\p{Z}\p{Cf}]*)?
 // a tab or a Markdown code fence.
 func explainSyntaxError(text []byte, err error) error {
 	if bytes.IndexByte(text, 0) >= 0 {
-		return fmt.Errorf("is UTF-16 or binary; save the file as UTF-8 (%w)", err)
+		return fmt.Errorf("the file is UTF-16 or binary; save it as UTF-8 (%w)", err)
 	}
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
 		cause := describeInvisibleCharacter(lineSyntax.FindString(line))
@@ -88,8 +89,8 @@ func describeInvisibleCharacter(text string) string {
 	return ""
 }
 
-// quoteDates turns unquoted dates into strings, and reports whether there were any.
-// compose-go would rewrite 2024-03-05 as "2024-03-05 00:00:00 +0000 UTC".
+// quoteDates turns unquoted dates into strings, and reports whether there were any. Otherwise compose-go
+// would rewrite 2024-03-05 as "2024-03-05 00:00:00 +0000 UTC".
 func quoteDates(n *yaml.Node) bool {
 	found := n.Kind == yaml.ScalarNode && n.ShortTag() == "!!timestamp"
 	if found {

@@ -26,7 +26,7 @@ type syncedFingerprints map[string][]string
 // finds in toDir, so existing data can be copied there beforehand.
 func Sync(fromDir, toDir string) error {
 	if err := syncDirectory(fromDir, filepath.Clean(toDir)); err != nil {
-		return fmt.Errorf("update %s: %w", toDir, err)
+		return fmt.Errorf("sync module files into directory %s: %w", toDir, err)
 	}
 	return nil
 }
@@ -42,63 +42,63 @@ func syncDirectory(from, to string) error {
 		return err
 	}
 	defer target.Close()
-	next, err := fingerprintTree(source)
+	sourceSums, err := fingerprintTree(source)
 	if err != nil {
 		return err
 	}
 	recordFile := filepath.Join(filepath.Dir(to), "."+filepath.Base(to)+".synced")
-	delivered := syncedFingerprints{}
+	synced := syncedFingerprints{}
 	if !target.isEmpty() { // ignore earlier syncs if the directory has been emptied, so that every file is copied again
-		if err := files.ReadJSON(recordFile, &delivered); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := files.ReadJSON(recordFile, &synced); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	changed, err := changedPaths(target, delivered, next)
+	changed, err := changedPaths(target, synced, sourceSums)
 	if err != nil {
 		return err
 	}
-	for name, sum := range next {
+	for name, sum := range sourceSums {
 		// Record unchanged paths as synced now. Otherwise a retry after an interruption would report
 		// preserved files as conflicts.
 		if _, changing := slices.BinarySearch(changed, name); !changing {
-			delivered[name] = []string{sum}
+			synced[name] = []string{sum}
 		}
 	}
 	for _, name := range changed {
-		if delivered[name] == nil {
-			delivered[name] = []string{absent}
+		if synced[name] == nil {
+			synced[name] = []string{absent}
 		}
-		delivered[name] = append(delivered[name], next[name])
+		synced[name] = append(synced[name], sourceSums[name])
 	}
-	if err := files.WriteJSON(recordFile, delivered); err != nil {
+	if err := files.WriteJSON(recordFile, synced); err != nil {
 		return err
 	}
-	if err := target.applyChanges(source, changed, next); err != nil {
+	if err := target.applyChanges(source, changed, sourceSums); err != nil {
 		return err
 	}
-	clear(delivered)
-	for name, sum := range next {
-		delivered[name] = []string{sum}
+	clear(synced)
+	for name, sum := range sourceSums {
+		synced[name] = []string{sum}
 	}
-	return files.WriteJSON(recordFile, delivered)
+	return files.WriteJSON(recordFile, synced)
 }
 
 // changedPaths returns the paths to write or remove, parents first.
-func changedPaths(t *targetDir, delivered syncedFingerprints, next map[string]string) ([]string, error) {
-	names := slices.AppendSeq(slices.Collect(maps.Keys(next)), maps.Keys(delivered))
+func changedPaths(t *targetDir, synced syncedFingerprints, sourceSums map[string]string) ([]string, error) {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(sourceSums)), maps.Keys(synced))
 	slices.Sort(names)
 	var changed, conflicts []string
 	for _, name := range slices.Compact(names) {
-		if slices.Equal(delivered[name], []string{next[name]}) {
+		if slices.Equal(synced[name], []string{sourceSums[name]}) {
 			continue
 		}
 		switch current, err := fingerprint(t.Root, name); {
 		case err != nil:
 			return nil, err
-		case current == next[name]:
-		case current == absent, slices.Contains(delivered[name], current):
+		case current == sourceSums[name]:
+		case current == absent, slices.Contains(synced[name], current):
 			changed = append(changed, name)
-		case next[name] != absent && len(delivered) > 0:
+		case sourceSums[name] != absent && len(synced) > 0:
 			conflicts = append(conflicts, name)
 		}
 	}

@@ -18,7 +18,7 @@ const (
 	linkPrefix = "link:" // followed by the link's target
 )
 
-// fingerprint identifies the type, content and executable bit of a path.
+// fingerprint returns a string that changes whenever a path's file type, content or executable bit changes.
 func fingerprint(root *os.Root, name string) (string, error) {
 	info, err := root.Lstat(name)
 	switch {
@@ -34,7 +34,8 @@ func fingerprint(root *os.Root, name string) (string, error) {
 	case !info.Mode().IsRegular():
 		return special, nil
 	}
-	// The container may have put a pipe in the file's place since Lstat.
+	// Open with O_NONBLOCK: the container may have replaced the file with a named pipe since Lstat, and
+	// opening a pipe would block.
 	file, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return "", err

@@ -16,8 +16,8 @@ import (
 // temporaryName is the name that a file is written under before it is renamed into place.
 const temporaryName = ".mesh-sync.tmp"
 
-// targetDir is the directory being updated. A container controls its content, so all access goes
-// through os.Root, which follows no link out of it.
+// targetDir is the directory being updated. A container can create symbolic links there, so all access goes
+// through os.Root, which refuses links that lead outside the directory.
 type targetDir struct {
 	*os.Root
 	uid, gid int
@@ -40,24 +40,24 @@ func (t *targetDir) isEmpty() bool {
 	return err == nil && len(entries) == 0
 }
 
-// applyChanges writes or removes each changed path so that it matches source. changed must be sorted parents
-// first; next holds the source's fingerprints.
-func (t *targetDir) applyChanges(source *os.Root, changed []string, next map[string]string) error {
-	if len(changed) == 0 {
+// applyChanges writes or removes each of the given paths so that the target matches source. Parent
+// directories must precede their children in paths. sourceSums maps each path in source to its fingerprint.
+func (t *targetDir) applyChanges(source *os.Root, paths []string, sourceSums map[string]string) error {
+	if len(paths) == 0 {
 		return nil
 	}
-	for _, name := range slices.Backward(changed) {
+	for _, name := range slices.Backward(paths) {
 		info, err := t.Lstat(name)
-		if err != nil || !info.IsDir() && next[name] != absent && next[name] != directory {
+		if err != nil || !info.IsDir() && sourceSums[name] != absent && sourceSums[name] != directory {
 			continue // nothing to remove: the path is new, or writeEntry replaces it atomically
 		}
-		// A directory stays if the container has files in it.
+		// Ignore ENOTEMPTY, to preserve a directory in which the container has created files.
 		if err := t.Remove(name); err != nil && !errors.Is(err, syscall.ENOTEMPTY) {
 			return err
 		}
 	}
-	for _, name := range changed {
-		if err := t.writeEntry(source, name, next[name]); err != nil {
+	for _, name := range paths {
+		if err := t.writeEntry(source, name, sourceSums[name]); err != nil {
 			return err
 		}
 	}

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// busyTimeout bounds the retries on ETXTBSY. A concurrently forked child keeps its parent's descriptors open
-// until it calls exec, which takes milliseconds, or longer on a loaded machine.
+// busyTimeout limits the retries on ETXTBSY. That error occurs when a concurrently forked child process
+// inherits the descriptor used to write the binary. It lasts until the child calls exec: milliseconds, or
+// longer on a loaded machine.
 const busyTimeout = 5 * time.Second
 
 // RetryWhileTextBusy calls run, which executes a binary that may just have been written. It retries for up to five

@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 )
 
-// MakeParents creates the missing parent directories of name with mode 0755.
+// MakeParents creates a path's missing parent directories with mode 0755.
 func MakeParents(name string) error {
 	return os.MkdirAll(filepath.Dir(name), 0o755)
 }
 
-// MakeDirectory creates a directory or updates its mode and owner, and reports whether it created it. An
-// empty mode or ownedBy leaves that attribute of an existing directory unchanged.
+// MakeDirectory creates a directory, or updates the mode and owner of an existing directory. An empty mode or
+// ownedBy leaves that attribute of an existing directory unchanged.
 func MakeDirectory(name, mode, ownedBy string) (created bool, err error) {
 	owner, err := ParseOwner(ownedBy)
 	if err != nil {

@@ -24,10 +24,10 @@ func Write(name string, data []byte, mode fs.FileMode, owner Owner) error {
 	defer os.Remove(f.Name()) // no effect after a successful rename
 	if err := writeAndSync(f, data, mode, owner); err != nil {
 		f.Close()
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("write file %s: %w", name, err)
 	}
 	if err := f.Close(); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("write file %s: %w", name, err)
 	}
 	if err := os.Rename(f.Name(), name); err != nil {
 		return err
@@ -50,8 +50,9 @@ func Link(name, target string) error {
 	return SyncDirectory(filepath.Dir(name))
 }
 
-// prepareTempPath returns the temporary path for replacing name, and removes any file at that path. The path
-// is fixed, so that killed processes do not accumulate leftovers.
+// prepareTempPath returns the temporary path at which a file's replacement is written, and removes any
+// leftover at that path. The path is always the same, so that interrupted writes do not accumulate temporary
+// files.
 func prepareTempPath(name string) (string, error) {
 	temp := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
 	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -72,7 +73,7 @@ func writeAndSync(f *os.File, data []byte, mode fs.FileMode, owner Owner) error 
 	if _, err := f.Write(data); err != nil {
 		return err
 	}
-	if err := f.Chmod(mode); err != nil { // last, because chown and write clear the setuid and setgid bits
+	if err := f.Chmod(mode); err != nil { // set the final mode last, because chown and write clear the setuid and setgid bits
 		return err
 	}
 	return f.Sync()

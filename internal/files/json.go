@@ -13,7 +13,7 @@ func ReadJSON(name string, into any) error {
 		return err
 	}
 	if err := json.Unmarshal(data, into); err != nil {
-		return fmt.Errorf("read %s: %w", name, err)
+		return fmt.Errorf("parse JSON file %s: %w", name, err)
 	}
 	return nil
 }
@@ -22,7 +22,7 @@ func ReadJSON(name string, into any) error {
 func WriteJSON(name string, v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("encode JSON for file %s: %w", name, err)
 	}
 	return Write(name, append(data, '\n'), 0o600, KeepOwner)
 }

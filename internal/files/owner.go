@@ -28,7 +28,7 @@ func ParseOwner(text string) (Owner, error) {
 	} else {
 		found, err := user.Lookup(name)
 		if err != nil {
-			return o, fmt.Errorf("look up user of file owner %q: %w", text, err)
+			return o, fmt.Errorf("resolve file owner %q: look up user: %w", text, err)
 		}
 		o.UID, _ = strconv.Atoi(found.Uid)
 		o.GID, _ = strconv.Atoi(found.Gid)
@@ -42,13 +42,13 @@ func ParseOwner(text string) (Owner, error) {
 	}
 	found, err := user.LookupGroup(group)
 	if err != nil {
-		return o, fmt.Errorf("look up group of file owner %q: %w", text, err)
+		return o, fmt.Errorf("resolve file owner %q: look up group: %w", text, err)
 	}
 	o.GID, err = strconv.Atoi(found.Gid)
 	return o, err
 }
 
-// specialBits maps the Unix mode bits that [fs.FileMode] stores in other positions.
+// specialBits maps the Unix setuid, setgid and sticky bits to their [fs.FileMode] equivalents.
 var specialBits = map[uint64]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky}
 
 // ParseMode parses an octal file mode. It returns defaultMode for an empty string.
@@ -80,7 +80,7 @@ func FormatMode(mode fs.FileMode) string {
 	return fmt.Sprintf("%04o", bits)
 }
 
-// Owns reports whether a file belongs to o. An id of -1 matches any.
+// Owns reports whether a file has o's user and group. A UID or GID of -1 matches any value.
 func (o Owner) Owns(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return !ok || (o.UID < 0 || int(stat.Uid) == o.UID) && (o.GID < 0 || int(stat.Gid) == o.GID)

@@ -5,9 +5,9 @@ import "net"
 // bridges are the names of Docker's and Podman's default bridge interfaces.
 var bridges = []string{"docker0", "podman0", "cni-podman0"}
 
-// BridgeAddress returns this machine's IPv4 address on the container engine's bridge, if there is one. Both
-// containers and the machine can reach it. It reads the interface directly, because an engine does not report
-// a new bridge's gateway until it restarts.
+// BridgeAddress returns this machine's IPv4 address on the container engine's bridge, or false if there is no
+// bridge. The address is reachable both from containers and from the machine. It is read from the network
+// interface, because the engine reports a new bridge's gateway only after a restart.
 func BridgeAddress() (string, bool) {
 	for _, name := range bridges {
 		bridge, err := net.InterfaceByName(name)

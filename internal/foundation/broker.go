@@ -39,7 +39,7 @@ type Broker struct {
 }
 
 // DefaultConsumerTimeout is the default acknowledgement timeout. It far exceeds any build's deadline, because
-// a build request stays unacknowledged while it runs.
+// a builder acknowledges a build request only when the build has finished.
 const DefaultConsumerTimeout = 24 * time.Hour
 
 // maxMessage is the broker's message size limit in bytes. Larger content is referenced by digest.
@@ -86,8 +86,8 @@ func (b Broker) Init(context.Context) error {
 	return nil
 }
 
-// launcher starts epmd and then execs the server, so that epmd exits with it. Erlang would otherwise start
-// epmd as a daemon that outlives the node.
+// launcher is a script that starts the Erlang port mapper (epmd) and then execs RabbitMQ, so that both exit
+// together. Erlang would otherwise start epmd as a daemon that outlives RabbitMQ.
 const launcher = `#!/bin/sh
 setpriv --pdeathsig TERM epmd -port "$ERL_EPMD_PORT" -address "$ERL_EPMD_ADDRESS" &
 exec "$@"
@@ -179,11 +179,11 @@ func (b Broker) ReadConsumerTimeout(ctx context.Context) (time.Duration, error) 
 	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return 0, fmt.Errorf("query consumer timeout: %w: %s", err, outputTail(out))
+		return 0, fmt.Errorf("query RabbitMQ's consumer_timeout setting: %w: %s", err, outputTail(out))
 	}
 	millis, err := strconv.ParseInt(outputTail(out), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("parse consumer timeout: %w", err)
+		return 0, fmt.Errorf("parse RabbitMQ's consumer_timeout setting: %w", err)
 	}
 	return time.Duration(millis) * time.Millisecond, nil
 }

@@ -13,8 +13,8 @@ import (
 	"syscall"
 )
 
-// ReplaceCertificate replaces RabbitMQ's certificate with one for the same key. A running server uses it for
-// new connections; existing connections stay open.
+// ReplaceCertificate installs a new RabbitMQ certificate, which must match the existing private key. A
+// running server presents it to new connections; existing connections stay open.
 func (b Broker) ReplaceCertificate(ctx context.Context, certPEM []byte) error {
 	if err := writeOwnedFile(b.path("server.crt"), certPEM, 0o600, b.User); err != nil {
 		return err
@@ -22,7 +22,7 @@ func (b Broker) ReplaceCertificate(ctx context.Context, certPEM []byte) error {
 	if _, running, err := runningPid(b.PidFile(), "beam"); err != nil || !running {
 		return err
 	}
-	// RabbitMQ would notice the new file on its own, but only after several minutes.
+	// Clear the certificate cache, or RabbitMQ would take several minutes to notice the new file.
 	command, err := b.Control("--silent", "eval", "ssl:clear_pem_cache().")
 	if err != nil {
 		return err
@@ -37,8 +37,8 @@ func (b Broker) ReplaceCertificate(ctx context.Context, certPEM []byte) error {
 	return nil
 }
 
-// ReplaceCertificate replaces the server's certificate with one for the same key. A running server uses it for
-// new connections; existing connections stay open.
+// ReplaceCertificate installs a new PostgreSQL certificate, which must match the existing private key. A
+// running server presents it to new connections; existing connections stay open.
 func (p Postgres) ReplaceCertificate(certPEM []byte) error {
 	if err := writeOwnedFile(filepath.Join(p.dataDir(), "server.crt"), certPEM, 0o600, p.User); err != nil {
 		return err
@@ -65,7 +65,7 @@ func runningPid(pidFile, commandSubstring string) (pid int, running bool, err er
 	}
 	first, _, _ := strings.Cut(string(text), "\n")
 	if pid, err = strconv.Atoi(strings.TrimSpace(first)); err != nil {
-		return 0, false, fmt.Errorf("read %s: %w", pidFile, err)
+		return 0, false, fmt.Errorf("parse PID file %s: %w", pidFile, err)
 	}
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return pid, err == nil && bytes.Contains(line, []byte(commandSubstring)), nil

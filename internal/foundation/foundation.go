@@ -58,26 +58,26 @@ func lookupCredential(name string) (*syscall.Credential, error) {
 	}
 	account, err := user.Lookup(name)
 	if err != nil {
-		return nil, fmt.Errorf("look up account %s: %w", name, err)
+		return nil, fmt.Errorf("look up system user %s: %w", name, err)
 	}
 	uid, err := strconv.ParseUint(account.Uid, 10, 32)
 	if err != nil {
-		return nil, fmt.Errorf("read uid of %s: %w", name, err)
+		return nil, fmt.Errorf("parse UID for user %s: %w", name, err)
 	}
 	gid, err := strconv.ParseUint(account.Gid, 10, 32)
 	if err != nil {
-		return nil, fmt.Errorf("read gid of %s: %w", name, err)
+		return nil, fmt.Errorf("parse GID for user %s: %w", name, err)
 	}
 	if int(uid) == os.Geteuid() {
 		return nil, nil
 	}
 	if os.Geteuid() != 0 {
-		return nil, fmt.Errorf("run as %s: switching users requires root", name)
+		return nil, fmt.Errorf("run as user %s: switching users requires root", name)
 	}
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// lookupOwner returns the file owner for the named user.
+// lookupOwner returns the named user's UID and GID as a files.Owner, or files.KeepOwner for the current user.
 func lookupOwner(name string) (files.Owner, error) {
 	credential, err := lookupCredential(name)
 	if err != nil || credential == nil {
@@ -96,7 +96,7 @@ func createPrivateDir(dir, username string) error {
 		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	if err := os.Lchown(dir, owner.UID, owner.GID); err != nil {
-		return fmt.Errorf("change owner of %s to %s: %w", dir, username, err)
+		return fmt.Errorf("chown directory %s to user %s: %w", dir, username, err)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func writeOwnedFile(path string, data []byte, mode fs.FileMode, username string)
 func findNewestProgram(pattern, description, debianPackage string) (string, error) {
 	found, err := filepath.Glob(pattern)
 	if err != nil {
-		return "", fmt.Errorf("find %s: %w", description, err)
+		return "", fmt.Errorf("find installed %s: %w", description, err)
 	}
 	if len(found) == 0 {
 		return "", fmt.Errorf("find %s: no file matches %s; install it with: apt install %s", description, pattern, debianPackage)
@@ -122,7 +122,7 @@ func findNewestProgram(pattern, description, debianPackage string) (string, erro
 	return slices.MaxFunc(found, compareVersions), nil
 }
 
-// compareVersions orders by the numbers in two paths, so that 9 comes before 15.
+// compareVersions compares the version numbers in two paths numerically, so that 9 sorts before 15.
 func compareVersions(a, b string) int { return slices.Compare(extractNumbers(a), extractNumbers(b)) }
 
 func extractNumbers(path string) []int {
@@ -135,12 +135,12 @@ func extractNumbers(path string) []int {
 	return all
 }
 
-// poll calls try until it succeeds. If ctx is done first, the error includes try's last error.
-func poll(ctx context.Context, description string, try func(context.Context) error) error {
+// poll calls fn until it succeeds. If ctx is done first, the returned error includes fn's last error.
+func poll(ctx context.Context, description string, fn func(context.Context) error) error {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		err := try(ctx)
+		err := fn(ctx)
 		if err == nil {
 			return nil
 		}

@@ -58,7 +58,7 @@ func (p Postgres) Init(ctx context.Context) error {
 			return err
 		}
 	case err != nil:
-		return fmt.Errorf("check for PostgreSQL cluster: %w", err)
+		return fmt.Errorf("check for an existing PostgreSQL data directory: %w", err)
 	}
 	if len(p.CertPEM) > 0 {
 		if err := writeOwnedFile(filepath.Join(p.dataDir(), "server.crt"), p.CertPEM, 0o600, p.User); err != nil {
@@ -80,8 +80,8 @@ func (p Postgres) initdb(ctx context.Context, bin string) error {
 		return err
 	}
 	defer os.Remove(password)
-	// Initialise in a staging directory and rename it, because an interrupted initdb leaves something that
-	// looks like a cluster.
+	// Run initdb in a staging directory and rename it afterwards, so that an interrupted initdb is not
+	// mistaken for a complete cluster.
 	staging := p.dataDir() + ".new"
 	if err := os.RemoveAll(staging); err != nil {
 		return err
@@ -99,7 +99,7 @@ func (p Postgres) initdb(ctx context.Context, bin string) error {
 		return err
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("create PostgreSQL cluster %s: %w: %s", p.dataDir(), err, outputTail(out))
+		return fmt.Errorf("create PostgreSQL cluster in directory %s: %w: %s", p.dataDir(), err, outputTail(out))
 	}
 	include := filepath.Join(staging, "postgresql.conf")
 	file, err := os.OpenFile(include, os.O_APPEND|os.O_WRONLY, 0)

@@ -12,8 +12,9 @@ import (
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// files gives random access to the files of a directory or tar until it is closed.
-type files interface {
+// fileSource provides random access to the files in a directory or tar archive. Its readers are valid until
+// Close.
+type fileSource interface {
 	open(name string) (*io.SectionReader, error)
 	io.Closer
 }
@@ -106,7 +107,7 @@ func (t *tarFile) open(name string) (*io.SectionReader, error) {
 		entry, ok = t.entries[entry.link]
 	}
 	if !ok || entry.link != "" {
-		return nil, fmt.Errorf("%s: %w", name, fs.ErrNotExist)
+		return nil, fmt.Errorf("open tar entry %s: %w", name, fs.ErrNotExist)
 	}
 	return io.NewSectionReader(t, entry.offset, entry.size), nil
 }

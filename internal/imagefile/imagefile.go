@@ -29,7 +29,7 @@ type Image struct {
 	Documents [][]byte // manifests and indexes, children first and the root last
 	Blobs     []Blob   // configs and layers
 
-	files   files
+	files   fileSource
 	visited int
 }
 
@@ -39,7 +39,7 @@ type Blob struct {
 	Content *io.SectionReader
 }
 
-// Open reads the one image in a directory or tar file.
+// Open reads an image from a directory or tar file, which must contain exactly one image.
 func Open(name string) (*Image, error) {
 	info, err := os.Stat(name)
 	if err != nil {
@@ -66,9 +66,10 @@ func Open(name string) (*Image, error) {
 // Close closes the files that the blobs are read from.
 func (i *Image) Close() error { return i.files.Close() }
 
-// loadManifestsAndBlobs prefers the OCI layout, which preserves the image's digest. It falls back to the
-// manifest.json of docker save, because old Docker versions write no layout and new ones write an incomplete
-// one if some platforms were not pulled.
+// loadManifestsAndBlobs fills in i.Documents and i.Blobs. It prefers the OCI layout, which preserves the
+// image's digest, and falls back to the manifest.json from `docker save`. The fallback is needed because old
+// Docker versions write no layout, and new versions write an incomplete layout if some platforms were not
+// pulled.
 func (i *Image) loadManifestsAndBlobs() error {
 	_, noLayout := i.files.open(oci.ImageIndexFile)
 	_, noList := i.files.open("manifest.json")
@@ -105,7 +106,7 @@ func (i *Image) readLayout() error {
 	if _, err := i.readJSON(oci.ImageIndexFile, &index); err != nil {
 		return err
 	}
-	distinct := map[digest.Digest]bool{} // an image is listed once per tag
+	distinct := map[digest.Digest]bool{} // deduplicate by digest, because the index lists an image once per tag
 	for _, entry := range index.Manifests {
 		distinct[entry.Digest] = true
 	}
@@ -139,7 +140,7 @@ func (i *Image) addManifestOrIndex(d digest.Digest) error {
 		return err
 	}
 	if digest.FromBytes(data) != d {
-		return fmt.Errorf("%s does not match its digest", name)
+		return fmt.Errorf("manifest %s does not match its digest", name)
 	}
 	for _, child := range document.Manifests {
 		if err := i.addManifestOrIndex(child.Digest); err != nil {
@@ -168,7 +169,7 @@ func (i *Image) addBlob(blob oci.Descriptor) error {
 		return err
 	}
 	if content.Size() != blob.Size {
-		return fmt.Errorf("%s has %d bytes, expected %d", name, content.Size(), blob.Size)
+		return fmt.Errorf("blob %s has %d bytes, expected %d", name, content.Size(), blob.Size)
 	}
 	i.Blobs = append(i.Blobs, Blob{Digest: blob.Digest.String(), Content: content})
 	return nil
@@ -212,11 +213,11 @@ func (i *Image) addFile(name string) (oci.Descriptor, error) {
 	}
 	hash := sha256.New()
 	if _, err := io.Copy(hash, io.NewSectionReader(content, 0, content.Size())); err != nil {
-		return oci.Descriptor{}, fmt.Errorf("%s: %w", name, err)
+		return oci.Descriptor{}, fmt.Errorf("compute digest for file %s: %w", name, err)
 	}
 	sum := digest.NewDigest(digest.SHA256, hash)
 	if path.Dir(name) == "blobs/sha256" && path.Base(name) != sum.Encoded() {
-		return oci.Descriptor{}, fmt.Errorf("%s does not match its digest", name)
+		return oci.Descriptor{}, fmt.Errorf("blob %s does not match its digest", name)
 	}
 	i.Blobs = append(i.Blobs, Blob{Digest: sum.String(), Content: content})
 	return oci.Descriptor{MediaType: detectLayerMediaType(content), Digest: sum, Size: content.Size()}, nil

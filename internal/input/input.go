@@ -22,7 +22,7 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("%s: the document has %d bytes; at most %d are read", e.Name, e.Size, e.Limit)
 }
 
-// ReadFile returns the content of a file or pipe of at most limit bytes.
+// ReadFile returns the content of a file or pipe, or a *TooLargeError if it exceeds the limit, in bytes.
 func ReadFile(name string, limit int64) ([]byte, error) {
 	file, err := os.Open(name)
 	if err != nil {
@@ -35,7 +35,7 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 	return Read(file, name, limit)
 }
 
-// Read returns the content of a stream of at most limit bytes. name identifies the stream in errors.
+// Read is like [ReadFile] for a stream. The name argument identifies the stream in errors.
 func Read(r io.Reader, name string, limit int64) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {

@@ -24,8 +24,8 @@ func (l *Lab) Down(ctx context.Context) error {
 	return l.removeLocked(ctx)
 }
 
-// removeLocked implements Down; the caller holds the lab's lock. It removes the directory last, because a
-// retry after a failure needs the state in it.
+// removeLocked implements Down; the caller must hold the lab's lock. The lab's directory is removed last, so
+// that a failed removal can be retried from the state stored there.
 func (l *Lab) removeLocked(ctx context.Context) (err error) {
 	if l.ownerLock != nil {
 		defer l.ownerLock.Close()

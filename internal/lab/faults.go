@@ -60,10 +60,11 @@ func (m *Machine) Signal(ctx context.Context, signal, program string) error {
 			return err
 		}
 	}
-	// Use the shell builtin, because Debian's /bin/kill parses -1 as a signal.
+	// Use the shell's built-in kill, because Debian's /bin/kill mistakes the PID -1 (all processes) for a
+	// signal number.
 	out, err := m.Command(ctx, "sh", append([]string{"-c", `kill "-$0" "$@"`, signal}, targets...)...).CombinedOutput()
 	if err != nil && !bytes.Contains(out, []byte("No such process")) {
-		return fmt.Errorf("send %s to %s on %s: %w: %s", signal, strings.Join(targets, " "), m.Name, err, bytes.TrimSpace(out))
+		return fmt.Errorf("send signal %s to PIDs %s on machine %s: %w: %s", signal, strings.Join(targets, " "), m.Name, err, bytes.TrimSpace(out))
 	}
 	if signal == "CONT" {
 		m.resumeNsenterProcesses()
@@ -106,16 +107,16 @@ func (m *Machine) programPIDs(program string) ([]string, error) {
 	}
 	if len(found) == 0 {
 		slices.Sort(others)
-		return nil, fmt.Errorf("%s is not running on %s; running programs: %s", program, m.Name, strings.Join(others, " "))
+		return nil, fmt.Errorf("program %s is not running on machine %s; running programs: %s", program, m.Name, strings.Join(others, " "))
 	}
 	return found, nil
 }
 
-// clockFile contains a machine's clock offset.
+// clockFile is the path, on a simulated machine, of the file that holds its clock offset.
 const clockFile = "/etc/clock-offset"
 
-// SetClock skews the machine's clock by offset; 0 resets it. It affects only the programs that the lab
-// compiled, such as the host, and not containers.
+// SetClock skews the machine's clock by offset; 0 resets it. Only the Mesh binaries that the lab compiled,
+// such as mesh-host, see the skew. Containers do not.
 func (m *Machine) SetClock(offset time.Duration) error {
 	if m.initPID() == 0 {
 		return m.notRunningError()

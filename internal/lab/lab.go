@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/lock"
 )
 
-// Root holds a directory for every lab.
+// Root is the directory that contains one subdirectory per lab.
 const Root = "/var/tmp/mesh-lab"
 
 // Lab is a group of simulated machines. It may or may not be running.
@@ -57,12 +57,13 @@ func Open(name string) (*Lab, error) {
 	}
 	l.net, err = readNetwork(l.dir)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("there is no lab %s; create it with mesh-lab up", name)
+		return nil, fmt.Errorf("there is no lab %s; create it with `mesh-lab up`", name)
 	}
 	return l, err
 }
 
-// Up creates a lab or completes an existing one, and starts all machines that are not running.
+// Up creates a lab and starts its machines. If the lab already exists, Up starts its stopped machines and
+// adds machines until there are c.Machines.
 func Up(ctx context.Context, c Config) (*Lab, error) {
 	if os.Getuid() != 0 {
 		return nil, errors.New("a lab requires root to create namespaces")

@@ -62,10 +62,10 @@ func (l *Lab) Machine(name string) (*Machine, error) {
 		}
 		names = append(names, m.Name)
 	}
-	return nil, fmt.Errorf("lab %s has no machine %s; it has %s", l.Name, name, strings.Join(names, " "))
+	return nil, fmt.Errorf("lab %s has no machine %s; available machines: %s", l.Name, name, strings.Join(names, " "))
 }
 
-// bootTimeout limits the wait for a machine's engine and hosts to start.
+// bootTimeout limits the wait for a machine's container engine and mesh-host processes to start.
 const bootTimeout = 2 * time.Minute
 
 // startMachines boots the machines concurrently and waits for all of them.
@@ -96,9 +96,9 @@ func (m *Machine) Start(ctx context.Context) error {
 	return m.startLocked(ctx)
 }
 
-// startLocked implements Start; the caller holds the lab's lock. No other process can be booting the machine,
-// so a half-booted one was left by a killed process. It is restarted, because it might wait for its network
-// forever.
+// startLocked implements Start; the caller must hold the lab's lock. A partly booted machine is killed and
+// booted again: the process that was starting it must have died, so the machine could wait forever for its
+// network.
 func (m *Machine) startLocked(ctx context.Context) error {
 	if exists(m.Path("/run/booted")) {
 		return nil
@@ -164,9 +164,9 @@ func (m *Machine) attachNetwork(ctx context.Context, pid int, control io.Writer)
 	n := m.lab.net
 	netns, found := n.findNamespace()
 	if !found {
-		return errors.New("the lab's network namespace no longer exists; run mesh-lab up to recreate the network")
+		return errors.New("the lab's network namespace no longer exists; run `mesh-lab up` to recreate the network")
 	}
-	_ = n.runInNamespace(ctx, netns, "ip", "link", "delete", m.vethName()) // may remain from a machine that has just stopped
+	_ = n.runInNamespace(ctx, netns, "ip", "link", "delete", m.vethName()) // delete any interface left over from the machine's previous boot
 	for _, args := range [][]string{
 		{"link", "add", m.vethName(), "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(pid)},
 		{"link", "set", m.vethName(), "master", n.bridgeName(), "up"},

@@ -27,7 +27,7 @@ func (m *Machine) installArgs() []string {
 func (l *Lab) InstallMesh(ctx context.Context, flags ...string) error {
 	first := l.machineByNumber(1)
 	if err := l.runLogged(first.Command(ctx, "mesh-genesis", append(first.installArgs(), flags...)...)); err != nil {
-		return fmt.Errorf("install a mesh on %s: %w", first.Name, err)
+		return fmt.Errorf("install a mesh on machine %s: %w", first.Name, err)
 	}
 	for _, m := range l.Machines() {
 		if m.Name == first.Name || m.Name == gitName || exists(m.Path("/var/lib/mesh/host/config.json")) {
@@ -40,7 +40,8 @@ func (l *Lab) InstallMesh(ctx context.Context, flags ...string) error {
 	return nil
 }
 
-// Join adds the machine to the mesh on m1 by running the command that mesh node invite prints.
+// Join adds the machine to the mesh installed on machine m1, by running the command that `mesh node invite`
+// prints.
 func (m *Machine) Join(ctx context.Context) error {
 	invite := m.lab.machineByNumber(1).Command(ctx, "mesh", "node", "invite", m.Name)
 	var stderr bytes.Buffer
@@ -57,7 +58,7 @@ func (m *Machine) Join(ctx context.Context) error {
 
 // runLogged runs cmd and copies its standard output to Out. On failure, the error includes all output.
 func (l *Lab) runLogged(cmd *exec.Cmd) error {
-	var stdout, stderr bytes.Buffer // separate, because different goroutines write them
+	var stdout, stderr bytes.Buffer // two buffers, because exec writes the streams from different goroutines
 	cmd.Stdout, cmd.Stderr = io.MultiWriter(l.Out, &stdout), &stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%w\n%s%s", err, &stdout, &stderr)

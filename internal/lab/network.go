@@ -46,7 +46,7 @@ func (n network) address(host int) string { return fmt.Sprintf("10.77.%d.%d", n.
 func (n network) subnet() string          { return n.address(0) + "/24" }
 func (n network) bridgeName() string      { return "lab" + strconv.Itoa(n.Number) }
 
-// ensureNetwork creates a lab's network, or its missing parts.
+// ensureNetwork creates a lab's bridge, gateway address and iptables rules, skipping any that already exist.
 func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 	n, err := readNetwork(dir)
 	netns, found := n.findNamespace()
@@ -55,7 +55,7 @@ func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 		netns = selfNamespace
 	}
 	if err != nil {
-		return n, fmt.Errorf("set up network of lab %s: %w", name, err)
+		return n, fmt.Errorf("set up network for lab %s: %w", name, err)
 	}
 	if !n.commandSucceeds(ctx, netns, "ip", "link", "show", n.bridgeName()) {
 		if err := n.runInNamespace(ctx, netns, "ip", "link", "add", n.bridgeName(), "type", "bridge"); err != nil {
@@ -80,8 +80,8 @@ func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 	return n, nil
 }
 
-// allocateNetwork chooses and records a lab's subnet under a global lock. It deletes the lock file each time,
-// so that nothing remains after the last lab.
+// allocateNetwork chooses a lab's subnet and writes it to network.json, under a lock shared by all labs. It
+// deletes the lock file afterwards, so that Root is empty once the last lab is removed.
 func allocateNetwork(ctx context.Context, dir, name string) (network, error) {
 	lockPath := filepath.Join(Root, ".networks")
 	lockFile, err := lock.Exclusive(lockPath)
@@ -100,7 +100,8 @@ func allocateNetwork(ctx context.Context, dir, name string) (network, error) {
 	return n, files.WriteJSON(networkFile(dir), n)
 }
 
-// chooseSubnet returns an unused subnet. It starts from a hash of name, so a lab usually gets the same one.
+// chooseSubnet returns an unused subnet. The search starts at a hash of the lab's name, so a recreated lab
+// usually keeps its addresses.
 func chooseSubnet(name string) (network, error) {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(name))
@@ -183,7 +184,7 @@ func (n network) remove(ctx context.Context) error {
 	if n.commandSucceeds(ctx, netns, "ip", "link", "show", n.bridgeName()) {
 		return n.runInNamespace(ctx, netns, "ip", "link", "delete", n.bridgeName())
 	}
-	return ctx.Err() // after cancellation the checks above fail, so the network may still exist
+	return ctx.Err() // report cancellation: it makes the commands above fail as if the network were already gone
 }
 
 // sharesNamespaceWithOtherLab reports whether another lab has its bridge in the same namespace.
@@ -196,7 +197,8 @@ func (n network) sharesNamespaceWithOtherLab() bool {
 	return false
 }
 
-// findNamespace returns a path to the network's namespace, which may differ from this process's.
+// findNamespace returns a path, for nsenter, to the network namespace that contains the lab's bridge. This
+// process may be in a different namespace.
 func (n network) findNamespace() (path string, found bool) {
 	for _, pattern := range []string{selfNamespace, "/run/netns/*", "/proc/[0-9]*/ns/net"} {
 		names, _ := filepath.Glob(pattern)
@@ -225,7 +227,7 @@ func (n network) runInNamespace(ctx context.Context, netns, program string, args
 	words := append([]string{"--net=" + netns, program}, args...)
 	out, err := exec.CommandContext(ctx, "nsenter", words...).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(out)))
+		return fmt.Errorf("run `%s %s` in the lab's network namespace: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(out)))
 	}
 	return nil
 }

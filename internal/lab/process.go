@@ -37,7 +37,7 @@ func (m *Machine) initPID() int {
 		if err != nil || !bytes.Contains(line, []byte("\x00"+m.initScriptPath()+"\x00")) {
 			continue
 		}
-		// Forked children have the same command line until they exec.
+		// Skip init's forked children, which have the same command line until they exec.
 		if !isNamespaceInit(filepath.Join(filepath.Dir(name), "status")) {
 			continue
 		}
@@ -48,7 +48,7 @@ func (m *Machine) initPID() int {
 }
 
 func (m *Machine) notRunningError() error {
-	return fmt.Errorf("machine %s is not running; start it with mesh-lab start %s", m.Name, m.Name)
+	return fmt.Errorf("machine %s is not running; start it with `mesh-lab start %s`", m.Name, m.Name)
 }
 
 // isNamespaceInit reports whether the process with the given /proc status file is PID 1 in its namespace.

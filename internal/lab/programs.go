@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 )
 
-// installedPrograms are on every machine's PATH. The mesh builds the controller, catalogue and builder
-// itself.
+// installedPrograms lists the binaries on every machine's PATH. It omits the controller, catalogue and
+// builder, which are built when a mesh is installed.
 var installedPrograms = []string{"mesh", "mesh-host", "mesh-genesis", "mesh-registry", "mesh-lab"}
 
 // programsOnMachine is the directory of installedPrograms inside a machine.
@@ -22,8 +22,9 @@ const programsOnMachine = "/usr/local/bin"
 
 func (l *Lab) programDir() string { return filepath.Join(l.dir, "usr/local/bin") }
 
-// installPrograms makes the checkout and the Mesh binaries available to the machines. It does so only once,
-// because changes beneath a mounted overlay are only partly visible.
+// installPrograms makes the checkout and the Mesh binaries available to the machines. It never updates an
+// existing lab's binaries: they are in the lower layer of an overlay mount, so running machines would see
+// only some of the changes.
 func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	complete := filepath.Join(l.dir, "installed")
 	if exists(complete) {
@@ -37,7 +38,7 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 		return err
 	}
 	if !exists(filepath.Join(checkout, "cmd/mesh-host")) {
-		return fmt.Errorf("%s is not a Mesh checkout; run this from one, or pass --checkout", checkout)
+		return fmt.Errorf("directory %s is not a Mesh checkout; change to the root of the Mesh repository, or pass --checkout", checkout)
 	}
 	if err := os.Symlink(checkout, filepath.Join(l.dir, "checkout")); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
@@ -51,8 +52,8 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	// Compile buildkitd into the real machine's cache, which the simulated machines see through their overlay
-	// mounts. Each would otherwise compile it again.
+	// Compile buildkitd once, into the real machine's cache. The simulated machines see that cache through
+	// their overlay mounts, so they need not compile it themselves.
 	if _, err := pinned.Program(ctx, "buildkitd", os.Stderr); err != nil {
 		return err
 	}
@@ -68,7 +69,7 @@ func (l *Lab) compilePrograms(ctx context.Context, checkout string) error {
 	build := exec.CommandContext(ctx, "go", args...)
 	build.Dir, build.Env = checkout, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("compile programs in %s: %w\n%s", checkout, err, out)
+		return fmt.Errorf("compile Mesh binaries in checkout %s: %w\n%s", checkout, err, out)
 	}
 	return nil
 }
@@ -77,7 +78,7 @@ func (l *Lab) copyPrograms(ctx context.Context, from string) error {
 	for _, program := range installedPrograms {
 		out, err := exec.CommandContext(ctx, "cp", filepath.Join(from, program), l.programDir()).CombinedOutput()
 		if err != nil {
-			return fmt.Errorf("copy programs: %w: %s", err, out)
+			return fmt.Errorf("copy Mesh binaries into the lab: %w: %s", err, out)
 		}
 	}
 	return nil

@@ -21,7 +21,8 @@ func (m *Machine) Command(ctx context.Context, program string, args ...string) *
 		cmd.Err = m.notRunningError()
 	}
 	cmd.Env = machineEnvironment()
-	// Kill the process group, because the program is a child of nsenter and would survive it.
+	// On cancellation, kill the whole process group. Killing only nsenter would leave the program, its child,
+	// running.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd

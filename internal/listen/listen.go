@@ -20,8 +20,9 @@ import (
 // shutdownTimeout is how long in-flight requests may take to finish at shutdown.
 const shutdownTimeout = 5 * time.Second
 
-// Listen serves handler on address (host:port) until ctx is done, then shuts down gracefully. name identifies
-// the server in logs and errors. Listen returns once the address is bound; later errors go to group.
+// Listen serves handler on address (host:port) until ctx is done, then shuts down gracefully. The name
+// argument identifies the server in logs and errors. Listen returns once the address is bound; group.Wait
+// returns any later error.
 func Listen(ctx context.Context, group *errgroup.Group, log *slog.Logger, name, address string, handler http.Handler) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
@@ -31,7 +32,7 @@ func Listen(ctx context.Context, group *errgroup.Group, log *slog.Logger, name, 
 	return nil
 }
 
-// NewServer returns a server with the common timeouts.
+// NewServer returns an HTTP server with Mesh's standard header and idle timeouts.
 func NewServer(log *slog.Logger, handler http.Handler) *http.Server {
 	return &http.Server{
 		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
@@ -66,14 +67,14 @@ func NewMetrics() *prometheus.Registry {
 	return registry
 }
 
-// Health returns a handler for /metrics, /healthz and /readyz. /healthz always returns 200. /readyz returns
-// 200 with the text from ready, or 503 with its error.
-func Health(metrics prometheus.Gatherer, ready func() (string, error)) http.Handler {
+// Health returns a handler for /metrics, /healthz and /readyz. /healthz always returns 200. /readyz calls
+// checkReady, and returns 200 with its text or 503 with its error.
+func Health(metrics prometheus.Gatherer, checkReady func() (string, error)) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		state, err := ready()
+		state, err := checkReady()
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

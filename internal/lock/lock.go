@@ -12,8 +12,8 @@ import (
 // ErrHeld means that another process holds the lock.
 var ErrHeld = errors.New("another process holds it")
 
-// retryTimeout is how long Exclusive waits for a lock whose owner may be dead. If the owner was killed while
-// starting a child, the child holds a copy of the descriptor until it calls exec.
+// retryTimeout is how long Exclusive retries a held lock. A lock can briefly outlive a killed process,
+// because a child that it had just forked keeps the file descriptor until exec.
 const retryTimeout = 2 * time.Second
 
 // Exclusive locks the file at path, creating it if necessary. The lock lasts until the returned file is
@@ -33,8 +33,8 @@ func Exclusive(path string) (*os.File, error) {
 	}
 }
 
-// errRemoved means that the file was removed between open and flock. Such a lock excludes no one, because the
-// next process would lock a new file.
+// errRemoved means that the lock file was removed between open and flock. Exclusive then retries, because
+// another process could create and lock a new file at the same path.
 var errRemoved = errors.New("lock file was removed while being locked")
 
 func tryLock(path string) (*os.File, error) {

@@ -63,7 +63,7 @@ func TestExclusiveRejectsDirectory(t *testing.T) {
 	}
 }
 
-// A holder may delete the locked directory, including the lock file.
+// Exclusive must recreate the lock file if the previous holder deleted it.
 func TestExclusiveRecreatesRemovedLockFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestExclusiveRecreatesRemovedLockFile(t *testing.T) {
 			}
 			taken <- err
 		}()
-		synctest.Wait() // until the second caller waits for the current file
+		synctest.Wait() // let the second Exclusive call start waiting for the lock
 		if err := errors.Join(os.Remove(path), first.Close()); err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,7 @@ func validateHelp(command *cobra.Command, newRoot func() *cobra.Command) error {
 	var problems []error
 	path := command.CommandPath()
 	if first, _, _ := strings.Cut(command.Short, " "); !slices.Contains(verbs, strings.TrimSuffix(first, ",")) {
-		problems = append(problems, fmt.Errorf("%s: summary %q does not start with a verb listed in internal/manual", path, command.Short))
+		problems = append(problems, fmt.Errorf("command `%s`: summary %q does not start with a verb listed in internal/manual", path, command.Short))
 	}
 	hasExample := false
 	for line := range strings.Lines(command.Example) {
@@ -45,13 +45,13 @@ func validateHelp(command *cobra.Command, newRoot func() *cobra.Command) error {
 		}
 		invoked, err := parseExample(newRoot(), words[1:])
 		if err != nil {
-			problems = append(problems, fmt.Errorf("%s: example %q: %w", path, strings.TrimSpace(line), err))
+			problems = append(problems, fmt.Errorf("command `%s`: invalid example %q: %w", path, strings.TrimSpace(line), err))
 		} else if invoked.CommandPath() == path {
 			hasExample = true
 		}
 	}
 	if isRunnable(command) && !hasExample {
-		problems = append(problems, fmt.Errorf("%s: no valid example of this command", path))
+		problems = append(problems, fmt.Errorf("command `%s` has no valid example in its help", path))
 	}
 	for _, child := range command.Commands() {
 		if isDocumented(child) {

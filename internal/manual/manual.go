@@ -22,9 +22,9 @@ import (
 
 var man = flag.String("man", "", "write man pages to this directory")
 
-// Check fails the test if the reference at path page is out of date. With -update it regenerates the page
-// first, and with -man it also writes man pages.
-func Check(t *testing.T, root *cobra.Command, page string) {
+// Check fails the test if the Markdown command reference at pagePath is out of date. With -update it
+// regenerates the file instead, and with -man it also writes man pages.
+func Check(t *testing.T, root *cobra.Command, pagePath string) {
 	t.Helper()
 	root.Version = ""  // omit the version, which varies between builds
 	want := Page(root) // render before calling Man, which adds --help to every command
@@ -33,7 +33,7 @@ func Check(t *testing.T, root *cobra.Command, page string) {
 			t.Fatal(err)
 		}
 	}
-	golden.Check(t, page, want)
+	golden.Check(t, pagePath, want)
 }
 
 var exampleIndent = regexp.MustCompile(`(?m)^ {2}`)

@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/golden"
 )
 
-// These tests compare the reference pages that are not generated with the names in the source code.
+// These tests check that the non-generated reference pages list the same names as the source code.
 
 func TestEveryMetricIsDocumented(t *testing.T) {
 	lines := sourceLines(t, "mesh_")
@@ -32,7 +32,8 @@ func TestEveryEventIsDocumented(t *testing.T) {
 			events = append(events, name)
 			continue
 		}
-		// The code appends a state, which is a constant such as api.BatchApproved.
+		// This event name is completed at run time with a state constant such as api.BatchApproved, so add
+		// one event per state.
 		for _, state := range findAll(`\t`+strings.ToUpper(subject[:1])+subject[1:]+`\w+ += "([a-z]+)"`, lines) {
 			events = append(events, name+state)
 		}
@@ -42,7 +43,8 @@ func TestEveryEventIsDocumented(t *testing.T) {
 	checkListed(t, "events.md", `[a-z]+\.[a-z-]+`, events)
 }
 
-// checkListed verifies that the names matching pattern in the first column of the page's tables are exactly want.
+// checkListed fails the test unless the page's tables list exactly the expected names. It reads the names
+// that match pattern from each table's first column.
 func checkListed(t *testing.T, page, pattern string, want []string) {
 	t.Helper()
 	listed := findAll("(?m)^[|] `("+pattern+")`", golden.Read(t, "../../docs/reference/"+page))

@@ -11,8 +11,8 @@ import (
 // uses one key for both sealing and signing.
 const builderSigning = "mesh-builder-signing/1"
 
-// BuilderSigningKey derives the key a builder signs provenance with from the private key it was
-// issued (32 bytes, from [NewSealingKey]).
+// BuilderSigningKey derives a builder's provenance signing key from its 32-byte private sealing key; see
+// [NewSealingKey].
 func BuilderSigningKey(private []byte) (ed25519.PrivateKey, error) {
 	if len(private) != 32 {
 		return nil, fmt.Errorf("derive builder signing key: private key has %d bytes, want 32", len(private))

@@ -7,8 +7,8 @@ import (
 )
 
 // accountSealInfo returns the HPKE info string that binds a sealed broker account to its mesh, node and
-// recipient key. Unlike a secret's, it has no version number, because each join creates a new account and
-// delivers it immediately.
+// recipient key. The version is left empty, because each join creates a new account and delivers it
+// immediately.
 func accountSealInfo(mesh, node, recipient string) string {
 	return SealInfo(mesh, node, recipient, "node", "broker", "")
 }
@@ -21,7 +21,7 @@ func SealAccount(public []byte, mesh, node string, plaintext []byte) (schema.Sea
 // OpenAccount decrypts a node's broker account. It rejects values sealed for another node or field.
 func OpenAccount(private []byte, mesh, node string, sealed schema.Sealed) ([]byte, error) {
 	if sealed.Info != accountSealInfo(mesh, node, sealed.Recipient) {
-		return nil, fmt.Errorf("%w: it is not the broker account of node %s", ErrOpen, node)
+		return nil, fmt.Errorf("%w: the value was not sealed as the broker account of node %s", ErrOpen, node)
 	}
 	return Open(private, sealed)
 }

@@ -76,7 +76,7 @@ func LoadCA(certPEM, keyPEM []byte) (*CA, error) {
 	}
 	block, _ := pem.Decode(keyPEM)
 	if block == nil {
-		return nil, errors.New("load CA: the key is not PEM")
+		return nil, errors.New("load CA: the private key is not PEM-encoded")
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -110,7 +110,7 @@ func (ca *CA) IssueUntilCAExpiry(cn string, hosts []string) (certPEM, keyPEM []b
 func (ca *CA) issueCertificate(cn string, hosts []string, validity time.Duration) (certPEM, keyPEM []byte, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, nil, fmt.Errorf("issue certificate for %s: %w", cn, err)
+		return nil, nil, fmt.Errorf("issue certificate with common name %s: %w", cn, err)
 	}
 	template, err := certificateTemplate(cn, validity)
 	if err != nil {
@@ -127,11 +127,11 @@ func (ca *CA) issueCertificate(cn string, hosts []string, validity time.Duration
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, ca.Cert, key.Public(), ca.key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("issue certificate for %s: %w", cn, err)
+		return nil, nil, fmt.Errorf("issue certificate with common name %s: %w", cn, err)
 	}
 	keyPEM, err = encodeKey(key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("issue certificate for %s: %w", cn, err)
+		return nil, nil, fmt.Errorf("issue certificate with common name %s: %w", cn, err)
 	}
 	return append(encodeCertificate(der), encodeCertificate(ca.Cert.Raw)...), keyPEM, nil
 }
@@ -139,7 +139,7 @@ func (ca *CA) issueCertificate(cn string, hosts []string, validity time.Duration
 func certificateTemplate(cn string, validity time.Duration) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("generate serial number: %w", err)
+		return nil, fmt.Errorf("generate certificate serial number: %w", err)
 	}
 	now := clock.Now()
 	return &x509.Certificate{
@@ -249,7 +249,7 @@ func FetchPeerCertificates(ctx context.Context, address string) ([]*x509.Certifi
 func verifyPins(state tls.ConnectionState, pins []string) error {
 	chain := state.PeerCertificates
 	if len(pins) == 0 {
-		return fmt.Errorf("connect to %s: no fingerprint is configured to verify the server", state.ServerName)
+		return fmt.Errorf("connect to server %s: no fingerprint is configured to verify its certificate", state.ServerName)
 	}
 	if len(chain) == 0 {
 		return errors.New("the server presented no certificate")

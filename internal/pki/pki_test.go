@@ -16,7 +16,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// startTLSServer serves a certificate for hosts. It sends each connection's application data to received.
+// startTLSServer starts a TLS server with a certificate for the given host names. The returned channel
+// receives the data that each client sends.
 func startTLSServer(t *testing.T, ca *pki.CA, hosts ...string) (address, fingerprint string, received chan []byte) {
 	t.Helper()
 	cert, key, err := ca.Issue("server", hosts)

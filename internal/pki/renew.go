@@ -57,7 +57,7 @@ func (ca *CA) Renewed(now time.Time) (*CA, error) {
 func (ca *CA) reissue(cert, issuer *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("generate serial number: %w", err)
+		return nil, fmt.Errorf("generate certificate serial number: %w", err)
 	}
 	template := *cert
 	template.SerialNumber = serial
@@ -66,7 +66,7 @@ func (ca *CA) reissue(cert, issuer *x509.Certificate, now time.Time) (*x509.Cert
 	template.ExtraExtensions, template.SignatureAlgorithm, template.AuthorityKeyId = nil, x509.UnknownSignatureAlgorithm, nil
 	der, err := x509.CreateCertificate(rand.Reader, &template, issuer, cert.PublicKey, ca.key)
 	if err != nil {
-		return nil, fmt.Errorf("renew the certificate of %s: %w", cert.Subject.CommonName, err)
+		return nil, fmt.Errorf("renew certificate with common name %s: %w", cert.Subject.CommonName, err)
 	}
 	return x509.ParseCertificate(der)
 }
@@ -81,11 +81,12 @@ type ServerCertificate struct {
 	current *tls.Certificate
 }
 
-// NewServerCertificate reads a chain and its keys, both PEM and in the same order.
+// NewServerCertificate parses a PEM certificate chain and PEM private keys: the server's key, optionally
+// followed by the CA's key.
 func NewServerCertificate(chain, keys []byte) (*ServerCertificate, error) {
 	pair, err := tls.X509KeyPair(chain, keys)
 	if err != nil {
-		return nil, fmt.Errorf("load certificate: %w", err)
+		return nil, fmt.Errorf("load server certificate: %w", err)
 	}
 	c := &ServerCertificate{current: &pair, key: pair.PrivateKey}
 	_, rest := pem.Decode(keys)
@@ -94,7 +95,7 @@ func NewServerCertificate(chain, keys []byte) (*ServerCertificate, error) {
 	}
 	authority := pair.Certificate[len(pair.Certificate)-1]
 	if c.ca, err = LoadCA(encodeCertificate(authority), rest); err != nil {
-		return nil, fmt.Errorf("load certificate: CA key: %w", err)
+		return nil, fmt.Errorf("load the CA key for renewing the server certificate: %w", err)
 	}
 	return c, nil
 }

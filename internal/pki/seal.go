@@ -40,36 +40,38 @@ func SealInfo(mesh, node, fingerprint, module, secret, version string) string {
 	return strings.Join([]string{"mesh-seal/1", mesh, node, fingerprint, module, secret, version}, "\n")
 }
 
-// Seal encrypts plaintext to the X25519 public key, bound to info.
+// Seal encrypts plaintext to an X25519 public key with HPKE. Decryption succeeds only with the same info
+// string; see [SealInfo].
 func Seal(public []byte, info string, plaintext []byte) (schema.Sealed, error) {
 	raw, err := ecdh.X25519().NewPublicKey(public)
 	if err != nil {
-		return schema.Sealed{}, fmt.Errorf("seal: invalid recipient key: %w", err)
+		return schema.Sealed{}, fmt.Errorf("encrypt secret: invalid recipient key: %w", err)
 	}
 	key, err := hpke.NewDHKEMPublicKey(raw)
 	if err != nil {
-		return schema.Sealed{}, fmt.Errorf("seal: invalid recipient key: %w", err)
+		return schema.Sealed{}, fmt.Errorf("encrypt secret: invalid recipient key: %w", err)
 	}
 	kdf, aead := cipherSuite()
 	data, err := hpke.Seal(key, kdf, aead, []byte(info), plaintext)
 	if err != nil {
-		return schema.Sealed{}, fmt.Errorf("seal: %w", err)
+		return schema.Sealed{}, fmt.Errorf("encrypt secret to the recipient's key: %w", err)
 	}
 	return schema.Sealed{Recipient: KeyFingerprint(public), Info: info, Data: data}, nil
 }
 
-// ErrOpen means that a value was sealed for another key or field, or was tampered with.
+// ErrOpen means that a sealed value cannot be decrypted: it was sealed to another key or for another purpose,
+// or was tampered with.
 var ErrOpen = errors.New("cannot decrypt the sealed value with this node's key")
 
-// Open decrypts a sealed value with the X25519 private key. Before trusting the result, the caller must check
-// that Info matches the field that contained the value.
+// Open decrypts a sealed value with the X25519 private key. The caller must check that sealed.Info names the
+// expected secret, or one sealed value could be substituted for another.
 func Open(private []byte, sealed schema.Sealed) ([]byte, error) {
 	raw, err := ecdh.X25519().NewPrivateKey(private)
 	if err != nil {
 		return nil, fmt.Errorf("decrypt sealed value: invalid private key: %w", err)
 	}
 	if sealed.Recipient != KeyFingerprint(raw.PublicKey().Bytes()) {
-		return nil, fmt.Errorf("%w: it is sealed to %s", ErrOpen, sealed.Recipient)
+		return nil, fmt.Errorf("%w: the value is sealed to key %s", ErrOpen, sealed.Recipient)
 	}
 	key, err := hpke.NewDHKEMPrivateKey(raw)
 	if err != nil {
@@ -96,7 +98,7 @@ func SignDeclaration(key ed25519.PrivateKey, declaration *schema.Declaration) er
 	return nil
 }
 
-// VerifyDeclaration checks the signature.
+// VerifyDeclaration returns [ErrSignature] unless the declaration's signature is valid for the public key.
 func VerifyDeclaration(key ed25519.PublicKey, declaration schema.Declaration) error {
 	message, err := signingPayload(declaration)
 	if err != nil {
@@ -114,7 +116,7 @@ func signingPayload(declaration schema.Declaration) ([]byte, error) {
 	declaration.Signature = nil
 	body, err := schema.Canonical(declaration)
 	if err != nil {
-		return nil, fmt.Errorf("encode declaration of %s: %w", declaration.Node, err)
+		return nil, fmt.Errorf("encode declaration for node %s: %w", declaration.Node, err)
 	}
 	return bytes.Join([][]byte{[]byte("mesh-declaration/1"), body}, []byte{0}), nil
 }

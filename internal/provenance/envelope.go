@@ -21,7 +21,8 @@ var (
 	ErrWithdrawn  = errors.New("the provenance is signed with a key that was withdrawn before the build was recorded")
 )
 
-// Key is a public key that a mesh issued to a builder. Withdrawn is zero while it is in use.
+// Key is a builder's public signing key. Withdrawn is the time at which the key was revoked, or zero if it is
+// still in use.
 type Key struct {
 	Builder   string
 	Public    ed25519.PublicKey
@@ -61,14 +62,14 @@ func Open(envelope []byte, keys []Key, recorded time.Time) (Statement, Key, erro
 		return Statement{}, Key{}, err
 	}
 	if !key.Withdrawn.IsZero() && recorded.After(key.Withdrawn) {
-		return Statement{}, key, fmt.Errorf("%w: key of builder %s, withdrawn %s", ErrWithdrawn, key.Builder, key.Withdrawn.UTC().Format(time.RFC3339))
+		return Statement{}, key, fmt.Errorf("%w: the key for builder %s was withdrawn at %s", ErrWithdrawn, key.Builder, key.Withdrawn.UTC().Format(time.RFC3339))
 	}
 	var s Statement
 	if err := json.Unmarshal(body, &s); err != nil || e.PayloadType != MediaTypeStatement {
-		return Statement{}, key, fmt.Errorf("builder %s signed a payload that is not an in-toto statement (%s)", key.Builder, e.PayloadType)
+		return Statement{}, key, fmt.Errorf("builder %s signed a payload that is not an in-toto statement (payload type %s)", key.Builder, e.PayloadType)
 	}
 	if s.Type != StatementType || s.PredicateType != PredicateType || s.Predicate.BuildDefinition.BuildType != BuildType {
-		return Statement{}, key, fmt.Errorf("builder %s signed a statement of an unsupported type: %s, %s",
+		return Statement{}, key, fmt.Errorf("builder %s signed a statement of an unsupported type: predicate type %s, build type %s",
 			key.Builder, s.PredicateType, s.Predicate.BuildDefinition.BuildType)
 	}
 	return s, key, nil

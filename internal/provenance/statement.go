@@ -19,7 +19,8 @@ const (
 	MediaTypeStatement = "application/vnd.in-toto+json"
 	MediaTypeEnvelope  = "application/vnd.dsse.envelope.v1+json"
 	MediaTypeSBOM      = "application/vnd.cyclonedx+json"
-	// AnnotationPredicate is the annotation that lets clients select statements without downloading them.
+	// AnnotationPredicate is the OCI annotation that holds a statement's predicate type, so that clients can
+	// filter statements without downloading them.
 	AnnotationPredicate = "in-toto.io/predicate-type"
 )
 
@@ -112,7 +113,8 @@ func SBOM(artifact, digest string) Resource {
 	return Resource{Name: artifact, Digest: sha256Digest(digest), MediaType: MediaTypeSBOM}
 }
 
-// Build describes a build. It is the input of [New], and the record that [Differences] compares with.
+// Build holds the facts about a build. [New] turns them into a provenance statement, and [Differences] checks
+// a statement against them.
 type Build struct {
 	ID         string
 	Builder    string

@@ -22,8 +22,8 @@ func statementSubjects(b Build) []Resource {
 	return all
 }
 
-// resolvedDependencies returns the source commit, the upstream images and those of b.Used that are not
-// duplicates.
+// resolvedDependencies returns a build's inputs: the source commit, the upstream images, and any entries of
+// b.Used not already listed.
 func resolvedDependencies(b Build) []Resource {
 	all := []Resource{Commit(b.Source.Repository, b.Source.Ref, b.Source.Commit)}
 	for _, name := range slices.Sorted(maps.Keys(b.Artifacts)) {

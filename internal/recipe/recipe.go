@@ -20,9 +20,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Version is the version of the build rules. Raising it makes every module behind. A builder also refuses
-// jobs of another version, including the job that would build the upgraded builder. Prefer a change that
-// affects only one kind of artifact, as [ImageFormat] does.
+// Version is the version of the build rules. Avoid raising it: every module would need a rebuild, and running
+// builders would refuse all jobs, including the job that builds their own upgrade. Prefer a version that
+// covers only one kind of artifact, such as [ImageFormat].
 const Version = "2"
 
 // Go is the key of the Go toolchain in the map passed to [For]. The value is the output of `go env
@@ -50,15 +50,15 @@ func For(used map[string]string) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// ForRebuild returns the recipe hash that rebuilding m with the current toolchain versions would produce. A
-// language missing from current is assumed to be unchanged.
-func ForRebuild(m *schema.Manifest, current map[string]string) string {
+// ForRebuild returns the recipe hash that m would have if it were rebuilt now. currentVersions maps languages
+// to toolchain versions; a language that it omits is assumed to be unchanged.
+func ForRebuild(m *schema.Manifest, currentVersions map[string]string) string {
 	used := UsedToolchains(m)
-	if format, ok := used[Images]; ok && current[Images] != "" && current[Images] != format {
-		used["next "+Images] = current[Images] // this extra key changes the hash, so that the module needs a rebuild
+	if format, ok := used[Images]; ok && currentVersions[Images] != "" && currentVersions[Images] != format {
+		used["next "+Images] = currentVersions[Images] // this extra key changes the hash, so that the module needs a rebuild
 	}
 	for language := range used {
-		if version, known := current[language]; known {
+		if version, known := currentVersions[language]; known {
 			used[language] = version
 		}
 	}

@@ -55,7 +55,8 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 
 var usesSQLite = regexp.MustCompile(`"(github\.com/mattn/go-sqlite3|gorm\.io/driver/sqlite)"`)
 
-// selectMainPackage picks the main package or crate, if it is not at the root.
+// selectMainPackage sets the artifact's "package" to the Go main package or Rust crate to build, unless that
+// is the project's root.
 func (p *project) selectMainPackage(language, command string) {
 	var found []string
 	if language == compile.Go {
@@ -118,8 +119,8 @@ func (p *project) runtimeFiles(language, source string) []string {
 
 var webApplication = regexp.MustCompile(`(?m)^(\w+)(?:: *\w+)? *= *(?:\w+\.)?(Flask|FastAPI|Starlette|get_wsgi_application)\(`)
 
-// pythonServerCommand returns the command that serves a WSGI or ASGI application, or "" if the project
-// has none or declares how it starts.
+// pythonServerCommand returns the command that serves the project's WSGI or ASGI application. It returns ""
+// if there is no such application, or if the project has its own entry point.
 func (p *project) pythonServerCommand() string {
 	declared := strings.ToLower(p.readFileStart("requirements.txt") + p.readFileStart("pyproject.toml"))
 	if p.hasFile("__main__.py") || strings.Contains(declared, ".scripts]") {
@@ -155,8 +156,9 @@ func (p *project) pythonServerCommand() string {
 	return ""
 }
 
-// addMissingBuildSettings validates the drafted module repeatedly, enabling cgo or adding "inputs" paths each
-// time that fixes the first error.
+// addMissingBuildSettings validates the drafted module and fixes two kinds of error: it enables cgo if
+// needed, and adds missing paths to "inputs". It repeats until the module is valid or has an error that it
+// cannot fix.
 func (p *project) addMissingBuildSettings() error {
 	for {
 		p.setModuleArtifactAndContainer()
@@ -219,13 +221,13 @@ func workspaceFiles(dir string) []string {
 	return files
 }
 
-// findUpwards returns the nearest directory at or above dir that contains name, or "".
-func findUpwards(dir, name string) string {
-	if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+// findUpwards returns the nearest directory at or above dir that contains fileName, or "".
+func findUpwards(dir, fileName string) string {
+	if _, err := os.Lstat(filepath.Join(dir, fileName)); err == nil {
 		return dir
 	}
 	if parent := filepath.Dir(dir); parent != dir {
-		return findUpwards(parent, name)
+		return findUpwards(parent, fileName)
 	}
 	return ""
 }

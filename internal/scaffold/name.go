@@ -16,8 +16,9 @@ var (
 	leadingName  = regexp.MustCompile(`^[a-z][a-z0-9]*(-[a-z0-9]+)*`)
 )
 
-// UnversionedName returns a name for a Go project whose directory is a major version, such as
-// "shop" for example.org/shop/v2 or shop.example/v2. It returns "" for any other directory.
+// UnversionedName suggests a module name for a Go project whose directory is named after a major version,
+// such as v2. The name comes from go.mod: "shop" for example.org/shop/v2 or shop.example/v2. For any other
+// directory it returns "".
 func UnversionedName(dir string) string {
 	dir, err := filepath.Abs(dir)
 	if err != nil || !majorVersion.MatchString(filepath.Base(dir)) {

@@ -74,15 +74,16 @@ func (p *project) setModuleArtifactAndContainer() {
 	p.Module.Artifacts, p.Module.Resources = map[string]schema.Artifact{server: p.artifact}, []schema.Resource{p.container}
 }
 
-// otherProjects maps project file patterns to languages that bundles do not support. They take precedence
-// over package.json, which such projects often have for front-end assets.
+// otherProjects maps project file patterns to languages that bundles do not support. These files are checked
+// before package.json, because a Ruby or PHP project, for example, often has a package.json only for its
+// front-end assets.
 var otherProjects = map[string]string{
 	"Gemfile": "Ruby", "composer.json": "PHP", "pom.xml": "Java", "build.gradle*": "Java", "build.sbt": "Scala", "mix.exs": "Elixir",
 	"*.csproj": ".NET", "*.fsproj": ".NET", "*.sln": ".NET", "project.clj": "Clojure", "deps.edn": "Clojure",
 }
 
-// otherSources maps file patterns to languages. It names the language in the error when no buildable project
-// is detected.
+// otherSources maps source file patterns to languages. When no buildable project is found, it supplies the
+// language for the UnsupportedError.
 var otherSources = map[string]string{
 	"*.rb": "Ruby", "config.ru": "Ruby", "*.php": "PHP", "*.java": "Java", "*.c": "C", "*.cpp": "C++", "CMakeLists.txt": "C++", "*.cabal": "Haskell",
 	"*.swift": "Swift", "pubspec.yaml": "Dart", "deno.json*": "Deno", "*.zig": "Zig", "*.pl": "Perl", "*.go": "Go", "*.rs": "Rust", "Procfile": "buildpack",
@@ -172,7 +173,8 @@ var (
 	commentLine = regexp.MustCompile(`(?m)^\s*(//|#).*$`)
 )
 
-// sourceFiles lists the program's own source files, the least nested first.
+// sourceFiles lists the project's source files in a language, shallowest first. It omits tests, examples and
+// vendored code.
 func (p *project) sourceFiles(language string) []string {
 	names := slices.DeleteFunc(p.fileNames(), func(name string) bool {
 		return auxiliary.MatchString(name) || !slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www"

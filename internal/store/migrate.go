@@ -23,8 +23,8 @@ type Migration struct {
 	Func func(ctx context.Context, tx pgx.Tx) error
 }
 
-// Embedded returns the files migrations/<nnnn>_<slug>.sql as migrations named <owner>/<nnnn>_<slug>. files
-// must be an embed.FS, because read errors are ignored.
+// Embedded loads each migrations/<nnnn>_<slug>.sql as a migration named <owner>/<nnnn>_<slug>. The file
+// system must be an embed.FS, because read errors are ignored.
 func Embedded(files fs.ReadFileFS, owner string) []Migration {
 	names, _ := fs.Glob(files, "migrations/*.sql")
 	out := make([]Migration, 0, len(names))
@@ -58,7 +58,7 @@ func CheckMigrations(migrations []Migration) error {
 			continue
 		}
 		if (m.SQL == "") == (m.Func == nil) {
-			problems = append(problems, fmt.Errorf("migration %s: needs exactly one of SQL and function", m.Name))
+			problems = append(problems, fmt.Errorf("migration %s: needs exactly one of the fields SQL and Func", m.Name))
 		}
 		if seen[m.Name] {
 			problems = append(problems, fmt.Errorf("migration %s: listed twice", m.Name))
@@ -67,7 +67,7 @@ func CheckMigrations(migrations []Migration) error {
 		seen[m.Name] = true
 		number, _ := strconv.Atoi(parts[2])
 		if before, ok := last[parts[1]]; ok && number <= before {
-			problems = append(problems, fmt.Errorf("migration %s: its number must be above %04d", m.Name, before))
+			problems = append(problems, fmt.Errorf("migration %s: its number must be above %04d, the previous migration's number", m.Name, before))
 		}
 		last[parts[1]] = number
 	}
@@ -88,18 +88,18 @@ func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migrat
 		return err
 	}
 	if err := ensureMigrationsTable(ctx, pool, schema); err != nil {
-		return fmt.Errorf("prepare schema %s: %w", schema, err)
+		return fmt.Errorf("create the migrations table in database schema %s: %w", schema, err)
 	}
 	done, err := appliedChecksums(ctx, pool, schema)
 	if err != nil {
-		return fmt.Errorf("read the migrations of schema %s: %w", schema, err)
+		return fmt.Errorf("list applied migrations in database schema %s: %w", schema, err)
 	}
 	for _, m := range migrations {
 		if done[m.Name] == m.Checksum() {
 			continue // already applied; checking needs no lock, because mesh_migrations is append-only
 		}
 		if err := applyMigration(ctx, pool, schema, m); err != nil {
-			return fmt.Errorf("migrate %s: %w", m.Name, err)
+			return fmt.Errorf("apply migration %s: %w", m.Name, err)
 		}
 	}
 	return nil
@@ -147,7 +147,7 @@ func createMigrationsTable(ctx context.Context, tx pgx.Tx, schema string) error 
 	if err := tx.QueryRow(ctx, `SELECT to_regnamespace($1) IS NOT NULL`, s).Scan(&exists); err != nil {
 		return err
 	}
-	// CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even if the schema exists.
+	// Avoid CREATE SCHEMA IF NOT EXISTS, which requires the CREATE privilege even if the schema exists.
 	if !exists {
 		if _, err := tx.Exec(ctx, `CREATE SCHEMA `+s); err != nil {
 			return err

@@ -37,7 +37,7 @@ const (
 func Open(ctx context.Context, url string) (*Pool, error) {
 	config, err := pgxpool.ParseConfig(url)
 	if err != nil {
-		// The parser's error may quote the URL with its password.
+		// Do not wrap the parser's error: it may quote the URL, including the password.
 		return nil, errors.New("open database: invalid URL; expected postgres://user:password@host:port/database")
 	}
 	params := config.ConnConfig.RuntimeParams

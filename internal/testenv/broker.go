@@ -83,8 +83,8 @@ func (b *PrivateBroker) Kill() {
 	}
 }
 
-// SyncToDisk flushes the broker's metadata to disk. RabbitMQ 3.10 buffers its list of quorum queues for
-// several seconds; if it is killed sooner, a new queue never confirms messages after the restart.
+// SyncToDisk flushes the broker's metadata to disk; call it before Kill. RabbitMQ 3.10 takes several seconds
+// to persist a new quorum queue, and a queue that was not persisted never confirms messages after a restart.
 func (b *PrivateBroker) SyncToDisk(t testing.TB) {
 	t.Helper()
 	b.Control(t, "eval", "[ok = dets:sync(Table) || Table <- dets:all()].")
@@ -107,7 +107,7 @@ func (b *PrivateBroker) WipeData(t testing.TB) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.server != nil {
-		t.Fatal("testenv: the broker is running")
+		t.Fatal("testenv: cannot wipe a running broker's data; call Kill first")
 	}
 	if err := os.RemoveAll(filepath.Join(b.config.Dir, "mnesia")); err != nil {
 		t.Fatalf("testenv: %v", err)
@@ -151,7 +151,7 @@ func (b *PrivateBroker) start(ctx context.Context) error {
 		return err
 	}
 	command.Env = append(command.Env, env...)
-	// A graceful shutdown takes seconds, and tests do not need one.
+	// Stop the broker with SIGKILL, because a graceful shutdown takes seconds.
 	server, err := servers.startProcess(command, syscall.SIGKILL)
 	if err != nil {
 		return err

@@ -8,11 +8,12 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// fastStartEnvironment returns variables that shorten the start of a test broker whose files are in dir.
+// fastStartEnvironment returns environment variables that speed up the start of a test broker whose files are
+// in dir.
 //
-// RabbitMQ loads the code of every installed plugin to look for feature flags, even of disabled ones, so
-// it gets a directory without them. It also binds its schedulers to cores, which stalls them on a busy
-// machine.
+// One variable selects a plugin directory without the unused plugins, because RabbitMQ loads even disabled
+// plugins to look for feature flags. The other stops Erlang from binding its schedulers to cores, which
+// stalls them on a busy machine.
 func fastStartEnvironment(dir string) ([]string, error) {
 	bin, err := foundation.BrokerBin()
 	if err != nil {
@@ -36,7 +37,8 @@ func fastStartEnvironment(dir string) ([]string, error) {
 	return []string{"RABBITMQ_PLUGINS_DIR=" + plugins, "RABBITMQ_SCHEDULER_BIND_TYPE=u"}, nil
 }
 
-// isUnusedPlugin reports whether NAME-VERSION is an optional plugin that Mesh does not enable.
+// isUnusedPlugin reports whether a plugin directory, named NAME-VERSION, holds an optional RabbitMQ plugin
+// that Mesh does not enable.
 func isUnusedPlugin(directory string) bool {
 	name, _, _ := strings.Cut(directory, "-")
 	switch name {

@@ -22,8 +22,8 @@ import (
 // BuildKitOptions configure a private BuildKit daemon.
 type BuildKitOptions struct {
 	Dir   string   // state directory, for example on a small disk; "" is a temporary one
-	Allow []string // URLs or host:port pairs on this machine that builds can reach, also on loopback
-	Args  []string // further flags of mesh-buildkit run
+	Allow []string // URLs or host:port pairs on this machine that builds may reach, including loopback addresses
+	Args  []string // extra flags for `mesh-buildkit run`
 	Env   []string // the daemon's environment variables, such as HTTP_PROXY
 }
 

@@ -12,7 +12,7 @@ import (
 // FindSecret returns the name of the encoding in which text contains secret, or "" if it does not. It detects
 // plain, JSON, URL-escaped, hex and base64 text, including a secret inside a longer base64 value.
 func FindSecret(text, secret string) string {
-	for _, form := range encodeSecret(secret) {
+	for _, form := range secretEncodings(secret) {
 		if strings.Contains(text, form.text) {
 			return form.name
 		}
@@ -22,7 +22,7 @@ func FindSecret(text, secret string) string {
 
 type encodedSecret struct{ name, text string }
 
-func encodeSecret(secret string) []encodedSecret {
+func secretEncodings(secret string) []encodedSecret {
 	quoted, err := json.Marshal(secret)
 	if err != nil {
 		panic(err) // marshalling a string cannot fail
@@ -33,7 +33,8 @@ func encodeSecret(secret string) []encodedSecret {
 		{"hex", digits}, {"hex", strings.ToUpper(digits)},
 		{"escaped", url.QueryEscape(secret)}, {"escaped", url.PathEscape(secret)},
 	}
-	// Base64 encodes groups of three bytes, so an embedded secret has three possible alignments.
+	// Base64 encodes groups of three bytes, so a secret inside a longer value can be aligned in three ways.
+	// Include all three.
 	for first := range 3 {
 		aligned := secret[first:]
 		aligned = aligned[:len(aligned)/3*3]

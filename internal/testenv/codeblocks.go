@@ -28,16 +28,17 @@ func CodeBlocks(page string) ([]string, error) {
 	return blocks, nil
 }
 
-// CodeBlockFrom finds the code block with a line that starts with first, and returns the block from that line on.
-func CodeBlockFrom(page, first string) (string, error) {
+// CodeBlockFrom finds the first code line in a Markdown file that starts with prefix, and returns that line
+// and the rest of its code block.
+func CodeBlockFrom(page, prefix string) (string, error) {
 	blocks, err := CodeBlocks(page)
 	if err != nil {
 		return "", err
 	}
 	for _, block := range blocks {
-		if _, rest, found := strings.Cut("\n"+block, "\n"+first); found {
-			return first + rest, nil
+		if _, rest, found := strings.Cut("\n"+block, "\n"+prefix); found {
+			return prefix + rest, nil
 		}
 	}
-	return "", fmt.Errorf("%s has no code block with a line that starts with %q", page, first)
+	return "", fmt.Errorf("file %s has no code block with a line that starts with %q", page, prefix)
 }

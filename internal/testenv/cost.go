@@ -24,8 +24,9 @@ type Cost struct {
 // MiB returns the peak memory in mebibytes.
 func (c Cost) MiB() float64 { return float64(c.Memory) / (1 << 20) }
 
-// Measure runs cmd and returns its cost. Peak memory is exact for a [Child]. For other commands it is an
-// upper bound, because the kernel includes this process's memory at the time of the fork.
+// Measure runs cmd and returns its wall time, CPU time and peak memory. Peak memory is exact for a command
+// from [Child]. For other commands it is an upper bound, because the kernel includes the test process's
+// memory at the time of the fork.
 func Measure(t testing.TB, cmd *exec.Cmd) Cost {
 	t.Helper()
 	var stderr Buffer
@@ -46,22 +47,22 @@ func Measure(t testing.TB, cmd *exec.Cmd) Cost {
 	return c
 }
 
-// Costs holds the costs of repeated runs.
+// Costs collects the time and memory measurements from repeated runs of a benchmarked command.
 type Costs []Cost
 
-// Measure runs cmd and appends its cost. See [Measure].
+// Measure runs cmd and appends its time and memory usage to c.
 func (c *Costs) Measure(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
 	*c = append(*c, Measure(t, cmd))
 }
 
-// Report reports the median cost as benchmark metrics, both absolute and relative to baseline, the costs of
-// the program named other.
-func (c Costs) Report(b *testing.B, other string, baseline Costs) {
+// Report emits benchmark metrics: the median wall time, the highest peak memory, and the ratios of median
+// wall and CPU time to those of a baseline program. baselineName labels that program in the metric names.
+func (c Costs) Report(b *testing.B, baselineName string, baseline Costs) {
 	b.ReportMetric(c.median(Cost.wallSeconds), "s")
-	b.ReportMetric(baseline.median(Cost.wallSeconds), "s-"+other)
-	b.ReportMetric(c.median(Cost.wallSeconds)/baseline.median(Cost.wallSeconds), "of-"+other)
-	b.ReportMetric(c.median(Cost.cpuSeconds)/baseline.median(Cost.cpuSeconds), "of-"+other+"-cpu")
+	b.ReportMetric(baseline.median(Cost.wallSeconds), "s-"+baselineName)
+	b.ReportMetric(c.median(Cost.wallSeconds)/baseline.median(Cost.wallSeconds), "of-"+baselineName)
+	b.ReportMetric(c.median(Cost.cpuSeconds)/baseline.median(Cost.cpuSeconds), "of-"+baselineName+"-cpu")
 	b.ReportMetric(slices.MaxFunc(c, func(a, b Cost) int { return cmp.Compare(a.Memory, b.Memory) }).MiB(), "MiB")
 	b.ReportMetric(0, "ns/op")
 }

@@ -25,8 +25,8 @@ func Database(t testing.TB) string {
 	return createDatabase(t, "template0")
 }
 
-// Template prepares a database once in the test binary and copies it for every test.
-// Declare one as a variable of the test package.
+// Template is a database that is prepared once per test binary and copied for each test. Store it in a
+// package-level variable.
 type Template struct {
 	// Prepare populates the database at url, for example by migrating it. It must close its connections.
 	Prepare func(ctx context.Context, url string) error
@@ -36,7 +36,7 @@ type Template struct {
 	err  error
 }
 
-// Migrated returns a template that is prepared by migrate.
+// Migrated returns a template database whose schema is created by the given function.
 func Migrated(migrate func(ctx context.Context, pool *store.Pool) error) *Template {
 	return &Template{Prepare: func(ctx context.Context, url string) error {
 		pool, err := store.Open(ctx, url)
@@ -101,11 +101,11 @@ func databaseURL(server foundation.Postgres, name string) string {
 func execSQL(ctx context.Context, server foundation.Postgres, sql string) error {
 	conn, err := pgx.Connect(ctx, databaseURL(server, "postgres"))
 	if err != nil {
-		return fmt.Errorf("connect to the test server: %w", err)
+		return fmt.Errorf("connect to the test PostgreSQL server: %w", err)
 	}
 	defer conn.Close(ctx)
 	if _, err := conn.Exec(ctx, sql); err != nil {
-		return fmt.Errorf("execute %s: %w", sql, err)
+		return fmt.Errorf("execute SQL statement %q: %w", sql, err)
 	}
 	return nil
 }

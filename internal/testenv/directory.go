@@ -9,7 +9,7 @@ import (
 
 const (
 	sharedMemory    = "/dev/shm"
-	minSharedMemory = 3 << 30 // free bytes that /dev/shm needs to be used; its default size is half of the machine's memory
+	minSharedMemory = 3 << 30 // use /dev/shm only if it has at least this many bytes free
 )
 
 // tempDir creates a temporary directory that is removed after the tests.
@@ -17,8 +17,9 @@ func (p *serverPool) tempDir(name string) (string, error) {
 	return p.tempDirIn("", name)
 }
 
-// tempDirInMemory is like tempDir, but uses tmpfs if there is room: RabbitMQ syncs every message to disk, and each
-// test database is a copy of several hundred files. Benchmarks always use the disk.
+// tempDirInMemory is like tempDir, but uses tmpfs if there is room. That speeds up RabbitMQ, which syncs
+// every message to disk, and PostgreSQL, which copies hundreds of files per test database. Benchmarks always
+// use the disk.
 func (p *serverPool) tempDirInMemory(name string) (string, error) {
 	var fs unix.Statfs_t
 	err := unix.Statfs(sharedMemory, &fs)

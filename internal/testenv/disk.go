@@ -14,8 +14,8 @@ func SmallDisk(t testing.TB) string {
 	return dir
 }
 
-// Disk mounts a tmpfs with the given options at dir until the test ends. remount changes its options or
-// flags, for example to make it read-only.
+// Disk mounts a tmpfs with the given options at dir until the test ends. The returned function remounts it
+// with new options or flags, for example read-only.
 func Disk(t testing.TB, dir, options string) (remount func(flags uintptr, options string)) {
 	t.Helper()
 	if os.Geteuid() != 0 {

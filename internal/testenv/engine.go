@@ -62,7 +62,7 @@ func startEngine(ctx context.Context) (string, error) {
 		return "", errors.New("no container engine is running and dockerd is not installed; install it with: apt install docker.io")
 	}
 	if os.Geteuid() != 0 {
-		return "", fmt.Errorf("no container engine is running, and starting one requires root; set %s to use another", EngineVariable)
+		return "", fmt.Errorf("no container engine is running, and starting dockerd requires root; set $%s to the address of a running engine", EngineVariable)
 	}
 	dir, err := servers.tempDir("docker")
 	if err != nil {
@@ -173,7 +173,7 @@ func waitForEngine(ctx context.Context, address string) error {
 
 func pingEngine(ctx context.Context, address string) error {
 	if !strings.HasPrefix(address, "unix://") {
-		return fmt.Errorf("%s is not a unix:// address", address)
+		return fmt.Errorf("container engine address %s does not start with unix://", address)
 	}
 	transport := engineTransport(address)
 	defer transport.CloseIdleConnections()
@@ -199,9 +199,10 @@ func engineTransport(address string) *http.Transport {
 	}}
 }
 
-// StartEngineProxy starts a proxy in front of the engine at address until the test ends, and returns the proxy's
-// address. serve builds its handler from a reverse proxy to the engine.
-func StartEngineProxy(t testing.TB, address string, serve func(engine *httputil.ReverseProxy) http.Handler) string {
+// StartEngineProxy runs a proxy in front of a container engine until the test ends, and returns the proxy's
+// address. newHandler receives a reverse proxy to the engine and returns the handler to serve, so a test can
+// intercept requests.
+func StartEngineProxy(t testing.TB, address string, newHandler func(engine *httputil.ReverseProxy) http.Handler) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "eng") // not t.TempDir: the path of a socket must be short
 	must(t, err)
@@ -213,7 +214,7 @@ func StartEngineProxy(t testing.TB, address string, serve func(engine *httputil.
 	engine := &httputil.ReverseProxy{Transport: transport, FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: "http", Host: "engine"})
 	}}
-	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: serve(engine)}} //nolint:gosec // private test socket
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: newHandler(engine)}} //nolint:gosec // private test socket
 	server.Start()
 	t.Cleanup(func() { server.CloseClientConnections(); server.Close(); transport.CloseIdleConnections() })
 	return "unix://" + socket

@@ -74,8 +74,8 @@ func (r *Repo) Remove(path string) {
 	}
 }
 
-// Commit commits the whole work tree, even if it is unchanged, and returns the hash. No push is needed to
-// serve it.
+// Commit commits the whole work tree, even if it is unchanged, and returns the hash. The commit is
+// immediately available at [Repo.URL], without a push.
 func (r *Repo) Commit(message string) string {
 	r.t.Helper()
 	r.Run("add", "--all")
@@ -83,7 +83,8 @@ func (r *Repo) Commit(message string) string {
 	return r.Run("rev-parse", "HEAD")
 }
 
-// Import runs git fast-import on the stream that write produces. Use it to create large repositories quickly.
+// Import runs `git fast-import` on the stream that the callback writes. Use it to create large repositories
+// quickly.
 func (r *Repo) Import(write func(stream *bufio.Writer)) {
 	r.t.Helper()
 	cmd := exec.Command("git", "fast-import", "--quiet")
@@ -113,13 +114,13 @@ func (r *Repo) URL() string {
 	return r.url
 }
 
-// URLWithMiddleware is like URL, but calls gate before each request. gate either handles the request and returns nil,
-// or returns the writer for the response.
-func (r *Repo) URLWithMiddleware(gate func(http.ResponseWriter, *http.Request) http.ResponseWriter) string {
+// URLWithMiddleware is like URL, but passes each request to middleware first. The middleware either handles
+// the request and returns nil, or returns the writer that Git's response should go to.
+func (r *Repo) URLWithMiddleware(middleware func(http.ResponseWriter, *http.Request) http.ResponseWriter) string {
 	root := filepath.Dir(r.Bare)
 	git := gitHandler(root)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if w = gate(w, request); w != nil {
+		if w = middleware(w, request); w != nil {
 			git.ServeHTTP(w, request)
 		}
 	}))

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// ShareGoCache binds the Go build cache volume of a node's builder to this machine's GOCACHE, so
-// that the mesh does not spend minutes compiling its own components again. Call it before the
-// node's first Go build. Uninstalling removes the volume and leaves GOCACHE intact.
+// ShareGoCache binds the Go build cache volume of a node's builder to this machine's GOCACHE, so that the
+// mesh does not spend minutes compiling its own components again. Call it before the node's first Go build.
+// Uninstalling removes the volume and leaves GOCACHE intact.
 //
-// docker returns a docker command for the node's engine.
-func ShareGoCache(ctx context.Context, node string, docker func(args ...string) *exec.Cmd) error {
+// dockerCommand must return a `docker` command that targets the node's engine.
+func ShareGoCache(ctx context.Context, node string, dockerCommand func(args ...string) *exec.Cmd) error {
 	cache, err := exec.CommandContext(ctx, "go", "env", "GOCACHE").Output()
 	if err == nil {
-		err = runCommand(docker("volume", "create", "--opt", "type=none", "--opt", "o=bind",
+		err = runCommand(dockerCommand("volume", "create", "--opt", "type=none", "--opt", "o=bind",
 			"--opt", "device="+strings.TrimSpace(string(cache)), "mesh-"+node+"-go-build"))
 	}
 	if err != nil {

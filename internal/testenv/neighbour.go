@@ -76,7 +76,7 @@ func (n *Neighbour) Command(ctx context.Context, program string, args ...string)
 
 func (n *Neighbour) namespaceFile() string { return "/run/netns/" + n.name }
 
-// Dial connects from the neighbour.
+// Dial opens a connection from inside the neighbour's network namespace.
 func (n *Neighbour) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return openInNamespace(n.namespaceFile(), func() (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, network, address) })
 }
@@ -85,9 +85,9 @@ func (n *Neighbour) Dial(ctx context.Context, network, address string) (net.Conn
 // the other namespace, and /proc/net and /proc/self/ns/net would describe that namespace from then on.
 func init() { runtime.LockOSThread() }
 
-// openInNamespace calls open on a thread in the given network namespace. A socket stays in the namespace of
-// the thread that created it.
-func openInNamespace[T any](file string, open func() (T, error)) (T, error) {
+// openInNamespace calls openSocket on a thread in the given network namespace. The socket stays in that
+// namespace, so the caller can use it from any goroutine.
+func openInNamespace[T any](file string, openSocket func() (T, error)) (T, error) {
 	type result struct {
 		socket T
 		err    error
@@ -97,7 +97,7 @@ func openInNamespace[T any](file string, open func() (T, error)) (T, error) {
 		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		var a result
 		if a.err = enterNamespace(file); a.err == nil {
-			a.socket, a.err = open()
+			a.socket, a.err = openSocket()
 		}
 		results <- a
 	}()

@@ -18,8 +18,8 @@ const (
 
 var portsTried atomic.Int64
 
-// FreePort returns an unused TCP port. No other test process receives it while this one runs, so
-// a server can be stopped and restarted on it.
+// FreePort returns an unused TCP port and reserves it until the test binary exits, so a server can be stopped
+// and restarted on the same port.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	free, err := reservePorts(1)

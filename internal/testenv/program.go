@@ -17,11 +17,11 @@ func Program(t testing.TB, dir string) string {
 	absolute, err := filepath.Abs(dir)
 	must(t, err)
 	build, _ := servers.programs.LoadOrStore(absolute, sync.OnceValues(func() (string, error) {
-		out, err := servers.tempDir("program")
+		outDir, err := servers.tempDir("program")
 		if err != nil {
 			return "", err
 		}
-		return filepath.Join(out, filepath.Base(absolute)), InstallPrograms(out, absolute)
+		return filepath.Join(outDir, filepath.Base(absolute)), InstallPrograms(outDir, absolute)
 	}))
 	program, err := build.(func() (string, error))()
 	if err != nil {
@@ -30,43 +30,45 @@ func Program(t testing.TB, dir string) string {
 	return program
 }
 
-// InstallPrograms builds the main packages in dirs and copies the executables into out.
+// InstallPrograms builds the main packages in dirs and copies the executables into outDir.
 //
-// Go's build cache does not store linked executables, so those of this checkout are cached in
-// .cache/test-programs. All test binaries share them; go build relinks one only if it is stale.
-func InstallPrograms(out string, dirs ...string) error {
-	if err := os.MkdirAll(out, 0o755); err != nil {
+// Go's build cache does not store linked executables, so this checkout's programs are cached in
+// .cache/test-programs, shared by all test binaries. `go build` relinks only the programs that are out of
+// date.
+func InstallPrograms(outDir string, dirs ...string) error {
+	if err := os.MkdirAll(outDir, 0o755); err != nil {
 		return err
 	}
 	for _, dir := range dirs {
-		if err := installProgram(out, dir); err != nil {
-			return fmt.Errorf("build %s: %w", dir, err)
+		if err := installProgram(outDir, dir); err != nil {
+			return fmt.Errorf("build Go package %s: %w", dir, err)
 		}
 	}
 	return nil
 }
 
-func installProgram(out, dir string) error {
+func installProgram(outDir, dir string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
 	relative, err := filepath.Rel(checkout, dir)
 	if err != nil || !filepath.IsLocal(relative) {
-		return goBuild(dir, filepath.Join(out, filepath.Base(dir)))
+		return goBuild(dir, filepath.Join(outDir, filepath.Base(dir)))
 	}
 	cache := filepath.Join(checkout, ".cache", "test-programs", relative)
 	locked, err := lockDirectory(cache)
 	if err != nil { // the cache directory is unusable, for example in a read-only checkout
-		return goBuild(dir, filepath.Join(out, filepath.Base(dir)))
+		return goBuild(dir, filepath.Join(outDir, filepath.Base(dir)))
 	}
 	defer locked.Close()
 	cached := filepath.Join(cache, "program")
 	if err := goBuild(dir, cached); err != nil {
 		return err
 	}
-	// Copy in another process: if this one forked while writing the file, exec would fail with ETXTBSY.
-	return runCommand(exec.Command("install", cached, filepath.Join(out, filepath.Base(dir))))
+	// Copy with install(1). If the test process wrote the file itself, a concurrent fork could inherit the
+	// descriptor, and running the program would fail with ETXTBSY.
+	return runCommand(exec.Command("install", cached, filepath.Join(outDir, filepath.Base(dir))))
 }
 
 func goBuild(dir, program string) error {

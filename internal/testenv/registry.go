@@ -28,8 +28,8 @@ const (
 	TokenService = "mesh"
 )
 
-// DockerRegistry is the distribution project's registry 2.8 as Debian packages it: the server
-// behind the public image "registry".
+// DockerRegistry is a running instance of Debian's docker-registry (Distribution 2.8), the same server as in
+// Docker Hub's "registry" image.
 type DockerRegistry struct {
 	Address string // 127.0.0.1:port
 	Dir     string // storage directory
@@ -66,7 +66,7 @@ func (r *DockerRegistry) Output() string { return r.process.output.String() }
 func startDockerRegistry(ctx context.Context, config RegistryConfig) (*DockerRegistry, error) {
 	program, err := exec.LookPath("docker-registry")
 	if err != nil {
-		return nil, fmt.Errorf("%w (apt-get install docker-registry)", err)
+		return nil, fmt.Errorf("%w; install it with: apt-get install docker-registry", err)
 	}
 	dir, err := servers.tempDir("registry")
 	if err != nil {
@@ -122,7 +122,7 @@ func (r *DockerRegistry) waitListening(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+			return fmt.Errorf("wait for the registry to listen: %w: %w", context.Cause(ctx), err)
 		case <-ticker.C:
 		}
 	}

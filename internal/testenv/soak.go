@@ -29,13 +29,13 @@ func Soaking(t testing.TB, minRounds int) func(round int) bool {
 	return func(round int) bool { return round < minRounds || time.Now().Before(end) }
 }
 
-// Scale returns short under `make test` and full under `make soak`, which runs the tests that
-// have "Soak" in their names.
-func Scale[T any](short, full T) T {
+// Scale returns normalValue under `make test` and soakValue under `make soak`, which runs the tests that have
+// "Soak" in their names.
+func Scale[T any](normalValue, soakValue T) T {
 	if os.Getenv(soakVariable) == "" {
-		return short
+		return normalValue
 	}
-	return full
+	return soakValue
 }
 
 // SoakSeed returns MESH_SOAK_SEED, or 1 if it is not set.

@@ -120,8 +120,8 @@ func (p *serverPool) stopAll() error {
 	return err
 }
 
-// RemoveMounted unmounts everything under dir and removes it. A stopped engine leaves mounts in its
-// directory.
+// RemoveMounted unmounts everything under dir and then removes dir. Use it for a container engine's
+// directory, where mounts remain after the engine stops.
 func RemoveMounted(dir string) error {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
@@ -146,18 +146,18 @@ type process struct {
 	quit     syscall.Signal
 }
 
-// startProcess runs command under a watchdog. quit is the fastest signal that stops it without leaking
-// resources.
-func (p *serverPool) startProcess(command foundation.Command, quit syscall.Signal) (*process, error) {
+// startProcess runs command, with a watchdog that kills it if the test binary dies. stopSignal should be the
+// fastest signal that stops the server without leaking resources.
+func (p *serverPool) startProcess(command foundation.Command, stopSignal syscall.Signal) (*process, error) {
 	cmd, err := command.Cmd(context.Background())
 	if err != nil {
 		return nil, err
 	}
-	// Linux divides CPU time between sessions first. In the session of go test, RabbitMQ competes
-	// with every compiler and test thread, and takes minutes to start. The server still leads a
-	// process group.
+	// Give the server its own session, because Linux divides CPU time evenly between sessions. In go test's
+	// session, RabbitMQ would compete with every compiler and test thread, and take minutes to start. Setsid
+	// also creates the process group that kill signals.
 	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
-	started := &process{cmd: cmd, done: make(chan struct{}), output: &tailBuffer{}, quit: quit}
+	started := &process{cmd: cmd, done: make(chan struct{}), output: &tailBuffer{}, quit: stopSignal}
 	cmd.Stdout, cmd.Stderr = started.output, started.output
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", command.Exec, err)
@@ -230,8 +230,9 @@ func (s *process) kill() {
 	}
 }
 
-// waitReady calls ready, and cancels it if the server exits first.
-func (s *process) waitReady(ctx context.Context, ready func(context.Context) error) error {
+// waitReady calls waitFn, which must block until the server is ready. If the server exits first, waitFn's
+// context is cancelled.
+func (s *process) waitReady(ctx context.Context, waitFn func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := make(chan struct{})
@@ -243,7 +244,7 @@ func (s *process) waitReady(ctx context.Context, ready func(context.Context) err
 		case <-stop:
 		}
 	}()
-	if err := ready(ctx); err != nil {
+	if err := waitFn(ctx); err != nil {
 		return fmt.Errorf("%w\n%s", err, s.output)
 	}
 	return nil

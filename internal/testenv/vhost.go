@@ -41,7 +41,8 @@ func (p *brokerPool) lease(t testing.TB) *PrivateBroker {
 	var err error
 	broker := p.takeIdle()
 	if broker != nil {
-		// RabbitMQ sometimes fails with ENOENT to recreate a virtual host that it has just deleted.
+		// Replace the broker if the reset fails: RabbitMQ sometimes cannot recreate a virtual host that it
+		// has just deleted (ENOENT).
 		if err := broker.reset(ctx); err != nil {
 			t.Logf("testenv: replacing a broker that cannot be reset: %v", err)
 			broker.Kill()
@@ -112,7 +113,7 @@ func (b BrokerInfo) callManagementAPI(ctx context.Context, method, path string, 
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if response.StatusCode >= http.StatusMultipleChoices {
-		return fmt.Errorf("%s %s: %s: %s", method, request.URL, response.Status, strings.TrimSpace(string(body)))
+		return fmt.Errorf("management API request %s %s returned %s: %s", method, request.URL, response.Status, strings.TrimSpace(string(body)))
 	}
 	if err != nil || out == nil {
 		return err

@@ -36,7 +36,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.packages, "packages", "./...", "package patterns, separated by spaces")
 	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e or all")
-	flag.StringVar(&o.skips, "skips", "any", "skips to accept: any, expected or none")
+	flag.StringVar(&o.skips, "skips", "any", "which skipped tests to allow without failing the run: any, expected (those listed in skips.go) or none")
 	flag.StringVar(&o.log, "log", os.DevNull, "file that receives the output of go test -json")
 	flag.Parse()
 	o.goFlags = flag.Args()
@@ -50,7 +50,7 @@ func main() {
 	}
 }
 
-// errFailed means that the run failed for a reason that the summary has printed.
+// errFailed means that the run failed and the summary has already explained why, so main prints nothing more.
 var errFailed = errors.New("tests failed")
 
 func run(ctx context.Context, o options, out io.Writer) error {
@@ -94,7 +94,8 @@ func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer)
 	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m"}, s.flags, s.packages, o.goFlags)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = o.dir
-	// go test does not forward signals to the test binaries.
+	// On cancellation, signal the whole process group, because go test does not forward signals to the test
+	// binaries.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	cmd.WaitDelay = 30 * time.Second

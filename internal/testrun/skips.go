@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// expectedSkips are the reasons for which a test may skip even as root, after make deps.
+// expectedSkips lists the t.Skip messages that -skips=expected allows: skips that occur even as root with all
+// dependencies installed.
 var expectedSkips = []string{
 	"this engine makes one of each name", // only older Docker versions allow duplicate network names
 }

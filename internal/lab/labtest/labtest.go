@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// Shared is the lab of a test binary.
+// Shared holds the lab that all tests in one test binary use.
 type Shared struct {
 	Lab         *lab.Lab     // nil until the lab exists
 	KeepRunning bool         // do not remove the lab after the tests
@@ -44,8 +44,8 @@ func (e cleanupRunner) Run() int {
 	return code
 }
 
-// Require runs setUp once per test binary, and fails the test if it failed. It skips the test under -short or
-// without root.
+// Require runs setUp once per test binary, and fails the test if setUp returned an error. It skips the test
+// under -short or without root.
 func (s *Shared) Require(t *testing.T, timeout time.Duration, setUp func(context.Context) error) {
 	t.Helper()
 	if testing.Short() {
