@@ -2,8 +2,8 @@ package catalogue
 
 import "fmt"
 
-// States of a module. The catalogue records the first four for the module's source directory, and [State]
-// derives the others.
+// States of a module. The catalogue stores ok, invalid, conflict or removed for the module's source
+// directory. [State] derives behind, failed and suspended.
 const (
 	StateOK       = "ok"
 	StateInvalid  = "invalid"
@@ -15,7 +15,7 @@ const (
 	StateSuspended = "suspended"
 )
 
-// The codes of a [Reason].
+// Values of [Reason].Code, which says why a module needs a build.
 const (
 	NeverBuilt      = "NeverBuilt"
 	SourceChanged   = "SourceChanged"
@@ -52,7 +52,8 @@ type ManifestFacts struct {
 	Lost   bool // the manifest's artifacts are missing from the registry
 }
 
-// Moved is an upstream tag whose digest has changed since a manifest was built.
+// Moved describes an upstream image tag (Reference) that pointed to the digest Was when the module was built,
+// and points to the digest Now today.
 type Moved struct{ Reference, Was, Now string }
 
 // BuildFacts describes a module's last finished build. Tree (the git tree hash of the source) and Recipe are
@@ -132,19 +133,20 @@ func State(source SourceFacts, reasons []Reason) string {
 		return StateSuspended
 	case len(reasons) == 0:
 		return StateOK
-	case hasCode(reasons, LastBuildFailed):
+	case hasReasonCode(reasons, LastBuildFailed):
 		return StateFailed
 	}
 	return StateBehind
 }
 
-// Buildable reports whether a module is included when building all modules that are behind. It must be behind
-// and not suspended. Unless retry is set, its last build must not have failed on the same input.
+// Buildable reports whether a request to build every out-of-date module includes a module with these reasons
+// from [Behind]. The module must be out of date and not suspended. Unless retry is set, its last build must
+// not have failed on the same source and recipe.
 func Buildable(reasons []Reason, retry bool) bool {
-	return len(reasons) > 0 && !hasCode(reasons, Suspended) && (retry || !hasCode(reasons, LastBuildFailed))
+	return len(reasons) > 0 && !hasReasonCode(reasons, Suspended) && (retry || !hasReasonCode(reasons, LastBuildFailed))
 }
 
-func hasCode(reasons []Reason, code string) bool {
+func hasReasonCode(reasons []Reason, code string) bool {
 	for _, r := range reasons {
 		if r.Code == code {
 			return true

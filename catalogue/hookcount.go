@@ -20,9 +20,9 @@ type webhookCount struct {
 }
 
 const (
-	// maxPendingCounts limits the webhook counters that are not yet flushed to the database. Beyond it,
-	// webhooks are counted without their repository URL, because an unauthenticated sender can use a new URL
-	// in every request.
+	// maxPendingCounts limits the number of in-memory webhook counters, because an unauthenticated sender can
+	// name a new repository URL in every request. Once the limit is reached, webhooks with new URLs are
+	// counted under an empty URL.
 	maxPendingCounts = 256
 	// maxUnmatchedRows limits the stored counters of webhooks that matched no watched repository. The newest
 	// are retained.

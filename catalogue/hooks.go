@@ -84,12 +84,12 @@ func (s *Service) handleWebhook(w http.ResponseWriter, r *http.Request) webhookR
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), webhookTimeout)
 	defer cancel()
-	return s.authenticateAndRefresh(ctx, n)
+	return s.authenticateWebhookAndSchedulePolls(ctx, n)
 }
 
 // readWebhookBody returns the request body, or the error response to send.
 func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byte, *webhookResult) {
-	message := fmt.Sprintf("webhook body exceeds %d bytes; the next poll will find the push", maxWebhookBytes)
+	message := fmt.Sprintf("webhook body exceeds %d bytes; the next regular poll of the repository will find the new commit", maxWebhookBytes)
 	tooLarge := &webhookResult{http.StatusRequestEntityTooLarge, outcomeTooLarge, "", message}
 	if r.ContentLength > maxWebhookBytes {
 		return nil, tooLarge
@@ -119,9 +119,9 @@ func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byt
 	return nil, &webhookResult{http.StatusBadRequest, outcomeMalformed, "", "incomplete webhook body"}
 }
 
-// authenticateAndRefresh finds the watched repositories that match the URLs in the webhook, and schedules a
+// authenticateWebhookAndSchedulePolls finds the watched repositories that match the URLs in the webhook, and schedules a
 // poll of each one whose secret authenticates the webhook.
-func (s *Service) authenticateAndRefresh(ctx context.Context, n *notice.Notice) webhookResult {
+func (s *Service) authenticateWebhookAndSchedulePolls(ctx context.Context, n *notice.Notice) webhookResult {
 	matched, err := s.hooks.findWebhooks(ctx, s, n.Repositories)
 	if err != nil {
 		s.log.Warn("failed to load webhook secrets", "error", err)
@@ -149,8 +149,8 @@ func (s *Service) authenticateAndRefresh(ctx context.Context, n *notice.Notice) 
 		return webhookResult{http.StatusOK, outcomeIgnored, verified[0].url, "secret is valid; event ignored because it is not a push"}
 	}
 	for _, h := range verified {
-		if err := s.scheduleRefresh(ctx, h); err != nil {
-			s.log.Warn("failed to request refresh for webhook", "repository", h.url, "error", err)
+		if err := s.scheduleRepositoryPoll(ctx, h); err != nil {
+			s.log.Warn("failed to schedule repository poll after incoming webhook", "repository", h.url, "error", err)
 			return webhookResult{http.StatusServiceUnavailable, outcomeFailed, h.url, "catalogue database is unavailable; retry later"}
 		}
 	}

@@ -40,7 +40,7 @@ type repositoryWebhook struct {
 // limit, and counts not yet written to the database.
 type webhookState struct {
 	largeBodySlots chan struct{} // limits how many large bodies are read concurrently
-	dummySecret    string        // verified when a webhook matches no repository, so that the response takes equally long
+	dummySecret    string        // a webhook for an unknown repository is checked against this secret, so that rejecting it takes the usual time
 
 	cacheMu  sync.Mutex // held while secrets are reloaded, so that concurrent webhooks share one query
 	loadedAt time.Time
@@ -87,11 +87,11 @@ func (b *webhookState) findWebhooks(ctx context.Context, s *Service, addresses [
 	return found, nil
 }
 
-// loadWebhooks loads all webhook secrets, indexed by [repositoryLookupKey]. Secrets already in cached are not
-// decrypted again.
-func (s *Service) loadWebhooks(ctx context.Context, cached map[string][]repositoryWebhook) (map[string][]repositoryWebhook, error) {
+// loadWebhooks loads all webhook secrets, indexed by [repositoryLookupKey]. It reuses the decrypted secrets
+// in previousResult if they have not changed.
+func (s *Service) loadWebhooks(ctx context.Context, previousResult map[string][]repositoryWebhook) (map[string][]repositoryWebhook, error) {
 	opened := map[int64]repositoryWebhook{}
-	for _, list := range cached {
+	for _, list := range previousResult {
 		for _, h := range list {
 			opened[h.version] = h
 		}
@@ -131,9 +131,9 @@ WHERE c.purpose = $1 ORDER BY r.id`, pki.RepositoryHook, s.config.Key.Fingerprin
 	return found, nil
 }
 
-// scheduleRefresh requests a poll of the repository, or defers it if the last request was less than
+// scheduleRepositoryPoll requests a poll of the repository, or defers it if the last request was less than
 // minRefreshInterval ago. Deferred requests are merged into one poll that follows all of them.
-func (s *Service) scheduleRefresh(ctx context.Context, h repositoryWebhook) error {
+func (s *Service) scheduleRepositoryPoll(ctx context.Context, h repositoryWebhook) error {
 	b := s.hooks
 	b.mu.Lock()
 	if time.Since(b.lastRefresh[h.repository]) < minRefreshInterval {
@@ -143,7 +143,7 @@ func (s *Service) scheduleRefresh(ctx context.Context, h repositoryWebhook) erro
 	}
 	b.lastRefresh[h.repository] = time.Now()
 	b.mu.Unlock()
-	if err := s.requestRefresh(ctx, h); err != nil {
+	if err := s.storePollRequest(ctx, h); err != nil {
 		b.mu.Lock()
 		delete(b.lastRefresh, h.repository)
 		b.mu.Unlock()
@@ -152,10 +152,10 @@ func (s *Service) scheduleRefresh(ctx context.Context, h repositoryWebhook) erro
 	return nil
 }
 
-func (s *Service) requestRefresh(ctx context.Context, h repositoryWebhook) error {
+func (s *Service) storePollRequest(ctx context.Context, h repositoryWebhook) error {
 	s.log.Info("received push webhook", "repository", h.url)
 	if _, err := s.pool.Exec(ctx, `SELECT catalogue.request_refresh_repository($1)`, h.url); err != nil {
-		return fmt.Errorf("request refresh of %s: %w", h.url, err)
+		return fmt.Errorf("request a poll of repository %s: %w", h.url, err)
 	}
 	return nil
 }
@@ -164,10 +164,10 @@ func (s *Service) requestRefresh(ctx context.Context, h repositoryWebhook) error
 // until ctx is cancelled. It runs no queries while idle.
 func (s *Service) flushWebhookStateLoop(ctx context.Context) {
 	for backoff.Sleep(ctx, hookFlushInterval) {
-		for _, h := range s.hooks.takeDueRefreshes() {
-			if err := s.scheduleRefresh(ctx, h); err != nil && ctx.Err() == nil {
-				s.log.Warn("failed to request refresh for webhook", "error", err)
-				s.hooks.deferRefresh(h)
+		for _, h := range s.hooks.takeDuePollRequests() {
+			if err := s.scheduleRepositoryPoll(ctx, h); err != nil && ctx.Err() == nil {
+				s.log.Warn("failed to schedule repository poll after incoming webhook", "error", err)
+				s.hooks.deferPollRequest(h)
 			}
 		}
 		s.flushWebhookCounts(ctx)
@@ -177,8 +177,8 @@ func (s *Service) flushWebhookStateLoop(ctx context.Context) {
 	s.flushWebhookCounts(ctx)
 }
 
-// takeDueRefreshes removes and returns the delayed poll requests for which minRefreshInterval has passed.
-func (b *webhookState) takeDueRefreshes() []repositoryWebhook {
+// takeDuePollRequests removes and returns the delayed poll requests for which minRefreshInterval has passed.
+func (b *webhookState) takeDuePollRequests() []repositoryWebhook {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var list []repositoryWebhook
@@ -197,7 +197,7 @@ func (b *webhookState) takeDueRefreshes() []repositoryWebhook {
 	return list
 }
 
-func (b *webhookState) deferRefresh(h repositoryWebhook) {
+func (b *webhookState) deferPollRequest(h repositoryWebhook) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.deferred[h.repository] = h

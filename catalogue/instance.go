@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// instanceRetention is how long a catalogue instance stays registered after its last heartbeat. Until then,
-// repository secrets are also sealed to its key.
+// instanceRetention is how long a catalogue instance stays registered after its last heartbeat. Repository
+// secrets are encrypted to the key of every registered instance.
 const instanceRetention = "30 days"
 
 // registerInstance publishes this instance's public key and webhook URL.
@@ -22,7 +22,7 @@ INSERT INTO catalogue.instances (fingerprint, public_key, hooks_url, poll, seen_
 ON CONFLICT (fingerprint) DO UPDATE SET hooks_url = excluded.hooks_url, poll = excluded.poll, seen_at = excluded.seen_at`,
 		s.config.Key.Fingerprint, s.config.Key.Public, s.config.HooksURL, s.config.Poll)
 	if err != nil {
-		return fmt.Errorf("publish the catalogue's key: %w", err)
+		return fmt.Errorf("register this catalogue instance and its public key: %w", err)
 	}
 	return nil
 }
@@ -31,7 +31,7 @@ ON CONFLICT (fingerprint) DO UPDATE SET hooks_url = excluded.hooks_url, poll = e
 // registration at every interval, so that a standby that only serves webhooks is not pruned as expired.
 func (s *Service) acquireLeadership(ctx context.Context, conn *pgx.Conn, interval time.Duration) error {
 	if _, err := conn.Exec(ctx, `SELECT set_config('lock_timeout', $1, false)`, strconv.FormatInt(interval.Milliseconds(), 10)); err != nil {
-		return fmt.Errorf("set leader lock timeout: %w", err)
+		return fmt.Errorf("set timeout for acquiring the catalogue leader lock: %w", err)
 	}
 	for {
 		if err := s.registerInstance(ctx); err != nil {
@@ -50,8 +50,7 @@ func (s *Service) acquireLeadership(ctx context.Context, conn *pgx.Conn, interva
 // lockNotAvailable is the SQLSTATE of a lock timeout.
 const lockNotAvailable = "55P03"
 
-// recordHeartbeat records that the leading catalogue instance is running. It writes a single row, not one per
-// repository.
+// recordHeartbeat records in catalogue.instances that this instance is the leader and is still running.
 func (s *Service) recordHeartbeat(ctx context.Context) error {
 	_, err := s.pool.Exec(ctx, `
 UPDATE catalogue.instances SET led_at = catalogue.mesh_now(), seen_at = catalogue.mesh_now() WHERE fingerprint = $1`, s.config.Key.Fingerprint)

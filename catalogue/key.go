@@ -31,7 +31,7 @@ func LoadKey(path string) (Key, error) {
 		return createKeyFile(path)
 	}
 	if err != nil {
-		return Key{}, fmt.Errorf("read the catalogue's key: %w", err)
+		return Key{}, fmt.Errorf("read the catalogue's private key file: %w", err)
 	}
 	parsed, err := ecdh.X25519().NewPrivateKey(private)
 	if err != nil {
@@ -56,7 +56,7 @@ func createKeyFile(path string) (Key, error) {
 		return LoadKey(path)
 	}
 	if err != nil {
-		return Key{}, fmt.Errorf("store the catalogue's key: %w", err)
+		return Key{}, fmt.Errorf("write the catalogue's private key file: %w", err)
 	}
 	return key, nil
 }

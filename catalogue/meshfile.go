@@ -19,8 +19,8 @@ type meshFile struct {
 }
 
 // readMeshFile finds a commit's mesh.json. It parses the file only if an operator has selected repo as the
-// source of the mesh's desired state. In any other repository the file is unused, and could be crafted to
-// parse slowly.
+// source of the mesh's desired state. For other repositories it returns only the file's hash: their mesh.json
+// is unused, and a malicious file could be slow to parse.
 func readMeshFile(repo repository, snapshot *source.Snapshot) (meshFile, error) {
 	found, err := snapshot.MeshFile()
 	if err != nil || found == nil {

@@ -78,8 +78,8 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 	if err != nil {
 		return s.recordPollFailure(ctx, repo, err)
 	}
-	// Skip the fetch if nothing has changed. An empty head.Ref is not a change: ls-remote returns no ref name
-	// for a commit that no ref points to.
+	// Skip the fetch if the commit, the ref name and the parsing rules are unchanged. head.Ref is empty when
+	// the repository is pinned to a commit that no ref points to, so an empty name counts as unchanged.
 	if head.Commit == repo.Commit && (head.Ref == repo.HeadRef || head.Ref == "") && repo.Reader == readerVersion {
 		return s.recordUnchangedPoll(ctx, repo)
 	}
@@ -170,7 +170,7 @@ func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, aut
 // commitDiff is the difference between the modules in a git commit and those recorded for its repository.
 type commitDiff struct {
 	files        []moduleFile
-	changedPaths []string // added, changed or removed module directories; only their rows are loaded and written
+	changedPaths []string // module directories that were added, changed or removed
 	modules      int      // number of modules in the commit
 	meshFile     meshFile
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// readerVersion versions the rules for finding and validating module.json files. Increment it when a result
-// may change, so that every repository is read again.
+// readerVersion is the version of the rules for finding and validating module.json files. Increment it when
+// those rules change, so that every repository is read again.
 const readerVersion = 2
 
 // changeRetention is how long the events in catalogue.changes are retained. A consumer that has missed older
@@ -73,7 +73,7 @@ ORDER BY id`)
 func (s *Service) loadRepository(ctx context.Context, id int64) (repository, error) {
 	r, err := scanRepository(s.pool.QueryRow(ctx, `SELECT `+repositoryColumns+` FROM catalogue.repositories WHERE id = $1`, id))
 	if err != nil {
-		return r, fmt.Errorf("load repository %d: %w", id, err)
+		return r, fmt.Errorf("load repository with ID %d: %w", id, err)
 	}
 	return r, nil
 }
@@ -82,7 +82,7 @@ func (s *Service) loadRepository(ctx context.Context, id int64) (repository, err
 func (s *Service) loadModuleTreeHashes(ctx context.Context, repositoryID int64) (map[string]string, error) {
 	rows, err := s.pool.Query(ctx, `SELECT path, tree FROM catalogue.sources WHERE repository_id = $1 AND state <> 'removed'`, repositoryID)
 	if err != nil {
-		return nil, fmt.Errorf("load sources of repository %d: %w", repositoryID, err)
+		return nil, fmt.Errorf("load module tree hashes for repository ID %d: %w", repositoryID, err)
 	}
 	trees := map[string]string{}
 	var path, tree string
@@ -91,13 +91,13 @@ func (s *Service) loadModuleTreeHashes(ctx context.Context, repositoryID int64) 
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("load sources of repository %d: %w", repositoryID, err)
+		return nil, fmt.Errorf("load module tree hashes for repository ID %d: %w", repositoryID, err)
 	}
 	return trees, nil
 }
 
 // errRepositoryChanged means that the repository's row changed during a poll, which must be retried.
-var errRepositoryChanged = errors.New("repository changed during the poll")
+var errRepositoryChanged = errors.New("the repository's database row changed during the poll")
 
 // lockRepository locks the repository's row and then the global lock for module names, until the transaction
 // ends. It returns errRepositoryChanged if the row no longer matches repo.
@@ -146,7 +146,7 @@ committed_at = $4, reader = $5, last_checked = $6, last_success = $6, modules = 
 		}{repo.Commit, head.Commit, head.Ref, changes})
 	})
 	if err != nil {
-		return changes, fmt.Errorf("record commit %s of %s: %w", shortHash(head.Commit), repo.URL, err)
+		return changes, fmt.Errorf("record commit %s from repository %s: %w", shortHash(head.Commit), repo.URL, err)
 	}
 	return changes, nil
 }
@@ -195,7 +195,7 @@ WHERE id = $1 AND ref = $4 AND NOT removed`, repo.ID, state, message, repo.Ref)
 		return publishChange(ctx, tx, "repository", repo.URL, map[string]string{"state": state, "message": message})
 	})
 	if err != nil {
-		return fmt.Errorf("record state of repository %s: %w", repo.URL, err)
+		return fmt.Errorf("record poll result for repository %s: %w", repo.URL, err)
 	}
 	return nil
 }
@@ -280,8 +280,8 @@ func writeSourceChanges(ctx context.Context, tx pgx.Tx, c commit, diff commitDif
 	return planned.Report, nil
 }
 
-// insertBatchSize limits the rows in one batch of INSERTs, which is encoded in memory. A repository's first
-// commit may contain ten thousand modules.
+// insertBatchSize limits the rows in one batch of INSERTs, to bound memory use when a repository has
+// thousands of modules.
 const insertBatchSize = 500
 
 func insertSources(ctx context.Context, tx pgx.Tx, rows []*sourceRow) error {

@@ -192,9 +192,9 @@ func (r *catalogueFixture) assertNotStored(text string) {
 	}
 }
 
-// One repository is watched under one URL per git transport while its branches, tags and history change. Its
-// module is therefore found several times: the first URL owns the module name, and the others report a name
-// conflict.
+// The test changes a repository's branches, tags and history while watching it over every git transport. Each
+// transport has its own URL, so the catalogue finds the same module several times: the first URL owns the
+// module name, and the others report a name conflict.
 func TestRepositoryChangesOverEveryTransport(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)

@@ -27,7 +27,7 @@ WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredentia
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the credential of %s: %w", repo.URL, err)
+		return nil, fmt.Errorf("load git credential for repository %s: %w", repo.URL, err)
 	}
 	if sealed.Recipient == "" {
 		return nil, git.Errorf(git.AuthenticationFailed, "%s: credential is not sealed to this catalogue's new key; set the credential again", repo.URL)
@@ -40,7 +40,8 @@ WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredentia
 	return &c, nil
 }
 
-// pendingSeal is a secret that this instance can decrypt and must still seal to another public key.
+// pendingSeal is a repository secret that a recipient has no copy of yet. Mine is the copy that this
+// catalogue instance can decrypt, and Public is the recipient's public key.
 type pendingSeal struct {
 	Repository int64
 	URL        string
@@ -65,7 +66,7 @@ WHERE (t.every OR c.purpose = $2) AND NOT EXISTS (SELECT FROM catalogue.sealed s
   WHERE s.repository_id = c.repository_id AND s.purpose = c.purpose AND s.recipient = t.fingerprint)
 ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 	if err != nil {
-		return fmt.Errorf("list secrets to seal: %w", err)
+		return fmt.Errorf("list repository secrets to encrypt for new recipients: %w", err)
 	}
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (pendingSeal, error) {
 		var m pendingSeal
@@ -73,17 +74,17 @@ ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 		return m, err
 	})
 	if err != nil {
-		return fmt.Errorf("list secrets to seal: %w", err)
+		return fmt.Errorf("list repository secrets to encrypt for new recipients: %w", err)
 	}
 	for _, m := range list {
-		if err := s.sealForRecipient(ctx, m); err != nil {
+		if err := s.storeSecretCopyForRecipient(ctx, m); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Service) sealForRecipient(ctx context.Context, m pendingSeal) error {
+func (s *Service) storeSecretCopyForRecipient(ctx context.Context, m pendingSeal) error {
 	plaintext, err := pki.OpenRepository(s.config.Key.private, m.Purpose, m.URL, m.Mine)
 	var sealed schema.Sealed
 	if err == nil {
@@ -99,7 +100,7 @@ WITH current AS (SELECT FROM catalogue.secrets WHERE repository_id = $1 AND purp
 INSERT INTO catalogue.sealed (repository_id, purpose, recipient, info, data) SELECT $1, $2, $4::text, $5::text, $6::bytea FROM current ON CONFLICT DO NOTHING`,
 		m.Repository, m.Purpose, m.Version, sealed.Recipient, sealed.Info, sealed.Data)
 	if err != nil {
-		return fmt.Errorf("store sealed %s of %s: %w", m.Purpose, m.URL, err)
+		return fmt.Errorf("store encrypted %s secret for repository %s: %w", m.Purpose, m.URL, err)
 	}
 	return nil
 }

@@ -161,8 +161,9 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 }
 
-// runAsLeader acquires the leader lock and polls until the connection fails or ctx is cancelled. The lock and
-// LISTEN share a connection, so an instance that stops receiving notifications also stops leading.
+// runAsLeader acquires the leader lock and polls repositories until the database connection fails or ctx is
+// cancelled. It holds the lock on the connection that receives PostgreSQL notifications, so an instance that
+// loses notifications also loses leadership.
 func (s *Service) runAsLeader(ctx context.Context) error {
 	pooled, err := s.pool.Acquire(ctx)
 	if err != nil {
@@ -172,7 +173,7 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 	defer closeConn(conn)
 	s.connected.Store(true)
 	if _, err := conn.Exec(ctx, `LISTEN catalogue`); err != nil {
-		return fmt.Errorf("listen for notifications: %w", err)
+		return fmt.Errorf("listen for PostgreSQL notifications: %w", err)
 	}
 	if err := s.acquireLeadership(ctx, conn, max(s.config.Poll, time.Minute)); err != nil {
 		return err
@@ -234,7 +235,7 @@ func waitForNotification(ctx context.Context, conn *pgx.Conn, timeout time.Durat
 		err = conn.Ping(ctx)
 	}
 	if err != nil {
-		return "", fmt.Errorf("wait for notification: %w", err)
+		return "", fmt.Errorf("wait for PostgreSQL notification: %w", err)
 	}
 	return "", nil
 }
@@ -302,7 +303,7 @@ func (c *pollerSet) syncPollers(ctx context.Context) error {
 }
 
 // refreshRepository handles a PostgreSQL notification that requests an immediate poll of one repository. It
-// ignores removed and suspended repositories, whose pollers syncPollers stops.
+// ignores removed and suspended repositories.
 func (c *pollerSet) refreshRepository(ctx context.Context, id string) error {
 	number, err := strconv.ParseInt(id, 10, 64)
 	if err != nil {

@@ -36,8 +36,8 @@ type moduleFile struct {
 	Path     string
 	Tree     string
 	Blob     string
-	Known    bool // the directory and everything below it are unchanged
-	Same     bool // the module was parsed again and is unchanged, but modules in its subdirectories may have changed
+	Known    bool // true if the directory is unchanged since the last recorded commit, so module.json was not read
+	Same     bool // true if module.json was read and this module is unchanged; modules in subdirectories may still have changed
 	Module   string
 	Document json.RawMessage
 	Error    string
@@ -80,10 +80,12 @@ type sourceChangePlanner struct {
 	report  changeSummary
 }
 
-// planSources computes the changes that a git commit makes to catalogue.sources. files must list every
-// module.json of the commit, including unchanged ones. rows must contain the repository's rows at every
-// changed path, plus every row, from any repository, whose module name appears in those rows or in files. It
-// does no I/O but may modify rows.
+// planSources computes the changes that a git commit makes to catalogue.sources. It does no I/O but may
+// modify rows.
+//
+// The caller must pass every module.json of the commit, changed or not, and the repository's rows for all
+// changed paths. So that name conflicts are detected, it must also pass all rows, from any repository, that
+// share a module name with those files or rows.
 func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChanges {
 	p := &sourceChangePlanner{commit: c, rows: map[*sourceRow]bool{}, names: map[string]bool{}}
 	byPath := map[string]*sourceRow{}
@@ -113,8 +115,8 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChang
 	return p.collectChanges()
 }
 
-// removedPaths returns the recorded paths that no longer have a module file: they are neither in files nor
-// below an unchanged directory.
+// removedPaths returns the previously recorded module directories whose module.json is gone. A module inside
+// an unchanged directory still exists, although it is not listed in files.
 func removedPaths(recorded []string, files []moduleFile) []string {
 	found, unchanged := map[string]bool{}, map[string]bool{}
 	for _, r := range files {

@@ -37,8 +37,8 @@ type watchedRepo struct {
 	// target is the git directory, which may not exist yet. Its parent is watched only to detect its creation
 	// or removal.
 	target string
-	// directories holds each watched directory's file info from when its watch was added, to detect that the
-	// directory was replaced.
+	// directories maps each watched directory to its file info at the time the watch was added. syncWatches
+	// uses the info to detect a replaced directory.
 	directories map[string]fs.FileInfo
 }
 

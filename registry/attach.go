@@ -57,7 +57,7 @@ const referrersAttempts = 5
 func (c *Client) Attach(ctx context.Context, to Subject, a Attachment) (string, error) {
 	digest, err := c.attach(ctx, to, a)
 	if err != nil {
-		return "", fmt.Errorf("attach %s to %s@%s: %w", a.ArtifactType, to.Repository, to.Digest, err)
+		return "", fmt.Errorf("store attachment of type %s for manifest %s@%s: %w", a.ArtifactType, to.Repository, to.Digest, err)
 	}
 	return digest, nil
 }
@@ -94,9 +94,9 @@ func (c *Client) attach(ctx context.Context, to Subject, a Attachment) (string, 
 	})
 }
 
-// addReferrer adds an entry to the subject's referrers index. Registries have no compare-and-swap, so it
-// reads the index again and retries if another writer dropped the entry. A later writer can still drop it,
-// but the attachment remains readable by digest.
+// addReferrer adds an attachment to the subject's referrers index. Registries have no compare-and-swap, so
+// addReferrer re-reads the index and retries if a concurrent writer has overwritten the entry. The entry can
+// still be lost after that check, but the attachment remains readable by digest.
 func (c *Client) addReferrer(ctx context.Context, to Subject, entry ociDescriptor) error {
 	for range referrersAttempts {
 		index, err := c.readReferrers(ctx, to.Repository, to.Digest)
@@ -125,9 +125,10 @@ type ociIndex struct {
 	Manifests     []ociDescriptor `json:"manifests"`
 }
 
-// supersededIndexDigests returns the digests of the previous versions of a referrers index, or nil for any
-// other document. [Client.addReferrer] only appends, so each version is a prefix of the next. Moving the tag
-// leaves the old versions in the registry.
+// supersededIndexDigests returns the digests of the previous versions of a referrers index, which stay
+// untagged in the registry until retention deletes them. [Client.addReferrer] only appends, so each old
+// version can be recomputed from a prefix of the current entries. It returns nil if d is not a referrers
+// index.
 func supersededIndexDigests(d rawManifest) ([]string, error) {
 	if d.mediaType != mediaTypeIndex {
 		return nil, nil
@@ -171,11 +172,11 @@ func (c *Client) readReferrers(ctx context.Context, repository, digest string) (
 // Referrers lists the attachments, such as SBOMs and provenance, of the manifest with the given digest.
 func (c *Client) Referrers(ctx context.Context, repository, digest string) ([]Referrer, error) {
 	if err := checkRepoAndDigest(repository, digest); err != nil {
-		return nil, fmt.Errorf("list referrers: %w", err)
+		return nil, fmt.Errorf("list manifest attachments: %w", err)
 	}
 	index, err := c.readReferrers(ctx, repository, digest)
 	if err != nil {
-		return nil, fmt.Errorf("list referrers of %s@%s: %w", repository, digest, err)
+		return nil, fmt.Errorf("list attachments of manifest %s@%s: %w", repository, digest, err)
 	}
 	found := make([]Referrer, 0, len(index.Manifests))
 	for _, d := range index.Manifests {
@@ -220,7 +221,7 @@ func (c *Client) readAttachment(ctx context.Context, repository, digest string) 
 	return a, m.Subject.Digest, nil
 }
 
-// Text reads a blob of at most [MaxAttachedFile] bytes.
+// Text reads a whole blob into memory. It rejects a blob larger than [MaxAttachedFile].
 func (c *Client) Text(ctx context.Context, repository, digest string) ([]byte, error) {
 	body, size, err := c.Blob(ctx, repository, digest)
 	if err != nil {

@@ -86,7 +86,8 @@ func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.next.RoundTrip(r)
 }
 
-// Another builder overwrites the referrers index with a stale copy just after Attach has updated it.
+// Attach must add its entry again if another builder overwrites the referrers index with a stale copy just
+// after Attach has updated it.
 func TestAttachRetriesAfterLostUpdate(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)

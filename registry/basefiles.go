@@ -23,11 +23,11 @@ func (c *Client) WalkImage(ctx context.Context, reference, platform string, visi
 	}
 	image, err := c.resolveBaseImage(ctx, reference, wanted)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", reference, err)
+		return nil, fmt.Errorf("read image %s: %w", reference, err)
 	}
 	for _, layer := range image.manifest.Layers {
 		if err := image.walkLayer(ctx, layer, visit); err != nil {
-			return nil, fmt.Errorf("read layer %s of %s: %w", layer.Digest, reference, err)
+			return nil, fmt.Errorf("read layer %s of image %s: %w", layer.Digest, reference, err)
 		}
 	}
 	return image.config.Config.Env, nil

@@ -49,7 +49,7 @@ func (c *Client) PushBlob(ctx context.Context, repository, digest string, size i
 		return nil
 	}
 	if err := c.retry(ctx, func() error { return c.uploadBlob(ctx, repository, digest, size, open) }); err != nil {
-		return fmt.Errorf("push blob %s to %s: %w", digest, repository, err)
+		return fmt.Errorf("push blob %s to repository %s: %w", digest, repository, err)
 	}
 	return nil
 }
@@ -102,10 +102,10 @@ func (c *Client) uploadLocation(header http.Header) (*url.URL, error) {
 // abortTimeout limits the cleanup after a failed or cancelled upload.
 const abortTimeout = 2 * time.Second
 
-// abortUpload deletes an upload session, even if ctx is cancelled. A registry that is still writing rejects
-// the stale session URL, so abortUpload requests the current URL and retries. Distribution 2.8 does not
-// support that request, but purges abandoned uploads after a week. Mesh's embedded registry purges them after
-// a day.
+// abortUpload tries to delete an upload session, even if ctx is cancelled. The session URL changes as the
+// registry writes data, so after a failure abortUpload asks for the current URL and retries (Distribution 2.8
+// does not support asking). Failures are ignored, because registries purge abandoned uploads: Distribution
+// after a week, Mesh's embedded registry after a day.
 func (c *Client) abortUpload(ctx context.Context, location *url.URL) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
@@ -147,7 +147,7 @@ func (c *Client) MountBlob(ctx context.Context, repository, digest, from string)
 		want: []int{http.StatusCreated, http.StatusAccepted},
 	})
 	if err != nil {
-		return false, fmt.Errorf("mount blob %s from %s: %w", digest, from, err)
+		return false, fmt.Errorf("mount blob %s from repository %s: %w", digest, from, err)
 	}
 	_ = response.Body.Close()
 	if response.StatusCode == http.StatusCreated {
@@ -180,14 +180,14 @@ func (c *Client) blobExists(ctx context.Context, repository string, blob Blob) (
 		return false, withDamagedBlobHint(err, blob.Digest)
 	}
 	if size := response.ContentLength; size >= 0 && blob.Size >= 0 && size != blob.Size {
-		err = fmt.Errorf("blob %s of %s has %d bytes, expected %d: %s", blob.Digest, repository, size, blob.Size, damagedBlobHint(blob.Digest))
+		err = fmt.Errorf("blob %s in repository %s has %d bytes, expected %d: %s", blob.Digest, repository, size, blob.Size, damagedBlobHint(blob.Digest))
 		return false, permanentError{err}
 	}
 	return true, response.Body.Close()
 }
 
-// withDamagedBlobHint adds a likely cause to a 500 error. If the disk fills up during a write, Distribution
-// 2.8 keeps the empty file and treats it as the blob on every later push.
+// withDamagedBlobHint adds repair instructions to an HTTP 500 error, whose likely cause is a damaged blob: if
+// the disk fills up during a write, the Distribution 2.8 registry keeps the empty file and never replaces it.
 func withDamagedBlobHint(err error, digest string) error {
 	var status *StatusError
 	if errors.As(err, &status) && status.Status == http.StatusInternalServerError {
@@ -211,12 +211,12 @@ func (c *Client) Blob(ctx context.Context, repository, digest string) (io.ReadCl
 		method: http.MethodGet, path: "/v2/" + repository + "/blobs/" + digest, want: []int{http.StatusOK},
 	})
 	if err != nil {
-		return nil, 0, fmt.Errorf("read blob %s of %s: %w", digest, repository, err)
+		return nil, 0, fmt.Errorf("read blob %s from repository %s: %w", digest, repository, err)
 	}
 	size, err := strconv.ParseInt(response.Header.Get("Content-Length"), 10, 64)
 	if err != nil {
 		_ = response.Body.Close()
-		return nil, 0, fmt.Errorf("read blob %s of %s: response has no Content-Length", digest, repository)
+		return nil, 0, fmt.Errorf("read blob %s from repository %s: response has no Content-Length", digest, repository)
 	}
 	return newVerifyingReader(response.Body, digest, size), size, nil
 }

@@ -17,7 +17,8 @@ const buildahLabel = "io.buildah.version"
 // /run, the first RUN step's /run is kept, because the step may have created it on purpose.
 type podmanCleaner struct {
 	isRunLayer []bool // whether each layer comes from a RUN step; nil if Podman did not build the image
-	// lowerRunDir is the /run entry of the lower layers. Every RUN step touches that directory.
+	// lowerRunDir is the tar header of /run in the earlier layers. Podman adds /run to every RUN step's
+	// layer, so cleanLayer drops an empty /run with the same mode and owner.
 	lowerRunDir *tar.Header
 }
 

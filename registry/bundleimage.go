@@ -53,11 +53,11 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 	if b.Base != "" {
 		found, err := c.resolveBaseImage(ctx, b.Base, platform)
 		if err != nil {
-			return Image{}, fmt.Errorf("resolve base %s: %w", b.Base, err)
+			return Image{}, fmt.Errorf("resolve base image %s: %w", b.Base, err)
 		}
 		base = found.config
 		if layers, err = found.copyLayersToLayout(ctx, dir, b.OmitLayer); err != nil {
-			return Image{}, fmt.Errorf("copy the layers of base %s: %w", b.Base, err)
+			return Image{}, fmt.Errorf("copy the layers of base image %s: %w", b.Base, err)
 		}
 	}
 	if b.BaseLayer != nil {
@@ -182,17 +182,17 @@ func (b *baseImage) copyLayer(ctx context.Context, dir string, layer v1.Descript
 	return writeFile(blobPath(dir, layer.Digest.String()), body)
 }
 
-// copyLayersToLayout copies the base image's layers into the OCI layout in dir. If omit is set and the image
-// is in the mesh's registry, it calls omit for each layer instead.
-func (b *baseImage) copyLayersToLayout(ctx context.Context, dir string, omit func(StoredBlob)) ([]imageLayer, error) {
+// copyLayersToLayout copies the base image's layers into the OCI layout in dir. If onOmittedLayer is not nil
+// and the image is already in the mesh's registry, it copies nothing and passes each layer to that callback.
+func (b *baseImage) copyLayersToLayout(ctx context.Context, dir string, onOmittedLayer func(StoredBlob)) ([]imageLayer, error) {
 	var layers []imageLayer
 	for i, l := range b.manifest.Layers {
 		mediaType, err := ociLayerType(l.MediaType)
 		if err != nil {
 			return nil, err
 		}
-		if local, ok := b.source.(meshSource); ok && omit != nil {
-			omit(StoredBlob{Repository: local.repository, Digest: l.Digest.String(), Size: l.Size})
+		if local, ok := b.source.(meshSource); ok && onOmittedLayer != nil {
+			onOmittedLayer(StoredBlob{Repository: local.repository, Digest: l.Digest.String(), Size: l.Size})
 		} else if err := b.copyLayer(ctx, dir, l); err != nil {
 			return nil, fmt.Errorf("read layer %s: %w", l.Digest, err)
 		}

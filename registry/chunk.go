@@ -26,7 +26,7 @@ func (c *Client) PushChunk(ctx context.Context, repository, digest, session stri
 	}
 	location, err := url.Parse(session)
 	if err != nil || path.Dir(path.Clean(location.Path))+"/" != uploads {
-		return "", fmt.Errorf("%q is not an upload session of %s", session, repository)
+		return "", fmt.Errorf("%q is not an upload session for repository %s", session, repository)
 	}
 	r := request{
 		method: http.MethodPatch, want: []int{http.StatusAccepted}, size: int64(len(chunk)),

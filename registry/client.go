@@ -139,7 +139,7 @@ func newTLSConfig(config Config, host string) (*tls.Config, error) {
 		pinned := pki.ClientConfig(strings.Fields(config.Fingerprint)...)
 		check := pinned.VerifyConnection
 		pinned.VerifyConnection = func(state tls.ConnectionState) error {
-			state.ServerName = host // crypto/tls leaves this empty for an IP address
+			state.ServerName = host // set the host name to verify, because crypto/tls leaves it empty for an IP address
 			if err := check(state); err != nil {
 				return permanentError{err}
 			}
@@ -149,7 +149,7 @@ func newTLSConfig(config Config, host string) (*tls.Config, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM([]byte(config.CA)) {
-		return nil, errors.New("neither fingerprint nor CA certificate given")
+		return nil, errors.New("cannot verify the server: neither fingerprint nor CA certificate given")
 	}
 	return &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}, nil
 }
@@ -218,7 +218,7 @@ func (c *Client) sendOnce(ctx context.Context, r request) (*http.Response, error
 	conn := c.conn.Load()
 	target, err := conn.base.Parse(r.path)
 	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w", r.method, r.path, err)
+		return nil, fmt.Errorf("build URL for registry request %s %s: %w", r.method, r.path, err)
 	}
 	req, err := http.NewRequestWithContext(ctx, r.method, target.String(), body)
 	if err != nil {

@@ -346,7 +346,8 @@ func TestCollectSurvivesInterruption(t *testing.T) {
 	}
 }
 
-// Publishing reuses old unreferenced blobs while a collection is trying to delete them.
+// Publishing must succeed when it reuses old unreferenced blobs that a concurrent garbage collection is
+// trying to delete.
 func TestPublishDuringCollect(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)

@@ -115,7 +115,7 @@ func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, 
 			continue
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("read %s:%s: %w", repository, tag, err)
+			return nil, nil, fmt.Errorf("read manifest %s:%s: %w", repository, tag, err)
 		}
 		if content := found[d.digest()]; content != nil {
 			content.Tags = append(content.Tags, tag)
@@ -123,7 +123,7 @@ func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, 
 		}
 		content, err := parseContent(repository, d)
 		if err != nil {
-			return nil, nil, fmt.Errorf("read %s:%s: %w", repository, tag, err)
+			return nil, nil, fmt.Errorf("parse manifest %s:%s: %w", repository, tag, err)
 		}
 		content.Tags = []string{tag}
 		found[content.Digest] = &content
@@ -142,7 +142,7 @@ func (c *Client) Content(ctx context.Context, repository, digest string) (Conten
 		content, err = parseContent(repository, d)
 	}
 	if err != nil {
-		return content, fmt.Errorf("read %s@%s: %w", repository, digest, err)
+		return content, fmt.Errorf("read manifest %s@%s: %w", repository, digest, err)
 	}
 	return content, nil
 }
@@ -305,7 +305,7 @@ func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) 
 		return err
 	})
 	if err != nil && !NotFound(err) {
-		return nil, fmt.Errorf("list tags of %s: %w", repository, err)
+		return nil, fmt.Errorf("list tags in repository %s: %w", repository, err)
 	}
 	slices.Sort(tags)
 	return slices.Compact(tags), nil
@@ -361,13 +361,14 @@ func (c *Client) DeleteManifest(ctx context.Context, repository, digest string) 
 	}
 	existed, err := c.deleteReference(ctx, repository, digest)
 	if err == nil && !existed {
-		// A registry that crashed during an earlier deletion may have left the tag.
+		// The manifest is already gone. Delete its tag too, which remains if the registry crashed during an
+		// earlier deletion.
 		if _, err = c.deleteReference(ctx, repository, ContentTag(digest)); errors.Is(err, ErrUnsupported) {
 			err = nil
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("delete %s@%s: %w", repository, digest, err)
+		return fmt.Errorf("delete manifest %s@%s: %w", repository, digest, err)
 	}
 	return nil
 }
@@ -375,7 +376,7 @@ func (c *Client) DeleteManifest(ctx context.Context, repository, digest string) 
 // DeleteTag deletes a tag. With Distribution 2.8 it returns [ErrUnsupported].
 func (c *Client) DeleteTag(ctx context.Context, tag Tag) error {
 	if _, err := c.deleteReference(ctx, tag.Repository, tag.Name); err != nil {
-		return fmt.Errorf("delete %s:%s: %w", tag.Repository, tag.Name, err)
+		return fmt.Errorf("delete tag %s:%s: %w", tag.Repository, tag.Name, err)
 	}
 	return nil
 }
@@ -400,18 +401,18 @@ func (c *Client) deleteReference(ctx context.Context, repository, reference stri
 	return true, response.Body.Close()
 }
 
-// Collect runs garbage collection in the embedded registry. It removes unreferenced blobs that no client with
-// push permission has used within grace, which must be at least [MinGrace]. If dry is set it only counts
-// them. The token needs [ActionCollect].
+// Collect runs garbage collection in Mesh's embedded registry. It removes unreferenced blobs that no client
+// with push permission has used within the grace period, which must be at least [MinGrace]. If dryRun is set
+// it only counts them. The token needs [ActionCollect].
 //
-// Pass 0 as run to start a collection. If the result is still Running, call Collect again with its ID. Other
-// registries return [ErrUnsupported] and must be collected with their own tools.
-func (c *Client) Collect(ctx context.Context, grace time.Duration, dry bool, run int64) (Collection, error) {
-	query := url.Values{"grace": {grace.String()}, "run": {strconv.FormatInt(run, 10)}}
-	if dry {
+// Pass a runID of 0 to start a collection. While the result is Running, call Collect again with the result's
+// ID. Other registries return [ErrUnsupported]; use their own garbage collection tools.
+func (c *Client) Collect(ctx context.Context, grace time.Duration, dryRun bool, runID int64) (Collection, error) {
+	query := url.Values{"grace": {grace.String()}, "run": {strconv.FormatInt(runID, 10)}}
+	if dryRun {
 		query.Set("dry", "1")
 	}
-	result, err := c.requestCollection(ctx, query)
+	result, err := c.requestGarbageCollection(ctx, query)
 	switch {
 	case NotFound(err):
 		err = ErrUnsupported
@@ -419,12 +420,12 @@ func (c *Client) Collect(ctx context.Context, grace time.Duration, dry bool, run
 		err = errors.New("registry error: " + result.Error)
 	}
 	if err != nil {
-		return result, fmt.Errorf("collect garbage: %w", err)
+		return result, fmt.Errorf("run registry garbage collection: %w", err)
 	}
 	return result, nil
 }
 
-func (c *Client) requestCollection(ctx context.Context, query url.Values) (result Collection, err error) {
+func (c *Client) requestGarbageCollection(ctx context.Context, query url.Values) (result Collection, err error) {
 	response, err := c.sendWithRetry(ctx, request{method: http.MethodPost, path: CollectPath + "?" + query.Encode(), want: []int{http.StatusOK}})
 	if err != nil {
 		return result, err

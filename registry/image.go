@@ -33,7 +33,8 @@ type Image struct {
 	Platforms []string // "os/arch", sorted
 }
 
-// ContentTag returns the tag that protects a digest from garbage collection.
+// ContentTag returns the tag "m-<hex>" for a manifest digest. Mesh sets this tag on every manifest, because
+// registry garbage collectors delete untagged manifests.
 func ContentTag(digest string) string { return "m-" + strings.TrimPrefix(digest, "sha256:") }
 
 // getRawManifest reads a manifest or index and verifies it against the requested digest or, for a tag, the
@@ -69,10 +70,10 @@ func (c *Client) getRawManifest(ctx context.Context, repository, reference strin
 // distinguish absence from other errors.
 func (c *Client) Resolve(ctx context.Context, repository, digest string) error {
 	if err := checkRepoAndDigest(repository, digest); err != nil {
-		return fmt.Errorf("resolve: %w", err)
+		return fmt.Errorf("look up manifest: %w", err)
 	}
 	if err := c.checkManifestExists(ctx, repository, digest); err != nil {
-		return fmt.Errorf("resolve %s@%s: %w", repository, digest, err)
+		return fmt.Errorf("look up manifest %s@%s: %w", repository, digest, err)
 	}
 	return nil
 }
@@ -103,10 +104,10 @@ func (c *Client) putManifest(ctx context.Context, repository, tag string, d rawM
 	_ = response.Body.Close()
 	stored, err := c.getRawManifest(ctx, repository, d.digest())
 	if err != nil {
-		return fmt.Errorf("read back %s@%s: %w", repository, d.digest(), withDamagedBlobHint(err, d.digest()))
+		return fmt.Errorf("read back pushed manifest %s@%s: %w", repository, d.digest(), withDamagedBlobHint(err, d.digest()))
 	}
 	if !bytes.Equal(stored.data, d.data) {
-		return fmt.Errorf("read back %s@%s: %w", repository, d.digest(), ErrDigest)
+		return fmt.Errorf("read back pushed manifest %s@%s: %w", repository, d.digest(), ErrDigest)
 	}
 	return nil
 }
@@ -125,7 +126,7 @@ func (c *Client) pushLayout(ctx context.Context, dir string, to copyTarget) (Ima
 	from := layoutSource{dir}
 	root, err := from.rootDigest()
 	if err != nil {
-		return Image{}, fmt.Errorf("read layout %s: %w", dir, err)
+		return Image{}, fmt.Errorf("read OCI layout %s: %w", dir, err)
 	}
 	return c.copyImage(ctx, from, root, to)
 }
@@ -196,16 +197,16 @@ func (c *Client) copyImageOrIndex(ctx context.Context, from imageReader, d rawMa
 func (c *Client) copyIndexChildren(ctx context.Context, from imageReader, d rawManifest, to copyTarget) ([]string, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
-		return nil, fmt.Errorf("read index %s: %w", d.digest(), err)
+		return nil, fmt.Errorf("parse image index %s: %w", d.digest(), err)
 	}
 	var platforms []string
 	for _, child := range index.Manifests {
 		found, err := from.getRawManifest(ctx, child.Digest.String())
 		if err != nil {
-			return nil, fmt.Errorf("read %s of index %s: %w", child.Digest, d.digest(), err)
+			return nil, fmt.Errorf("read manifest %s listed in image index %s: %w", child.Digest, d.digest(), err)
 		}
 		if found.digest() != child.Digest.String() {
-			return nil, fmt.Errorf("read %s of index %s: %w", child.Digest, d.digest(), ErrDigest)
+			return nil, fmt.Errorf("read manifest %s listed in image index %s: %w", child.Digest, d.digest(), ErrDigest)
 		}
 		childPlatforms, err := c.copyImageOrIndex(ctx, from, found, to)
 		if err != nil {
@@ -214,7 +215,7 @@ func (c *Client) copyIndexChildren(ctx context.Context, from imageReader, d rawM
 		switch {
 		case child.Platform == nil:
 			platforms = append(platforms, childPlatforms...)
-		case child.Platform.OS != "unknown": // attestations are listed with the platform "unknown/unknown"
+		case child.Platform.OS != "unknown": // skip attestations, which an index lists with the platform "unknown/unknown"
 			platforms = append(platforms, child.Platform.OS+"/"+child.Platform.Architecture)
 		}
 	}
@@ -229,7 +230,7 @@ func (c *Client) copyBlobs(ctx context.Context, from imageReader, d rawManifest,
 	for _, layer := range append(manifest.Layers, manifest.Config) {
 		digest := layer.Digest.String()
 		if len(layer.URLs) > 0 || !layer.MediaType.IsDistributable() {
-			return nil, fmt.Errorf("layer %s of %s is stored outside the registry (%s) and cannot be mirrored", digest, d.digest(), layer.MediaType)
+			return nil, fmt.Errorf("layer %s of image %s is stored outside the registry (%s) and cannot be mirrored", digest, d.digest(), layer.MediaType)
 		}
 		if to.mountFrom != "" {
 			if done, err := c.MountBlob(ctx, to.repository, digest, to.mountFrom); err == nil && done {
@@ -243,8 +244,8 @@ func (c *Client) copyBlobs(ctx context.Context, from imageReader, d rawManifest,
 	return c.readImagePlatform(ctx, from, manifest)
 }
 
-// copyBlob uploads one blob. The registry verifies every upload, so a local file is hashed here only to
-// explain a failure.
+// copyBlob uploads one blob. A blob from a local file is not hashed beforehand, because the registry verifies
+// every upload. If the upload fails, copyBlob hashes the file to report whether it is damaged.
 func (c *Client) copyBlob(ctx context.Context, from imageReader, repository, digest string, size int64) error {
 	layout, local := from.(layoutSource)
 	if !local {
@@ -253,7 +254,7 @@ func (c *Client) copyBlob(ctx context.Context, from imageReader, repository, dig
 	err := c.PushBlob(ctx, repository, digest, size, func() (io.ReadCloser, error) { return layout.openBlobUnverified(digest) })
 	if err != nil && ctx.Err() == nil {
 		if damage := layout.verifyBlob(ctx, digest, size); errors.Is(damage, ErrDigest) {
-			return fmt.Errorf("read %s: %w", layout.blobPath(digest), damage)
+			return fmt.Errorf("verify blob file %s: %w", layout.blobPath(digest), damage)
 		}
 	}
 	return err
@@ -292,7 +293,7 @@ func (c *Client) readImagePlatform(ctx context.Context, from imageReader, manife
 func filterPlatforms(d rawManifest, wanted []string) (rawManifest, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
-		return rawManifest{}, fmt.Errorf("read index %s: %w", d.digest(), err)
+		return rawManifest{}, fmt.Errorf("parse image index %s: %w", d.digest(), err)
 	}
 	var selected []v1.Descriptor
 	var have []string
@@ -317,7 +318,7 @@ func filterPlatforms(d rawManifest, wanted []string) (rawManifest, error) {
 	index.Manifests = selected
 	data, err := json.Marshal(index)
 	if err != nil {
-		return rawManifest{}, errors.Join(errors.New("encode index"), err)
+		return rawManifest{}, errors.Join(errors.New("encode image index"), err)
 	}
 	return rawManifest{mediaType: d.mediaType, data: data}, nil
 }

@@ -25,7 +25,7 @@ func (c *Client) MissingContent(ctx context.Context, repository, digest string) 
 	for _, blob := range content.Blobs {
 		exists, err := c.blobExists(ctx, repository, blob)
 		if err != nil {
-			return nil, fmt.Errorf("check blobs of %s@%s: %w", repository, digest, err)
+			return nil, fmt.Errorf("check that the blobs of manifest %s@%s exist: %w", repository, digest, err)
 		}
 		if !exists {
 			missing = append(missing, repository+"@"+blob.Digest)

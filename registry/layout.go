@@ -65,7 +65,7 @@ func readLayoutManifest(dir string) (*v1.Manifest, error) {
 func CheckLayout(dir string) error {
 	manifest, err := readLayoutManifest(dir)
 	if err != nil {
-		return fmt.Errorf("check image in %s: %w", dir, err)
+		return fmt.Errorf("check image in OCI layout %s: %w", dir, err)
 	}
 	if manifest.Config.Size == 0 {
 		return nil // a multi-platform index is not checked, because the layout may omit some platforms
@@ -73,10 +73,10 @@ func CheckLayout(dir string) error {
 	for _, blob := range append(manifest.Layers, manifest.Config) {
 		info, err := os.Stat(blobPath(dir, blob.Digest.String()))
 		if err != nil {
-			return fmt.Errorf("check image in %s: %w", dir, err)
+			return fmt.Errorf("check image in OCI layout %s: %w", dir, err)
 		}
 		if info.Size() != blob.Size {
-			return fmt.Errorf("image in %s: %s has %d of its %d bytes", dir, blob.Digest, info.Size(), blob.Size)
+			return fmt.Errorf("incomplete image in OCI layout %s: blob %s has %d of its %d bytes", dir, blob.Digest, info.Size(), blob.Size)
 		}
 	}
 	return nil

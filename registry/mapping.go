@@ -73,32 +73,32 @@ func (c *Client) IsCarried(ctx context.Context, name string) (bool, error) {
 	return err == nil, err
 }
 
-// Alias makes the imported image named from also available under the name to. It returns false if there is no
-// such image.
-func (c *Client) Alias(ctx context.Context, from, to string) (bool, error) {
-	existing, err := parseReferenceDefaultingToLatest(from)
+// Alias makes the imported image existingName also available as newName. It returns false if no image has
+// been imported as existingName.
+func (c *Client) Alias(ctx context.Context, existingName, newName string) (bool, error) {
+	existing, err := parseReferenceDefaultingToLatest(existingName)
 	if err != nil {
 		return false, err
 	}
-	alias, err := ParseMappingName(to)
+	alias, err := ParseMappingName(newName)
 	if err != nil {
 		return false, err
 	}
-	if mapped, err := c.IsCarried(ctx, from); !mapped {
+	if mapped, err := c.IsCarried(ctx, existingName); !mapped {
 		return false, err
 	}
 	image := meshSource{client: c, repository: existing.CarriedRepository()}
 	target := copyTarget{repository: alias.CarriedRepository(), tag: alias.Tag, mountFrom: image.repository}
 	_, err = c.copyImage(ctx, image, existing.digestOrTag(), target)
 	if err != nil {
-		return false, fmt.Errorf("map %s to %s: %w", to, from, err)
+		return false, fmt.Errorf("add alias %s for imported image %s: %w", newName, existingName, err)
 	}
 	return true, nil
 }
 
-// Map completes the import of an image whose blobs are already in name's [Reference.CarriedRepository]. It
-// uploads documents, the image's OCI manifests and indexes in dependency order, and tags the last one with
-// name.
+// Map completes the import of an image, so that the given image name resolves to it. The image's blobs must
+// already be in the name's [Reference.CarriedRepository]. The documents argument holds the image's OCI
+// manifests and indexes in dependency order; Map uploads them and tags the last.
 func (c *Client) Map(ctx context.Context, name Reference, documents [][]byte) (Mapping, error) {
 	var root rawManifest
 	var err error
@@ -107,7 +107,7 @@ func (c *Client) Map(ctx context.Context, name Reference, documents [][]byte) (M
 			err = c.putManifest(ctx, name.CarriedRepository(), ContentTag(root.digest()), root)
 		}
 		if err != nil {
-			return Mapping{}, fmt.Errorf("map image name %s: %w", name.taggedName(), err)
+			return Mapping{}, fmt.Errorf("upload manifest for imported image %s: %w", name.taggedName(), err)
 		}
 	}
 	return Mapping{Name: name.taggedName(), Digest: root.digest()}, c.putManifest(ctx, name.CarriedRepository(), name.Tag, root)

@@ -28,7 +28,7 @@ type Reference struct {
 func ParseReference(text string) (Reference, error) {
 	parsed, err := name.ParseReference(text)
 	if err != nil {
-		return Reference{}, fmt.Errorf("image reference %q: %w", text, err)
+		return Reference{}, fmt.Errorf("invalid image reference %q: %w", text, err)
 	}
 	r := Reference{Host: parsed.Context().RegistryStr(), Path: parsed.Context().RepositoryStr()}
 	if r.Host == name.DefaultRegistry {
@@ -38,7 +38,7 @@ func ParseReference(text string) (Reference, error) {
 	if hasDigest {
 		r.Digest = digest
 	}
-	// A colon before the last slash belongs to a port.
+	// Look for the tag only after the last slash, because an earlier colon introduces a port.
 	if last := rest[strings.LastIndex(rest, "/")+1:]; strings.Contains(last, ":") {
 		_, r.Tag, _ = strings.Cut(last, ":")
 	}
@@ -85,7 +85,7 @@ func (c *Client) Mirror(ctx context.Context, reference string, platforms []strin
 	}
 	from, root, err := c.findImage(ctx, r)
 	if err != nil {
-		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
+		return Mirrored{}, fmt.Errorf("mirror image %s: %w", reference, err)
 	}
 	to := copyTarget{repository: repository, platforms: platformsToCopy(ctx, root, platforms)}
 	local, carried := from.(meshSource)
@@ -94,12 +94,12 @@ func (c *Client) Mirror(ctx context.Context, reference string, platforms []strin
 	} else if _, err := c.cacheUpstreamImage(ctx, from, root, to.platforms); err == nil {
 		to.mountFrom = UpstreamRepository
 	} else if !isForbidden(err) { // if the token cannot write to the upstream image cache, copy from the external registry
-		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
+		return Mirrored{}, fmt.Errorf("mirror image %s: %w", reference, err)
 	}
 	// Copy by digest, in case the tag moves.
 	image, err := c.copyImage(ctx, from, root.digest(), to)
 	if err != nil {
-		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
+		return Mirrored{}, fmt.Errorf("mirror image %s: %w", reference, err)
 	}
 	return Mirrored{Image: image, Upstream: root.digest(), Carried: carried}, nil
 }
@@ -119,7 +119,7 @@ func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string,
 		}
 	}
 	if err != nil {
-		return "", fmt.Errorf("resolve %s: %w", reference, err)
+		return "", fmt.Errorf("look up digest of image %s: %w", reference, err)
 	}
 	return digest, nil
 }

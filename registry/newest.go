@@ -35,7 +35,7 @@ func (r Reference) Own() (module, artifact string, own bool) {
 func (c *Client) Newest(ctx context.Context, module string) (schema.Manifest, error) {
 	d, err := c.getRawManifest(ctx, ManifestRepository(module), NewestTag)
 	if err != nil {
-		return schema.Manifest{}, fmt.Errorf("read the newest manifest of %s: %w", module, err)
+		return schema.Manifest{}, fmt.Errorf("read the newest manifest of module %s: %w", module, err)
 	}
 	return c.Manifest(ctx, module, d.digest())
 }
@@ -53,7 +53,7 @@ func (c *Client) SetNewest(ctx context.Context, module, digest string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("tag %s as the newest manifest of %s: %w", digest, module, err)
+		return fmt.Errorf("tag %s as the newest manifest of module %s: %w", digest, module, err)
 	}
 	return nil
 }
@@ -86,8 +86,8 @@ func (c *Client) findMeshBuiltImage(ctx context.Context, r Reference) (imageRead
 	return from, root, err
 }
 
-// ByDigest pins a reference to a mesh-built image to its current digest. Other references are returned
-// unchanged.
+// ByDigest returns an image reference with its tag replaced by the current digest, if the mesh built the
+// image. It returns other references unchanged.
 func (c *Client) ByDigest(ctx context.Context, reference string) (string, error) {
 	r, err := ParseReference(reference)
 	if err != nil {

@@ -44,14 +44,14 @@ func Normalise(saved, dir string, keep []string) (Image, error) {
 		return Image{}, err
 	}
 	defer f.Close()
-	image, err := normaliseImage(f, dir, keep)
+	image, err := convertSavedImageToReproducibleLayout(f, dir, keep)
 	if err != nil {
-		return Image{}, fmt.Errorf("normalise image: %w", err)
+		return Image{}, fmt.Errorf("convert saved image to a reproducible OCI layout: %w", err)
 	}
 	return image, nil
 }
 
-func normaliseImage(f *os.File, dir string, keep []string) (Image, error) {
+func convertSavedImageToReproducibleLayout(f *os.File, dir string, keep []string) (Image, error) {
 	if err := createLayoutDir(dir); err != nil {
 		return Image{}, err
 	}
@@ -149,7 +149,7 @@ func (m *tarIndex) open(name string) (*io.SectionReader, error) {
 	}
 	s, ok := m.spans[name]
 	if !ok {
-		return nil, fmt.Errorf("saved image has no %q", name)
+		return nil, fmt.Errorf("saved image archive has no file %q", name)
 	}
 	return io.NewSectionReader(m.file, s.offset, s.size), nil
 }
@@ -160,7 +160,7 @@ func (m *tarIndex) decodeJSON(name string, into any) error {
 		return err
 	}
 	if err := json.NewDecoder(io.LimitReader(r, MaxDocument)).Decode(into); err != nil {
-		return fmt.Errorf("read %s: %w", name, err)
+		return fmt.Errorf("parse file %s in saved image archive: %w", name, err)
 	}
 	return nil
 }
@@ -209,7 +209,8 @@ type layerEntry struct {
 	content span
 }
 
-// copyBufferSize is the size of the buffer that all files of a layer share, since most are small.
+// copyBufferSize is the size of the buffer for copying a layer's files. One buffer is reused, to avoid an
+// allocation per file.
 const copyBufferSize = 128 << 10
 
 // writeEntries writes a layer's entries sorted by name. Hard links come last, so that they follow their
@@ -224,7 +225,7 @@ func writeEntries(w io.Writer, layer *io.SectionReader, entries []layerEntry) er
 	tw, buffer := tar.NewWriter(w), make([]byte, copyBufferSize)
 	for _, e := range entries {
 		if err := tw.WriteHeader(e.header); err != nil {
-			return fmt.Errorf("write the tar header of %s: %w", e.header.Name, err)
+			return fmt.Errorf("write tar header for file %s: %w", e.header.Name, err)
 		}
 		if _, err := io.CopyBuffer(tw, io.NewSectionReader(layer, e.content.offset, e.content.size), buffer); err != nil {
 			return fmt.Errorf("copy layer file %s: %w", e.header.Name, err)

@@ -16,7 +16,7 @@ type Piece struct {
 	Size       int64    `json:"size"`
 	MediaType  string   `json:"mediaType,omitempty"` // empty for a blob
 	Tags       []string `json:"tags,omitempty"`      // empty for a blob
-	From       string   `json:"from,omitempty"`      // if this blob was already exported for another repository, that repository
+	From       string   `json:"from,omitempty"`      // for a blob that was already exported, the repository that Unpack mounts it from
 }
 
 // Pack exports a published module, including its images and attachments, by passing every manifest and blob
@@ -39,7 +39,7 @@ func (p *Packer) Mapping(ctx context.Context, name string) error {
 		err = p.exportManifest(ctx, r.CarriedRepository(), r.Tag)
 	}
 	if err != nil {
-		return fmt.Errorf("pack image %s: %w", name, err)
+		return fmt.Errorf("export image %s from the registry: %w", name, err)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (p *Packer) Module(ctx context.Context, module, digest string) error {
 		err = p.exportManifest(ctx, ManifestRepository(module), digest)
 	}
 	if err != nil {
-		return fmt.Errorf("pack module %s: %w", module, err)
+		return fmt.Errorf("export module %s from the registry: %w", module, err)
 	}
 	return nil
 }
@@ -137,20 +137,20 @@ func (p *Packer) exportBlob(ctx context.Context, repository string, blob Blob) e
 	return p.each(piece, body)
 }
 
-// Unpack uploads one manifest or blob that [Client.Pack] exported. open is called once per attempt, and not
-// at all for a blob that already exists.
-func (c *Client) Unpack(ctx context.Context, piece Piece, open func() (io.ReadCloser, error)) error {
+// Unpack uploads one manifest or blob that [Client.Pack] exported. It calls openContent for each upload
+// attempt, so never for a blob that the registry already has.
+func (c *Client) Unpack(ctx context.Context, piece Piece, openContent func() (io.ReadCloser, error)) error {
 	if piece.MediaType == "" {
 		if piece.From == "" {
-			return c.PushBlob(ctx, piece.Repository, piece.Digest, piece.Size, open)
+			return c.PushBlob(ctx, piece.Repository, piece.Digest, piece.Size, openContent)
 		}
 		done, err := c.MountBlob(ctx, piece.Repository, piece.Digest, piece.From)
 		if err == nil && !done {
-			err = fmt.Errorf("repository %s: registry declined to mount blob %s from %s", piece.Repository, piece.Digest, piece.From)
+			err = fmt.Errorf("repository %s: registry declined to mount blob %s from repository %s", piece.Repository, piece.Digest, piece.From)
 		}
 		return err
 	}
-	body, err := open()
+	body, err := openContent()
 	if err != nil {
 		return err
 	}

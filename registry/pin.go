@@ -40,7 +40,8 @@ func (c *Client) copyPlatformImage(ctx context.Context, reference, platform stri
 	if local, carried := from.(meshSource); carried {
 		to.mountFrom = local.repository
 	}
-	// Pin the platform's manifest, whose digest also exists upstream, instead of a filtered index.
+	// For a multi-platform image, pin the requested platform's manifest. Its digest also exists in the
+	// upstream registry, whereas an index reduced to one platform would get a new digest.
 	if types.MediaType(root.mediaType).IsIndex() {
 		wanted, err := splitPlatform(platform)
 		if err != nil {

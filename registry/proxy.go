@@ -82,7 +82,7 @@ func (p *Proxy) newReverseProxy(base *url.URL, transport *http.Transport, token 
 			if isInsufficientScope(response) {
 				response.StatusCode, response.Status = http.StatusForbidden, "403 Forbidden"
 			}
-			// A WWW-Authenticate header would make the container engine look for a token server.
+			// Remove the WWW-Authenticate header, or the container engine would look for a token server.
 			response.Header.Del("Www-Authenticate")
 			response.Header.Del("Set-Cookie")
 			return nil

@@ -21,8 +21,8 @@ import (
 type fault struct {
 	name         string
 	responseLost bool // the registry handled the request, but the client got no response
-	// embeddedOnly restricts a fault to Mesh's embedded registry, because it has the same effect on every
-	// registry.
+	// embeddedOnly tests the fault against Mesh's embedded registry only. Set it if the fault's effect does
+	// not depend on the registry implementation.
 	embeddedOnly bool
 	needsBody    bool
 	fail         func(w http.ResponseWriter, r *http.Request, pass http.Handler)

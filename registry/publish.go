@@ -84,7 +84,7 @@ func (c *Client) publish(ctx context.Context, manifest schema.Manifest, layers [
 	}
 	for _, layer := range layers {
 		if err := c.PushBlob(ctx, repository, layer.Digest, layer.Size, layer.Open); err != nil {
-			return "", fmt.Errorf("artifact %s: %w", layer.Artifact, err)
+			return "", fmt.Errorf("upload artifact %s: %w", layer.Artifact, err)
 		}
 	}
 	if err := c.checkImagesExist(ctx, manifest); err != nil {
@@ -139,7 +139,7 @@ func (c *Client) checkImagesExist(ctx context.Context, manifest schema.Manifest)
 			continue
 		}
 		if err := c.Resolve(ctx, ImageRepository(manifest.Module, name), image); err != nil {
-			return fmt.Errorf("artifact %s: %w", name, err)
+			return fmt.Errorf("check that the image for artifact %s was pushed: %w", name, err)
 		}
 	}
 	return nil

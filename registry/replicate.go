@@ -62,7 +62,7 @@ func (c *Client) Replicate(ctx context.Context, to *Client, options ReplicationO
 		return err
 	})
 	if err != nil {
-		return r.progress, fmt.Errorf("list source contents: %w", err)
+		return r.progress, fmt.Errorf("list the source registry's contents: %w", err)
 	}
 	// Copy module manifests last, because they reference images in other repositories.
 	for _, modules := range []bool{false, true} {
@@ -71,7 +71,7 @@ func (c *Client) Replicate(ctx context.Context, to *Client, options ReplicationO
 				return nil
 			}
 			if err := r.copyRepository(ctx, repositories[i], contents[i]); err != nil {
-				return fmt.Errorf("copy %s: %w", repositories[i], err)
+				return fmt.Errorf("copy repository %s: %w", repositories[i], err)
 			}
 			return nil
 		}); err != nil {
@@ -169,8 +169,9 @@ func (r *replicator) copyRepository(ctx context.Context, repository string, cont
 	return nil
 }
 
-// copyManifestAndBlobs copies a manifest or index under the tags that the destination lacks. It always checks the
-// blobs, because the destination may have lost one and still have the manifest.
+// copyManifestAndBlobs copies a manifest or index and its blobs, and sets the tags that the destination
+// lacks. It checks the blobs even if the destination already has the manifest, so that lost blobs are
+// restored.
 func (r *replicator) copyManifestAndBlobs(ctx context.Context, content Content, destTags []string) error {
 	tags, err := r.missingTags(ctx, content, destTags)
 	if err != nil {
@@ -216,8 +217,8 @@ func (r *replicator) damageErrorUnlessDeleted(ctx context.Context, content Conte
 }
 
 // missingTags returns the tags that the destination still needs for a manifest. The digest's [ContentTag] is
-// always required, because it protects the copy from garbage collection. Tags in destTags are checked too,
-// since a crash or full disk can leave one partially written.
+// always required, because it protects the copy from garbage collection. Even a tag that the destination
+// lists (destTags) is read back, because a crash or a full disk may have corrupted it.
 func (r *replicator) missingTags(ctx context.Context, content Content, destTags []string) ([]string, error) {
 	var missing []string
 	contentTag := ContentTag(content.Digest)
@@ -241,9 +242,9 @@ func (r *replicator) missingTags(ctx context.Context, content Content, destTags 
 	return missing, nil
 }
 
-// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. A full disk can leave the
-// tag's file in the registry's storage empty, which yields HTTP 500. If the 500 has another cause, pushing
-// the tag reports it.
+// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. HTTP 500 counts, because
+// the registry returns it for a tag file that a full disk left empty. A 500 with another cause is not hidden:
+// the push then fails too.
 func isMissingOrBrokenTag(err error) bool {
 	var status *StatusError
 	return NotFound(err) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
@@ -315,7 +316,7 @@ func (r *replicator) copyBlob(ctx context.Context, repository string, blob Blob)
 		if exists, err := r.to.blobExists(ctx, repository, blob); err != nil {
 			return err
 		} else if !exists {
-			return fmt.Errorf("push blob %s to %s: the registry accepted the upload but does not have the blob", blob.Digest, repository)
+			return fmt.Errorf("push blob %s to repository %s: the registry accepted the upload but does not have the blob", blob.Digest, repository)
 		}
 	}
 	r.updateProgress(func(progress *Replication) {

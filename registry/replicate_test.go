@@ -123,8 +123,8 @@ func TestReplicateReportsMissingBlob(t *testing.T) {
 	}
 }
 
-// When a mesh switches registries, the new one accepts writes while old content is still being copied. The
-// copy must not overwrite them.
+// When a mesh switches registries, the new registry accepts writes while old content is still being copied.
+// The copy must not overwrite those newer tags and attachments.
 func TestReplicateKeepsNewerTagsAndMergesAttachments(t *testing.T) {
 	t.Parallel()
 	from, to := registrytest.Start(t), registrytest.Start(t)
@@ -189,8 +189,8 @@ func TestReplicateRestoresLostBlobs(t *testing.T) {
 	})
 }
 
-// A crash or full disk while a tag is being written leaves the tag listed, but the file that stores its
-// digest missing or empty.
+// Replicate must repair a destination tag that is listed but has no digest, as left by a crash or a full
+// disk.
 func TestReplicateRepairsBrokenTags(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, to *registrytest.Registry) {
@@ -225,7 +225,7 @@ func TestReplicateRepairsBrokenTags(t *testing.T) {
 	})
 }
 
-// The destination acknowledges uploads but does not store them.
+// Replicate must fail if the destination acknowledges uploads but does not store them.
 func TestReplicateDetectsDroppedUploads(t *testing.T) {
 	t.Parallel()
 	from, to := registrytest.Start(t), registrytest.Start(t)
@@ -243,7 +243,8 @@ func TestReplicateDetectsDroppedUploads(t *testing.T) {
 	}
 }
 
-// An interrupted restore of the storage directory can leave a truncated blob.
+// Replicate must detect a truncated blob, as left by an interrupted restore of the registry's storage
+// directory.
 func TestReplicateDetectsTruncatedBlob(t *testing.T) {
 	t.Parallel()
 	from, to := registrytest.Start(t), registrytest.Start(t)

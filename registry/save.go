@@ -31,11 +31,11 @@ func (c *Client) SaveImage(ctx context.Context, reference, platform, tag, _ stri
 	}
 	image, err := c.resolveBaseImage(ctx, reference, p)
 	if err != nil {
-		return Saved{}, fmt.Errorf("save %s: %w", reference, err)
+		return Saved{}, fmt.Errorf("export image %s as a tar archive: %w", reference, err)
 	}
 	diffIDs, err := image.writeDockerArchive(ctx, tag, w)
 	if err != nil {
-		return Saved{}, fmt.Errorf("save %s: %w", reference, err)
+		return Saved{}, fmt.Errorf("export image %s as a tar archive: %w", reference, err)
 	}
 	return Saved{Digest: image.digest, DiffIDs: diffIDs, OnBuild: image.config.Config.OnBuild}, nil
 }
@@ -79,9 +79,9 @@ func (b *baseImage) writeDockerArchive(ctx context.Context, tag string, w io.Wri
 	return diffIDs, tw.Close()
 }
 
-// configForEngine returns the image config with two changes. It embeds tag, because engines deduplicate
-// identical images, so one builder could remove the image while another loads it. It also adds a history
-// entry per layer if needed, which Podman requires and Mesh's images lack.
+// configForEngine returns the image config, adjusted for loading into a container engine. It embeds the tag
+// to make the image ID unique: otherwise two builders would share one image, and one could remove it while
+// the other loads it. It also adds the per-layer history entries that Podman requires, if they are missing.
 func (b *baseImage) configForEngine(tag string) ([]byte, error) {
 	var config map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(b.rawConfig))
@@ -110,19 +110,19 @@ func (c *Client) Inspect(ctx context.Context, reference string, platforms []stri
 	}
 	from, root, err := c.findImage(ctx, r)
 	if err != nil {
-		return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
+		return Mirrored{}, fmt.Errorf("look up image %s: %w", reference, err)
 	}
 	platforms = platformsToCopy(ctx, root, platforms)
 	_, carried := from.(meshSource)
 	found := Mirrored{Upstream: root.digest(), Carried: carried}
 	if types.MediaType(root.mediaType).IsIndex() && len(platforms) > 0 {
 		if root, err = filterPlatforms(root, platforms); err != nil {
-			return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
+			return Mirrored{}, fmt.Errorf("select platforms from image %s: %w", reference, err)
 		}
 	}
 	found.Image = Image{Digest: root.digest(), Size: int64(len(root.data)), MediaType: root.mediaType}
 	if found.Platforms, err = c.listPlatforms(ctx, from, root); err != nil {
-		return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
+		return Mirrored{}, fmt.Errorf("list platforms of image %s: %w", reference, err)
 	}
 	return found, nil
 }

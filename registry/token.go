@@ -102,7 +102,7 @@ func VerifyToken(public ed25519.PublicKey, token string, now time.Time) (Claims,
 	}
 	var body tokenClaims
 	if err := decodeJWTSegment(parts[1], &body); err != nil {
-		return Claims{}, fmt.Errorf("%w: claims: %w", ErrToken, err)
+		return Claims{}, fmt.Errorf("%w: decode JWT claims: %w", ErrToken, err)
 	}
 	claims := Claims{Subject: body.Subject, Access: body.Access, IssuedAt: time.Unix(body.IssuedAt, 0)}
 	if body.Expires != 0 {

@@ -30,8 +30,9 @@ type Base struct {
 	Mapped     bool   // the name resolved to an imported image instead of an external one
 }
 
-// KeepBase resolves the reference of a FROM instruction and makes sure that the mesh's registry
-// has the image, for those of the platforms that it supports. A missing tag means latest.
+// KeepBase resolves the image reference of a Dockerfile FROM instruction and copies the image into the mesh's
+// registry, unless it is already there. It copies each requested platform that the image supports. A missing
+// tag means latest.
 func (c *Client) KeepBase(ctx context.Context, reference string, platforms []string) (Base, error) {
 	r, err := parseReferenceDefaultingToLatest(reference)
 	if err != nil {
@@ -39,7 +40,7 @@ func (c *Client) KeepBase(ctx context.Context, reference string, platforms []str
 	}
 	from, root, err := c.findImage(ctx, r)
 	if err != nil {
-		return Base{}, fmt.Errorf("resolve %s: %w", reference, err)
+		return Base{}, fmt.Errorf("look up base image %s: %w", reference, err)
 	}
 	if local, ok := from.(meshSource); ok {
 		return Base{Upstream: root.digest(), Repository: local.repository, Digest: root.digest(), Mapped: r.Host != schema.RegistryName}, nil
@@ -49,7 +50,7 @@ func (c *Client) KeepBase(ctx context.Context, reference string, platforms []str
 	}
 	digest, err := c.cacheUpstreamImage(ctx, from, root, platformsToCopy(ctx, root, platforms))
 	if err != nil {
-		return Base{}, fmt.Errorf("copy %s: %w", reference, err)
+		return Base{}, fmt.Errorf("copy base image %s into the mesh's registry: %w", reference, err)
 	}
 	return Base{Upstream: root.digest(), Repository: UpstreamRepository, Digest: digest}, nil
 }

@@ -75,14 +75,15 @@ type Closure struct {
 	Modules []string
 	// Bound maps each module's requirement to the provider chosen for it.
 	Bound map[Edge]string
-	// Unresolved lists the requirements that no module provides. Ambiguous lists those that several do.
+	// Unresolved lists the requirements that no module provides. Ambiguous lists the requirements that
+	// several modules provide.
 	Unresolved []Need
 	Ambiguous  []Need
 	// Unknown lists the requested modules that are not in the graph.
 	Unknown []string
 }
 
-// Edge is one module's requirement.
+// Edge identifies a requirement by the module that has it and the name of the required provision.
 type Edge struct{ Module, Provision string }
 
 // Closure resolves the requirements of modules transitively. bindings maps a provision to its provider.

@@ -12,15 +12,15 @@ import (
 
 // webhookAuth holds the signatures and token that authenticate a request.
 type webhookAuth struct {
-	signatures         [][]byte // from the headers; each must be the HMAC-SHA256 of an entry of signed, so a malformed one fails
-	signed             [][]byte
+	signatures         [][]byte // signatures from the request headers; each must be the HMAC-SHA256 of one of signedMessages
+	signedMessages     [][]byte
 	token              *string
 	standardMessage    []byte // the signed "<id>.<timestamp>.<body>"; nil without Standard Webhooks headers
 	standardSignatures [][]byte
 }
 
 func parseAuthHeaders(header http.Header, body, jsonPayload []byte) webhookAuth {
-	p := webhookAuth{signed: [][]byte{body, jsonPayload}}
+	p := webhookAuth{signedMessages: [][]byte{body, jsonPayload}}
 	for _, name := range []string{"X-Hub-Signature-256", "X-Gitea-Signature", "X-Forgejo-Signature"} {
 		if value := header.Get(name); value != "" {
 			signature, _ := hex.DecodeString(strings.TrimPrefix(value, "sha256="))
@@ -55,7 +55,7 @@ func (n *Notice) Verify(secret string) bool {
 	}
 	for _, signature := range p.signatures {
 		matched := 0
-		for _, message := range p.signed {
+		for _, message := range p.signedMessages {
 			matched |= constantTimeEqual(signature, hmacSHA256([]byte(secret), message))
 		}
 		valid &= matched

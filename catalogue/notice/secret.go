@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Length limits of a secret, in bytes. A shorter secret could be brute-forced from a signature.
+// Length limits of a webhook secret, in bytes. A secret below the minimum could be brute-forced from a
+// signature.
 const (
 	minSecret = 16
 	maxSecret = 256

@@ -47,10 +47,11 @@ type File struct {
 	Known bool
 }
 
-// Walk returns every module.json in the commit, sorted by path. If known is not nil, Walk skips each
-// directory for which known reports a recorded module with the same tree hash.
-func (s *Snapshot) Walk(ctx context.Context, known func(path, tree string) bool) ([]File, error) {
-	w := &walker{ctx: ctx, objects: s.Objects, known: known}
+// Walk returns every module.json in the commit, sorted by path. The optional isUnchanged reports whether the
+// caller has already recorded a module directory with the given git tree hash. Walk does not descend into
+// those directories, and returns them with [File.Known] set.
+func (s *Snapshot) Walk(ctx context.Context, isUnchanged func(path, tree string) bool) ([]File, error) {
+	w := &walker{ctx: ctx, objects: s.Objects, known: isUnchanged}
 	if err := w.walkDirectory("", s.Tree, 0); err != nil {
 		return nil, git.Classify(ctx, s.Head.Commit, nil, err)
 	}
@@ -62,7 +63,7 @@ func (s *Snapshot) Walk(ctx context.Context, known func(path, tree string) bool)
 func (s *Snapshot) MeshFile() (*File, error) {
 	tree, err := object.GetTree(s.Objects, s.Tree)
 	if err != nil {
-		return nil, git.Errorf(git.Unreadable, "read root tree: %v", err)
+		return nil, git.Errorf(git.Unreadable, "read the commit's root git tree: %v", err)
 	}
 	for _, entry := range tree.Entries {
 		if entry.Name == MeshFileName {
@@ -84,19 +85,19 @@ func (s *Snapshot) ReadMeshFile(blob string) ([]byte, error) {
 func (s *Snapshot) readBlob(blob, name string, maxBytes int64) ([]byte, error) {
 	found, err := object.GetBlob(s.Objects, plumbing.NewHash(blob))
 	if err != nil {
-		return nil, git.Errorf(git.Unreadable, "read blob %s: %v", blob, err)
+		return nil, git.Errorf(git.Unreadable, "read git blob %s: %v", blob, err)
 	}
 	if found.Size > maxBytes {
 		return nil, git.Errorf(git.TooLarge, "%s is %d bytes; the limit is %d", name, found.Size, maxBytes)
 	}
 	reader, err := found.Reader()
 	if err != nil {
-		return nil, git.Errorf(git.Unreadable, "read blob %s: %v", blob, err)
+		return nil, git.Errorf(git.Unreadable, "read git blob %s: %v", blob, err)
 	}
 	defer reader.Close()
 	data, err := io.ReadAll(io.LimitReader(reader, maxBytes))
 	if err != nil {
-		return nil, git.Errorf(git.Unreadable, "read blob %s: %v", blob, err)
+		return nil, git.Errorf(git.Unreadable, "read git blob %s: %v", blob, err)
 	}
 	return data, nil
 }
@@ -122,7 +123,7 @@ func (w *walker) walkDirectory(dir string, hash plumbing.Hash, depth int) error 
 	}
 	tree, err := object.GetTree(w.objects, hash)
 	if err != nil {
-		return git.Errorf(git.Unreadable, "read tree of %q: %v", dir, err)
+		return git.Errorf(git.Unreadable, "read git tree for directory %q: %v", dir, err)
 	}
 	if w.entries += len(tree.Entries); w.entries > maxEntries {
 		return git.Errorf(git.TooLarge, "commit has more than %d files", maxEntries)

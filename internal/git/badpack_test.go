@@ -226,7 +226,7 @@ func assertEmptyDir(t *testing.T, dir string) {
 	}
 }
 
-// A truncated pack is not reported as corrupt, because a retry may succeed.
+// A truncated pack must be reported as Unreachable rather than as corrupt, because a retry may succeed.
 func TestSoakTruncatedPackIsUnreachable(t *testing.T) {
 	t.Parallel()
 	commit, pack := buildRealPack(t)
@@ -284,8 +284,8 @@ func TestDeltaChainsUseBoundedMemory(t *testing.T) {
 	baseOffset := f.addObject(t, plumbing.BlobObject, 0, size, io.LimitReader(zeros{}, size))
 	length := size
 	for range depth {
-		// Each level has a leaf and a delta that continues the chain. Following the chain first would keep
-		// every base in memory.
+		// Add two deltas to each base object: one that nothing depends on, and one that becomes the next
+		// base. An unpacker that followed the chain of bases first would keep them all in memory.
 		for _, text := range []string{"this", "that"} {
 			delta := newAppendDelta(length, text)
 			next := f.addObject(t, plumbing.OFSDeltaObject, baseOffset, int64(len(delta)), bytes.NewReader(delta))
@@ -348,7 +348,8 @@ func TestDeadlineInterruptsLargeObject(t *testing.T) {
 	var f packBuilder
 	f.addCompressed(plumbing.BlobObject, 0, size<<20, compressedZeros(t, size))
 	url, dir := servePack(t, f.addCommit(t, plumbing.ZeroHash), f.encodePack()), t.TempDir()
-	// Inflating the whole object takes about a minute. CPU time does not depend on the machine's load.
+	// Decompressing the whole object takes about a minute, so low CPU time shows that the fetch stopped at
+	// its deadline. Unlike elapsed time, CPU time does not depend on the machine's load.
 	if cost := testenv.Measure(t, testenv.Child(t, "fetch-until-deadline", url, dir)); cost.Processor > 5*time.Second {
 		t.Errorf("CPU time = %s with a deadline of 1s, want at most 5s", cost.Processor)
 	}

@@ -60,7 +60,7 @@ func New(config Config) (*Client, error) {
 	}
 	if !config.SkipCleanup {
 		if err := removeStalePacks(config.Dir); err != nil {
-			return nil, fmt.Errorf("clean fetch directory: %w", err)
+			return nil, fmt.Errorf("remove leftover git packfiles: %w", err)
 		}
 	}
 	return &Client{
@@ -114,7 +114,7 @@ func (c *Client) lsRemote(ctx context.Context, address, ref string, credential *
 		return Head{}, err
 	}
 	if dir, ok := u.Local(); ok {
-		repository, err := openLocal(dir)
+		repository, err := openLocalRepository(dir)
 		if err != nil {
 			return Head{}, err
 		}

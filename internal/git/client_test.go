@@ -86,7 +86,7 @@ func TestRefResolution(t *testing.T) {
 			"main":            {Ref: "refs/heads/main", Commit: second},
 			"refs/heads/main": {Ref: "refs/heads/main", Commit: second},
 			"v1":              {Ref: "refs/heads/v1", Commit: second}, // a branch takes precedence over a tag
-			"refs/tags/v1":    {Ref: "refs/tags/v1", Commit: first},   // the commit, not the tag
+			"refs/tags/v1":    {Ref: "refs/tags/v1", Commit: first},   // an annotated tag resolves to its commit, not to the tag object
 			"light":           {Ref: "refs/tags/light", Commit: first},
 		} {
 			head, err := c.LsRemote(t.Context(), address, ref, nil)
@@ -292,7 +292,8 @@ func TestFetchIdleTimeout(t *testing.T) {
 	}
 }
 
-// The user may have entered a path that exists on their own machine but not where the catalogue runs.
+// The error for a missing repository directory suggests a remote URL, because the path may exist on the
+// user's machine but not where the catalogue runs.
 func TestMissingDirectoryErrorSuggestsRemoteURL(t *testing.T) {
 	t.Parallel()
 	_, err := git.Directory(filepath.Join(t.TempDir(), "shop"))

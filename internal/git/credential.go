@@ -45,15 +45,16 @@ func basicAuth(c *Credential) transport.AuthMethod {
 // handshakeTimeout bounds connecting to an ssh server, key exchange and login included.
 const handshakeTimeout = 20 * time.Second
 
-// sshConfig returns the SSH client configuration for c. The credential's user, if set, overrides user.
-func sshConfig(user string, c *Credential) (*ssh.ClientConfig, error) {
+// sshConfig returns the SSH client configuration for c. It logs in as c.User if that is set, and otherwise as
+// userFromURL.
+func sshConfig(userFromURL string, c *Credential) (*ssh.ClientConfig, error) {
 	if c == nil || c.PrivateKey == "" {
 		return nil, Errorf(AuthenticationFailed, "an ssh address needs a private key and the server's host keys")
 	}
 	if len(c.HostKeys) == 0 {
 		return nil, Errorf(HostKeyUnknown, "no host key is pinned for this ssh address")
 	}
-	signer, err := parseKey(c)
+	signer, err := parseSSHPrivateKey(c)
 	if err != nil {
 		return nil, err
 	}
@@ -61,14 +62,13 @@ func sshConfig(user string, c *Credential) (*ssh.ClientConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	user = cmp.Or(c.User, user, defaultUser)
 	return &ssh.ClientConfig{
-		User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(signer)},
+		User: cmp.Or(c.User, userFromURL, defaultUser), Auth: []ssh.AuthMethod{ssh.PublicKeys(signer)},
 		HostKeyCallback: pinned.verifyHostKey, HostKeyAlgorithms: pinned.algorithms(),
 	}, nil
 }
 
-func parseKey(c *Credential) (ssh.Signer, error) {
+func parseSSHPrivateKey(c *Credential) (ssh.Signer, error) {
 	signer, err := ssh.ParsePrivateKey([]byte(c.PrivateKey))
 	var locked *ssh.PassphraseMissingError
 	if errors.As(err, &locked) {
@@ -91,7 +91,7 @@ func parseHostKeys(lines []string) (hostKeys, error) {
 	for _, line := range lines {
 		key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(line))
 		if err != nil {
-			// A known_hosts line starts with the host name.
+			// Try the known_hosts format, in which the host name precedes the key.
 			_, _, key, _, _, err = ssh.ParseKnownHosts([]byte(line))
 		}
 		if err != nil {
@@ -111,8 +111,8 @@ func (k hostKeys) verifyHostKey(_ string, _ net.Addr, key ssh.PublicKey) error {
 	return errHostKey
 }
 
-// algorithms returns the algorithms of the pinned keys. Without this restriction, a server with several keys
-// could present an unpinned one and be rejected.
+// algorithms returns the algorithms of the pinned keys. The SSH client offers only these, so that a server
+// with several host keys presents one that is pinned.
 func (k hostKeys) algorithms() []string {
 	var names []string
 	for _, key := range k {

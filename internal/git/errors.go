@@ -93,12 +93,12 @@ func Classify(ctx context.Context, address string, credential *Credential, err e
 	if request := (*url.Error)(nil); errors.As(err, &request) {
 		cause = request.Err // drop the request URL; the message already has the address
 	}
-	// An error response with an empty body leaves a trailing colon.
+	// Trim the trailing colon that go-git leaves when an HTTP error response has no body.
 	message := strings.TrimRight(redact(credential, cause.Error()), ": ")
 	switch {
 	case isSHA256Message(message):
 		return unsupportedSHA256Error(address)
-	case errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil: // a connection closed by ctx reports only that it was closed
+	case errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil: // check ctx too: its timeout can surface as a "connection closed" error
 		return Errorf(Unreachable, "%s: timed out", address)
 	case errors.Is(err, transport.ErrEmptyRemoteRepository):
 		return Errorf(EmptyRepository, "%s has no commit yet", address)

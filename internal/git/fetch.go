@@ -59,21 +59,21 @@ func (c *Client) FetchCommit(ctx context.Context, address, commit string, creden
 	return got, Classify(ctx, address, credential, err)
 }
 
-// isWantRejected reports whether the server refused a wanted hash because it is not, or is no longer, the tip
-// of a ref.
+// isWantRejected reports whether the git server refused to send a requested commit because no ref currently
+// points to it.
 func isWantRejected(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "not our ref")
 }
 
-// fetch fetches one commit. If no ref points to it, fetch searches the full history of every branch and tag,
-// or requests it directly if byHash is set.
+// fetch fetches one commit. A commit that no ref points to is requested by its hash if byHash is set.
+// Otherwise fetch downloads the full history of every branch and tag to find it.
 func (c *Client) fetch(ctx context.Context, address, ref string, credential *Credential, byHash bool) (*Commit, error) {
 	u, err := parseURL(address)
 	if err != nil {
 		return nil, err
 	}
 	if dir, ok := u.Local(); ok {
-		return fetchLocal(dir, address, ref)
+		return openLocalCommit(dir, address, ref)
 	}
 	fetchCtx, timer := c.startIdleTimer(ctx, address)
 	defer timer.stop()
@@ -168,7 +168,7 @@ func openCommit(
 	case errors.Is(err, plumbing.ErrObjectNotFound) && objects.HasEncodedObject(plumbing.NewHash(wanted.Commit)) == nil:
 		err = Errorf(RefNotFound, "%s: %s does not name a commit", address, wanted.Ref)
 	case err != nil:
-		err = Errorf(Unreadable, "%s: commit %s: %v", address, wanted.Commit, err)
+		err = Errorf(Unreadable, "%s: read commit %s: %v", address, wanted.Commit, err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, remove())

@@ -17,19 +17,21 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/format/packfile"
 )
 
-// maxDelta limits the size of a delta's base and result, which are both held in memory. By default, git does
-// not delta-compress files above 512 MiB.
+// maxDelta limits the size of a git delta's base object and of its result, because both are held in memory.
+// Git's own default limit for delta compression is higher, at 512 MiB.
 const maxDelta = 128 << 20
 
-// maxBaseBytes limits the total size of the bases held in memory for deltas that have not been applied yet.
+// maxBaseBytes limits the total size of the base objects held in memory for git deltas that have not been
+// applied yet.
 const maxBaseBytes = 4 * maxDelta
 
 // maxInflation limits a pack's uncompressed size, as a multiple of Config.MaxBytes. The uncompressed data is
 // only hashed, not stored.
 const maxInflation = 16
 
-// spillFactor limits the total size of blobs spilled to files, as a multiple of Config.MemoryBytes. A pack
-// that exceeds it stays packed, because a few megabytes could expand to fill the disk.
+// spillFactor limits the total size of the blobs unpacked to temporary files, as a multiple of
+// Config.MemoryBytes, because a small pack could expand to fill the disk. A pack over the limit is indexed
+// instead of unpacked.
 const spillFactor = 16
 
 // unpacker resolves the objects of a pack in two passes. The first hashes each non-delta object as it streams
@@ -158,8 +160,9 @@ type hashJob struct {
 	resolved *resolvedObject
 }
 
-// startHasher starts hashing objects in the background, which offloads about a quarter of the work. finish
-// waits for the queued objects; later objects are hashed synchronously.
+// startHasher starts a goroutine that hashes git objects, because hashing takes about a quarter of the
+// unpacking time. The returned function waits for the queued objects; after that, objects are hashed
+// synchronously.
 func (u *unpacker) startHasher() (finish func() error) {
 	if u.memory == nil {
 		return func() error { return nil }
@@ -182,7 +185,8 @@ func (u *unpacker) startHasher() (finish func() error) {
 	})
 }
 
-// scanObject reads the next object during the first pass.
+// scanObject reads the next object from the pack. It hashes a complete object, and records a delta for
+// resolveDeltas to apply later.
 func (u *unpacker) scanObject() error {
 	if err := u.ctx.Err(); err != nil {
 		return err
@@ -209,7 +213,7 @@ func (u *unpacker) scanObject() error {
 	if err := u.reserveBytes(next.kind, next.size); err != nil {
 		return err
 	}
-	if u.shouldSpill(next.kind, next.size) {
+	if u.shouldSpillToFile(next.kind, next.size) {
 		return u.spillToFile(object, next.kind, next.size, func(w io.Writer) error { return u.pack.copyObject(w, next.size) })
 	}
 	if object.content, err = u.pack.readObject(next.size); err != nil || next.kind.IsDelta() {
@@ -218,8 +222,8 @@ func (u *unpacker) scanObject() error {
 	return u.enqueueHash(object, &resolvedObject{kind: next.kind, size: next.size, content: object.content})
 }
 
-// shouldSpill reports whether an object is stored in a file instead of in memory.
-func (u *unpacker) shouldSpill(kind plumbing.ObjectType, size int64) bool {
+// shouldSpillToFile reports whether an object is stored in a file instead of in memory.
+func (u *unpacker) shouldSpillToFile(kind plumbing.ObjectType, size int64) bool {
 	return u.memory != nil && kind == plumbing.BlobObject && size >= spillThreshold
 }
 
@@ -236,7 +240,8 @@ func (u *unpacker) spillToFile(object *packedObject, kind plumbing.ObjectType, s
 	return u.enqueueHash(object, &resolvedObject{kind: kind, size: size, file: object.file})
 }
 
-// indexObject hashes and indexes an object without storing it. Deltas are skipped until the second pass.
+// indexObject hashes and indexes an object without storing it. It skips deltas, which resolveDeltas indexes
+// later.
 func (u *unpacker) indexObject(object *packedObject) error {
 	if object.kind.IsDelta() {
 		if object.size > maxDelta {
@@ -258,7 +263,7 @@ func (u *unpacker) indexObject(object *packedObject) error {
 
 // reserveBytes charges an object's size against the limits before it is unpacked.
 func (u *unpacker) reserveBytes(kind plumbing.ObjectType, size int64) error {
-	if u.memory != nil && !u.shouldSpill(kind, size) {
+	if u.memory != nil && !u.shouldSpillToFile(kind, size) {
 		return u.memory.reserveMemory(size)
 	}
 	if u.memory != nil {
@@ -314,7 +319,7 @@ type pendingDelta struct {
 	delta *packedObject
 	kind  plumbing.ObjectType
 	base  []byte
-	last  bool // no further delta needs base
+	last  bool // true if this is the last delta that needs the base object
 }
 
 // resolveDeltas applies every delta that depends directly or indirectly on root. It holds in memory only the
@@ -357,7 +362,7 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 		if err != nil {
 			return err
 		}
-		if err := u.storeResolved(next.delta, resolved); err != nil {
+		if err := u.storeDeltaResult(next.delta, resolved); err != nil {
 			return err
 		}
 		next.delta.deltas = append(next.delta.deltas, u.takeRefDeltas(next.delta)...)
@@ -368,9 +373,9 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 	return nil
 }
 
-// storeResolved stores the result of a delta, spilling it to a file if it is large.
-func (u *unpacker) storeResolved(object *packedObject, resolved *resolvedObject) error {
-	if !u.shouldSpill(resolved.kind, resolved.size) {
+// storeDeltaResult stores the result of a delta, spilling it to a file if it is large.
+func (u *unpacker) storeDeltaResult(object *packedObject, resolved *resolvedObject) error {
+	if !u.shouldSpillToFile(resolved.kind, resolved.size) {
 		return u.enqueueHash(object, resolved)
 	}
 	return u.spillToFile(object, resolved.kind, resolved.size, func(w io.Writer) error {
@@ -379,8 +384,8 @@ func (u *unpacker) storeResolved(object *packedObject, resolved *resolvedObject)
 	})
 }
 
-// takeRefDeltas removes and returns the ref deltas whose base is object. If there are no ref deltas it does
-// not read object.hash, which the hasher may still be writing.
+// takeRefDeltas removes and returns the pending deltas that name object by hash as their base. It returns
+// early if no deltas are pending, to avoid reading object.hash while the hashing goroutine may be writing it.
 func (u *unpacker) takeRefDeltas(object *packedObject) []*packedObject {
 	if len(u.refDeltas) == 0 {
 		return nil

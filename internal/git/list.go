@@ -13,7 +13,7 @@ func (c *Commit) List(dir string) ([]string, error) {
 		tree, err = tree.Tree(dir)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list %q of commit %.12s: %w", dir, c.Commit, err)
+		return nil, fmt.Errorf("list directory %q in commit %.12s: %w", dir, c.Commit, err)
 	}
 	names := make([]string, len(tree.Entries))
 	for i, entry := range tree.Entries {

@@ -65,21 +65,21 @@ func readPathFile(dir, file, prefix, fallback string) string {
 	return target
 }
 
-// openLocal opens the repository at dir. Callers open it again for each read, because the storage caches its
+// openLocalRepository opens the repository at dir. Callers open it again for each read, because the storage caches its
 // list of packs, which a repack makes stale.
-func openLocal(dir string) (*filesystem.Storage, error) {
+func openLocalRepository(dir string) (*filesystem.Storage, error) {
 	gitDirectory, err := Directory(dir)
 	if err != nil {
 		return nil, err
 	}
-	repository := openDirectory(gitDirectory)
+	repository := openGitDirectory(gitDirectory)
 	if err := CheckFormat(dir, repository); err != nil {
 		return nil, errors.Join(err, repository.Close())
 	}
 	return repository, nil
 }
 
-func openDirectory(dir string) *filesystem.Storage {
+func openGitDirectory(dir string) *filesystem.Storage {
 	files := osfs.New(dir, osfs.WithBoundOS())
 	if common := CommonDirectory(dir); common != dir {
 		files = dotgit.NewRepositoryFilesystem(files, osfs.New(common, osfs.WithBoundOS()))
@@ -88,8 +88,8 @@ func openDirectory(dir string) *filesystem.Storage {
 		filesystem.Options{LargeObjectThreshold: 1 << 20, AlternatesFS: osfs.New("/", osfs.WithBoundOS())})
 }
 
-func fetchLocal(dir, address, ref string) (*Commit, error) {
-	repository, err := openLocal(dir)
+func openLocalCommit(dir, address, ref string) (*Commit, error) {
+	repository, err := openLocalRepository(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func fetchLocal(dir, address, ref string) (*Commit, error) {
 	if err != nil {
 		return nil, errors.Join(err, repository.Close())
 	}
-	tips, err := localTips(repository, address)
+	tips, err := localBranchAndTagCommits(repository, address)
 	if err != nil {
 		return nil, errors.Join(err, repository.Close())
 	}
@@ -140,7 +140,7 @@ func peelTags(repository storer.EncodedObjectStorer, at plumbing.Hash) plumbing.
 // resolveLocalCommit finds the preferred ref that points to commit. If there is none, it leaves Ref empty for
 // [findContainingRef] to fill in.
 func resolveLocalCommit(repository *filesystem.Storage, address, commit string) (resolvedRef, error) {
-	tips, err := localTips(repository, address)
+	tips, err := localBranchAndTagCommits(repository, address)
 	if err != nil {
 		return resolvedRef{}, err
 	}
@@ -190,8 +190,8 @@ func missingRefError(repository *filesystem.Storage, address, ref string) error 
 	return Errorf(RefNotFound, "%s has no branch or tag %q", address, ref)
 }
 
-// localTips returns the commit of every branch and tag, by ref name.
-func localTips(repository *filesystem.Storage, address string) (map[string]plumbing.Hash, error) {
+// localBranchAndTagCommits returns the commit of every branch and tag, by ref name.
+func localBranchAndTagCommits(repository *filesystem.Storage, address string) (map[string]plumbing.Hash, error) {
 	refs, err := localRefs(repository, address)
 	for name, tip := range refs {
 		if !isBranchOrTag(name) {

@@ -22,8 +22,8 @@ type objectStore struct {
 	dir       string // holds large blobs; created on first use
 }
 
-// spillThreshold is the size at which a blob is stored in a file. Such blobs are rare, but often make up half
-// of a repository's size.
+// spillThreshold is the size from which a blob is stored in a file instead of in memory. A few large blobs
+// often make up half of a repository, so this saves much memory with few files.
 const spillThreshold = 256 << 10
 
 func newObjectStore(bytes int64, dir string) *objectStore {

@@ -173,7 +173,7 @@ func (p *packReader) inflateObject(size int64, consume func() error) error {
 		}
 	}
 	if err != nil {
-		return p.classifyError(fmt.Errorf("read object of %d bytes: %w", size, err))
+		return p.classifyError(fmt.Errorf("decompress git object (%d bytes): %w", size, err))
 	}
 	return nil
 }

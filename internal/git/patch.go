@@ -13,7 +13,8 @@ func patchDelta(base, commands []byte, size int) ([]byte, error) {
 		if command&0x80 == 0 {
 			commands = commands[min(length, len(commands)):]
 		} else {
-			// Four offset bytes and three length bytes follow; zero bytes are omitted.
+			// A copy command is followed by up to four offset bytes and three length bytes. Its low seven
+			// bits say which are present; the others are zero.
 			var numbers [7]int
 			for i := range numbers {
 				if command>>i&1 == 0 {

@@ -18,11 +18,11 @@ import (
 // releases the storage.
 func (c *Client) receivePack(ctx context.Context, address string, pack io.Reader) (storer.EncodedObjectStorer, func() error, error) {
 	if err := os.MkdirAll(c.config.Dir, 0o700); err != nil {
-		return nil, nil, fmt.Errorf("create fetch directory: %w", err)
+		return nil, nil, fmt.Errorf("create directory for git packfiles: %w", err)
 	}
 	dir, err := os.MkdirTemp(c.config.Dir, packDirPrefix)
 	if err != nil {
-		return nil, nil, fmt.Errorf("create fetch directory: %w", err)
+		return nil, nil, fmt.Errorf("create directory for git packfiles: %w", err)
 	}
 	remove := func() error { return os.RemoveAll(dir) }
 	objects, closeFiles, err := c.unpackOrIndex(ctx, address, pack, dir)
@@ -57,7 +57,7 @@ func (c *Client) unpackOrIndex(ctx context.Context, address string, pack io.Read
 	if err := indexPack(ctx, address, maxInflation*c.config.MaxBytes, spool, dir); err != nil {
 		return nil, nil, err
 	}
-	onDisk := openDirectory(dir)
+	onDisk := openGitDirectory(dir)
 	return onDisk, onDisk.Close, nil
 }
 
@@ -69,7 +69,7 @@ func (c *Client) classifyDiskError(address string, err error) error {
 	case !errors.As(err, &file):
 		return err
 	case errors.Is(file, syscall.ENOSPC), errors.Is(file, syscall.EDQUOT):
-		return Errorf(DiskShort, "%s: the disk of %s is full", address, c.config.Dir)
+		return Errorf(DiskShort, "%s: the disk that holds directory %s is full", address, c.config.Dir)
 	}
 	return Errorf(WorkingDirectory, "%s: cannot store fetched data: %v", address, file)
 }

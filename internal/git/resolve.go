@@ -11,8 +11,9 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/transport"
 )
 
-// resolvedRef is a Head and the hash to request from the server. For an annotated tag, want is the tag
-// object, because a server may refuse its commit. want is zero if no ref points to the commit.
+// resolvedRef is a [Head] plus the hash to request from the server, in the want field. For an annotated tag
+// that is the hash of the tag object, because a server may refuse a request for the tagged commit. The hash
+// is zero if no ref points to the commit.
 type resolvedRef struct {
 	Head
 	want plumbing.Hash

@@ -44,7 +44,7 @@ func dialSSH(ctx context.Context, u giturl.URL, credential *Credential) (*sshSes
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	s, err := startSSH(raw, address, config, u.Path)
+	s, err := startUploadPackOverSSH(raw, address, config, u.Path)
 	if err != nil {
 		stop()
 		return nil, errors.Join(ctx.Err(), err, raw.Close())
@@ -53,7 +53,7 @@ func dialSSH(ctx context.Context, u giturl.URL, credential *Credential) (*sshSes
 	return s, nil
 }
 
-func startSSH(raw net.Conn, address string, config *ssh.ClientConfig, path string) (*sshSession, error) {
+func startUploadPackOverSSH(raw net.Conn, address string, config *ssh.ClientConfig, path string) (*sshSession, error) {
 	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
@@ -121,7 +121,8 @@ func (s *sshSession) errorFromStderr(err error) error {
 	return parseServerError(s.stderr.sanitizedText(), err)
 }
 
-// hangUpMessage is printed by the server when the client closes stdin.
+// hangUpMessage is what the git server prints when the client closes stdin. It does not explain a failure, so
+// parseServerError removes it.
 const hangUpMessage = "fatal: the remote end hung up unexpectedly"
 
 // parseServerError converts a server's error text to an error. It returns err if there is no text.

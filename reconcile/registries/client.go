@@ -18,12 +18,13 @@ var ErrNone = errors.New("the mesh uses no registry yet")
 // repositoryPatterns match all repositories of a mesh's registry: built modules and imported images.
 var repositoryPatterns = []string{"modules/*", "carried/*"}
 
-// Token returns a pull token for all of the mesh's registries. If push is set, it can also push modules. It
-// is valid until the key changes, so nodes can pull while no controller is running.
-func Token(key ed25519.PrivateKey, subject string, push bool) string {
+// Token returns a token that allows pulling from all of the mesh's registries and, if allowPush is set,
+// pushing modules. The token is valid until the signing key changes, so nodes can pull while no controller is
+// running.
+func Token(key ed25519.PrivateKey, subject string, allowPush bool) string {
 	pull := []string{registry.ActionPull}
 	access := []registry.Access{{Repository: repositoryPatterns[0], Actions: pull}, {Repository: repositoryPatterns[1], Actions: pull}}
-	if push {
+	if allowPush {
 		access[0].Actions = append(access[0].Actions, registry.ActionPush)
 	}
 	return registry.SignToken(key, registry.Claims{Subject: subject, Access: access})
@@ -41,11 +42,11 @@ func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry
 	return r.newClient(*used, append(pullAccess(), listAccess))
 }
 
-// RetentionClient returns a client that can delete from the active registry, for retention. It fails while a copy to
-// that registry is unfinished, because images may be incomplete.
+// RetentionClient returns a client that can delete from the active registry. It fails while a copy to that
+// registry is unfinished, because images may be incomplete.
 //
-// The client has no push access: the registry treats content as recently uploaded when a client with push
-// access touches it.
+// The client has no push access. The registry treats content that a client with push access touches as
+// recently uploaded, which would protect that content from garbage collection.
 func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (*registry.Client, error) {
 	used, err := inventory.RegistryInUse(ctx, q)
 	if err != nil {
@@ -91,8 +92,8 @@ func pushAccess() []registry.Access {
 	return access
 }
 
-// tokenTTL is the lifetime of the controller's registry tokens. Each covers one operation, of which a full
-// copy is the longest.
+// tokenTTL is the lifetime of the controller's registry tokens. A token is issued for one operation, so it
+// must outlast the longest: copying a whole registry.
 const tokenTTL = 24 * time.Hour
 
 func (r *Registries) newClient(target inventory.Registry, access []registry.Access) (*registry.Client, error) {

@@ -90,7 +90,7 @@ func (c *registryCopy) execute(ctx context.Context) error {
 			return fmt.Errorf("the mesh still uses %s: %w", c.job.From, err)
 		}
 	}
-	if err := c.copyMissing(ctx, true); err != nil {
+	if err := c.copyMissingContent(ctx, true); err != nil {
 		return fmt.Errorf("the mesh uses %s now, but the final copy from %s failed (skip it with mesh registry move --to %s --lost): %w",
 			c.to.Name(), c.job.From, flagValueForRegistry(c.to), err)
 	}
@@ -108,7 +108,7 @@ func (c *registryCopy) copyFromActive(ctx context.Context) error {
 			return errSuperseded
 		}
 		c.job.source, c.job.From = used.Node, used.Name()
-		if err := c.copyMissing(ctx, false); err != nil {
+		if err := c.copyMissingContent(ctx, false); err != nil {
 			return err
 		}
 		if current, err := inventory.RegistryInUse(ctx, c.run.Store); err != nil || current.Node == used.Node {
@@ -119,7 +119,7 @@ func (c *registryCopy) copyFromActive(ctx context.Context) error {
 
 // copyAndActivateTarget copies until the target has all required content, then makes it the active registry.
 func (c *registryCopy) copyAndActivateTarget(ctx context.Context) error {
-	if err := c.copyMissing(ctx, false); err != nil {
+	if err := c.copyMissingContent(ctx, false); err != nil {
 		return err
 	}
 	for {
@@ -127,7 +127,7 @@ func (c *registryCopy) copyAndActivateTarget(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := c.copyMissing(ctx, false); err != nil { // pick up content published during the previous copy
+		if err := c.copyMissingContent(ctx, false); err != nil { // pick up content published during the previous copy
 			return err
 		}
 		missing, err := c.findMissingContent(ctx, c.to, needed)
@@ -145,9 +145,10 @@ func (c *registryCopy) copyAndActivateTarget(ctx context.Context) error {
 	}
 }
 
-// trySwitchRegistry activates the target registry, which must contain everything in needed. It returns false
-// if more content has become required since needed was read.
-func (c *registryCopy) trySwitchRegistry(ctx context.Context, needed map[string]string) (switched bool, err error) {
+// trySwitchRegistry activates the target registry. The caller must have checked that the target has
+// everything in verifiedContent. It returns false without switching if the mesh has come to require more
+// content since that check.
+func (c *registryCopy) trySwitchRegistry(ctx context.Context, verifiedContent map[string]string) (switched bool, err error) {
 	err = c.run.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockRegistryMoves(ctx, tx); err != nil {
 			return err
@@ -159,8 +160,8 @@ func (c *registryCopy) trySwitchRegistry(ctx context.Context, needed map[string]
 		if current == nil || !current.Asked.Equal(c.job.Asked) {
 			return errSuperseded
 		}
-		// Block new manifests until the change of active registry commits. copyPublishedModule handles those
-		// recorded afterwards.
+		// Block the recording of new module manifests until this transaction commits. copyPublishedModule
+		// copies the modules that are recorded later to the new registry.
 		if err := inventory.FreezeManifests(ctx, tx); err != nil {
 			return err
 		}
@@ -169,7 +170,7 @@ func (c *registryCopy) trySwitchRegistry(ctx context.Context, needed map[string]
 			return err
 		}
 		for reference := range neededNow {
-			if _, seen := needed[reference]; !seen {
+			if _, seen := verifiedContent[reference]; !seen {
 				return nil
 			}
 		}
@@ -179,9 +180,9 @@ func (c *registryCopy) trySwitchRegistry(ctx context.Context, needed map[string]
 	return switched, err
 }
 
-// copyMissing copies all content that the target registry lacks. keepTags preserves the target's existing
+// copyMissingContent copies all content that the target registry lacks. keepTags preserves the target's existing
 // tags.
-func (c *registryCopy) copyMissing(ctx context.Context, keepTags bool) error {
+func (c *registryCopy) copyMissingContent(ctx context.Context, keepTags bool) error {
 	from, err := inventory.RegistryOf(ctx, c.run.Store, c.job.source)
 	if err != nil {
 		return err
@@ -224,7 +225,7 @@ UPDATE mesh.registry_copies SET state = $2, done = $3, total = $4, bytes = $5, m
 WHERE node = $1 AND asked_at = $8`,
 			c.to.Node, c.job.State, c.job.Done, c.job.Total, c.job.Bytes, c.job.Message, c.job.Missing, c.job.Asked, c.job.source)
 		if err != nil {
-			return fmt.Errorf("record the copy to %s: %w", c.to.Name(), err)
+			return fmt.Errorf("save progress of the copy to registry %q: %w", c.to.Name(), err)
 		}
 		return nil
 	})
@@ -256,7 +257,7 @@ func (r *Registries) replicate(ctx context.Context, from, to inventory.Registry,
 		return registry.Replication{}, err
 	}
 	defer target.Close()
-	if _, err := target.Tags(ctx, "modules/none"); err != nil { // fail before the expensive scan of the source
+	if _, err := target.Tags(ctx, "modules/none"); err != nil { // check that the target is reachable before the expensive scan of the source
 		return registry.Replication{}, fmt.Errorf("%s is unavailable: %w", to.Name(), err)
 	}
 	return source.Replicate(ctx, target, options)

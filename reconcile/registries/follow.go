@@ -13,13 +13,14 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// attachmentCopyTimeout limits the wait for a previously active registry when a module can lack only
-// attachments, such as SBOMs. That registry may be gone permanently, and `mesh plan` waits for the copy.
+// attachmentCopyTimeout limits the time spent copying a module's optional attachments, such as SBOMs, from a
+// previously active registry. It is short because that registry may be gone permanently, and `mesh plan`
+// waits for the copy.
 const attachmentCopyTimeout = 10 * time.Second
 
-// copyPublishedModule handles work queue items of [extension.FollowKind] by copying a newly built module to
-// the active registry. The builder may have published to an old registry that its last declaration still
-// names.
+// copyPublishedModule copies a newly built module from the other registries to the active registry. After a
+// registry move, a builder keeps publishing to the old registry until its node is pushed. It handles work
+// queue items of kind [extension.FollowKind].
 func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run, module string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
 	at := slices.IndexFunc(known, func(r inventory.Registry) bool { return r.InUse })

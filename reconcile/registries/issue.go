@@ -101,7 +101,7 @@ func (r *Registries) registryAddress(ctx context.Context, tx pgx.Tx, node string
 		return "", api.NoNode(node)
 	}
 	if err != nil {
-		return "", fmt.Errorf("read address of %s: %w", node, err)
+		return "", fmt.Errorf("look up network address of node %s: %w", node, err)
 	}
 	manifests, err := inventory.Manifests(ctx, tx)
 	if err != nil {

@@ -64,7 +64,7 @@ SELECT source, use, state, done, total, bytes, message, missing, asked_at, compl
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read copy state of the registry on node %q: %w", node, err)
+		return nil, fmt.Errorf("read progress of the copy to the registry on node %q: %w", node, err)
 	}
 	if completed != nil {
 		c.Completed = *completed

@@ -20,10 +20,10 @@ func (r *Registries) imageMappingAPIMethods() []extension.Method {
 	}
 }
 
-// imageMappingAPIMethod returns an API method that calls handle with a registry client that can write only to
-// the repositories of carried images.
+// imageMappingAPIMethod returns an API method that passes a registry client to handler. The client can write
+// only to the repositories of imported images (carried/*).
 func imageMappingAPIMethod[In, Out any](
-	r *Registries, call api.Call[In, Out], handle func(context.Context, *registry.Client, In) (Out, error),
+	r *Registries, call api.Call[In, Out], handler func(context.Context, *registry.Client, In) (Out, error),
 ) extension.Method {
 	return extension.Handle(call, extension.Options{LongPoll: true}, func(ctx context.Context, c *extension.MethodContext, in In) (out Out, _ error) {
 		used, err := inventory.RegistryInUse(ctx, c.Store)
@@ -40,7 +40,7 @@ func imageMappingAPIMethod[In, Out any](
 			return out, err
 		}
 		defer client.Close()
-		out, err = handle(ctx, client, in)
+		out, err = handler(ctx, client, in)
 		return out, registryErrorToAPIError(err)
 	})
 }

@@ -19,7 +19,7 @@ func (r *Registries) startCopy(ctx context.Context, c *extension.Context, tx pgx
 	if err := lockRegistryMoves(ctx, tx); err != nil {
 		return api.Registry{}, err
 	}
-	to, used, err := resolveCopyEndpoints(ctx, tx, in)
+	to, used, err := resolveCopyTargetAndSource(ctx, tx, in)
 	if err != nil {
 		return api.Registry{}, err
 	}
@@ -43,8 +43,8 @@ func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context
 	source := active.Node
 	if in.Lost {
 		source = to.Node // nothing to copy from; only check the target for missing content
-		// Cancel unfinished moves to other registries. One could otherwise resume after an outage and switch
-		// away from the registry chosen here.
+		// Cancel unfinished moves to other registries. Otherwise a stalled move could resume after an outage
+		// and switch away from the registry chosen here.
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies WHERE use AND state <> 'done'`); err != nil {
 			return fmt.Errorf("cancel other registry moves: %w", err)
 		}
@@ -57,7 +57,7 @@ INSERT INTO mesh.registry_copies AS c (node, source, use, state) VALUES ($1, $2,
 ON CONFLICT (node) DO UPDATE SET source = excluded.source, use = excluded.use, state = excluded.state, message = '',
   missing = '{}', done = 0, total = 0, bytes = 0, asked_at = excluded.asked_at`, to.Node, source, in.Use)
 	if err != nil {
-		return fmt.Errorf("request copy to %s: %w", to.Name(), err)
+		return fmt.Errorf("store request to copy content to registry %q: %w", to.Name(), err)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func skipFinalCopy(ctx context.Context, tx pgx.Tx, to inventory.Registry) error 
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', asked_at = mesh.mesh_now() WHERE node = $1 AND state <> 'done'`, to.Node)
 	if err != nil {
-		return fmt.Errorf("skip final copy to %s: %w", to.Name(), err)
+		return fmt.Errorf("update the move to registry %q to skip copying from the lost registry: %w", to.Name(), err)
 	}
 	return nil
 }
@@ -80,8 +80,8 @@ func lockRegistryMoves(ctx context.Context, tx pgx.Tx) error {
 	return err
 }
 
-// resolveCopyEndpoints validates a copy request and returns the target and the active registry.
-func resolveCopyEndpoints(ctx context.Context, tx pgx.Tx, in api.RegistryCopyIn) (target, active *inventory.Registry, err error) {
+// resolveCopyTargetAndSource validates a copy request and returns the target and the active registry.
+func resolveCopyTargetAndSource(ctx context.Context, tx pgx.Tx, in api.RegistryCopyIn) (target, active *inventory.Registry, err error) {
 	refuse := func(code, remedy, format string, args ...any) (to, used *inventory.Registry, err error) {
 		return nil, nil, &api.Error{Code: code, Message: fmt.Sprintf(format, args...), Remedy: remedy}
 	}

@@ -27,22 +27,23 @@ func readRequiredContent(ctx context.Context, c *extension.Context, q extension.
 	return needed, nil
 }
 
-// findMissingContent returns one line for each entry of needed that is missing or incomplete in a registry.
-func (r *Registries) findMissingContent(ctx context.Context, target inventory.Registry, needed map[string]string) ([]string, error) {
+// findMissingContent returns a description of each entry of requiredContent that is missing or incomplete in
+// the target registry.
+func (r *Registries) findMissingContent(ctx context.Context, target inventory.Registry, requiredContent map[string]string) ([]string, error) {
 	client, err := r.newClient(target, pullAccess())
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
 	var lines []string
-	for _, reference := range slices.Sorted(maps.Keys(needed)) {
+	for _, reference := range slices.Sorted(maps.Keys(requiredContent)) {
 		repository, digest, _ := strings.Cut(reference, "@")
 		missing, err := client.MissingContent(ctx, repository, digest)
 		if err != nil {
-			return nil, fmt.Errorf("check content of %s: %w", target.Name(), err)
+			return nil, fmt.Errorf("check registry %q for missing content: %w", target.Name(), err)
 		}
 		if len(missing) > 0 {
-			lines = append(lines, fmt.Sprintf("%s (%s), missing %s", repository, needed[reference], strings.Join(missing, ", ")))
+			lines = append(lines, fmt.Sprintf("%s (%s), missing %s", repository, requiredContent[reference], strings.Join(missing, ", ")))
 		}
 	}
 	return lines, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Place identifies content in the registry.
+// Place identifies a manifest or blob in the registry by its repository and digest.
 type Place struct {
 	Repository string
 	Digest     string
@@ -19,9 +19,9 @@ type Place struct {
 // Facts is the registry and mesh state from which [Make] computes which registry content to delete.
 type Facts struct {
 	Contents []registry.Content
-	// Named maps each referenced digest to the reason for retaining it. A digest with reason
-	// [api.StaysRecent] is retained only as one of its module's newest builds, so its grace period before
-	// deletion is already running.
+	// Named maps each digest that the mesh references to the reason for retaining it. The reason
+	// [api.StaysRecent] is special: the digest is unused and retained only as one of its module's newest
+	// builds, so that time counts towards its grace period before deletion.
 	Named map[string]string
 	// Images maps the digest of a module manifest to the images it references.
 	Images map[string][]Place
@@ -39,11 +39,11 @@ type Rules struct {
 	Carried bool          // also delete untagged imported images
 }
 
-// States of an [Entry].
+// Retention decisions, the values of [Entry].State.
 const (
-	Kept  = "kept"  // still referenced
-	Waits = "waits" // unreferenced, but cannot be deleted yet
-	Goes  = "goes"
+	Kept  = "kept"  // retained: still referenced, or protected by the retention policy
+	Waits = "waits" // unreferenced, but retained until its grace period or a running build ends
+	Goes  = "goes"  // to be deleted
 )
 
 // Entry is an OCI manifest in the registry, with the decision to retain or delete it.
@@ -53,7 +53,7 @@ type Entry struct {
 	Why      string // reason for retaining the entry (an api.Stays constant); empty if it is to be deleted
 	Unneeded bool   // the mesh does not use the entry; it may still be retained, e.g. during its grace period
 	Since    time.Time
-	Bytes    int64 // bytes freed by deleting it; a shared blob counts for the first entry only
+	Bytes    int64 // bytes freed by deleting this entry; a blob shared by several deleted entries is counted for the first
 }
 
 // Place returns the entry's repository and digest.
@@ -111,8 +111,8 @@ func Make(f Facts, r Rules) Plan {
 	return p.buildPlan()
 }
 
-// hasExplicitTag reports whether content has a tag other than the automatic ones. Examples are the tag of an
-// imported image and the tag with which builders pin a toolchain image.
+// hasExplicitTag reports whether c was tagged deliberately, as imported images and pinned toolchain images
+// are. It ignores the tags that Mesh adds automatically when it publishes content.
 func hasExplicitTag(c registry.Content) bool {
 	return slices.ContainsFunc(c.Tags, func(tag string) bool {
 		// Ignore NewestTag, or the last build of a removed module would be retained forever.
@@ -120,8 +120,8 @@ func hasExplicitTag(c registry.Content) bool {
 	})
 }
 
-// Building reports whether module may be one of the modules being built. An empty name in modules matches any
-// module.
+// Building reports whether module may have a build in progress, given the names of the modules being built.
+// An empty name stands for a build whose module is not known yet, and so matches any module.
 func Building(modules []string, module string) bool {
 	return slices.Contains(modules, module) || slices.Contains(modules, "")
 }
@@ -209,9 +209,9 @@ func (p *retentionPlanner) setStateOfEntryAndDescendants(e *Entry, state, reason
 	}
 }
 
-// retainReferencedBlobs retains one OCI manifest containing each blob whose digest the mesh references, so
-// that the blob survives garbage collection. Archives are pulled as blobs, and a host may identify an image
-// by its config digest.
+// retainReferencedBlobs protects blobs that the mesh references directly, such as archives and image configs.
+// Garbage collection deletes any blob that no OCI manifest contains, so it retains one manifest for each of
+// these blobs.
 func (p *retentionPlanner) retainReferencedBlobs() {
 	retained := map[Place]bool{}
 	retainBlobs := func(e *Entry) {

@@ -19,19 +19,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reasonRank orders the reasons for retaining a digest. If several apply, the highest is reported. Reasons
-// from plugins rank 0. StaysRecent must be lowest, because it alone lets the grace period before deletion
-// run.
+// reasonRank orders the reasons for retaining a digest. If several apply, the highest is used. Reasons from
+// plugins rank 0. StaysRecent must be lowest: it marks a digest as unused, and must not hide a reason that
+// shows the digest is in use.
 var reasonRank = map[string]int{api.StaysDeclared: 4, api.StaysRunning: 3, api.StaysCurrent: 2, api.StaysGenesis: 1, api.StaysRecent: -1}
 
-// readReferencedDigests maps each digest that an extension references, or that belongs to the newest keep
-// manifests of a module, to the reason for retaining it.
-func readReferencedDigests(ctx context.Context, c *extension.Context, q extension.Queryer, keep int) (map[string]string, error) {
+// readReferencedDigests maps each digest to retain to the reason for retaining it. It includes the digests
+// that extensions reference, and those of each module's newest keepCount manifests.
+func readReferencedDigests(ctx context.Context, c *extension.Context, q extension.Queryer, keepCount int) (map[string]string, error) {
 	needed, err := c.References(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	recent, err := builds.RecentReferences(ctx, q, keep)
+	recent, err := builds.RecentReferences(ctx, q, keepCount)
 	if err != nil {
 		return nil, err
 	}

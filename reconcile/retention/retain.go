@@ -20,12 +20,12 @@ func (r *Retention) applyRetentionPlan(ctx context.Context, c *extension.MethodC
 	if err := c.Transact(ctx, func(tx pgx.Tx) error { return startDeletion(ctx, c.Context, tx, id) }); err != nil {
 		return api.Retention{}, err
 	}
-	return waitForState(ctx, c.Store, id, func(state string) bool { return state == api.RetentionDone || state == api.RetentionFailed })
+	return waitForRetentionState(ctx, c.Store, id, func(state string) bool { return state == api.RetentionDone || state == api.RetentionFailed })
 }
 
-// startDeletion rechecks a retention plan against the digests now in use, skips modules built since it was
-// requested, and queues the deletions. Builds that add references later are found through
-// [builds.ModulesBeingBuilt].
+// startDeletion checks that a retention plan deletes nothing that is now in use, and queues its deletions. It
+// skips the content of modules built since the plan was requested. deleteNextBatch does the same for builds
+// that start later.
 func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	var state string
 	var keep int
@@ -35,7 +35,7 @@ func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id stri
 	case errors.Is(err, pgx.ErrNoRows):
 		return errPlanNotFound
 	case err != nil:
-		return fmt.Errorf("read retention %s: %w", id, err)
+		return fmt.Errorf("load retention run %s: %w", id, err)
 	case state == api.RetentionLooking:
 		return &api.Error{Code: api.CodeConflict, Message: "the retention plan is not ready yet", Remedy: "wait for the plan and review it"}
 	case state != api.RetentionPlanned:
@@ -51,7 +51,8 @@ func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id stri
 	if err := builds.HoldRequests(ctx, tx); err != nil {
 		return err
 	}
-	// A build since the scan may reuse registry content that the retention plan found unreferenced.
+	// Skip the modules built since the registry scan, because their builds may reuse content that the scan
+	// found unreferenced.
 	built, err := builds.ModulesBeingBuilt(ctx, tx, requested)
 	if err != nil {
 		return err
@@ -63,7 +64,7 @@ WHERE retention = $1 AND repository LIKE 'modules/%' AND (split_part(repository,
 		_, err = tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, begun_at = mesh.mesh_now() WHERE id = $1`, id, api.RetentionDeleting)
 	}
 	if err != nil {
-		return fmt.Errorf("start retention %s: %w", id, err)
+		return fmt.Errorf("start deletions for retention run %s: %w", id, err)
 	}
 	return c.Work.Enqueue(ctx, tx, workRetain, id, time.Time{})
 }
@@ -79,7 +80,7 @@ SELECT repository, digest FROM mesh.retention_items WHERE retention = $1 AND dig
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("check plan %s: %w", id, err)
+		return fmt.Errorf("check retention plan %s for content that is in use again: %w", id, err)
 	}
 	return &api.Error{
 		Code:    api.CodeConflict,

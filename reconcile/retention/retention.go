@@ -89,8 +89,8 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
-// requestRetentionPlan starts a registry scan, unless in.ID names an existing one, and long-polls for the
-// resulting retention plan.
+// requestRetentionPlan starts a registry scan and long-polls for the resulting retention plan. If in.ID is
+// set, it waits for the plan of that retention run instead.
 func (r *Retention) requestRetentionPlan(ctx context.Context, c *extension.MethodContext, in api.RegistryPlanIn) (api.Retention, error) {
 	id := in.ID
 	if id == "" {
@@ -102,7 +102,7 @@ func (r *Retention) requestRetentionPlan(ctx context.Context, c *extension.Metho
 			return api.Retention{}, err
 		}
 	}
-	out, err := waitForState(ctx, c.Store, id, func(state string) bool { return state != api.RetentionLooking })
+	out, err := waitForRetentionState(ctx, c.Store, id, func(state string) bool { return state != api.RetentionLooking })
 	if err != nil || out.Plan == nil {
 		return out, err
 	}
@@ -119,17 +119,17 @@ func startPeriodicScan(ctx context.Context, run *extension.Run, _ string) (strin
 	})
 }
 
-// waitForState polls a retention run until done accepts its state or waitTimeout passes, and returns the run
-// in either case.
-func waitForState(ctx context.Context, pool *store.Pool, id string, done func(state string) bool) (api.Retention, error) {
+// waitForRetentionState polls a retention run until isAwaitedState returns true or waitTimeout passes. It
+// returns the run in either case.
+func waitForRetentionState(ctx context.Context, pool *store.Pool, id string, isAwaitedState func(state string) bool) (api.Retention, error) {
 	for deadline := time.Now().Add(waitTimeout); ; {
-		found, err := readRun(ctx, pool, id)
+		found, err := readRetentionRun(ctx, pool, id)
 		switch {
 		case err != nil:
 			return api.Retention{}, err
 		case found == nil:
 			return api.Retention{}, errPlanNotFound
-		case done(found.State), time.Now().After(deadline):
+		case isAwaitedState(found.State), time.Now().After(deadline):
 			return found.Retention, nil
 		}
 		select {

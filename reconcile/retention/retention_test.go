@@ -33,7 +33,8 @@ func TestRetentionPreservesRunningAndRollbackReleases(t *testing.T) {
 		for _, r := range web[:6] {
 			generations = append(generations, l.recordPushedDeclaration("n1", r))
 		}
-		// Versions 5 and then 6 were the last pushed to n1, but it has applied only versions 2 and then 3.
+		// Node n1 lags behind: its last two pushes were module versions 5 and 6, but the last two it applied
+		// are versions 2 and 3.
 		l.reportApplied("n1", generations[2])
 		retained := slices.Concat(web[1:3], web[4:6], web[7:], db[1:])
 		deleted := slices.Concat(web[:1], web[3:4], web[6:7], db[:1])
@@ -185,8 +186,8 @@ func TestRetentionSkipsModulesBeingBuilt(t *testing.T) {
 	}
 }
 
-// The retention plan deletes attachments (OCI referrers) orphaned by an interrupted deletion. Their module is
-// rebuilt before the plan is confirmed.
+// An interrupted deletion leaves orphaned attachments (OCI referrers), which the next retention plan would
+// delete. If their module is rebuilt before that plan is confirmed, they must be retained.
 func TestRetentionSkipsAttachmentsOfRebuiltModule(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))
@@ -338,7 +339,8 @@ func TestRetentionSkipsModuleBuiltBetweenBatches(t *testing.T) {
 	l.expectPullable(again)
 }
 
-// A retention run can resume days after it started, when an image that it planned to delete is in use again.
+// A retention run may resume days after it started. It must not delete an image that has come back into use
+// in the meantime.
 func TestRetentionSkipsImageReferencedBetweenBatches(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))

@@ -29,21 +29,21 @@ type retentionStep struct {
 }
 
 // advanceRetentionRun advances a retention run until it finishes or needs an operator's confirmation.
-func (r *Retention) advanceRetentionRun(ctx context.Context, advanceRetentionRun *extension.Run, id string) (string, error) {
+func (r *Retention) advanceRetentionRun(ctx context.Context, run *extension.Run, id string) (string, error) {
 	steps := map[string]func(*retentionStep, context.Context) error{
 		api.RetentionLooking: (*retentionStep).scanRegistry, api.RetentionDeleting: (*retentionStep).deleteNextBatch,
 		api.RetentionCollecting: (*retentionStep).collectGarbageAndFinish,
 	}
 	for {
-		found, err := readRun(ctx, advanceRetentionRun.Store, id)
+		found, err := readRetentionRun(ctx, run.Store, id)
 		if err != nil || found == nil || steps[found.State] == nil {
 			return extension.Done, err
 		}
-		s := &retentionStep{Run: advanceRetentionRun, retentionRun: found}
+		s := &retentionStep{Run: run, retentionRun: found}
 		// Create a registry client for each step of the retention run, because the active registry may
 		// change. The list of deletions stays valid: content is unneeded regardless of which registry stores
 		// it.
-		if s.client, err = r.config.Registry(ctx, advanceRetentionRun.Store); err == nil {
+		if s.client, err = r.config.Registry(ctx, run.Store); err == nil {
 			err = steps[found.State](s, ctx)
 			s.client.Close()
 		} else if !store.Unreachable(err) {
@@ -58,8 +58,8 @@ func (r *Retention) advanceRetentionRun(ctx context.Context, advanceRetentionRun
 	}
 }
 
-// registryError is a registry failure that is stored with the retention run and shown to the operator. A
-// permanent one is not retried.
+// registryError is a registry failure that is stored with the retention run and shown to the operator. The
+// failed step is retried unless the permanent field is set.
 type registryError struct {
 	error
 	permanent bool
@@ -98,15 +98,15 @@ func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	}))
 }
 
-// setState moves the retention run to its next state. It clears the stored error, unless that explains a
-// failed deletion.
+// setState moves the retention run to its next state. It clears the run's stored error message, unless a
+// deletion has failed and the operator still needs to see why.
 func (s *retentionStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.retentions SET state = $2, freed = $3,
   trouble = CASE WHEN EXISTS (SELECT FROM mesh.retention_items WHERE retention = id AND state = 'failed') THEN trouble ELSE '' END
 WHERE id = $1`, s.ID, state, freed)
 	if err != nil {
-		return fmt.Errorf("record state of retention %s: %w", s.ID, err)
+		return fmt.Errorf("update state of retention run %s: %w", s.ID, err)
 	}
 	return nil
 }
@@ -163,10 +163,10 @@ func (s *retentionStep) scanRegistry(ctx context.Context) error {
 	})
 }
 
-// checkLostManifests fails the scan if the registry has lost a needed manifest. Its images would look
-// unreferenced, and may be the only copies.
+// checkLostManifests fails the scan if the registry has lost a manifest that the mesh needs. Without that
+// manifest its images look unreferenced, so retention would delete what may be their only copies.
 func checkLostManifests(dangling []registry.Tag, referenced map[string]string) error {
-	needed := map[string]string{} // by content tag
+	needed := map[string]string{} // reason for retaining each digest, keyed by the digest's registry.ContentTag
 	for digest, reason := range referenced {
 		if reason != api.StaysRecent {
 			needed[registry.ContentTag(digest)] = reason
@@ -186,7 +186,7 @@ func checkLostManifests(dangling []registry.Tag, referenced map[string]string) e
 // has deleted content since the given time.
 func (s *retentionStep) modulesBeingBuilt(ctx context.Context, since time.Time) (building []string, err error) {
 	err = s.Tx(ctx, func(tx pgx.Tx) error {
-		if err := builds.HoldRequests(ctx, tx); err != nil { // also waits for a deletion batch in progress
+		if err := builds.HoldRequests(ctx, tx); err != nil { // taking this lock also waits for a running batch of deletions to commit
 			return err
 		}
 		var deleted bool
@@ -236,8 +236,8 @@ func (s *retentionStep) collectGarbageAndFinish(ctx context.Context) error {
 // Limits on one transaction of registry deletions, which blocks build requests while it runs.
 const (
 	batchItems = 200
-	batchTime  = 2 * time.Second  // no deletion starts after this time
-	batchLimit = 10 * time.Second // hard timeout; below the idle-in-transaction timeout
+	batchTime  = 2 * time.Second  // a batch starts no further deletion once it has run this long
+	batchLimit = 10 * time.Second // timeout of a whole batch; must be below PostgreSQL's idle-in-transaction timeout
 )
 
 // pendingDeletion is an OCI manifest that a retention run has yet to delete.
@@ -262,11 +262,11 @@ func (s *retentionStep) deleteNextBatch(ctx context.Context) error {
 		rows, err := tx.Query(ctx, `
 SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE retention = $1 AND state = '' ORDER BY position LIMIT $2`, s.ID, batchItems)
 		if err != nil {
-			return fmt.Errorf("read plan %s: %w", s.ID, err)
+			return fmt.Errorf("load pending deletions for retention run %s: %w", s.ID, err)
 		}
 		items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[pendingDeletion])
 		if err != nil {
-			return fmt.Errorf("read plan %s: %w", s.ID, err)
+			return fmt.Errorf("load pending deletions for retention run %s: %w", s.ID, err)
 		}
 		if len(items) == 0 {
 			return s.setState(ctx, tx, api.RetentionCollecting, nil)
@@ -289,8 +289,9 @@ SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE ret
 // setting. If so, it skips the rest of the retention plan, which may include content that this manifest
 // needs.
 func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []pendingDeletion, building []string) (bool, error) {
-	// Each extension lists its referenced digests in a separate query. Lock assignments, or a pin that moves
-	// between a reservation, a declaration and an assignment could be missed by every query.
+	// Lock assignments while the referenced digests are read. Reservations, declarations and assignments are
+	// read by separate queries, so a pinned digest that moved between those tables could be missed by all of
+	// them.
 	if err := inventory.FreezeAssignments(ctx, tx); err != nil {
 		return false, err
 	}
@@ -304,16 +305,16 @@ func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items 
 		return false, nil
 	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.retention_items SET state = 'left' WHERE retention = $1 AND state = ''`, s.ID); err != nil {
-		return false, fmt.Errorf("skip remaining items of plan %s: %w", s.ID, err)
+		return false, fmt.Errorf("cancel remaining deletions for retention run %s: %w", s.ID, err)
 	}
 	return true, nil
 }
 
 // deleteBatch deletes manifests from the registry until batchTime passes. It returns the state of each
-// processed item and the registry's last refusal.
+// processed item, and the error message of the last deletion that the registry refused.
 //
-// A deletion in flight is not cancelled on shutdown: the registry could still execute it after builds have
-// resumed.
+// On shutdown it waits for the request in flight. If the request were cancelled, the registry could still
+// execute it after builds have resumed, and delete content that a build is reusing.
 func (s *retentionStep) deleteBatch(
 	shutdownCtx context.Context, items []pendingDeletion, modulesBeingBuilt []string,
 ) (itemStates []string, lastRefusal string, err error) {
@@ -375,7 +376,7 @@ DELETE FROM mesh.unneeded u USING settled s WHERE s.state = 'deleted' AND s.repo
 UPDATE mesh.retentions SET deleted_at = mesh.mesh_now(), trouble = CASE WHEN $2 <> '' THEN $2 ELSE trouble END WHERE id = $1`, id, refusal)
 	}
 	if err != nil {
-		return fmt.Errorf("record deletions of %s: %w", id, err)
+		return fmt.Errorf("record deletion results for retention run %s: %w", id, err)
 	}
 	return nil
 }

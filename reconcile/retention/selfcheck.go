@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// garbageThreshold is the number of reclaimable bytes from which `mesh doctor` reports them.
+// garbageThreshold is the minimum reclaimable registry space, in bytes, that `mesh doctor` reports.
 const garbageThreshold = 1 << 30
 
 // selfCheck reports on the last retention run, without contacting the registry.
@@ -24,7 +24,7 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
 	case err != nil:
-		return nil, fmt.Errorf("read retentions: %w", err)
+		return nil, fmt.Errorf("load the latest retention run: %w", err)
 	case state == api.RetentionFailed:
 		return []api.Finding{{
 			Check: "registry.retention", Severity: extension.SeverityWarning, Message: "the last retention of the registry failed: " + lastError,

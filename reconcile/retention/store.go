@@ -28,7 +28,7 @@ DELETE FROM mesh.retentions WHERE state NOT IN ('deleting', 'collecting') AND
   id NOT IN (SELECT id FROM mesh.retentions ORDER BY asked_at DESC, id LIMIT $1)`, maxStoredRuns)
 	}
 	if err != nil {
-		return "", fmt.Errorf("record retention: %w", err)
+		return "", fmt.Errorf("create retention run: %w", err)
 	}
 	return id, c.Work.Enqueue(ctx, tx, workRetain, id, time.Time{})
 }
@@ -44,8 +44,8 @@ type retentionRun struct {
 // gracePeriod returns how long unneeded content is retained.
 func (r *retentionRun) gracePeriod() time.Duration { return secondsToDuration(r.Grace) }
 
-// readRun returns a retention run, or nil if it does not exist.
-func readRun(ctx context.Context, q inventory.Queryer, id string) (*retentionRun, error) {
+// readRetentionRun returns a retention run, or nil if it does not exist.
+func readRetentionRun(ctx context.Context, q inventory.Queryer, id string) (*retentionRun, error) {
 	var r retentionRun
 	var started *time.Time
 	err := q.QueryRow(ctx, `
@@ -59,7 +59,7 @@ FROM mesh.retentions WHERE id = $1`, id).Scan(&r.ID, &r.State, &r.Keep, &r.Grace
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read retention %s: %w", id, err)
+		return nil, fmt.Errorf("load retention run %s: %w", id, err)
 	}
 	if started != nil {
 		r.started = *started
@@ -70,11 +70,11 @@ FROM mesh.retentions WHERE id = $1`, id).Scan(&r.ID, &r.State, &r.Keep, &r.Grace
 func readPlanItems(ctx context.Context, q inventory.Queryer, id string) ([]api.RetentionItem, error) {
 	rows, err := q.Query(ctx, `SELECT repository, digest, bytes, since FROM mesh.retention_items WHERE retention = $1 ORDER BY position`, id)
 	if err != nil {
-		return nil, fmt.Errorf("read plan %s: %w", id, err)
+		return nil, fmt.Errorf("load planned deletions for retention run %s: %w", id, err)
 	}
 	items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.RetentionItem])
 	if err != nil {
-		return nil, fmt.Errorf("read plan %s: %w", id, err)
+		return nil, fmt.Errorf("load planned deletions for retention run %s: %w", id, err)
 	}
 	return items, nil
 }
@@ -85,11 +85,11 @@ func saveRetentionPlan(ctx context.Context, tx pgx.Tx, id string, plan Plan, sum
 	summary.Items = nil
 	updated, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, plan = $3 WHERE id = $1`, id, api.RetentionPlanned, summary)
 	if err != nil {
-		return fmt.Errorf("write plan %s: %w", id, err)
+		return fmt.Errorf("store retention plan %s: %w", id, err)
 	}
 	if updated.RowsAffected() > 0 {
 		if err := storePlannedDeletions(ctx, tx, id, plan); err != nil {
-			return fmt.Errorf("write plan %s: %w", id, err)
+			return fmt.Errorf("store planned deletions for retention run %s: %w", id, err)
 		}
 	}
 	var repositories, digests []string

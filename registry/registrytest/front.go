@@ -20,8 +20,9 @@ import (
 type Front struct {
 	*httptest.Server
 	Requests atomic.Int64
-	// Spoil is called for every request with its number n, counting from 1. It either injects a fault or
-	// calls pass to forward the request to the registry. Set it before the first request.
+	// Spoil handles every request; n is the request's number, counting from 1. It either injects a fault or
+	// passes the request to the given handler, which forwards it to the registry. Set Spoil before the first
+	// request.
 	Spoil func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler)
 
 	backend *Registry

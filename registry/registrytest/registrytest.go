@@ -142,7 +142,7 @@ func (r *Registry) Blob(digest string) string {
 func (r *Registry) Lose(t testing.TB, digest string) {
 	t.Helper()
 	if err := os.RemoveAll(r.Blob(digest)); err != nil {
-		t.Error(err) // not Fatal: HTTP handlers also call Lose
+		t.Error(err) // t.Fatal is not allowed here, because HTTP handler goroutines also call Lose
 	}
 }
 

@@ -35,7 +35,8 @@ func newBlobStore(dir string, driver driver.StorageDriver) *blobStore {
 	return &blobStore{dir: dir, driver: driver, inUse: map[string]int{}}
 }
 
-// protectBlobsFromGC protects digests from deletion until done is called.
+// protectBlobsFromGC prevents garbage collection of the blobs with the given digests until the returned
+// function is called.
 func (s *blobStore) protectBlobsFromGC(digests []string) (done func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +89,7 @@ func requestDigests(w http.ResponseWriter, r *http.Request) ([]string, error) {
 	body, err := io.ReadAll(io.LimitReader(r.Body, registry.MaxDocument+1))
 	if err != nil {
 		registry.Refuse(w, http.StatusBadRequest, "MANIFEST_INVALID", "incomplete manifest body")
-		return nil, fmt.Errorf("read manifest: %w", err)
+		return nil, fmt.Errorf("read manifest from request body: %w", err)
 	}
 	if len(body) > registry.MaxDocument {
 		err := fmt.Errorf("the manifest is larger than %d bytes", registry.MaxDocument)

@@ -58,7 +58,7 @@ func New(config Config) (*Server, error) {
 	}
 	certificate, err := newCertReloader(config)
 	if err != nil {
-		return nil, fmt.Errorf("start registry: certificate: %w", err)
+		return nil, fmt.Errorf("start registry: load TLS certificate: %w", err)
 	}
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("start registry: %w", err)
@@ -94,7 +94,7 @@ func New(config Config) (*Server, error) {
 func newDistributionApp(dir string) (app *handlers.App, err error) {
 	defer func() {
 		if problem := recover(); problem != nil {
-			err = fmt.Errorf("open store %s: %v", dir, problem)
+			err = fmt.Errorf("open registry storage directory %s: %v", dir, problem)
 		}
 	}()
 	config := &configuration.Configuration{

@@ -28,7 +28,8 @@ func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bo
 	if err != nil {
 		return registry.Collected{}, err
 	}
-	// Untagged manifests and their blobs are retained. Everything that Mesh publishes is tagged.
+	// Leave the RemoveUntagged option off: Mesh tags everything it publishes, and deletes manifests only
+	// through retention.
 	err = storage.MarkAndSweep(ctx, sweeper, namespace, storage.GCOpts{Quiet: true})
 	return sweeper.result, err
 }
@@ -56,7 +57,7 @@ func (s *sweepDriver) Walk(ctx context.Context, from string, fn driver.WalkFn, o
 		return fn(info)
 	}, options...)
 	if isPathNotFound(err) {
-		return fmt.Errorf("list %s: %w", from, err)
+		return fmt.Errorf("list registry storage directory %s: %w", from, err)
 	}
 	return err
 }

@@ -9,10 +9,10 @@ import (
 	"regexp"
 )
 
-// uploadCleaner removes the files of cancelled uploads. Distribution writes its hash state after deleting an
-// upload's directory, and its periodic cleanup skips that file because the upload's start time is gone. A
-// disconnect during the final PUT, as when a client is killed, also counts as a cancellation, because clients
-// then start a new upload.
+// uploadCleaner is HTTP middleware that removes the directory of a cancelled upload. The Distribution library
+// leaves a hash state file there, which its own periodic cleanup never removes. An upload counts as cancelled
+// after a DELETE request, or when the client disconnects during the final PUT, because clients do not resume
+// it.
 type uploadCleaner struct {
 	store string // Distribution's storage root
 	next  http.Handler

@@ -1,5 +1,5 @@
-// Package noticetest builds webhook requests in the formats that the forges document. It signs them
-// independently of package notice, so that it can test that package.
+// Package noticetest builds webhook requests as GitHub, GitLab and Gitea send them. It has its own signing
+// code, so that tests do not check package notice against itself.
 package noticetest
 
 import (

@@ -32,8 +32,9 @@ const (
 // readOnlyMessage is shown to clients that attempt a git push or use git's dumb HTTP protocol.
 const readOnlyMessage = "this server is read-only: push to the repository's directory on the machine that serves it"
 
-// GoProxy is the name of an optional directory below [Handler.Root] that holds Go modules in GOPROXY layout,
-// and the URL path that serves them. An air-gapped mesh builds from it.
+// GoProxy names an optional directory below [Handler.Root] that holds Go modules in GOPROXY layout. The
+// handler serves it at the URL path of the same name, so that air-gapped builders can download Go
+// dependencies.
 const GoProxy = "go-proxy"
 
 // Handler serves the repositories below Root: Root/a.git at /a.git.
@@ -134,7 +135,7 @@ func requestBody(r *http.Request) (io.Reader, error) {
 	}
 	unpacked, err := gzip.NewReader(limited)
 	if err != nil {
-		return nil, fmt.Errorf("decompress request: %w", err)
+		return nil, fmt.Errorf("decompress git request body: %w", err)
 	}
 	return io.LimitReader(unpacked, maxRequestBytes), nil
 }

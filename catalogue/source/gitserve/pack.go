@@ -33,8 +33,8 @@ type history struct {
 	seen     map[plumbing.Hash]bool
 }
 
-// walkHistory follows parents from tips for depth generations, or without limit if depth is 0. It stops at
-// shallows, the commits whose parents the client does not have.
+// walkHistory collects the commits reachable from tips, up to depth commits deep, or without limit if depth
+// is 0. It stops at the commits in shallows, whose parents the client does not have.
 func walkHistory(repository *filesystem.Storage, tips []plumbing.Hash, depth int, shallows map[plumbing.Hash]bool) (*history, error) {
 	h := &history{boundary: map[plumbing.Hash]bool{}, seen: map[plumbing.Hash]bool{}}
 	level := tips
@@ -78,8 +78,8 @@ func (h *history) addObject(repository *filesystem.Storage, hash plumbing.Hash) 
 	return nil, nil
 }
 
-// selectObjects returns the objects that the client wants and does not have.
-func selectObjects(repository *filesystem.Storage, n *uploadPackRequest) (*packContents, error) {
+// selectObjectsToSend returns the git objects that the client requested and does not have yet.
+func selectObjectsToSend(repository *filesystem.Storage, n *uploadPackRequest) (*packContents, error) {
 	shallows := map[plumbing.Hash]bool{}
 	for _, hash := range n.Shallows {
 		shallows[hash] = true
@@ -202,7 +202,7 @@ func writeObject(out io.Writer, deflate *zlib.Writer, repository *filesystem.Sto
 	if err != nil {
 		return err
 	}
-	if _, err := out.Write(objectHeader(o.Type(), o.Size())); err != nil {
+	if _, err := out.Write(encodePackEntryHeader(o.Type(), o.Size())); err != nil {
 		return err
 	}
 	reader, err := o.Reader()
@@ -221,9 +221,9 @@ func writeObject(out io.Writer, deflate *zlib.Writer, repository *filesystem.Sto
 	return deflate.Close()
 }
 
-// objectHeader encodes a pack entry header: three bits of type, the low four bits of the size, and then seven
+// encodePackEntryHeader encodes a pack entry header: three bits of type, the low four bits of the size, and then seven
 // more bits of the size per byte.
-func objectHeader(kind plumbing.ObjectType, size int64) []byte {
+func encodePackEntryHeader(kind plumbing.ObjectType, size int64) []byte {
 	first := byte(kind)<<4 | byte(size&0x0f)
 	size >>= 4
 	var header []byte

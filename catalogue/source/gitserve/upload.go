@@ -53,7 +53,7 @@ func advertisedRefs(repository *filesystem.Storage) (*packp.AdvRefs, error) {
 	}
 	all, err := repository.IterReferences()
 	if err != nil {
-		return nil, fmt.Errorf("list refs: %w", err)
+		return nil, fmt.Errorf("list git refs: %w", err)
 	}
 	defer all.Close()
 	err = all.ForEach(func(ref *plumbing.Reference) error {
@@ -69,7 +69,7 @@ func advertisedRefs(repository *filesystem.Storage) (*packp.AdvRefs, error) {
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list refs: %w", err)
+		return nil, fmt.Errorf("list git refs: %w", err)
 	}
 	return refs, advertiseHead(repository, refs)
 }
@@ -101,9 +101,9 @@ type uploadPackRequest struct {
 	packp.UploadRequest
 	haves []plumbing.Hash // the client's "have" commits that also exist in this repository
 	done  bool
-	// expectsAck is true if any line followed the request's "want" lines. A client that fetches with a depth
-	// first sends only those lines, to learn where its shallow history will end, and fails if that response
-	// also contains an ACK or NAK.
+	// expectsAck reports whether the response must contain an ACK or NAK. It is false if the request ends
+	// after its "want" section: a shallow fetch first sends such a request to learn where its history will
+	// end, and fails on an unexpected ACK or NAK.
 	expectsAck bool
 }
 
@@ -135,8 +135,9 @@ func readUploadPackRequest(r io.Reader, repository *filesystem.Storage) (*upload
 	return n, lines.Err()
 }
 
-// serveUploadPack acknowledges the client's haves and, once the client is done, sends the pack. Without the
-// multi_ack capability the acknowledgement is a single ACK or NAK; see gitprotocol-pack(5).
+// serveUploadPack handles a git fetch request. It acknowledges the client's "have" lines and, once the client
+// has sent "done", sends the packfile. This server does not offer multi_ack, so it sends a single ACK or NAK;
+// see gitprotocol-pack(5).
 func serveUploadPack(w http.ResponseWriter, r *http.Request, repository *filesystem.Storage) error {
 	content, err := requestBody(r)
 	if err != nil {
@@ -149,7 +150,7 @@ func serveUploadPack(w http.ResponseWriter, r *http.Request, repository *filesys
 	if err := checkWantsReachable(repository, n.Wants); err != nil {
 		return err
 	}
-	selected, err := selectObjects(repository, n)
+	selected, err := selectObjectsToSend(repository, n)
 	if err != nil {
 		return err
 	}
@@ -241,7 +242,7 @@ func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) 
 		queue = append(queue, commit.ParentHashes...)
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("%w: wanted commit is not reachable from any ref", errProtocol)
+		return fmt.Errorf("%w: requested commit is not reachable from any ref", errProtocol)
 	}
 	return nil
 }
