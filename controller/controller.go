@@ -83,7 +83,8 @@ func newServeCommand(plugins []extension.Extension) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&file, "config", "", "path of the JSON configuration file, or the JSON itself")
-	cmd.Flags().StringVar(&roles, "roles", "all", "comma-separated roles to run: controllers, scheduler or all")
+	cmd.Flags().StringVar(&roles, "roles", "all",
+		"comma-separated background work for this process to run: \"scheduler\" (scheduling), \"controllers\" (all other reconcilers) or \"all\"")
 	cmd.Flags().StringVar(&level, "log-level", "info", "minimum log level: debug, info, warn or error")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
@@ -119,7 +120,7 @@ func newAdoptCommand() *cobra.Command {
 	var file, state string
 	cmd := &cobra.Command{
 		Use:     "adopt --config FILE --state FILE",
-		Short:   "Import the installer's state into the database and print the first declaration",
+		Short:   "Import the installer's state into the database, and print the first node's initial declaration",
 		Example: "  mesh-controller init adopt --config controller.json --state state.json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -148,7 +149,7 @@ func importInstallerState(ctx context.Context, out io.Writer, config reconcile.C
 	decoder := json.NewDecoder(strings.NewReader(string(data)))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&in); err != nil {
-		return fmt.Errorf("read state: %w", err)
+		return fmt.Errorf("decode the installer's state file: %w", err)
 	}
 	in.Config = config
 	pool, err := store.WaitOpen(ctx, config.Database)

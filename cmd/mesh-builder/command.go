@@ -60,7 +60,7 @@ type usageError struct{ error }
 func rootCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "mesh-builder",
-		Short:         "Run builds from the mesh's queue and publish their artifacts",
+		Short:         "Run the mesh's queued builds and publish their artifacts to the registry",
 		Example:       "  mesh-builder --work /var/lib/mesh-builder --broker-credential broker.json --store-credential registry.json",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -71,8 +71,8 @@ func rootCommand(o *options) *cobra.Command {
 	}
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{err} })
 	o.addFlags(cmd.PersistentFlags())
-	cmd.Flags().StringVar(&o.metrics, "listen-metrics", "", "address for /metrics, /healthz and /readyz, host:port")
-	cmd.Flags().StringVar(&o.brokerCredential, "broker-credential", "", "file with the broker's URL and fingerprint")
+	cmd.Flags().StringVar(&o.metrics, "listen-metrics", "", "host:port on which to serve /metrics, /healthz and /readyz")
+	cmd.Flags().StringVar(&o.brokerCredential, "broker-credential", "", "JSON file with the broker's URL and certificate fingerprint")
 	cmd.AddCommand(buildCommand(o))
 	return cmd
 }
@@ -82,9 +82,9 @@ func buildCommand(o *options) *cobra.Command {
 	var asJSON, verify, noCache bool
 	cmd := &cobra.Command{
 		Use:   "build DIR|URL [PATH]",
-		Short: "Build one module from a local or remote repository, without the queue",
-		Long: "Build the module at PATH in a git repository, using only committed files. The result is\n" +
-			"published if --store-credential is set.\n\n" +
+		Short: "Build one module directly from a local or remote git repository, bypassing the build queue",
+		Long: "Build the module at PATH in a git repository, using only committed files. The result is published\n" +
+			"to the registry if --store-credential is set.\n\n" +
 			"Exit codes: 0 built, 1 failed, 2 usage error.",
 		Example: "  mesh-builder build . services/shop --verify",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -106,10 +106,10 @@ func buildCommand(o *options) *cobra.Command {
 			return runManualBuild(cmd.Context(), o, job, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	cmd.Flags().BoolVar(&verify, "verify", false, "build every artifact twice and report any differences")
-	cmd.Flags().BoolVar(&noCache, "no-cache", false, "run every step again, with empty cache mounts")
-	cmd.Flags().StringVar(&ref, "ref", "", "branch, tag or commit; default is the one checked out")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
+	cmd.Flags().BoolVar(&verify, "verify", false, "check reproducibility: build every artifact twice and report any differences")
+	cmd.Flags().BoolVar(&noCache, "no-cache", false, "run every build step again, without cached layers and with empty cache mounts")
+	cmd.Flags().StringVar(&ref, "ref", "", "branch, tag or commit to build (default: the repository's HEAD)")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the build result as JSON")
 	return cmd
 }
 
@@ -129,7 +129,7 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 		return broker.URL, strings.Fields(broker.Fingerprint), err
 	}
 	if err := config.Check(); err != nil {
-		return fmt.Errorf("broker credential %s: %w", o.brokerCredential, err)
+		return fmt.Errorf("invalid broker credential %s: %w", o.brokerCredential, err)
 	}
 	if o.storeCredential == "" {
 		return &usageError{errors.New("--store-credential is required")}
@@ -165,8 +165,9 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 	return group.Wait()
 }
 
-// checkReadiness returns an error unless the builder is consuming from the broker. A running process alone
-// does not show that its credential works.
+// checkReadiness returns the status text for /readyz, or an error unless the builder is receiving jobs from
+// the broker. It checks the connection because the process keeps running even if the broker rejects its
+// credential.
 func checkReadiness(broker bus.State, images string) (string, error) {
 	switch {
 	case broker.LastError != "":
@@ -174,7 +175,7 @@ func checkReadiness(broker bus.State, images string) (string, error) {
 	case broker.Blocked != "":
 		return "", fmt.Errorf("the broker is blocking publishers: %s", broker.Blocked)
 	case !broker.Publishing || !broker.Consuming || broker.Waiting > 0:
-		return "", errors.New("not yet consuming builds from the broker")
+		return "", errors.New("the builder is not yet receiving build jobs from the broker")
 	}
 	if images != "" {
 		return "accepting builds; " + images, nil

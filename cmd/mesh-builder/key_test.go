@@ -8,7 +8,8 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// mesh builder issue replaces the key file while the builder is running.
+// `mesh builder issue` replaces the key file while the builder is running, so the builder must not cache the
+// key.
 func TestReissuedKeyIsUsedWithoutRestart(t *testing.T) {
 	t.Parallel()
 	const url = "https://forge.example/a.git"

@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// gcPercent is the default GOGC. The heap is mostly file contents without pointers, so collecting three times
-// as often as usual is cheap.
+// gcPercent is the garbage collection target when GOGC is not set. It keeps memory use low by collecting
+// three times as often as usual, which is cheap because the heap is mostly file contents without pointers.
 const gcPercent = 33
 
 func main() {

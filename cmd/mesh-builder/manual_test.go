@@ -9,7 +9,7 @@ import (
 )
 
 func TestManual(t *testing.T) {
-	t.Setenv("BUILDKIT_HOST", "") // affects a flag's default
+	t.Setenv("BUILDKIT_HOST", "") // keep the local environment out of the documented --buildkit default
 	manual.Check(t, rootCommand(&options{}), "../../docs/reference/mesh-builder.md")
 }
 

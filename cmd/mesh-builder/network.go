@@ -14,19 +14,20 @@ import (
 func (o *options) buildNetworkSettings() (builder.Network, error) {
 	network := builder.Network{Proxy: o.httpProxy, NoProxy: o.noProxy, CABundle: o.caBundle, GoPrivate: o.goPrivate, Mirrors: map[string]string{}}
 	for _, language := range compile.Languages() {
-		network.Mirrors[language] = o.packageRegistry(language)
+		network.Mirrors[language] = o.packageRegistryURL(language)
 	}
 	switch o.network {
 	case "on", "true":
 		network.Enabled = true
 	case "off", "false", "":
 	default:
-		return network, &usageError{fmt.Errorf("--network %q is neither on nor off", o.network)}
+		return network, &usageError{fmt.Errorf("invalid --network value %q: use on or off", o.network)}
 	}
 	return network, nil
 }
 
-// useProxy applies the proxy settings to this process's own requests and to toolchains.
+// useProxy exports --http-proxy and --no-proxy as environment variables, so that this process and the
+// toolchains that it starts use the proxy.
 func (o *options) useProxy() error {
 	if o.httpProxy == "" {
 		return nil

@@ -54,29 +54,30 @@ type options struct {
 }
 
 func (o *options) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&o.storeCredential, "store-credential", "", "file with the registry's URL, certificate and token")
-	f.StringVar(&o.work, "work", "", "working directory, not shared with other builders (default for manual builds: in the user's cache directory)")
-	f.StringVar(&o.engine, "engine", "", "container engine for toolchain containers, such as unix:///run/docker.sock")
-	f.StringVar(&o.name, "name", "", "builder name reported in results (default: the hostname)")
+	f.StringVar(&o.storeCredential, "store-credential", "", "JSON file with the URL, certificate and token of the mesh's registry")
+	f.StringVar(&o.work, "work", "", "working directory; each builder needs its own ('mesh-builder build' defaults to a directory in the user's cache)")
+	f.StringVar(&o.engine, "engine", "", "socket of the container engine that runs toolchain containers, such as unix:///run/docker.sock")
+	f.StringVar(&o.name, "name", "", "name that identifies this builder in build results (default: the hostname)")
 	f.StringVar(&o.toolchain, "toolchain", "host", "where compilers run: host (installed on this machine) or container (see --toolchain-image)")
 	f.StringToStringVar(&o.toolchainImages, "toolchain-image", nil,
-		"language=reference of a toolchain image; languages are "+strings.Join(compile.Languages(), ", "))
-	f.StringVar(&o.caBundle, "ca-bundle", "", "file of certificates trusted for git, module proxies, outside registries and build steps")
-	f.StringVar(&o.key, "key", "", "file with this builder's private key: repository credentials are sealed to it, and provenance is signed with it")
-	f.StringVar(&o.goProxy, "go-proxy", "", "GOPROXY while dependencies are fetched")
-	f.StringToStringVar(&o.registries, "package-registry", nil, "package registry as language=URL, such as node=https://…; for Go, use --go-proxy")
-	f.StringSliceVar(&o.insecure, "outside-insecure", nil, "outside registries to access without TLS, such as 127.0.0.1:5001")
-	f.StringSlice("trust", nil, "deprecated and ignored: BuildKit confines the builds of all repositories")
+		"container image with a language's toolchain, as LANGUAGE=IMAGE; the languages are "+strings.Join(compile.Languages(), ", "))
+	f.StringVar(&o.caBundle, "ca-bundle", "", "file of CA certificates to trust for git servers, package proxies, external registries and build steps")
+	f.StringVar(&o.key, "key", "", "file with this builder's private key, which decrypts repository credentials and signs build provenance")
+	f.StringVar(&o.goProxy, "go-proxy", "", "value of GOPROXY for downloading Go dependencies")
+	f.StringToStringVar(&o.registries, "package-registry", nil, "package registry to download dependencies from, as LANGUAGE=URL; for Go, use --go-proxy")
+	f.StringSliceVar(&o.insecure, "outside-insecure", nil, "external image registries to access without TLS, such as 127.0.0.1:5001")
+	f.StringSlice("trust", nil, "deprecated and ignored: image builds always run in BuildKit's sandbox")
 	f.StringVar(&o.buildKit, "buildkit", os.Getenv("BUILDKIT_HOST"),
 		"address of buildkitd, such as unix:///run/buildkit/buildkitd.sock; required to build images")
 	f.StringVar(&o.network, "network", "off", "network access for build steps: on or off")
 	f.StringVar(&o.httpProxy, "http-proxy", "", "URL of a proxy for HTTP and HTTPS, used by the builder and by build steps")
 	f.StringVar(&o.noProxy, "no-proxy", "", "comma-separated hosts that bypass the proxy")
-	f.StringVar(&o.goPrivate, "go-private", "", "GOPRIVATE while dependencies are fetched")
-	f.Int64Var(&o.limits.Memory, "memory", 0, "memory limit in bytes for image builds and toolchain containers; 0 is three quarters of RAM, -1 no limit")
-	f.Float64Var(&o.limits.CPUs, "cpus", 0, "CPU limit for image builds and toolchain containers; 0 is no limit")
-	f.Int64Var(&o.limits.Processes, "processes", 4096, "process limit for a toolchain container; 0 is no limit")
-	f.Int64Var(&o.minFree, "min-free", builder.DefaultMinFree, "minimum free bytes on the disks that a build writes to")
+	f.StringVar(&o.goPrivate, "go-private", "", "value of GOPRIVATE for downloading Go dependencies")
+	f.Int64Var(&o.limits.Memory, "memory", 0,
+		"memory limit in bytes for image builds and toolchain containers; 0 means three quarters of RAM, and -1 means no limit")
+	f.Float64Var(&o.limits.CPUs, "cpus", 0, "maximum number of CPU cores for image builds and toolchain containers; 0 means no limit")
+	f.Int64Var(&o.limits.Processes, "processes", 4096, "maximum number of processes in a toolchain container; 0 means no limit")
+	f.Int64Var(&o.minFree, "min-free", builder.DefaultMinFree, "free space, in bytes, that a build requires on each disk it writes to")
 }
 
 // newBuilder creates a Builder and its clients from the options.
@@ -100,7 +101,7 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 			return nil, err
 		}
 		if b.Registry, err = registry.NewClient(config); err != nil {
-			return nil, fmt.Errorf("registry credential %s: %w", o.storeCredential, err)
+			return nil, fmt.Errorf("invalid registry credential %s: %w", o.storeCredential, err)
 		}
 		o.closers = append(o.closers, b.Registry.Close)
 		b.Renew = o.registryConfigReloader(b.Registry, config, log)
@@ -184,18 +185,19 @@ func (o *options) applyDefaults() error {
 		if _, err := os.Stat(o.caBundle); err != nil {
 			return err
 		}
-		// crypto/x509 reads SSL_CERT_FILE when it verifies the first certificate.
+		// Setting SSL_CERT_FILE this late still works, because crypto/x509 reads it only when it first
+		// verifies a certificate.
 		return os.Setenv("SSL_CERT_FILE", o.caBundle)
 	}
 	return nil
 }
 
-// acquireWorkDir locks the first working directory in the user's cache that no other manual build is using.
-// Directories are reused, so the next build cleans up after one that was killed.
+// acquireWorkDir sets o.work to a directory in the user's cache that no other `mesh-builder build` is using,
+// and locks it. Directories are reused, so the next build removes the files that a killed build left behind.
 func (o *options) acquireWorkDir() error {
 	root, err := os.UserCacheDir()
 	if err != nil {
-		return &usageError{fmt.Errorf("--work is required: %w", err)}
+		return &usageError{fmt.Errorf("--work is required because the user has no cache directory: %w", err)}
 	}
 	for n := 1; ; n++ {
 		dir := filepath.Join(root, "mesh-builder", "work", strconv.Itoa(n))
@@ -215,9 +217,9 @@ func (o *options) acquireWorkDir() error {
 	}
 }
 
-// containerOwnerName returns the owner name under which this builder creates and cleans up objects in the container
-// engine. Manual builds share the hostname and must not remove each other's objects, so they append a hash of
-// their working directory. The dot prevents a clash with a builder name.
+// containerOwnerName returns the name that marks this builder's objects in the container engine, so that it
+// cleans up only its own. Concurrent `mesh-builder build` runs all default to the hostname, so each appends a
+// hash of its working directory. The dot in that suffix prevents a clash with another builder's name.
 func (o *options) containerOwnerName() string {
 	if !o.manual {
 		return o.name
@@ -245,8 +247,8 @@ func (o *options) loadRegistryConfig(log *slog.Logger) (registry.Config, error) 
 	return registry.Config{URL: c.URL, CA: c.CA, Fingerprint: c.Fingerprint, Token: c.Password, Log: log, Insecure: o.insecure}, err
 }
 
-// registryConfigReloader returns a function that updates client from the credential file. When the registry
-// moves, the host replaces that file without restarting the builder.
+// registryConfigReloader returns a function that rereads the registry credential file and reconfigures the
+// client. After `mesh registry move`, the host replaces that file without restarting the builder.
 func (o *options) registryConfigReloader(client *registry.Client, current registry.Config, log *slog.Logger) func() {
 	return func() {
 		loaded, err := o.loadRegistryConfig(log)

@@ -20,21 +20,21 @@ import (
 func (o *options) findToolchains(ctx context.Context, b *builder.Builder, log *slog.Logger) (map[string]toolchain.Toolchain, error) {
 	found := map[string]toolchain.Toolchain{}
 	owner := o.name
-	if o.manual { // manual builds share images and caches with each other, but not with the node's builder
+	if o.manual { // `mesh-builder build` runs share images and caches with each other, but not with the node's builder service
 		owner += ".hand"
 	}
 	switch o.toolchain {
 	case "host":
 		for _, language := range compile.Languages() {
 			program, err := toolchain.Find(ctx, language)
-			if err != nil { // the other languages remain usable
+			if err != nil { // skip this language; the builder can still build the others
 				if !errors.Is(err, toolchain.ErrNotInstalled) {
 					log.Warn("toolchain cannot be used", "language", language, "error", err)
 				}
 				continue
 			}
 			found[language] = toolchain.Host{
-				Language: language, Program: program, Caches: o.cacheDirs(language), Proxy: o.packageRegistry(language),
+				Language: language, Program: program, Caches: o.cacheDirs(language), Proxy: o.packageRegistryURL(language),
 				Private: o.goPrivate, CABundle: o.caBundle, Trusted: o.manual,
 			}
 		}
@@ -53,15 +53,15 @@ func (o *options) findToolchains(ctx context.Context, b *builder.Builder, log *s
 			}
 			found[language] = &toolchain.Container{
 				Language: language, Engine: b.Engine, Registry: b.Registry, Owner: owner, Image: image,
-				Proxy: o.packageRegistry(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: o.limits, Log: log,
+				Proxy: o.packageRegistryURL(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: o.limits, Log: log,
 			}
 		}
 		return found, nil
 	}
-	return nil, &usageError{fmt.Errorf("--toolchain %q is neither host nor container", o.toolchain)}
+	return nil, &usageError{fmt.Errorf("invalid --toolchain value %q: use host or container", o.toolchain)}
 }
 
-func (o *options) packageRegistry(language string) string {
+func (o *options) packageRegistryURL(language string) string {
 	if language == compile.Go && o.goProxy != "" {
 		return o.goProxy
 	}

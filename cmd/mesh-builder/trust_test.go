@@ -145,7 +145,7 @@ func replaceCredential(t *testing.T, file string, c schema.Credential) {
 	}
 }
 
-// eventually waits for done, and prints the builder's log on timeout.
+// eventually waits until done() returns true, and prints the builder's log on timeout.
 func eventually(t *testing.T, p *builderProcess, name string, done func() bool) {
 	t.Helper()
 	testenv.Eventually(t, buildertest.Patience, name, done, p.log.String)
@@ -167,7 +167,8 @@ func (l *builderFixture) mustBuild(t *testing.T, id string, p *builderProcess) {
 	}
 }
 
-// The builder has no CA bundle, as in a minimal container.
+// A builder without CA certificates, as in a minimal container, must still accept the broker by its
+// fingerprint.
 func TestPinnedCertificateNeedsNoTrustStore(t *testing.T) {
 	l := newBuilderFixture(t)
 	l.writeModule("m")

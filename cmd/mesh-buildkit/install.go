@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// installProgramAndBlock copies an executable atomically, then blocks until ctx is done. It runs in a
-// container, which would be restarted if it exited.
+// installProgramAndBlock copies an executable atomically, then blocks until ctx is done. It blocks because it
+// is a container's main process, and the container would be restarted if it exited.
 func installProgramAndBlock(ctx context.Context, from, to string) error {
 	if err := copyProgram(from, to+".part"); err != nil {
 		return err
@@ -48,7 +48,7 @@ func awaitInstall(ctx context.Context, program string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("buildkitd was not installed; check the container builder/buildkit-files: %w", err)
+			return fmt.Errorf("buildkitd was not installed; check the container builder/buildkit-files, which installs it: %w", err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -35,18 +35,19 @@ type options struct {
 func parseOptions(args []string) options {
 	var o options
 	f := pflag.NewFlagSet("mesh-buildkit", pflag.ExitOnError)
-	f.StringVar(&o.dir, "dir", "", "directory for the cache and the socket run/buildkitd.sock")
-	f.StringVar(&o.program, "buildkitd", "", "path of buildkitd")
-	f.StringVar(&o.external, "builder-uses", managedAddress, "address that the builder connects to; with any other than the default, no daemon is started")
-	f.StringVar(&o.cacheSize, "cache-size", "10GB", "size of the cache after garbage collection")
-	f.IntVar(&o.processes, "processes", 4096, "limit for all running steps together; 0 is no limit")
-	f.StringVar(&o.resolvConf, "resolv-conf", "/etc/resolv.conf", "file that lists the name servers")
-	f.StringVar(&o.allow, "network-allow", "", "networks, hosts, host:port pairs and URLs that builds can always reach")
-	f.StringVar(&o.goProxy, "go-proxy", "", "GOPROXY, whose servers builds can always download from")
-	f.StringArrayVar(&o.mirrors, "mirror", nil, "URL of a proxy or package mirror that builds can always reach")
-	f.StringVar(&o.deny, "network-deny", "", "further networks and hosts that builds cannot reach")
-	f.StringVar(&o.nodesFile, "deny-nodes", "", "file with the addresses of the mesh's nodes, which builds cannot reach")
-	f.StringArrayVar(&o.credentials, "deny-server-of", nil, "credential file of a mesh service whose machine builds cannot reach")
+	f.StringVar(&o.dir, "dir", "", "directory for the daemon's build cache and its socket, run/buildkitd.sock")
+	f.StringVar(&o.program, "buildkitd", "", "path of the buildkitd executable")
+	f.StringVar(&o.external, "builder-uses", managedAddress,
+		"BuildKit address that the builder connects to; a non-default address means an external daemon, so none is started here")
+	f.StringVar(&o.cacheSize, "cache-size", "10GB", "size to which garbage collection reduces the build cache")
+	f.IntVar(&o.processes, "processes", 4096, "maximum number of processes across all running build steps; 0 means no limit")
+	f.StringVar(&o.resolvConf, "resolv-conf", "/etc/resolv.conf", "resolv.conf file that lists the DNS servers for builds")
+	f.StringVar(&o.allow, "network-allow", "", "comma-separated networks, hosts, host:port pairs and URLs that builds are always allowed to reach")
+	f.StringVar(&o.goProxy, "go-proxy", "", "value of GOPROXY; builds are always allowed to download from the servers it lists")
+	f.StringArrayVar(&o.mirrors, "mirror", nil, "URL of a proxy or package mirror that builds are always allowed to reach; may be repeated")
+	f.StringVar(&o.deny, "network-deny", "", "comma-separated networks and hosts to block for builds, in addition to those blocked by default")
+	f.StringVar(&o.nodesFile, "deny-nodes", "", "file that lists the addresses of the mesh's nodes; builds are blocked from reaching them")
+	f.StringArrayVar(&o.credentials, "deny-server-of", nil, "block builds from reaching the server named in this credential file; may be repeated")
 	_ = f.Parse(args) // exits on error
 	return o
 }
@@ -119,5 +120,5 @@ func readCredentialHostname(file string) (string, error) {
 			return u.Hostname(), nil
 		}
 	}
-	return "", fmt.Errorf("%s is not a credential with a URL", file)
+	return "", fmt.Errorf("invalid credential file %s: expected JSON with a valid url field", file)
 }

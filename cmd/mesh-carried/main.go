@@ -44,8 +44,8 @@ func main() {
 	}
 }
 
-// assembleImages writes the images to cache. It expects mesh-registry next to this executable, where make
-// build puts it.
+// assembleImages writes the installer's images to the cache directory. It expects the mesh-registry binary
+// next to this executable, where `make build` puts it.
 func assembleImages(ctx context.Context, cache string, languages []string) ([]carried.Image, error) {
 	self, err := os.Executable()
 	if err != nil {

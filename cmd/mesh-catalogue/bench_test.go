@@ -16,7 +16,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// The benchmark's size. Each repository has one module, except for a large one that has all the rest.
+// The numbers of repositories and modules in the benchmark. Each repository has one module, except for one
+// large repository that holds all the remaining modules.
 const (
 	benchRepositories = 1000
 	benchModules      = 10_000
@@ -120,8 +121,8 @@ func (c *catalogueBench) counter(name string) float64 {
 	return sum
 }
 
-// writeTransactions returns the server's transaction ID counter, which only writes advance. The server is not
-// shared with other tests.
+// writeTransactions returns PostgreSQL's transaction ID counter, which only writes advance. No other test
+// shares the server, so an increase counts only this benchmark's writes.
 func (c *catalogueBench) writeTransactions() (n float64) {
 	if err := c.conn.QueryRow(c.Context(), `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::float`).Scan(&n); err != nil {
 		c.Fatal(err)
@@ -185,11 +186,11 @@ func createRepositories(b *testing.B) (large *testenv.Repo, urls []string) {
 	return large, urls
 }
 
-// writeCommit starts a commit in a git fast-import stream. from is its parent, if any.
-func writeCommit(stream *bufio.Writer, branch, from string) {
+// writeCommit starts a commit in a git fast-import stream. An empty parent is omitted.
+func writeCommit(stream *bufio.Writer, branch, parent string) {
 	fmt.Fprintf(stream, "commit refs/heads/%s\ncommitter Author <author@example.org> 1700000000 +0000\ndata 1\nx\n", branch)
-	if from != "" {
-		fmt.Fprintf(stream, "from %s\n", from)
+	if parent != "" {
+		fmt.Fprintf(stream, "from %s\n", parent)
 	}
 }
 

@@ -33,14 +33,14 @@ func readDatabaseURL(path string) (string, error) {
 	if err := decoder.Decode(&credential); err != nil {
 		return "", fmt.Errorf("read database credential %s: neither a postgres:// URL nor a JSON credential", path)
 	}
-	address, err := credentialURL(credential)
+	address, err := postgresURLFromCredential(credential)
 	if err != nil {
 		return "", fmt.Errorf("read database credential %s: %w", path, err)
 	}
 	return address, nil
 }
 
-func credentialURL(c schema.Credential) (string, error) {
+func postgresURLFromCredential(c schema.Credential) (string, error) {
 	if c.URL != "" {
 		return c.URL, nil
 	}
@@ -69,8 +69,8 @@ func credentialURL(c schema.Credential) (string, error) {
 	return u.String(), nil
 }
 
-// writeCAFile writes the CA certificate to a temporary file, because the driver accepts only paths. The name
-// is a hash of the content, so restarts reuse the file.
+// writeCAFile writes the CA certificate to a temporary file and returns its path, because the PostgreSQL
+// driver's sslrootcert option takes a path. The name is a hash of the content, so restarts reuse the file.
 func writeCAFile(pem string) (string, error) {
 	file := filepath.Join(os.TempDir(), fmt.Sprintf("mesh-catalogue-ca-%x.pem", sha256.Sum256([]byte(pem))))
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {

@@ -23,7 +23,8 @@ type health struct {
 	service atomic.Pointer[catalogue.Service]
 }
 
-// checkReadiness returns the leader election state, or an error if the database is unreachable.
+// checkReadiness returns the status text for /readyz, which says whether this catalogue instance is the
+// leader. It returns an error if the database is unreachable.
 func (h *health) checkReadiness() (string, error) {
 	switch service := h.service.Load(); {
 	case service == nil || !service.Connected():

@@ -55,16 +55,17 @@ func rootCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.credential, "database-credential", "", "file with the database credential, as JSON or a postgres:// URL")
-	flags.DurationVar(&o.poll, "poll", time.Minute, "repository polling interval, at least 1s")
-	flags.StringVar(&o.metrics, "listen-metrics", "", "address for /metrics, /healthz and /readyz, host:port")
+	flags.DurationVar(&o.poll, "poll", time.Minute, "how often to check each repository for new commits; at least 1s")
+	flags.StringVar(&o.metrics, "listen-metrics", "", "host:port on which to serve /metrics, /healthz and /readyz")
 	flags.StringVar(&o.directory, "dir", filepath.Join(os.TempDir(), "mesh-catalogue"),
-		"directory for the catalogue's generated key and for fetches too large for memory")
+		"directory for the catalogue's private key and for git fetches larger than --memory-bytes")
 	flags.Int64Var(&o.memory, "memory-bytes", 32<<20, "size in bytes of the largest git fetch to hold in memory")
 	flags.Int64Var(&o.maximum, "max-bytes", 4<<30, "size in bytes of the largest git fetch to accept")
-	flags.StringArrayVar(&o.serve, "serve", nil, "address on which repositories are served to builders over HTTP, host:port; may be repeated")
-	flags.StringVar(&o.serveRoot, "serve-root", "", "directory whose repositories are served")
-	flags.StringVar(&o.hooks, "listen-hooks", "", "address for incoming webhooks, host:port")
-	flags.StringVar(&o.hooksURL, "hooks-url", "", "public URL of --listen-hooks, shown by mesh repo hook; the default path is "+catalogue.HooksPath)
+	flags.StringArrayVar(&o.serve, "serve", nil, "host:port on which to serve the git repositories in --serve-root to builders over HTTP; may be repeated")
+	flags.StringVar(&o.serveRoot, "serve-root", "", "directory of git repositories to serve on the --serve addresses")
+	flags.StringVar(&o.hooks, "listen-hooks", "", "host:port on which to receive webhooks from git servers")
+	flags.StringVar(&o.hooksURL, "hooks-url", "",
+		"public URL that git servers should send webhooks to, as printed by 'mesh repo hook'; its path defaults to "+catalogue.HooksPath)
 	_ = cmd.MarkFlagRequired("database-credential")
 	cmd.MarkFlagsRequiredTogether("serve", "serve-root")
 	return cmd
@@ -129,8 +130,8 @@ func run(ctx context.Context, o options) error {
 	return nil
 }
 
-// publicWebhookURL returns the webhook URL to advertise. It is only a path if --hooks-url is not set, and empty
-// if webhooks are disabled.
+// publicWebhookURL returns the URL that git servers should send webhooks to. The result is only a path if
+// --hooks-url is not set, and empty if webhooks are disabled.
 func publicWebhookURL(o options) (string, error) {
 	if o.hooks == "" || o.hooksURL == "" {
 		if o.hooksURL != "" {
@@ -143,7 +144,7 @@ func publicWebhookURL(o options) (string, error) {
 	}
 	u, err := url.Parse(o.hooksURL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
-		return "", errors.New("--hooks-url must be an http or https URL without user information")
+		return "", errors.New("--hooks-url must be an http or https URL without a user name or password")
 	}
 	if u.Path == "" || u.Path == "/" {
 		u.Path = catalogue.HooksPath

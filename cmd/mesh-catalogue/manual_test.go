@@ -7,7 +7,7 @@ import (
 )
 
 func TestManual(t *testing.T) {
-	t.Setenv("TMPDIR", "") // affects a flag's default
+	t.Setenv("TMPDIR", "") // keep the local environment out of the documented --dir default
 	manual.Check(t, rootCommand(), "../../docs/reference/mesh-catalogue.md")
 }
 

@@ -43,8 +43,9 @@ func rootCommand() *cobra.Command {
 	return root
 }
 
-// checkRequiredFlags rejects missing required flags and positional arguments. An empty value, as from an
-// unset shell variable, counts as missing: an empty --dir would mean the current directory.
+// checkRequiredFlags returns an error if a required flag is missing or a positional argument is given. An
+// empty value, as from an unset shell variable, counts as missing: an empty --dir would mean the current
+// directory.
 func checkRequiredFlags(cmd *cobra.Command, args []string) error {
 	missing := ""
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
@@ -80,13 +81,13 @@ func installCommand() *cobra.Command {
 
 func addFoundationFlag(cmd *cobra.Command, in *genesis.Installer) {
 	cmd.Flags().StringVar(&in.Foundation, "foundation", "",
-		"how to run PostgreSQL, the broker and the registry: "+genesis.FoundationProcesses+" from this machine's packages, or "+
+		"how to run PostgreSQL, the broker and the registry: "+genesis.FoundationProcesses+" (installed from this machine's packages) or "+
 			genesis.FoundationContainers+" (default "+genesis.FoundationContainers+" if the installer includes their images, else "+genesis.FoundationProcesses+")")
 }
 
 // addDirFlag adds the required --dir flag, which selects an existing installation.
 func addDirFlag(cmd *cobra.Command, dir *string) {
-	cmd.Flags().StringVar(dir, "dir", "", "directory of the installation")
+	cmd.Flags().StringVar(dir, "dir", "", "directory that the mesh is installed in")
 	_ = cmd.MarkFlagRequired("dir")
 }
 
@@ -124,7 +125,7 @@ func statusCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:     "status --dir DIR",
-		Short:   "Show an installation's progress, services, paths and next step",
+		Short:   "Show how far the installation has progressed, its services and file paths, and what to do next",
 		Example: "  mesh-genesis status --dir /srv/mesh",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return genesis.Status(cmd.Context(), dir, os.Stdout) },
@@ -136,14 +137,15 @@ func statusCommand() *cobra.Command {
 func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags := cmd.Flags()
 	flags.StringVar(&in.Dir, "dir", "", "directory to install into")
-	flags.StringVar(&in.Mesh, "mesh", "", "the mesh's name (default mesh)")
-	flags.StringVar(&in.Node, "node", "", "this machine's name in the mesh (default n1)")
-	flags.StringVar(&in.Address, "address", "", "IP address of this machine for containers and other machines (default the engine's bridge)")
+	flags.StringVar(&in.Mesh, "mesh", "", "name of the new mesh (default \"mesh\")")
+	flags.StringVar(&in.Node, "node", "", "node name for this machine (default \"n1\")")
+	flags.StringVar(&in.Address, "address", "",
+		"IP address at which containers and other machines reach this machine (default: its address on the container engine's bridge network)")
 	flags.StringVar(&in.Engine, "engine", "", "the container engine's socket (default unix:///var/run/docker.sock)")
 	flags.BoolVar(&in.Offline, "offline", false,
-		"map public image names such as busybox:1.35 to images assembled from local packages (implied by a carried directory)")
+		"use images assembled from local packages in place of public ones such as busybox:1.35 (implied when the installer ships with images)")
 	programs, _, _ := defaultReleasePaths()
-	flags.StringVar(&in.Programs, "programs", programs, "directory of the Mesh binaries (default this executable's directory)")
+	flags.StringVar(&in.Programs, "programs", programs, "directory that contains the Mesh binaries (default: the directory of this executable)")
 	flags.Lookup("programs").DefValue = "" // hide the default from help and man pages, because it depends on this executable's location
 	addReleaseFlags(cmd, in)
 	_ = cmd.MarkFlagRequired("dir")
@@ -173,7 +175,7 @@ func verifyCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:     "verify --dir DIR",
-		Short:   "Verify that the running control plane matches the mesh's registry",
+		Short:   "Verify that the control plane runs images from the mesh's own registry",
 		Example: "  mesh-genesis verify --dir /srv/mesh",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return genesis.Verify(cmd.Context(), dir, os.Stdout) },
@@ -199,7 +201,7 @@ func renewCommand() *cobra.Command {
 		},
 	}
 	addDirFlag(cmd, &dir)
-	cmd.Flags().BoolVar(&keep, "keep", false, "keep running and renew each certificate when it is due")
+	cmd.Flags().BoolVar(&keep, "keep", false, "keep running, and renew each certificate before it expires")
 	return cmd
 }
 
@@ -208,7 +210,7 @@ func uninstallCommand() *cobra.Command {
 	var yes, keep bool
 	cmd := &cobra.Command{
 		Use:     "uninstall --dir DIR --yes | --keep-data",
-		Short:   "Stop and remove an installation",
+		Short:   "Stop the mesh installed on this machine and remove it",
 		Example: "  mesh-genesis uninstall --dir /srv/mesh --keep-data\n  mesh-genesis uninstall --dir /srv/mesh --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -222,8 +224,8 @@ func uninstallCommand() *cobra.Command {
 		},
 	}
 	addDirFlag(cmd, &dir)
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that all data is to be deleted")
-	cmd.Flags().BoolVar(&keep, "keep-data", false, "keep the data and its keys for a later installation in the same directory")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the permanent deletion of the mesh's data")
+	cmd.Flags().BoolVar(&keep, "keep-data", false, "keep the mesh's data and keys, so that a later installation in the same directory can reuse them")
 	return cmd
 }
 
@@ -252,8 +254,8 @@ func sourceCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&checkout, "source", ".", "path of the Mesh source checkout")
-	cmd.Flags().StringVar(&out, "out", "", "bare repository to commit to; created if missing")
-	cmd.Flags().StringSliceVar(&without, "without", nil, "modules to leave out, separated by commas")
+	cmd.Flags().StringVar(&out, "out", "", "bare git repository to commit the source to; created if it does not exist")
+	cmd.Flags().StringSliceVar(&without, "without", nil, "comma-separated Mesh modules to leave out of the repository")
 	_ = cmd.MarkFlagRequired("out")
 	return cmd
 }

@@ -30,16 +30,18 @@ func restoreCommand() *cobra.Command {
 		},
 	}
 	addInstallerFlags(cmd, &r.Installer)
-	for _, name := range []string{"mesh", "node"} { // these names come from the backup
+	for _, name := range []string{"mesh", "node"} { // hide these flags, because the mesh and node names come from the backup
 		_ = cmd.Flags().MarkHidden(name)
 	}
-	cmd.Flags().Lookup("address").Usage = "IP address of this machine for containers and other machines (default the one in the backup, if this machine has it)"
-	cmd.Flags().StringVar(&r.File, "file", "", "backup file written by mesh backup")
-	cmd.Flags().StringVar(&key, "key-file", "", "file with the recovery key, - for standard input")
+	cmd.Flags().Lookup("address").Usage = "IP address at which containers and other machines reach this machine " +
+		"(default: the address saved in the backup, if this machine has that address)"
+	cmd.Flags().StringVar(&r.File, "file", "", "backup file written by 'mesh backup'")
+	cmd.Flags().StringVar(&key, "key-file", "", "file with the recovery key from 'mesh backup key'; use - for standard input")
 	cmd.Flags().StringToStringVar(&r.Plugins.Migrations, "plugin-migrations", nil,
-		"migration files of a controller plugin as `PLUGIN=DIR`, if the backup lacks them (repeatable)")
+		"directory with a controller plugin's SQL migrations, as `PLUGIN=DIR`; needed if the backup lacks them; may be repeated")
 	cmd.Flags().Lookup("plugin-migrations").DefValue = "" // hides "(default [])"
-	cmd.Flags().StringSliceVar(&r.Plugins.Discard, "discard-plugin", nil, "do not restore the tables of this controller `PLUGIN` (repeatable)")
+	cmd.Flags().StringSliceVar(&r.Plugins.Discard, "discard-plugin", nil,
+		"name of a controller `PLUGIN` whose database tables should not be restored; may be repeated")
 	_ = cmd.MarkFlagRequired("file")
 	_ = cmd.MarkFlagRequired("key-file")
 	return cmd

@@ -13,7 +13,7 @@ func upgradeCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
 	cmd := &cobra.Command{
 		Use:     "upgrade --dir DIR",
-		Short:   "Import this release's images and source into a running mesh, ready to build and push",
+		Short:   "Import this Mesh release's images and source into a running mesh; build and push afterwards to finish the upgrade",
 		Example: "  mesh-genesis upgrade --dir /srv/mesh",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := in.Upgrade(cmd.Context()); err != nil {
@@ -33,10 +33,11 @@ func addReleaseFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags := cmd.Flags()
 	_, carried, source := defaultReleasePaths()
 	flags.StringVar(&in.Source, "source", source,
-		"source of Mesh's own modules: a checkout, or a repository's directory or URL (default the carried source, else the current directory)")
+		"path or git URL of Mesh's source code (default: the source shipped with the installer, or else the current directory)")
 	flags.StringVar(&in.Carried, "carried", carried,
-		"directory written by make carried, or a cache of images assembled here (default beside this program, else in --dir)")
-	flags.StringSliceVar(&in.Toolchains, "toolchains", nil, "also assemble toolchain images from this machine's packages: node, python, rust")
+		"directory of prebuilt images from 'make carried'; also caches images assembled locally (default: carried/ next to this executable, or else in --dir)")
+	flags.StringSliceVar(&in.Toolchains, "toolchains", nil,
+		"additional languages (node, python, rust) for which to assemble toolchain images from this machine's packages")
 	// Hide these defaults from help and man pages, because they depend on this executable's location.
 	flags.Lookup("source").DefValue, flags.Lookup("carried").DefValue = "", ""
 }

@@ -41,7 +41,7 @@ func rootCommand() *cobra.Command {
 	}
 	flags := root.PersistentFlags()
 	flags.StringVar(&o.root, "root", "", "directory to use as the node's filesystem root (default: /, with state in /var/lib/mesh/host)")
-	flags.StringVar(&o.name, "name", "", "the node's name")
+	flags.StringVar(&o.name, "name", "", "name of this node in the mesh")
 	flags.StringVar(&o.config, "config", "", "configuration file (default: config.json in the state directory)")
 	run := &cobra.Command{
 		Use:     "run",
@@ -49,31 +49,32 @@ func rootCommand() *cobra.Command {
 		Example: "  mesh-host run --detach",
 		RunE:    o.runHost,
 	}
-	run.Flags().BoolVar(&o.detach, "detach", false, "run in the background; as root under systemd, also start at boot")
+	run.Flags().BoolVar(&o.detach, "detach", false,
+		"run in the background; when run as root on a systemd machine, also install a unit that starts the host at boot")
 	status := &cobra.Command{
 		Use:     "status",
 		Short:   "Show the state of each resource on this node",
 		Example: "  mesh-host status --json",
 		RunE:    o.printStatus,
 	}
-	status.Flags().BoolVar(&o.asJSON, "json", false, "print the report as JSON")
+	status.Flags().BoolVar(&o.asJSON, "json", false, "print the node's status report as JSON")
 	plan := &cobra.Command{
 		Use:     "plan",
 		Short:   "Show the changes that applying a declaration would make",
 		Example: "  mesh-host plan --file declaration.json",
 		RunE:    o.printPlan,
 	}
-	plan.Flags().StringVar(&o.file, "file", "", "a signed declaration (default: the last one accepted)")
+	plan.Flags().StringVar(&o.file, "file", "", "file with the signed declaration to preview (default: the last declaration that this host accepted)")
 	apply := &cobra.Command{
 		Use:     "apply",
 		Short:   "Apply a signed declaration from a file, without the broker",
 		Example: "  mesh-host apply --file declaration.json",
 		RunE:    o.applyDeclaration,
 	}
-	apply.Flags().StringVar(&o.file, "file", "", "a signed declaration (default: the last one accepted)")
+	apply.Flags().StringVar(&o.file, "file", "", "file with the signed declaration to apply (default: the last declaration that this host accepted)")
 	stop := &cobra.Command{
 		Use:     "stop",
-		Short:   "Stop the host; its containers and services keep running by default",
+		Short:   "Stop the mesh-host agent; the node's containers and services keep running unless you pass --services",
 		Example: "  mesh-host stop\n  mesh-host stop --services --images",
 		RunE:    o.runStop,
 	}
@@ -164,7 +165,8 @@ func (o *options) runHost(cmd *cobra.Command, _ []string) error {
 	return err
 }
 
-// serveNode runs the host binary selected for this node until it is stopped or replaced by an upgrade.
+// serveNode switches to the mesh-host binary that the latest upgrade selected, if any, and runs the host
+// until it is stopped or hands over to a newer version.
 func (o *options) serveNode(ctx context.Context) error {
 	config, err := o.loadConfig()
 	if err != nil {
@@ -193,7 +195,7 @@ func (o *options) printStatus(cmd *cobra.Command, _ []string) error {
 	var report schema.Report
 	err := host.CallControlSocket(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &report)
 	if errors.Is(err, host.ErrNotRunning) {
-		report, err = o.offlineStatus(cmd.Context())
+		report, err = o.readStatusWithoutDaemon(cmd.Context())
 	}
 	if err != nil {
 		return err
@@ -230,7 +232,7 @@ func (o *options) printStatus(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-func (o *options) offlineStatus(ctx context.Context) (schema.Report, error) {
+func (o *options) readStatusWithoutDaemon(ctx context.Context) (schema.Report, error) {
 	h, err := o.openHost()
 	if err != nil {
 		return schema.Report{}, err
@@ -322,7 +324,8 @@ func reportOutcome(w io.Writer, outcome, cause string) error {
 	return err
 }
 
-// awaitGeneration waits for the running host to report the outcome of a generation.
+// awaitGeneration waits for the running host to finish applying the declaration with the given generation
+// number, and reports the outcome.
 func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 	for {
 		var r schema.Report
@@ -330,7 +333,7 @@ func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 			return err
 		}
 		if r.Seen > generation {
-			return fmt.Errorf("generation %d was superseded by %d", generation, r.Seen)
+			return fmt.Errorf("generation %d was superseded by generation %d before its result was reported", generation, r.Seen)
 		}
 		if r.Outcome != "" {
 			return reportOutcome(cmd.OutOrStdout(), r.Outcome, r.Cause)

@@ -47,7 +47,7 @@ func (o *options) spawnHost(cmd *cobra.Command) error {
 	}
 	child := o.detachedCommand(self, "run", log)
 	if err := child.Start(); err != nil {
-		return fmt.Errorf("start host: %w", err)
+		return fmt.Errorf("start mesh-host in the background: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), time.Minute)
 	defer cancel()
@@ -63,10 +63,11 @@ func (o *options) spawnHost(cmd *cobra.Command) error {
 	}
 	pid := cmp.Or(host.Running(layout), child.Process.Pid)
 	if pid != child.Process.Pid {
-		// Another host is running. Our child would wait for its lock and take over unexpectedly later.
+		// Another mesh-host process is already running. Kill the child, which would otherwise wait for the
+		// state directory's lock and take over unexpectedly later.
 		_ = child.Process.Kill()
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "host %d runs, log %s\n", pid, layout.LogFile())
+	fmt.Fprintf(cmd.OutOrStdout(), "host is running with PID %d; log: %s\n", pid, layout.LogFile())
 	return nil
 }
 

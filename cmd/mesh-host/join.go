@@ -23,20 +23,20 @@ import (
 func (o *options) joinCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "join [--token-file FILE | TOKEN]",
-		Short: "Join this machine to a mesh with a token from mesh node invite",
-		Long: "Join this machine to a mesh with a token from mesh node invite, and start its host.\n" +
-			"To resume an interrupted join, run the command again.\n\n" +
+		Short: "Join this machine to a mesh with a token from 'mesh node invite'",
+		Long: "Join this machine to a mesh with a token from 'mesh node invite', and start its host. To resume an\n" +
+			"interrupted join, run the command again.\n\n" +
 			"The token is read from --token-file, or else from $" + tokenVariable + ". It can also be passed as an\n" +
 			"argument, but every user of the machine can then see it while the command runs.",
 		Example: "  mesh-host join --token-file token.txt --address 10.0.0.6",
 		Args:    cobra.MaximumNArgs(1),
 		RunE:    o.joinMesh,
 	}
-	command.Flags().StringVar(&o.tokenFile, "token-file", "", "file with the token; - reads a line of standard input")
+	command.Flags().StringVar(&o.tokenFile, "token-file", "", "file with the join token; use - to read one line from standard input")
 	command.Flags().StringVar(&o.address, "address", "",
 		"IP address at which other machines reach this one (default: the address used to reach the controller)")
 	command.Flags().StringVar(&o.engine, "engine", "",
-		"container engine socket, such as unix:///run/docker.sock, or none (default: detect Docker or Podman)")
+		"container engine socket, such as unix:///run/docker.sock, or \"none\" to run without containers (default: detect Docker or Podman)")
 	return command
 }
 

@@ -67,8 +67,8 @@ func issueCertificate(t *testing.T, ca *pki.CA, name string) tls.Certificate {
 	return pair
 }
 
-// futureCertificate returns a certificate that is not yet valid, to simulate a slow clock, and its
-// fingerprint.
+// futureCertificate returns a certificate and its fingerprint. The certificate is not valid yet, which
+// simulates a joining machine whose clock is behind.
 func futureCertificate(t *testing.T) (tls.Certificate, string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -201,7 +201,7 @@ func TestDetachedHostInheritsNoFiles(t *testing.T) {
 	}
 	// Starting the host again must not leave a second process waiting for the state directory's lock.
 	first := host.Running(host.NewLayout(root))
-	if again := mustRunHost(t, "run", "--root", root, "--detach"); first == 0 || !strings.Contains(again, fmt.Sprintf("host %d runs", first)) {
+	if again := mustRunHost(t, "run", "--root", root, "--detach"); first == 0 || !strings.Contains(again, fmt.Sprintf("PID %d;", first)) {
 		t.Errorf("second start does not report running host %d: %s", first, again)
 	}
 }

@@ -27,8 +27,8 @@ func (o *options) systemdService() (systemd.Service, error) {
 	return systemd.Service{Root: o.layout().Root, Config: o.configFile(), Command: command}, err
 }
 
-// shouldUseSystemd reports whether systemd is available and the node's root is outside the temporary
-// directory, which a reboot clears.
+// shouldUseSystemd reports whether to run the host as a systemd unit. It is false without systemd, and for a
+// --root in the temporary directory, because a reboot would delete the files that the unit needs.
 func (o *options) shouldUseSystemd() bool {
 	return systemd.Runs() && !strings.HasPrefix(o.root, os.TempDir()+"/")
 }
@@ -37,7 +37,7 @@ func (o *options) shouldUseSystemd() bool {
 func (o *options) startWithSystemd(cmd *cobra.Command) error {
 	layout := o.layout()
 	if pid := host.Running(layout); pid != 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "host %d runs\n", pid)
+		fmt.Fprintf(cmd.OutOrStdout(), "host is running with PID %d\n", pid)
 		return nil
 	}
 	service, err := o.systemdService()
@@ -53,7 +53,7 @@ func (o *options) startWithSystemd(cmd *cobra.Command) error {
 	if err := host.WaitRunning(ctx, layout); err != nil {
 		return fmt.Errorf("the host is not responding; see journalctl -u %s: %w", unit, err)
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "host %d runs, also after a reboot; log: journalctl -u %s\n", host.Running(layout), unit)
+	fmt.Fprintf(cmd.OutOrStdout(), "host is running with PID %d and will start at boot; log: journalctl -u %s\n", host.Running(layout), unit)
 	return nil
 }
 

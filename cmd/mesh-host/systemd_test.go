@@ -156,7 +156,7 @@ func TestHostUnderSystemd(t *testing.T) {
 	check(t, err)
 	check(t, os.WriteFile(filepath.Join(m.state, "input.json"), text, 0o600))
 
-	if output := m.run("/opt/mesh-host run --detach"); !strings.Contains(output, "also after a reboot") {
+	if output := m.run("/opt/mesh-host run --detach"); !strings.Contains(output, "will start at boot") {
 		t.Errorf("run --detach output = %q, want it to mention starting after a reboot", output)
 	}
 	m.run("systemd-analyze verify /etc/systemd/system/mesh-host.service")

@@ -29,7 +29,7 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	root.PersistentFlags().StringVar(&name, "name", cmp.Or(os.Getenv(nameVariable), "lab"),
-		"name of the lab; several can run at once (default from "+nameVariable+")")
+		"name of the lab to act on, since several can run at once; can also be set with $"+nameVariable)
 	type action = func(ctx context.Context, m *lab.Machine, rest []string) error
 	machineCommand := func(use, short, example string, args cobra.PositionalArgs, do action) *cobra.Command {
 		return &cobra.Command{
@@ -58,21 +58,24 @@ func rootCommand() *cobra.Command {
 		}
 	}
 	run := machineCommand("run MACHINE [COMMAND…]", "Run a command or a shell on a machine", "run m2 docker ps -a", cobra.MinimumNArgs(1), runOnMachine)
-	clock := machineCommand("clock MACHINE OFFSET", "Set a machine's clock offset; 0 resets it", "clock m2 -90s", cobra.ExactArgs(2), setClock)
+	clock := machineCommand("clock MACHINE OFFSET", "Set a machine's clock ahead or back by OFFSET; 0 restores the real time",
+		"clock m2 -90s", cobra.ExactArgs(2), setClock)
 	for _, cmd := range []*cobra.Command{run, clock} {
 		cmd.Flags().SetInterspersed(false) // arguments after MACHINE are not parsed as flags
 	}
 	root.AddCommand(
 		upCommand(&name), downCommand(&name), meshCommand(&name), statusCommand(&name), run,
-		withOutsideTarget(&name, machineCommand("cut MACHINE|outside", "Disconnect a machine, or the whole lab from outside networks", "cut m2", one,
+		withOutsideTarget(&name, machineCommand("cut MACHINE|outside",
+			"Disconnect a machine from the network; 'cut outside' disconnects the whole lab from external networks", "cut m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Cut(ctx) }), (*lab.Lab).CutOutside),
-		withOutsideTarget(&name, machineCommand("heal MACHINE|outside", "Restore a network connection that was cut", "heal m2", one,
+		withOutsideTarget(&name, machineCommand("heal MACHINE|outside", "Restore a network connection after 'mesh-lab cut'", "heal m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Heal(ctx) }), (*lab.Lab).HealOutside),
-		machineCommand("kill MACHINE [PROGRAM]", "Kill a program, or power off the whole machine", "kill m2 dockerd", program, killProgramOrMachine),
-		machineCommand("start MACHINE", "Start a machine that was killed", "start m2", one,
+		machineCommand("kill MACHINE [PROGRAM]", "Kill a program on a machine, or power off the machine if no program is given",
+			"kill m2 dockerd", program, killProgramOrMachine),
+		machineCommand("start MACHINE", "Start a machine that 'mesh-lab kill' powered off", "start m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Start(ctx) }),
 		machineCommand("freeze MACHINE [PROGRAM]", "Pause a program or a whole machine with SIGSTOP", "freeze m2 dockerd", program, signal("STOP")),
-		machineCommand("thaw MACHINE [PROGRAM]", "Resume a frozen program or machine", "thaw m2", program, signal("CONT")),
+		machineCommand("thaw MACHINE [PROGRAM]", "Resume a program or machine that 'mesh-lab freeze' paused", "thaw m2", program, signal("CONT")),
 		clock,
 		&cobra.Command{
 			Use:    "serve-git DIR ADDRESS",
@@ -90,7 +93,7 @@ func upCommand(name *string) *cobra.Command {
 	c := lab.Config{}
 	cmd := &cobra.Command{
 		Use:     "up [MACHINES]",
-		Short:   "Create a lab, or add its missing machines",
+		Short:   "Create and start a lab with the given number of simulated machines, or grow an existing lab to that number",
 		Example: "  mesh-lab up 3",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -105,7 +108,8 @@ func upCommand(name *string) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&c.Checkout, "checkout", ".", "Mesh source checkout to build the machines' binaries from")
-	cmd.Flags().StringVar(&c.Programs, "programs", "", "directory of prebuilt binaries to use instead; mesh-lab clock does not affect them")
+	cmd.Flags().StringVar(&c.Programs, "programs", "",
+		"directory of prebuilt Mesh binaries to use instead of building from --checkout; they ignore 'mesh-lab clock'")
 	return cmd
 }
 
@@ -128,7 +132,7 @@ func downCommand(name *string) *cobra.Command {
 func meshCommand(name *string) *cobra.Command {
 	return &cobra.Command{
 		Use:     "mesh [-- FLAG…]",
-		Short:   "Install a mesh on m1 and join the other machines; flags after -- go to mesh-genesis install",
+		Short:   "Install a mesh on the lab's first machine, m1, and join the others to it; flags after -- are passed to 'mesh-genesis install'",
 		Example: "  mesh-lab mesh\n  mesh-lab mesh -- --offline",
 		RunE: func(cmd *cobra.Command, flags []string) error {
 			l, err := lab.Open(*name)
@@ -179,8 +183,8 @@ func describeStatus(s lab.Status) string {
 	return strings.Join(words, ", ")
 }
 
-// withOutsideTarget makes a command that takes a machine name also accept the word "outside", for which it
-// calls the outside function instead.
+// withOutsideTarget makes a command accept the word "outside" in place of a machine name. In that case the
+// command runs the given function on the whole lab instead of its usual action.
 func withOutsideTarget(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.Context) error) *cobra.Command {
 	machine := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -7,7 +7,7 @@ import (
 )
 
 func TestManual(t *testing.T) {
-	t.Setenv("MESH_LAB", "") // affects a flag's default
+	t.Setenv("MESH_LAB", "") // keep the local environment out of the documented --name default
 	manual.Check(t, rootCommand(), "../../docs/reference/mesh-lab.md")
 }
 

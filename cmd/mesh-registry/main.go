@@ -37,7 +37,7 @@ func rootCommand() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:           "mesh-registry",
-		Short:         "Serve an OCI registry from local disk, with TLS and scoped tokens",
+		Short:         "Serve an OCI registry from local disk, with TLS and token authentication",
 		Example:       "  mesh-registry --dir /srv/registry --listen :5000 --certificate tls.crt --key tls.key --token-key token.pub",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -46,11 +46,11 @@ func rootCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.dir, "dir", "", "directory for the registry's data")
-	flags.StringVar(&o.certificate, "certificate", "", "file with the server's certificate, PEM")
-	flags.StringVar(&o.key, "key", "", "file with the certificate's key, PEM")
-	flags.StringVar(&o.public, "token-key", "", "file with the public key that tokens are checked with, PEM (PKIX, Ed25519)")
-	flags.StringArrayVar(&o.listen, "listen", nil, "address to listen on, host:port; may be repeated")
-	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log refused requests too")
+	flags.StringVar(&o.certificate, "certificate", "", "PEM file with the server's TLS certificate")
+	flags.StringVar(&o.key, "key", "", "PEM file with the private key of the TLS certificate")
+	flags.StringVar(&o.public, "token-key", "", "PEM file with the Ed25519 public key (PKIX format) that verifies access tokens")
+	flags.StringArrayVar(&o.listen, "listen", nil, "host:port to listen on; may be repeated")
+	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log at debug level, which includes rejected requests")
 	for _, name := range []string{"dir", "certificate", "key", "token-key", "listen"} {
 		_ = cmd.MarkFlagRequired(name)
 	}
@@ -77,7 +77,7 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	log.Info("registry listens", "addresses", server.Addresses(), "dir", o.dir)
+	log.Info("registry is listening", "addresses", server.Addresses(), "dir", o.dir)
 	return server.Serve(ctx)
 }
 
@@ -104,7 +104,7 @@ func readPublicKey(file string) (ed25519.PublicKey, error) {
 	}
 	public, ok := parsed.(ed25519.PublicKey)
 	if !ok {
-		return nil, fmt.Errorf("%s: not an Ed25519 key", file)
+		return nil, fmt.Errorf("public key file %s: not an Ed25519 key", file)
 	}
 	return public, nil
 }

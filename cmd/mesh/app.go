@@ -47,9 +47,10 @@ func (a *app) rootCommand() *cobra.Command {
 		Version:       version,
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.contextPath, "context", "", "context file (default $MESH_CONTEXT, then ~/.config/mesh/context.json)")
-	flags.StringVarP(&a.output, "output", "o", "table", "output format: table or json (graph: text, dot, mermaid or json)")
-	flags.DurationVar(&a.timeout, "timeout", 15*time.Minute, "maximum time to wait")
+	flags.StringVar(&a.contextPath, "context", "",
+		"context file with the controller's address and your token (default: $MESH_CONTEXT, or else ~/.config/mesh/context.json)")
+	flags.StringVarP(&a.output, "output", "o", "table", "output format: table or json; 'mesh graph' accepts text, dot, mermaid or json")
+	flags.DurationVar(&a.timeout, "timeout", 15*time.Minute, "maximum time to wait for the command to finish")
 	flags.BoolVarP(&a.yes, "yes", "y", false, "skip confirmation prompts")
 	root.SetFlagErrorFunc(a.flagError)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
@@ -182,13 +183,14 @@ func unknownCommandError(cmd *cobra.Command, name string) error {
 	return &exitError{code: exitUsage, message: fmt.Sprintf("unknown command %q", name), hints: []string{hint}}
 }
 
-// contextFile returns the path of the context file: given if set, then $MESH_CONTEXT, then the default path.
-func (a *app) contextFile(given string) string {
-	if given == "" {
-		given = a.getenv("MESH_CONTEXT")
+// contextFile returns the path of the context file: flagValue if set, otherwise $MESH_CONTEXT, otherwise the
+// default path.
+func (a *app) contextFile(flagValue string) string {
+	if flagValue == "" {
+		flagValue = a.getenv("MESH_CONTEXT")
 	}
-	if given != "" {
-		return given
+	if flagValue != "" {
+		return flagValue
 	}
 	config, err := os.UserConfigDir()
 	if err != nil {
@@ -228,14 +230,15 @@ func (a *app) withClient(cmd *cobra.Command, fn func(ctx context.Context, client
 	return fn(ctx, client)
 }
 
-// callAndPrint calls an API method and prints the response, as JSON or by calling table.
-func callAndPrint[In, Out any](a *app, cmd *cobra.Command, call api.Call[In, Out], in In, table func(Out)) error {
+// callAndPrint calls an API method and prints the response, as JSON with -o json and with printText
+// otherwise.
+func callAndPrint[In, Out any](a *app, cmd *cobra.Command, call api.Call[In, Out], in In, printText func(Out)) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		out, err := call.Do(ctx, client, in)
 		if err != nil {
 			return err
 		}
-		return a.printResult(out, func() { table(out) })
+		return a.printResult(out, func() { printText(out) })
 	})
 }
 
@@ -287,8 +290,8 @@ func (a *app) printDone(format string, args ...any) error {
 	return a.printResult(map[string]string{"done": text}, func() { fmt.Fprintln(a.stdout, text) })
 }
 
-// readWithTimeout runs a read that may block forever, such as from a terminal or pipe, until it finishes, ctx is
-// cancelled or --timeout expires. An abandoned read keeps running, so it must not write to shared state.
+// readWithTimeout calls read, which may block forever on a terminal or pipe, and stops waiting when ctx is
+// cancelled or --timeout expires. The read function then keeps running, so it must not write to shared state.
 func readWithTimeout[T any](ctx context.Context, a *app, description string, read func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()

@@ -19,9 +19,9 @@ func (a *app) assignCommand() *cobra.Command {
 	var nodes, settings, bindings []string
 	command := &cobra.Command{
 		Use:   "assign MODULE --node NODE… [--set NAME=VALUE] [--bind PROVISION=MODULE@NODE] [--at DIGEST | --latest]",
-		Short: "Assign a module to nodes, effective at the next push",
-		Long: "Assign a module to one or more nodes, effective at the next push. If the module is already\n" +
-			"assigned, only the settings and bindings that you specify change.\n\n" +
+		Short: "Assign a module to nodes; the next push deploys it",
+		Long: "Assign a module to one or more nodes; the next push deploys it. If the module is already assigned,\n" +
+			"only the settings and bindings that you specify change.\n\n" +
 			"Nodes get the module's newest manifest, unless --at pins them to a specific one.",
 		Example: "  mesh assign shop --node n1 --node n2\n" +
 			"  mesh assign shop --node n1 --set port=8080 --bind postgresql=postgres@n2",
@@ -29,10 +29,10 @@ func (a *app) assignCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module = args[0]
 			var err error
-			if in.Settings, err = parsePairs("--set", settings); err != nil {
+			if in.Settings, err = parseNameValuePairs("--set", settings); err != nil {
 				return err
 			}
-			if in.Bindings, err = parsePairs("--bind", bindings); err != nil {
+			if in.Bindings, err = parseNameValuePairs("--bind", bindings); err != nil {
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
@@ -51,11 +51,12 @@ func (a *app) assignCommand() *cobra.Command {
 	}
 	addRequiredNodesFlag(command, &nodes)
 	command.Flags().StringArrayVar(&settings, "set", nil, "set a module setting, as NAME=VALUE; may be repeated")
-	command.Flags().StringArrayVar(&bindings, "bind", nil, "choose the provider of a dependency, as PROVISION=MODULE@NODE")
-	command.Flags().StringVar(&in.At, "at", "", "pin to the manifest with this digest or digest prefix (see mesh builds --module MODULE)")
-	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin and use the newest manifest")
-	command.Flags().BoolVar(&in.Cordoned, "cordoned", false, "allow assigning to a cordoned node")
-	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "reset this setting or binding to its default")
+	command.Flags().StringArrayVar(&bindings, "bind", nil,
+		"choose the module and node that provide a required service, as PROVISION=MODULE@NODE; may be repeated")
+	command.Flags().StringVar(&in.At, "at", "", "pin the module to the manifest with this digest or digest prefix (see 'mesh builds --module MODULE')")
+	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin set by --at, so that the module uses its newest manifest")
+	command.Flags().BoolVar(&in.Cordoned, "cordoned", false, "assign the module even if the node is cordoned (closed to new assignments)")
+	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "name of a setting or binding to reset to its default; may be repeated")
 	return command
 }
 
@@ -114,7 +115,7 @@ func (n *singleNodeValue) Set(name string) error {
 	return nil
 }
 
-func parsePairs(flag string, texts []string) (map[string]string, error) {
+func parseNameValuePairs(flag string, texts []string) (map[string]string, error) {
 	if len(texts) == 0 {
 		return nil, nil
 	}
@@ -134,7 +135,7 @@ func (a *app) unassignCommand() *cobra.Command {
 	var nodes []string
 	command := &cobra.Command{
 		Use:     "unassign MODULE --node NODE…",
-		Short:   "Remove a module from nodes, effective at the next push",
+		Short:   "Remove a module's assignment to nodes; the next push removes the module from them",
 		Example: "  mesh unassign shop --node n1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -24,11 +24,12 @@ func (a *app) backupCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "backup -o FILE [--images]",
 		Short: "Back up the control plane to an encrypted file",
-		Long: "Back up the database, the keys, the first machine's identity and the control plane's artifacts\n" +
-			"to one file. The file is encrypted to the recovery key, which mesh backup key generates.\n" +
-			"mesh-genesis restore needs both the file and the key.\n\n" +
-			"Other modules are rebuilt after a restore, and their digests may change. To avoid that, use\n" +
-			"--images to include the deployed, pinned and mapped images. Module data is not backed up.",
+		Long: "Back up the database, the keys, the first machine's identity and the control plane's artifacts to\n" +
+			"one file. The file is encrypted to the recovery key, which 'mesh backup key' generates.\n" +
+			"'mesh-genesis restore' needs both the file and the key.\n\n" +
+			"Modules outside the control plane are rebuilt after a restore, and their digests may change. To\n" +
+			"avoid that, use --images to include the images of deployed and pinned modules, and imported\n" +
+			"images. Module data is not backed up.",
 		Example: "  mesh backup -o mesh.backup\n  mesh backup -o mesh.backup --images",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -38,8 +39,9 @@ func (a *app) backupCommand() *cobra.Command {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.backUp(ctx, client, to, images) })
 		},
 	}
-	command.Flags().StringVarP(&to, "output", "o", "", "the file to write; - is standard output")
-	command.Flags().BoolVar(&images, "images", false, "include the deployed, pinned and mapped images")
+	command.Flags().StringVarP(&to, "output", "o", "", "backup file to write; use - for standard output")
+	command.Flags().BoolVar(&images, "images", false,
+		"also back up the images of deployed and pinned modules, and the imported images listed by 'mesh registry mappings'")
 	command.AddCommand(a.backupKeyCommand(), a.backupVerifyCommand(), a.backupListCommand())
 	return command
 }
@@ -96,7 +98,7 @@ func (a *app) backUpToFile(ctx context.Context, client *apiclient.Client, to str
 		return 0, err
 	}
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
-		return 0, fmt.Errorf("write %s: %w", to, err)
+		return 0, fmt.Errorf("write backup file %s: %w", to, err)
 	}
 	return written, os.Rename(file.Name(), to)
 }
@@ -117,7 +119,7 @@ func (a *app) fetchBackup(ctx context.Context, client *apiclient.Client, to io.W
 	written, err := io.Copy(to, reader)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return 0, &exitError{
-			code: exitTimeout, message: fmt.Sprintf("timed out after %s; the backup was not saved", formatBytes(written)),
+			code: exitTimeout, message: fmt.Sprintf("timed out after downloading %s; the backup was not saved", formatBytes(written)),
 			hints: []string{"increase --timeout"},
 		}
 	}
@@ -162,10 +164,10 @@ func (a *app) backupKeyCommand() *cobra.Command {
 	var replace bool
 	command := &cobra.Command{
 		Use:   "key",
-		Short: "Generate and print the recovery key for backups",
+		Short: "Generate and print the recovery key that decrypts backups",
 		Long: "Generate the recovery key and print it. It is shown only once: the mesh stores just the public\n" +
-			"key, which encrypts backups. Store it separately from the mesh and its backups. Backups cannot\n" +
-			"be decrypted without it.",
+			"key, which encrypts backups. Store the recovery key separately from the mesh and its backups.\n" +
+			"Backups cannot be decrypted without it.",
 		Example: "  umask 077; set -C  # keep the file private, and never overwrite an existing key\n  mesh backup key > recovery.key",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -174,7 +176,7 @@ func (a *app) backupKeyCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&replace, "replace", false, "replace the current key; existing backups still require the old one")
+	command.Flags().BoolVar(&replace, "replace", false, "replace the current recovery key; existing backups can still be decrypted only with the old key")
 	return command
 }
 
@@ -237,7 +239,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().StringVar(&keyFile, "key-file", "", "file with the recovery key, - for standard input")
+	command.Flags().StringVar(&keyFile, "key-file", "", "file with the recovery key from 'mesh backup key'; use - for standard input")
 	_ = command.MarkFlagRequired("key-file")
 	check := command.Args
 	command.Args = func(cmd *cobra.Command, args []string) error {

@@ -14,7 +14,7 @@ func (a *app) batchCommand() *cobra.Command {
 	root := &cobra.Command{Use: "batch", Short: "Manage multi-node operations that need another operator's approval"}
 	list := &cobra.Command{
 		Use:     "ls",
-		Short:   "List batches, newest first",
+		Short:   "List batches (multi-node operations that need approval), newest first",
 		Example: "  mesh batch ls",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -36,17 +36,19 @@ func (a *app) buildCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&in.Behind, "behind", false, "build every module that is behind")
+	command.Flags().BoolVar(&in.Behind, "behind", false, "build every module whose source or build recipe changed since its last successful build")
 	command.Flags().BoolVar(&in.Retry, "retry", false, "with --behind, also retry modules whose current source failed to build")
-	command.Flags().StringVar(&in.Ref, "ref", "", "branch, tag or full ref to build (default the one tracked, or the remote's HEAD)")
-	command.Flags().BoolVar(&in.Verify, "verify", false, "build every artifact twice and report any differences")
-	command.Flags().BoolVar(&in.NoCache, "no-cache", false, "build even if the source is unchanged, without layer and mount caches")
-	command.Flags().BoolVar(&logs, "logs", false, "print the build log as well as the phases")
+	command.Flags().StringVar(&in.Ref, "ref", "",
+		"branch, tag or full git ref to build (default: the ref that the mesh watches, or else the remote's HEAD)")
+	command.Flags().BoolVar(&in.Verify, "verify", false, "check reproducibility: build every artifact twice and report any differences")
+	command.Flags().BoolVar(&in.NoCache, "no-cache", false, "rebuild even if the source is unchanged, without cached layers and with empty cache mounts")
+	command.Flags().BoolVar(&logs, "logs", false, "print the full build log in addition to progress messages")
 	return command
 }
 
 func parseBuildArgs(in *api.BuildRequestIn, args []string) error {
-	// A repository URL always contains one of these characters, and a module name never does.
+	// Tell module names from a repository URL: a URL always contains ':', '/' or '.', and a module name never
+	// does.
 	named := len(args) > 0 && !strings.ContainsAny(args[0], ":/.")
 	switch {
 	case in.Behind && len(args) > 0:
@@ -94,7 +96,7 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 	for i, build := range requested.Builds {
 		ids[i] = build.ID
 		if build.Joined {
-			fmt.Fprintf(a.stderr, "%s is already queued or building; waiting for that build\n", buildName(build))
+			fmt.Fprintf(a.stderr, "%s is already queued or building; waiting for that build\n", buildDisplayName(build))
 		}
 	}
 	last, err := a.watchBuilds(ctx, client, ids, func(name string, progress schema.Progress) {
@@ -188,7 +190,7 @@ func (a *app) watchBuilds(
 		case !buildFinished(build) && !build.Started.IsZero() && time.Since(lastOutput) > stillRunningInterval:
 			lastOutput = time.Now()
 			fmt.Fprintf(a.stderr, "  %s  %-12s still running after %s\n",
-				lastOutput.Format(time.TimeOnly), buildName(build), time.Since(build.Started).Round(time.Second))
+				lastOutput.Format(time.TimeOnly), buildDisplayName(build), time.Since(build.Started).Round(time.Second))
 		}
 	})
 }
@@ -211,7 +213,7 @@ func (a *app) followBuilds(ctx context.Context, client *apiclient.Client, ids []
 		}
 		last = update
 		for _, build := range update.Builds {
-			names[build.ID] = buildName(build)
+			names[build.ID] = buildDisplayName(build)
 		}
 		for _, progress := range update.Progress {
 			onProgress(names[progress.ID], progress)
@@ -237,7 +239,7 @@ func (a *app) printPhase(name string, progress schema.Progress) {
 	fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, label)
 }
 
-func buildName(build api.Build) string {
+func buildDisplayName(build api.Build) string {
 	switch {
 	case build.Module != "":
 		return build.Module
@@ -252,9 +254,10 @@ func (a *app) printBuildResult(build api.Build) {
 	if a.output == "json" {
 		return
 	}
-	line := fmt.Sprintf("%-9s %-14s %s in %s", build.State, buildName(build), orDash(shortHashes(build.Digest)), formatElapsed(build.Started, build.Ended))
+	line := fmt.Sprintf("%-9s %-14s %s in %s",
+		build.State, buildDisplayName(build), orDash(shortHashes(build.Digest)), formatElapsed(build.Started, build.Ended))
 	if build.Error != nil {
-		line = fmt.Sprintf("%-9s %-14s %s: %s", build.State, buildName(build), build.Error.Reason, firstLine(build.Error.Message))
+		line = fmt.Sprintf("%-9s %-14s %s: %s", build.State, buildDisplayName(build), build.Error.Reason, firstLine(build.Error.Message))
 	}
 	fmt.Fprintln(a.stdout, line)
 	if build.Moved {

@@ -13,7 +13,7 @@ func (a *app) builderCommand() *cobra.Command {
 	in := api.NodeRef{}
 	issue := &cobra.Command{
 		Use:     "issue --node NODE",
-		Short:   "Create a builder's broker account and seal its credential to the node",
+		Short:   "Create a broker account for the builder on a node, and encrypt its credential for that node",
 		Example: "  mesh builder issue --node n2",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -25,7 +25,7 @@ func (a *app) builderCommand() *cobra.Command {
 	addRequiredNodeFlag(issue, &in.Node)
 	list := &cobra.Command{
 		Use:     "ls",
-		Short:   "List builders and their connection state",
+		Short:   "List builders and whether each is connected to the broker",
 		Example: "  mesh builder ls",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -67,8 +67,8 @@ func (a *app) buildLogsCommand() *cobra.Command {
 	return command
 }
 
-// followLog streams a build's log. Lines written before this controller instance subscribed are missing from
-// the stream; they appear in the stored log once the build has finished.
+// followLog streams a build's log. The stream omits lines written before the controller instance started
+// listening for build progress; those lines appear in the stored log once the build has finished.
 func (a *app) followLog(ctx context.Context, client *apiclient.Client, id string) error {
 	shown, err := api.BuildShow.Do(ctx, client, api.BuildShowIn{ID: id, Open: true})
 	if err != nil {
@@ -114,7 +114,7 @@ func (a *app) buildCancelCommand() *cobra.Command {
 				}
 				return a.printResult(last, func() {
 					for _, b := range last.Builds {
-						fmt.Fprintf(a.stdout, "build %s of %s: %s\n", shortID(b.ID), buildName(b), b.State)
+						fmt.Fprintf(a.stdout, "build %s of %s: %s\n", shortID(b.ID), buildDisplayName(b), b.State)
 					}
 				})
 			})
@@ -134,14 +134,15 @@ func (a *app) printBuilds(builds []api.Build) {
 			note = b.Error.Reason + ": " + firstLine(b.Error.Message)
 		}
 		rows = append(rows, []string{
-			shortID(b.ID), buildName(b), b.State, shortID(b.Digest), shortID(b.Commit), timeAgo(b.Requested),
+			shortID(b.ID), buildDisplayName(b), b.State, shortID(b.Digest), shortID(b.Commit), timeAgo(b.Requested),
 			formatElapsed(b.Started, b.Ended), orDash(b.Builder), note,
 		})
 	}
 	printTable(a.stdout, "no builds", []string{"BUILD", "MODULE", "STATE", "MANIFEST", "COMMIT", "ASKED", "TOOK", "BUILDER", "NOTE"}, rows)
 }
 
-// describeBuiltCommit returns the commit that was built, and also the last polled commit if that is older.
+// describeBuiltCommit returns the commit that was built, with a note if it is newer than the last commit that
+// the catalogue had polled.
 func describeBuiltCommit(b api.Build) string {
 	if b.Moved {
 		return b.Commit + ", newer than the last polled commit " + shortID(b.Noticed)

@@ -30,14 +30,14 @@ func (a *app) cordonCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
+	command.Flags().StringVar(&in.Reason, "reason", "", "why the node is cordoned; shown to other operators")
 	return command
 }
 
 func (a *app) uncordonCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "uncordon NODE",
-		Short: "Allow new assignments to a node and restore its drained modules",
+		Short: "Allow new assignments to a node again, and restore the modules that 'mesh node drain' removed",
 		Long: "Allow new assignments to a node. Modules that a drain removed are reassigned with their\n" +
 			"settings, bindings and user-supplied secrets. The resulting plan is shown and then pushed.\n\n" + exitHelp,
 		Example: "  mesh node uncordon n2",
@@ -72,13 +72,14 @@ func (a *app) drainCommand() *cobra.Command {
 	var in api.NodeDrainIn
 	command := &cobra.Command{
 		Use:   "drain NODE [--reason TEXT]",
-		Short: "Cordon a node and remove its modules for maintenance",
+		Short: "Cordon a node (block new assignments) and remove its modules, to prepare for maintenance",
 		Long: "Cordon a node and remove its modules for maintenance. The plan is shown first. Modules scheduled\n" +
-			"by mesh place move to other nodes if they fit. A module manually assigned to only this node\n" +
-			"stops until mesh node uncordon restores it. Data stays on the machine, and the mesh retains\n" +
+			"by 'mesh place' move to other nodes if they fit. A module manually assigned to only this node\n" +
+			"stops until 'mesh node uncordon' restores it. Data stays on the machine, and the mesh retains\n" +
 			"user-supplied secrets.\n\n" +
-			"Modules that the mesh or another node needs stay, and so do placed stateful modules unless you\n" +
-			"pass --relocate-stateful. The exit code is then 4.\n\n" + exitHelp,
+			"A module stays on the node if the mesh or another node depends on it. Stateful modules scheduled\n" +
+			"by 'mesh place' also stay, unless you pass --relocate-stateful. If any module stays, the exit code\n" +
+			"is 4.\n\n" + exitHelp,
 		Example: "  mesh node drain n2 --reason \"kernel upgrade\"",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -86,7 +87,7 @@ func (a *app) drainCommand() *cobra.Command {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.drainNode(ctx, client, in) })
 		},
 	}
-	command.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
+	command.Flags().StringVar(&in.Reason, "reason", "", "why the node is drained; shown to other operators")
 	addRelocateFlag(command, &in.RelocateStateful)
 	return command
 }
@@ -96,7 +97,7 @@ func planDrain(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn
 		in.Modules = []string{}
 		return api.NodeDrainPreview.Do(ctx, client, in)
 	}
-	return api.NodeDrainPlan.Do(ctx, client, api.NodeRef{Node: in.Node}) // older controllers have only this method
+	return api.NodeDrainPlan.Do(ctx, client, api.NodeRef{Node: in.Node}) // older controllers lack NodeDrainPreview
 }
 
 func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn) error {
@@ -112,7 +113,7 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 		return err
 	}
 	err = a.confirmPlan(ctx, func() {
-		a.printDrain(plan)
+		a.printDrainPlan(plan)
 		if slices.ContainsFunc(before.Nodes, func(n api.NodePlan) bool { return n.Behind }) {
 			fmt.Fprintln(a.stdout, "\nthe push also includes these pending changes:")
 			a.printPlan(before)
@@ -129,7 +130,8 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 	if err != nil {
 		return err
 	}
-	// Push providers first: a moved replica cannot log in until its provider has created its grant.
+	// Push first to the nodes that create credentials: a moved replica cannot log in to a service, such as a
+	// database, until that service's node has created the replica's credential.
 	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return countNewGrants(y) - countNewGrants(x) })
 	if err := a.pushWaves(ctx, client, after, 1); err != nil {
 		return err
@@ -150,8 +152,8 @@ func countNewGrants(plan api.NodePlan) (n int) {
 	return n
 }
 
-// printDrain prints what the drain does to each module, and warns about modules that will run nowhere.
-func (a *app) printDrain(plan api.DrainPlan) {
+// printDrainPlan prints what the drain does to each module, and warns about modules that will run nowhere.
+func (a *app) printDrainPlan(plan api.DrainPlan) {
 	rows := make([][]string, 0, len(plan.Modules))
 	for _, m := range plan.Modules {
 		if m.Stays != "" {

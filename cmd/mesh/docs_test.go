@@ -90,7 +90,7 @@ func TestQuickStartMatchesCLIOutput(t *testing.T) {
 			})
 		},
 		"push": func(a *app) {
-			a.printPushed([]api.NodePush{{Node: "n1", Generation: 5, State: "applied"}})
+			a.printPushResults([]api.NodePush{{Node: "n1", Generation: 5, State: "applied"}})
 		},
 	} {
 		var out bytes.Buffer

@@ -81,10 +81,10 @@ func formatEventData(data []byte) string {
 }
 
 func (a *app) webhookCommand() *cobra.Command {
-	root := &cobra.Command{Use: "webhook", Short: "Manage outgoing webhooks for events"}
+	root := &cobra.Command{Use: "webhook", Short: "Manage outgoing webhooks, which post the mesh's events to a URL"}
 	list := &cobra.Command{
 		Use:     "ls",
-		Short:   "List webhooks with their pending and expired deliveries",
+		Short:   "List outgoing webhooks, with the number of pending and expired event deliveries for each",
 		Example: "  mesh webhook ls",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -117,7 +117,7 @@ func (a *app) webhookCommand() *cobra.Command {
 	add.Flags().StringSliceVar(&in.Types, "type", nil, "send only these event types; a trailing * matches a prefix, as in node.*")
 	remove := &cobra.Command{
 		Use:     "rm WEBHOOK",
-		Short:   "Remove a webhook",
+		Short:   "Remove an outgoing webhook",
 		Example: "  mesh webhook rm k3v9x2ab",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -129,7 +129,7 @@ func (a *app) webhookCommand() *cobra.Command {
 	}
 	replay := &cobra.Command{
 		Use:     "replay WEBHOOK",
-		Short:   "Retry a webhook's pending and expired deliveries",
+		Short:   "Retry sending the events that a webhook has not delivered, including those whose retries have expired",
 		Example: "  mesh webhook replay k3v9x2ab",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -170,12 +170,12 @@ func (a *app) auditCommand() *cobra.Command {
 			})
 		},
 	}
-	list.Flags().StringVar(&in.Caller, "by", "", "list only this operator's records")
+	list.Flags().StringVar(&in.Caller, "by", "", "list only the audit records of calls made by this operator")
 	list.Flags().IntVar(&in.Limit, "limit", 50, "number of records to list, at most 500")
 	list.Flags().Int64Var(&in.Before, "before", 0, "list only records before this record number")
 	root.AddCommand(list, &cobra.Command{
 		Use:     "verify",
-		Short:   "Verify the audit log's records, hash chain and checkpoints",
+		Short:   "Verify that the audit log has not been altered, by checking its records, hash chain and checkpoints",
 		Example: "  mesh audit verify",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClient(cmd, a.verifyAudit) },

@@ -25,7 +25,7 @@ func (a *app) execCommand() *cobra.Command {
 		Short: "Run a command in a module's container",
 		Long: "Run a command in a module's container and exit with its exit code. Standard input is forwarded\n" +
 			"unless it is a terminal. The command is stopped after --timeout, or ten minutes at most. Output\n" +
-			"over 256 KiB per stream is truncated, and the exit code is then never 0.\n\n" + exitHelp,
+			"over 256 KiB per stream is truncated; truncation always causes a non-zero exit code.\n\n" + exitHelp,
 		Example: "  mesh exec shop/server --node n1 -- ls /data",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
@@ -36,7 +36,7 @@ func (a *app) execCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				// Let the command time out one second before we do, so that we still receive its result.
-				in := api.ResourceExecIn{Target: a.parseTarget(args[0], node), Command: args[1:], Seconds: max(1, int(a.timeout/time.Second)-1)}
+				in := api.ResourceExecIn{Target: a.parseResourceTarget(args[0], node), Command: args[1:], Seconds: max(1, int(a.timeout/time.Second)-1)}
 				var err error
 				if in.Input, err = a.readExecInput(ctx); err != nil {
 					return err
@@ -49,11 +49,11 @@ func (a *app) execCommand() *cobra.Command {
 				if err := a.awaitCommands(ctx, client, submitted, func(c api.Command) { finished = c }); err != nil {
 					return err
 				}
-				return a.printExec(finished)
+				return a.printExecResult(finished)
 			})
 		},
 	}
-	addSingleNodeFlag(cmd, &node, "node to use if the module runs on several")
+	addSingleNodeFlag(cmd, &node, "node to run the command on, if the module runs on several nodes")
 	return cmd
 }
 
@@ -72,13 +72,13 @@ func (a *app) readExecInput(ctx context.Context) ([]byte, error) {
 	return text, nil
 }
 
-// isProgramNotFound reports whether the program does not exist in the container. The engine writes that error
-// to the command's output.
+// isProgramNotFound reports whether `mesh exec` failed because the program does not exist in the container.
+// It searches the command's output, because that is where the container engine reports this error.
 func isProgramNotFound(out command.ExecOut) bool {
 	return (out.ExitCode == 126 || out.ExitCode == 127) && bytes.Contains(slices.Concat(out.Stdout, out.Stderr), []byte("OCI runtime"))
 }
 
-func (a *app) printExec(c api.Command) error {
+func (a *app) printExecResult(c api.Command) error {
 	var out command.ExecOut
 	if err := decodeCommandResult(c, &out); err != nil {
 		return err

@@ -103,7 +103,7 @@ func firstLine(text string) string {
 	return shortHashes(line)
 }
 
-// formatSource formats a repository and path as mesh build accepts them.
+// formatSource formats a repository URL and module path as the arguments of `mesh build URL PATH`.
 func formatSource(repository, path string) string {
 	if path == "" {
 		return repository

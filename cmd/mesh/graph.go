@@ -38,7 +38,7 @@ func (a *app) graphCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&in.Dependents, "dependents", false, "show the module's dependents instead of its dependencies")
+	command.Flags().BoolVar(&in.Dependents, "dependents", false, "show the modules that depend on MODULE, instead of the modules that it depends on")
 	return command
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// parseTarget parses MODULE[/RESOURCE].
-func (a *app) parseTarget(name, node string) api.Target {
+// parseResourceTarget parses MODULE[/RESOURCE].
+func (a *app) parseResourceTarget(name, node string) api.Target {
 	module, resource, _ := strings.Cut(name, "/")
 	return api.Target{Module: module, Resource: resource, Node: node, Within: int(a.timeout / time.Second)}
 }
@@ -53,7 +53,7 @@ func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submi
 		if ctx.Err() != nil {
 			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 			defer cancel()
-			_, _ = api.CommandCancel.Do(cancelCtx, client, api.CommandRef{IDs: ids}) // best effort: commands also expire
+			_, _ = api.CommandCancel.Do(cancelCtx, client, api.CommandRef{IDs: ids}) // ignore the error: commands expire if not cancelled
 		}
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return &exitError{
@@ -83,7 +83,7 @@ func decodeCommandResult(c api.Command, into any) error {
 		return nil
 	}
 	if err := json.Unmarshal(c.Result, into); err != nil {
-		return fmt.Errorf("decode the command result from %s: %w", c.Node, err)
+		return fmt.Errorf("decode the command result from node %s: %w", c.Node, err)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// importOutput is the JSON output of module import.
+// importOutput is the JSON output of `mesh module import`.
 type importOutput struct {
 	File   string             `json:"file,omitempty"` // path of the module.json, if one was written
 	Module *schema.Module     `json:"module"`
@@ -36,11 +36,12 @@ func (a *app) moduleImportCommand() *cobra.Command {
 	var options importOptions
 	command := &cobra.Command{
 		Use:   "import COMPOSE-FILE…",
-		Short: "Convert a Compose project into a module.json",
-		Long: "Convert a Compose project into one module, with a container for each service. Each key is\n" +
-			"imported with Compose's meaning or named in a warning. The import fails if it would lose a\n" +
-			"service or persistent data. Several files are merged in order. module.json is written beside\n" +
-			"the first, or in the nearest parent directory that contains all the files that it needs.",
+		Short: "Convert a Docker Compose project into a module.json",
+		Long: "Convert a Docker Compose project into one module, with a container for each service. Each Compose\n" +
+			"setting is either converted with the same meaning or reported in a warning. The import fails if it\n" +
+			"would lose a service or persistent data. Several files are merged in order. module.json is written\n" +
+			"beside the first file, or in the nearest parent directory that contains all the files that the\n" +
+			"module needs.",
 		Example: "  mesh module import compose.yaml\n  mesh module import compose.yaml compose.prod.yaml --name shop --profile workers",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,17 +50,17 @@ func (a *app) moduleImportCommand() *cobra.Command {
 		},
 	}
 	flags := command.Flags()
-	flags.StringVar(&options.name, "name", "", "the module's name (default the directory's)")
+	flags.StringVar(&options.name, "name", "", "name of the new module (default: the name of the Compose file's directory)")
 	flags.BoolVar(&options.printOnly, "print", false, "print the module.json instead of writing it")
-	flags.StringSliceVar(&options.profiles, "profile", nil, "also import the services of this profile; '*' selects all")
-	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml")
+	flags.StringSliceVar(&options.profiles, "profile", nil, "also import the services in this Docker Compose profile; '*' selects all profiles")
+	flags.BoolVar(&options.noOverride, "no-override", false, "ignore compose.override.yaml instead of merging it into the project")
 	return command
 }
 
 // importDockerCompose converts a Docker Compose project to a module.json and prints the conversion warnings.
 func (a *app) importDockerCompose(ctx context.Context, options importOptions) error {
 	first := options.files[0]
-	name, err := moduleName(filepath.Dir(first), options.name)
+	name, err := resolveModuleName(filepath.Dir(first), options.name)
 	if err != nil {
 		return err
 	}

@@ -23,8 +23,9 @@ func (a *app) moduleInitCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "init [DIR]",
 		Short: "Write a module.json for the project in a directory",
-		Long: "Write a module.json from a Compose file, a Dockerfile, or a Go, Node, Python or Rust project.\n" +
-			"Other languages need a Dockerfile. A directory without a program gets a module that delivers files.",
+		Long: "Write a module.json from a Docker Compose file, a Dockerfile, or a Go, Node, Python or Rust\n" +
+			"project. Other languages need a Dockerfile. If no project is detected, the new module copies the\n" +
+			"files/ subdirectory to its nodes.",
 		Example: "  mesh module init\n  mesh module init services/shop --name shop",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(command *cobra.Command, args []string) error {
@@ -32,15 +33,15 @@ func (a *app) moduleInitCommand() *cobra.Command {
 			if len(args) == 1 {
 				dir = args[0]
 			}
-			return a.initProject(command.Context(), dir, name)
+			return a.generateModuleFile(command.Context(), dir, name)
 		},
 	}
-	command.Flags().StringVar(&name, "name", "", "the module's name (default the directory's)")
+	command.Flags().StringVar(&name, "name", "", "name of the new module (default: the name of the directory)")
 	return command
 }
 
-func (a *app) initProject(ctx context.Context, dir, name string) error {
-	name, err := moduleName(dir, cmp.Or(name, scaffold.UnversionedName(dir)))
+func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
+	name, err := resolveModuleName(dir, cmp.Or(name, scaffold.UnversionedName(dir)))
 	if err != nil {
 		return err
 	}
@@ -49,8 +50,8 @@ func (a *app) initProject(ctx context.Context, dir, name string) error {
 	}
 	draft, err := scaffold.New(dir, name)
 	if compose := composefile.Find(dir); compose != "" {
-		// Prefer the Docker Compose file only if it builds an image or no project was detected. One that
-		// builds nothing usually provides only the project's databases.
+		// Prefer the Docker Compose file only if it builds an image or no project was detected. A Compose
+		// file that builds no image usually runs only the project's databases, not the project itself.
 		if err != nil || composeFileMayBuildImage(compose) {
 			return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name})
 		}
@@ -78,7 +79,7 @@ func composeFileMayBuildImage(file string) bool {
 // writeAndCheckDraftModule writes a generated module.json and validates it. An invalid file is kept for the
 // user to complete.
 func (a *app) writeAndCheckDraftModule(dir string, draft *scaffold.Draft) error {
-	path, err := writeModule(dir, draft.Module)
+	path, err := writeModuleFile(dir, draft.Module)
 	if err != nil {
 		return err
 	}
@@ -98,7 +99,7 @@ func (a *app) writeAndCheckDraftModule(dir string, draft *scaffold.Draft) error 
 	return a.printDone("%s is written: a container runs what %s builds%s; review it, then commit it", path, draft.From, ports)
 }
 
-func writeModule(dir string, module *schema.Module) (path string, err error) {
+func writeModuleFile(dir string, module *schema.Module) (path string, err error) {
 	text, err := formatModuleJSON(module)
 	if err != nil {
 		return "", err
@@ -109,7 +110,7 @@ func writeModule(dir string, module *schema.Module) (path string, err error) {
 
 // initStaticFilesModule writes a module.json that deploys the contents of the "files" subdirectory to nodes.
 func (a *app) initStaticFilesModule(dir, name string) error {
-	path, err := writeModule(dir, &schema.Module{
+	path, err := writeModuleFile(dir, &schema.Module{
 		Name:      name,
 		Artifacts: map[string]schema.Artifact{"files": {Kind: schema.KindArchive, Path: "files"}},
 		Resources: []schema.Resource{{ID: "files", Type: schema.TypeArchive, Artifact: "files", Path: "/srv/" + name}},
@@ -122,7 +123,7 @@ func (a *app) initStaticFilesModule(dir, name string) error {
 		return err
 	}
 	existing, err := os.ReadDir(files)
-	if err == nil && len(existing) == 0 { // git does not store empty directories
+	if err == nil && len(existing) == 0 { // add a sample file, because git does not store empty directories
 		err = os.WriteFile(filepath.Join(files, "hello.txt"), []byte("hello from "+name+"\n"), 0o644)
 	}
 	if err != nil {

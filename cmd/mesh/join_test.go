@@ -48,7 +48,7 @@ func TestJoinAndDeploy(t *testing.T) {
 		t.Error("joining again changed something")
 	}
 	two.run("stop").wantExit(0)
-	two.run(line...).wantExit(0).wantStdout("runs, log")
+	two.run(line...).wantExit(0).wantStdout("host is running with PID")
 
 	// A node removed with `mesh node forget` can join again, despite its old local state.
 	j.run("node", "forget", "n2", "-y").wantExit(exitDone)

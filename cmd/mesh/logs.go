@@ -40,7 +40,7 @@ func (a *app) logsCommand() *cobra.Command {
 				a.timeout = 365 * 24 * time.Hour // effectively no timeout: follow the logs until interrupted
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				in := api.ResourceLogsIn{Target: a.parseTarget(args[0], node), Tail: tail}
+				in := api.ResourceLogsIn{Target: a.parseResourceTarget(args[0], node), Tail: tail}
 				if since > 0 {
 					in.Since = time.Now().Add(-since).UTC()
 				}
@@ -49,8 +49,8 @@ func (a *app) logsCommand() *cobra.Command {
 		},
 	}
 	addSingleNodeFlag(cmd, &node, "show only logs from this node")
-	cmd.Flags().IntVar(&tail, "tail", 100, "number of recent lines per resource; 0 for as many as fit in one response")
-	cmd.Flags().DurationVar(&since, "since", 0, "show only lines newer than this duration, such as 10m")
+	cmd.Flags().IntVar(&tail, "tail", 100, "number of recent lines to show per container or service; 0 shows as many as the response size limit allows")
+	cmd.Flags().DurationVar(&since, "since", 0, "show only lines logged within this period before now, such as 10m")
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new lines until interrupted")
 	return cmd
 }
@@ -82,7 +82,7 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 			if err := decodeCommandResult(c, &log); err != nil {
 				c.State, c.Message = command.StateFailed, err.Error()
 			}
-			if !printer.prefix { // only one node, so no other goroutine is printing yet
+			if !printer.prefix { // no lock is needed: there is only one node, so no other goroutine is printing yet
 				printer.prefix = len(log.Resources) > 1
 			}
 			cursors := printer.printNodeLogs(c, log)
@@ -107,7 +107,7 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 	return silentExit(exitPartly)
 }
 
-// followNodeLogs streams one node's logs, starting at cursors.
+// followNodeLogs streams one node's logs, resuming each resource's log from its position in cursors.
 func (p *logPrinter) followNodeLogs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, cursors command.Cursors) error {
 	in.Wait = followWaitSeconds
 	for {

@@ -55,7 +55,7 @@ func TestLogsReadAndFollow(t *testing.T) {
 	c.run("unassign", "app", "--node", "n1", "-y").wantExit(exitDone)
 	c.run("push", "n1", "-y").wantExit(exitDone)
 
-	// A disconnected host is reported immediately, and then awaited until the timeout.
+	// `mesh logs` reports a disconnected host immediately, then waits for it until the timeout.
 	c.machine.run("stop").wantExit(0)
 	started := time.Now()
 	c.run("logs", "app", "--timeout", "3s").wantExit(exitTimeout).

@@ -23,10 +23,10 @@ func (a *app) moduleCommand() *cobra.Command {
 	command := &cobra.Command{Use: "module", Short: "Create, check and suspend modules"}
 	check := &cobra.Command{
 		Use:   "check [DIR|FILE…]",
-		Short: "Check a module offline, as the catalogue and the builder would",
-		Long: "Check module.json and the files that it names: paths, Dockerfiles and lock files. Files that\n" +
-			"git ignores count as missing. Warnings do not change the exit code. Problems that need a\n" +
-			"compiler or a registry to be found appear only in a build.",
+		Short: "Check a module.json and the files it references for errors, without contacting the mesh",
+		Long: "Check module.json and the files that it names: paths, Dockerfiles and lock files. Files that git\n" +
+			"ignores count as missing. Warnings do not change the exit code. Problems that only a compiler or a\n" +
+			"registry can detect are not reported until the module is built.",
 		Example: "  mesh module check apps/shop",
 		RunE:    func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
 	}
@@ -144,8 +144,8 @@ func checkModule(path string) moduleCheckResult {
 	return checked
 }
 
-// moduleName validates and returns the given name, which defaults to the directory's name.
-func moduleName(dir, given string) (string, error) {
+// resolveModuleName validates and returns the given name, which defaults to the directory's name.
+func resolveModuleName(dir, given string) (string, error) {
 	name := given
 	if name == "" {
 		absolute, err := filepath.Abs(dir)
@@ -162,7 +162,7 @@ func moduleName(dir, given string) (string, error) {
 	return name, nil
 }
 
-// writeNewFile creates a file, and fails with the hint if it already exists.
+// writeNewFile creates a file. If the file already exists, it returns an error that shows the given hint.
 func writeNewFile(path string, text []byte, hint string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, os.ErrExist) {
@@ -184,7 +184,7 @@ func writeNewFile(path string, text []byte, hint string) error {
 func (a *app) schemaCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "schema " + schemaDocumentNames(),
-		Short:   "Print the JSON Schema of a document type, for use in editors",
+		Short:   "Print the JSON Schema of module.json or another Mesh document, for validation in editors",
 		Example: "  mesh schema module > module.schema.json",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {

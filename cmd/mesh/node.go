@@ -42,7 +42,7 @@ func (a *app) nodeCommand() *cobra.Command {
 		Example: "  mesh node label n1 zone=eu stage=prod\n  mesh node label n1 zone=",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			labels, err := parsePairs("label", args[1:])
+			labels, err := parseNameValuePairs("label", args[1:])
 			if err != nil {
 				return err
 			}
@@ -91,7 +91,7 @@ func (a *app) inviteCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Node = args[0]
 			var err error
-			if in.Labels, err = parsePairs("--label", labels); err != nil {
+			if in.Labels, err = parseNameValuePairs("--label", labels); err != nil {
 				return err
 			}
 			return callAndPrint(a, cmd, api.NodeInvite, in, func(out api.NodeInviteOut) {
@@ -105,7 +105,7 @@ func (a *app) inviteCommand() *cobra.Command {
 		},
 	}
 	command.Flags().StringArrayVar(&labels, "label", nil, "label for the node, as LABEL=VALUE; may be repeated")
-	command.Flags().BoolVar(&in.Rejoin, "rejoin", false, "replace the machine that currently has this node name")
+	command.Flags().BoolVar(&in.Rejoin, "rejoin", false, "let the joining machine replace an existing node of the same name")
 	return command
 }
 
@@ -121,7 +121,7 @@ func explainModuleVersion(m api.NodeModule) string {
 	return orDash(strings.Join(notes, "; "))
 }
 
-// formatLabels formats labels in the syntax of mesh node label.
+// formatLabels formats labels as sorted, space-separated LABEL=VALUE pairs.
 func formatLabels(labels map[string]string) string {
 	words := make([]string, 0, len(labels))
 	for _, key := range slices.Sorted(maps.Keys(labels)) {

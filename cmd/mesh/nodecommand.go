@@ -20,9 +20,9 @@ func (a *app) nodePruneCommand() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "prune NODE | prune --all --reason TEXT",
-		Short: "Remove unused images and archives from nodes",
-		Long: "Remove images and archives that only earlier declarations needed. If the mesh has other\n" +
-			"operators, --all waits for approval from one of them (see mesh batch).",
+		Short: "Remove unused container images and unpacked archives from nodes",
+		Long: "Remove images and archives that only earlier declarations needed. If the mesh has other operators,\n" +
+			"--all waits for approval from one of them (see 'mesh batch').",
 		Example: "  mesh node prune n1\n  mesh node prune --all --reason \"disks are filling up\"",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -53,8 +53,8 @@ func (a *app) nodePruneCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "prune every node")
-	cmd.Flags().StringVar(&reason, "reason", "", "reason to show to the approver (required with --all)")
+	cmd.Flags().BoolVar(&all, "all", false, "remove unused images and archives from every node")
+	cmd.Flags().StringVar(&reason, "reason", "", "why the nodes are pruned; shown to the operator who approves the request (required with --all)")
 	return cmd
 }
 
@@ -87,7 +87,7 @@ func (a *app) pruneAllNodes(ctx context.Context, client *apiclient.Client, reaso
 func (a *app) nodeDriftCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "drift",
-		Short:   "List the nodes that differed from their declaration at the last check",
+		Short:   "List the nodes whose actual state differed from their pushed declaration when last checked",
 		Example: "  mesh node drift",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -107,8 +107,8 @@ func (a *app) nodeUpgradeCommand() *cobra.Command {
 		Use:   "upgrade NODE",
 		Short: "Restart a node's mesh-host after its package was upgraded",
 		Long: "Restart a node's mesh-host to run the binary that a package upgrade installed. Containers and\n" +
-			"services keep running. If the host module is assigned to the node, upgrade it with a push\n" +
-			"instead.",
+			"services keep running. If the module named \"host\" is assigned to the node, upgrade mesh-host with\n" +
+			"a push instead.",
 		Example: "  mesh node upgrade n2",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -56,15 +56,18 @@ func (a *app) operatorCommand() *cobra.Command {
 	return root
 }
 
-// confirmAndChange asks for confirmation unless question is empty, calls change and prints a success message.
-func (a *app) confirmAndChange(cmd *cobra.Command, question string, change func(context.Context, *apiclient.Client) error, format string, args ...any) error {
+// confirmAndChange asks the user to confirm, calls applyChange and prints a success message. An empty
+// question skips the confirmation.
+func (a *app) confirmAndChange(
+	cmd *cobra.Command, question string, applyChange func(context.Context, *apiclient.Client) error, format string, args ...any,
+) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		if question != "" {
 			if err := a.confirm(ctx, question); err != nil {
 				return err
 			}
 		}
-		if err := change(ctx, client); err != nil {
+		if err := applyChange(ctx, client); err != nil {
 			return err
 		}
 		return a.printDone(format, args...)
@@ -78,7 +81,7 @@ func (a *app) operatorAddCommand() *cobra.Command {
 	var scopes []string
 	cmd := &cobra.Command{
 		Use:   "add NAME --role ROLE [--on SCOPE,…] [--days N] --out FILE",
-		Short: "Create an operator and write its context file",
+		Short: "Create an operator (a user or service account) and write the context file that it logs in with",
 		Long: "Create an operator for a person or a program, and write the context file that it logs in with.\n" +
 			"The token in the file cannot be retrieved again.\n\n" +
 			"A scope is a resource (module/shop, node/n1), a label (label/zone=eu) or a tenant (tenant/a).",
@@ -100,9 +103,9 @@ func (a *app) operatorAddCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(&roles, "role", nil, "roles to grant (see mesh role ls)")
-	cmd.Flags().StringSliceVar(&scopes, "on", nil, "limit the roles to these scopes, as TYPE/NAME (default everywhere)")
-	cmd.Flags().IntVar(&in.Days, "days", 0, "token lifetime in days (default no expiry)")
+	cmd.Flags().StringSliceVar(&roles, "role", nil, "comma-separated roles to grant to the operator (see 'mesh role ls')")
+	cmd.Flags().StringSliceVar(&scopes, "on", nil, "limit the roles to these scopes, such as module/shop or node/n1 (default: the whole mesh)")
+	cmd.Flags().IntVar(&in.Days, "days", 0, "number of days until the token expires (default: never expires)")
 	addContextOutFlag(cmd, &file)
 	return cmd
 }
@@ -122,17 +125,18 @@ func (a *app) operatorTokenCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().IntVar(&in.Days, "days", 0, "token lifetime in days (default no expiry)")
+	cmd.Flags().IntVar(&in.Days, "days", 0, "number of days until the new token expires (default: never expires)")
 	addContextOutFlag(cmd, &file)
 	return cmd
 }
 
 func addContextOutFlag(cmd *cobra.Command, file *string) {
-	cmd.Flags().StringVar(file, "out", "", "context file to create, with mode 0600; - is standard output")
+	cmd.Flags().StringVar(file, "out", "", "context file to write the operator's token to, created with mode 0600; use - for standard output")
 	_ = cmd.MarkFlagRequired("out")
 }
 
-// issueContextFile issues a token and writes a copy of the current context file that uses it.
+// issueContextFile obtains a new operator token and writes a context file with that token and the current
+// controller's address.
 func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(context.Context, *apiclient.Client) (api.OperatorToken, error)) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		file, err := apiclient.ReadContext(a.contextFile(a.contextPath))
@@ -140,7 +144,7 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 			return err
 		}
 		out := os.Stdout
-		if path != "-" { // create the file first, because the token is returned only once
+		if path != "-" { // create the file before requesting the token, which would be lost if the file could not be created
 			if out, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
 				return err
 			}
@@ -189,7 +193,7 @@ func (a *app) operatorGrantOrRevokeCommand(grant bool) *cobra.Command {
 			}, "%s %s %s", in.Name, map[bool]string{true: "is", false: "is no longer"}[grant], in.Grant)
 		},
 	}
-	cmd.Flags().StringVar(&scope, "on", "", "scope of the role, as TYPE/NAME (default everywhere)")
+	cmd.Flags().StringVar(&scope, "on", "", "scope that the role applies to, such as module/shop or node/n1 (default: the whole mesh)")
 	return cmd
 }
 
@@ -198,7 +202,7 @@ func (a *app) roleCommand() *cobra.Command {
 	var actions bool
 	list := &cobra.Command{
 		Use:     "ls [--actions]",
-		Short:   "List roles, or the actions that a role can allow",
+		Short:   "List roles and the actions (permissions) that each allows",
 		Example: "  mesh role ls\n  mesh role ls --actions",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -215,7 +219,7 @@ func (a *app) roleCommand() *cobra.Command {
 			})
 		},
 	}
-	list.Flags().BoolVar(&actions, "actions", false, "list all available actions instead of roles")
+	list.Flags().BoolVar(&actions, "actions", false, "list every action that a role can allow, instead of listing roles")
 	var summary string
 	put := &cobra.Command{
 		Use:     "put NAME ACTION…",

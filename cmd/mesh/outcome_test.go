@@ -122,7 +122,7 @@ func TestExecNeverExitsZeroWithLostOutput(t *testing.T) {
 		for result, want := range map[string]int{`{"exitCode":0,"cut":true}`: exitFailed, `{"exitCode":42,"cut":true}`: 42, "": exitFailed} {
 			a := &app{stdout: io.Discard, stderr: io.Discard}
 			a.output = output
-			err := a.printExec(api.Command{State: command.StateSucceeded, Result: []byte(result)})
+			err := a.printExecResult(api.Command{State: command.StateSucceeded, Result: []byte(result)})
 			if got := (*exitError)(nil); !errors.As(err, &got) || got.code != want {
 				t.Errorf("%s as %s: error = %v, want exit code %d", result, output, err, want)
 			}

@@ -39,18 +39,18 @@ const requirementAnnotation = "needed"
 
 func (w *requirementFlags) addTo(command *cobra.Command, withSpreadFlag bool) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
-	f.StringVar(&w.Project, "project", "", "project within the tenant, for use by plugins")
+	f.StringVar(&w.Project, "project", "", "project name to record with the reservation, for use by controller plugins")
 	f.StringArrayVar(&w.where, "where", nil, "use only nodes with this label, as LABEL=VALUE; may be repeated")
-	f.StringSliceVar(&w.Exclude, "exclude", nil, "nodes to exclude")
+	f.StringSliceVar(&w.Exclude, "exclude", nil, "comma-separated nodes that the scheduler must not choose")
 	f.Float64Var(&w.cpu, "cpu", 0, "number of CPU cores to reserve")
 	f.StringVar(&w.memory, "memory", "", "memory to reserve, such as 512M or 2G")
 	f.StringVar(&w.disk, "disk", "", "disk space to reserve, such as 20G")
 	f.StringArrayVar(&w.devices, "device", nil, "devices to reserve, as CLASS=COUNT[,ATTRIBUTE=VALUE…], such as gpu=2,model=a100; may be repeated")
-	f.StringVar(&w.linked, "linked", "", "require this interconnect between all devices, such as nvlink")
-	f.IntVar(&w.Priority, "priority", 0, "scheduling priority; higher values are placed first and can preempt spot reservations")
-	f.BoolVar(&w.Spot, "spot", false, "allow preemption by a higher-priority reservation that fits nowhere else")
-	f.StringVar(&w.from, "from", "", "start time, as a duration from now (2h) or a timestamp (2027-01-31T08:00:00Z)")
-	f.StringVar(&w.to, "to", "", "end time, in the format of --from; the next push after it removes the module")
+	f.StringVar(&w.linked, "linked", "", "type of link that must connect all the devices reserved with --device, such as nvlink")
+	f.IntVar(&w.Priority, "priority", 0, "scheduling priority; reservations with higher values are placed first and can evict those created with --spot")
+	f.BoolVar(&w.Spot, "spot", false, "allow the scheduler to evict this reservation when a higher-priority reservation fits nowhere else")
+	f.StringVar(&w.from, "from", "", "when the reservation starts, as a duration from now (2h) or a timestamp (2027-01-31T08:00:00Z)")
+	f.StringVar(&w.to, "to", "", "when the reservation ends, in the same format as --from; the first push after that time removes the module")
 	if withSpreadFlag {
 		f.StringVar(&w.Apart, "spread", "", "spread replicas evenly across the values of this node label, such as zone")
 	}
@@ -61,7 +61,7 @@ func (w *requirementFlags) addTo(command *cobra.Command, withSpreadFlag bool) {
 // parse converts the flag values to the requirements of an API request.
 func (w *requirementFlags) parse() (api.Wanted, error) {
 	var err error
-	if w.Where, err = parsePairs("--where", w.where); err != nil {
+	if w.Where, err = parseNameValuePairs("--where", w.where); err != nil {
 		return w.Wanted, err
 	}
 	w.Resources.CPU = int64(w.cpu * 1000)
@@ -99,7 +99,7 @@ func (w *requirementFlags) parse() (api.Wanted, error) {
 			return w.Wanted, usageError("--device %s: expected CLASS=COUNT, such as gpu=2", text)
 		}
 		if attributes != "" {
-			if d.Selector, err = parsePairs("--device", strings.Split(attributes, ",")); err != nil {
+			if d.Selector, err = parseNameValuePairs("--device", strings.Split(attributes, ",")); err != nil {
 				return w.Wanted, err
 			}
 		}
@@ -130,14 +130,14 @@ func (a *app) placeCommand() *cobra.Command {
 	var replicas int
 	command := &cobra.Command{
 		Use:   "place MODULE [--replicas N] [--where LABEL=VALUE] [--spread LABEL]",
-		Short: "Schedule a module's replicas on suitable nodes, effective at the next push",
-		Long: "Schedule a module's replicas on suitable nodes, and reschedule them when nodes leave. A node\n" +
-			"runs at most one replica of a module. Deploy the result with mesh push --behind.\n\n" +
+		Short: "Schedule a module's replicas on suitable nodes; the next push deploys them",
+		Long: "Schedule a module's replicas on suitable nodes, and reschedule them when nodes leave. A node runs\n" +
+			"at most one replica of a module. Deploy the result with 'mesh push --behind'.\n\n" +
 			"Run the command again to change the replica count, settings or requirements. Replicas that still\n" +
 			"fit are not moved. Requirement flags such as --cpu and --where are replaced as a set: specifying\n" +
 			"one resets the others.\n\n" +
-			"--explain changes nothing. It scores each node for one more replica or, if you specify different\n" +
-			"requirements, for the first existing replica.",
+			"--explain changes nothing. It shows how well each node suits one additional replica. If you also\n" +
+			"change the requirements, it shows how well each node suits the first existing replica.",
 		Example: "  mesh place shop --replicas 3 --where stage=prod --spread zone\n" +
 			"  mesh place shop --cpu 2 --memory 4G --explain",
 		Args: cobra.ExactArgs(1),
@@ -154,10 +154,10 @@ func (a *app) placeCommand() *cobra.Command {
 			if cmd.Flags().Changed("replicas") {
 				in.Replicas = &replicas
 			}
-			if in.Settings, err = parsePairs("--set", settings); err != nil {
+			if in.Settings, err = parseNameValuePairs("--set", settings); err != nil {
 				return err
 			}
-			if in.Bindings, err = parsePairs("--bind", bindings); err != nil {
+			if in.Bindings, err = parseNameValuePairs("--bind", bindings); err != nil {
 				return err
 			}
 			if explain {
@@ -168,15 +168,19 @@ func (a *app) placeCommand() *cobra.Command {
 	}
 	w.addTo(command, true)
 	addRelocateFlag(command, &in.RelocateStateful)
-	command.Flags().IntVar(&replicas, "replicas", 0, "number of replicas; 0 removes all (default the current number, initially 1)")
+	command.Flags().IntVar(&replicas, "replicas", 0,
+		"number of replicas to run; 0 removes them all (if omitted, a new placement gets 1 and an existing placement keeps its count)")
 	command.Flags().StringVar(&in.Tenant, "tenant", "", "tenant that owns the replicas; cannot be changed later")
-	command.Flags().StringVar(&in.Pool, "pool", "", "pool to place in; each pool has its own replicas (see mesh pool ls)")
+	command.Flags().StringVar(&in.Pool, "pool", "",
+		"node pool to run the replicas in (see 'mesh pool ls'); a module has a separate replica count in each pool")
 	command.Flags().StringArrayVar(&settings, "set", nil, "set a module setting, as NAME=VALUE; may be repeated")
-	command.Flags().StringArrayVar(&bindings, "bind", nil, "choose the provider of a dependency, as PROVISION=MODULE@NODE")
-	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "reset this setting or binding to its default")
-	command.Flags().StringVar(&in.At, "at", "", "pin to the manifest with this digest or digest prefix (see mesh builds --module MODULE)")
-	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin and use the newest manifest")
-	command.Flags().BoolVar(&explain, "explain", false, "show each node's fit and score without changing anything")
+	command.Flags().StringArrayVar(&bindings, "bind", nil,
+		"choose the module and node that provide a required service, as PROVISION=MODULE@NODE; may be repeated")
+	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "name of a setting or binding to reset to its default; may be repeated")
+	command.Flags().StringVar(&in.At, "at", "", "pin the module to the manifest with this digest or digest prefix (see 'mesh builds --module MODULE')")
+	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin set by --at, so that the module uses its newest manifest")
+	command.Flags().BoolVar(&explain, "explain", false,
+		"show which nodes could run a replica and how the scheduler scores them, without changing anything")
 	return command
 }
 

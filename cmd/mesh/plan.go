@@ -17,7 +17,7 @@ func (a *app) planCommand() *cobra.Command {
 	var exitCode bool
 	command := &cobra.Command{
 		Use:     "plan [NODE…]",
-		Short:   "Show what a push would change, by default on every node that is behind",
+		Short:   "Show what a push would change on the given nodes, or on all nodes with pending changes",
 		Example: "  mesh plan\n  mesh plan n1 --exit-code",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
@@ -35,7 +35,7 @@ func (a *app) planCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit 3 when anything would change")
+	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit with code 3 if a push would change anything")
 	return command
 }
 

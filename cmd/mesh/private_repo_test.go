@@ -175,7 +175,7 @@ func (p *pipelineFixture) startBuilder(node string) (stop func()) {
 	return stop
 }
 
-// waitForState waits until a repository is in a state.
+// waitForState waits until the repository at url reaches the wanted state, and returns the repository.
 func (p *pipelineFixture) waitForState(url, want string) api.Repository {
 	p.t.Helper()
 	var found api.Repository

@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// promotion is the JSON output of promote.
+// promotion is the JSON output of `mesh promote`.
 type promotion struct {
 	Module string   `json:"module"`
 	Digest string   `json:"digest"`
@@ -25,9 +25,9 @@ func (a *app) promoteCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "promote MODULE --from LABEL=VALUE --to LABEL=VALUE",
 		Short: "Pin one group of nodes to the module version that another group runs",
-		Long: "Pin a module on the nodes labelled --to to the manifest running on the nodes labelled --from.\n" +
-			"All source nodes must run the same manifest and be healthy. The change takes effect at the next\n" +
-			"push.",
+		Long: "Find the module version that runs on the source nodes (--from), and pin the target nodes (--to) to\n" +
+			"that version. All source nodes must run the same manifest and be healthy. The change takes effect\n" +
+			"at the next push.",
 		Example: "  mesh promote shop --from stage=test --to stage=prod",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -41,8 +41,8 @@ func (a *app) promoteCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().StringVar(&from, "from", "", "label of the source nodes, as LABEL=VALUE (required)")
-	command.Flags().StringVar(&to, "to", "", "label of the target nodes, as LABEL=VALUE (required)")
+	command.Flags().StringVar(&from, "from", "", "label of the nodes that already run the version to promote, as LABEL=VALUE (required)")
+	command.Flags().StringVar(&to, "to", "", "label of the nodes that should get the promoted version, as LABEL=VALUE (required)")
 	return command
 }
 
@@ -58,7 +58,7 @@ func (a *app) promoteModule(ctx context.Context, client *apiclient.Client, modul
 	targets := instancesWithLabel(list.Nodes, module, to)
 	if len(targets) == 0 {
 		return &exitError{
-			code: exitFailed, message: "no node with " + to + " has " + module,
+			code: exitFailed, message: "no node with label " + to + " has module " + module,
 			hints: []string{"mesh assign " + module + " --node NODE", "mesh node label NODE " + to},
 		}
 	}
@@ -91,7 +91,8 @@ type moduleInstance struct {
 	module api.NodeModule
 }
 
-// instancesWithLabel returns the module's instances on the nodes that have label, in the order of nodes.
+// instancesWithLabel returns the module's instances on the nodes that have the given LABEL=VALUE, preserving
+// the nodes' order.
 func instancesWithLabel(nodes []api.Node, module, label string) []moduleInstance {
 	key, value, _ := strings.Cut(label, "=")
 	var found []moduleInstance
@@ -103,8 +104,8 @@ func instancesWithLabel(nodes []api.Node, module, label string) []moduleInstance
 	return found
 }
 
-// commonRunningDigest returns the module's manifest digest on the nodes that have label, and their names. It
-// fails unless all of them are healthy and run the same manifest.
+// commonRunningDigest returns the digest of the module's manifest on the nodes with the given LABEL=VALUE,
+// and the names of those nodes. It fails unless all of them are healthy and run the same manifest.
 func commonRunningDigest(nodes []api.Node, module, label string) (digest string, names []string, err error) {
 	for _, instance := range instancesWithLabel(nodes, module, label) {
 		name := instance.node.Name
@@ -119,7 +120,7 @@ func commonRunningDigest(nodes []api.Node, module, label string) (digest string,
 		}
 		if digest != "" && digest != instance.module.Running {
 			return "", nil, &exitError{
-				code: exitBlocked, message: fmt.Sprintf("%s runs %s of %s, and %s runs %s", names[0],
+				code: exitBlocked, message: fmt.Sprintf("node %s runs version %s of module %s, but node %s runs version %s", names[0],
 					shortID(digest), module, name, shortID(instance.module.Running)),
 				hints: []string{"mesh push --behind", "mesh node show " + name},
 			}
@@ -128,7 +129,7 @@ func commonRunningDigest(nodes []api.Node, module, label string) (digest string,
 	}
 	if digest == "" {
 		return "", nil, &exitError{
-			code: exitFailed, message: "no node with " + label + " has " + module,
+			code: exitFailed, message: "no node with label " + label + " has module " + module,
 			hints: []string{"mesh node ls", "mesh node label NODE " + label},
 		}
 	}

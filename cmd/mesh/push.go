@@ -40,10 +40,12 @@ func (a *app) pushCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&behind, "behind", false, "push to every node that is behind")
-	command.Flags().StringVar(&waves.size, "wave", "", "number or percentage of nodes per wave (default all at once)")
-	command.Flags().BoolVar(&waves.detach, "detach", false, "run the waves in the background on the controller (see mesh rollout ls)")
-	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long a wave must stay healthy before the next starts")
+	command.Flags().BoolVar(&behind, "behind", false, "push to every node that has pending changes (see 'mesh behind')")
+	command.Flags().StringVar(&waves.size, "wave", "",
+		"update nodes in successive groups (waves) of this size, given as a count or a percentage (default: all nodes at once)")
+	command.Flags().BoolVar(&waves.detach, "detach", false,
+		"return immediately and let the controller run the push in the background (see 'mesh rollout ls')")
+	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long each wave of nodes must stay healthy before the next wave starts")
 	return command
 }
 
@@ -91,8 +93,9 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	return a.pushWaves(ctx, client, plan, size)
 }
 
-// excludeUnpushableNodes removes nodes that are suspended or pending in a rollout from a --behind plan, and
-// reports each one. If the user named such a node explicitly, it returns an error instead.
+// excludeUnpushableNodes removes from the plan the nodes that are suspended or waiting in a rollout, and
+// prints a notice for each. If the user listed the nodes instead of passing --behind, it returns an error
+// rather than skip a node.
 func (a *app) excludeUnpushableNodes(plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
 	var rest api.PlanOut
 	for _, node := range plan.Nodes {
@@ -185,7 +188,7 @@ func pendingPushNodes(nodes []api.NodePush) string {
 	return strings.Join(names, ", ")
 }
 
-func (a *app) printPushed(nodes []api.NodePush) {
+func (a *app) printPushResults(nodes []api.NodePush) {
 	rows := make([][]string, 0, len(nodes))
 	for _, n := range nodes {
 		rows = append(rows, []string{n.Node, strconv.FormatInt(n.Generation, 10), n.State, orDash(firstLine(n.Message))})
@@ -218,7 +221,7 @@ func (a *app) reportPushResult(states []api.NodePush, plan api.PlanOut, err erro
 	} else if err != nil {
 		return err
 	}
-	if err := a.printResult(api.PushOut{Nodes: states}, func() { a.printPushed(states) }); err != nil {
+	if err := a.printResult(api.PushOut{Nodes: states}, func() { a.printPushResults(states) }); err != nil {
 		return err
 	}
 	return silentExit(pushExitCode(states, plan))

@@ -20,7 +20,7 @@ const refreshTimeout = 10 * time.Second
 func (a *app) repoRefreshCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "refresh [URL…]",
-		Short:   "Poll repositories for new commits now (default all)",
+		Short:   "Poll the given repositories, or all watched repositories, for new commits now",
 		Example: "  mesh repo refresh\n  mesh repo refresh https://git.example.org/shop.git",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
@@ -66,23 +66,22 @@ func (a *app) refreshRepositories(ctx context.Context, client *apiclient.Client,
 	return a.awaitRefresh(ctx, client, before)
 }
 
-// awaitRefresh waits up to [refreshTimeout] for the catalogue to poll the given repositories again. before
-// holds their state prior to the refresh request. It does not wait for suspended repositories, or if no
-// catalogue is running.
-func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before []api.Repository) ([]api.Repository, error) {
+// awaitRefresh waits up to [refreshTimeout] for the catalogue to poll the given repositories again, and
+// returns their new state. It does not wait for suspended repositories, or if no catalogue is running.
+func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, beforeRefresh []api.Repository) ([]api.Repository, error) {
 	behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 	if err != nil {
-		return before, err
+		return beforeRefresh, err
 	}
 	a.warnIfCatalogueDown(behind.Catalogue)
 	for deadline := time.Now().Add(refreshTimeout); ; {
 		all, err := api.RepositoryList.Do(ctx, client, api.None{})
 		if err != nil {
-			return before, err
+			return beforeRefresh, err
 		}
-		refreshed := make([]api.Repository, 0, len(before))
+		refreshed := make([]api.Repository, 0, len(beforeRefresh))
 		waiting := false
-		for _, old := range before {
+		for _, old := range beforeRefresh {
 			if i := slices.IndexFunc(all.Repositories, func(r api.Repository) bool { return r.URL == old.URL }); i >= 0 {
 				r := all.Repositories[i]
 				refreshed = append(refreshed, r)

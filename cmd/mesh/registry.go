@@ -16,7 +16,7 @@ import (
 )
 
 func (a *app) registryCommand() *cobra.Command {
-	command := &cobra.Command{Use: "registry", Short: "Manage the mesh's registry, imported images and outside registries"}
+	command := &cobra.Command{Use: "registry", Short: "Manage the mesh's registry, imported images and access to external registries"}
 	command.AddCommand(a.registryIssueCommand(), a.registryListCommand(), a.registryCopyCommand(), a.registryMoveCommand(), a.registryRetainCommand(),
 		a.registryLoginCommand(), a.registryLogoutCommand(), a.registryMirrorCommand(), a.registryHostsCommand(),
 		a.registryImportCommand(), a.registryMappingsCommand(), a.registryUnmapCommand())
@@ -27,7 +27,7 @@ func (a *app) registryIssueCommand() *cobra.Command {
 	in := api.NodeRef{}
 	command := &cobra.Command{
 		Use:     "issue --node NODE",
-		Short:   "Create the registry module's certificate and keys and seal them to the node",
+		Short:   "Create the TLS certificate and keys that a node needs to run the registry module",
 		Example: "  mesh registry issue --node n2",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -43,7 +43,7 @@ func (a *app) registryIssueCommand() *cobra.Command {
 func (a *app) registryListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
-		Short:   "List the mesh's registries, the nodes that pull from them and their copy status",
+		Short:   "List the mesh's registries, the nodes that pull from each, and the progress of copies between registries",
 		Example: "  mesh registry ls",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -62,8 +62,8 @@ func (a *app) registryListCommand() *cobra.Command {
 	}
 }
 
-// describeCopyStatus summarizes the progress of copying artifacts into registry r. After `mesh registry move
-// --lost`, nothing is copied and r is recorded as its own source.
+// describeCopyStatus summarizes the progress of copying artifacts into registry r. A copy whose source is r
+// itself means that `mesh registry move --lost` switched to r without copying.
 func describeCopyStatus(r api.Registry) string {
 	c := r.Copy
 	switch {
@@ -88,7 +88,7 @@ func formatBytes(bytes int64) string {
 	return units.CustomSize("%.4g %s", float64(bytes), 1000, []string{"B", "kB", "MB", "GB", "TB", "PB"})
 }
 
-const targetRegistryHelp = "Identify the target registry by its node, or as foundation for the one that mesh-genesis installed."
+const targetRegistryHelp = "Set --to to the node that runs the target registry, or to \"foundation\" for the registry that\nmesh-genesis installed."
 
 func (a *app) registryCopyCommand() *cobra.Command {
 	in := api.RegistryCopyIn{}
@@ -128,12 +128,13 @@ func (a *app) registryMoveCommand() *cobra.Command {
 		},
 	}
 	addTargetRegistryFlag(command, &in.To)
-	command.Flags().BoolVar(&in.Lost, "lost", false, "switch without copying, because the active registry is lost")
+	command.Flags().BoolVar(&in.Lost, "lost", false, "switch to the target registry without copying; use this when the active registry's data is lost")
 	return command
 }
 
 func addTargetRegistryFlag(command *cobra.Command, to *string) {
-	command.Flags().StringVar(to, "to", "", "node of the target registry (required)")
+	command.Flags().StringVar(to, "to", "",
+		"node that runs the target registry, or \"foundation\" for the registry that mesh-genesis installed (required)")
 	command.Args = func(cmd *cobra.Command, args []string) error {
 		if *to == "" {
 			return errors.New("--to is missing")
@@ -203,7 +204,7 @@ func (a *app) watchRegistryCopy(ctx context.Context, client *apiclient.Client, t
 			}
 		}
 		if !found {
-			return target, fmt.Errorf("%s was removed during the copy", target.Name)
+			return target, fmt.Errorf("target registry %s was removed during the copy", target.Name)
 		}
 		if !backoff.Sleep(ctx, time.Second) {
 			return target, ctx.Err()

@@ -16,10 +16,11 @@ import (
 func (a *app) registryImportCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "import PATH NAME",
-		Short: "Import a local image under a name that FROM and upstream can use",
-		Long: `Import a local image under a name that FROM and upstream can use. PATH is an OCI layout, as a
-directory or a tar, or the output of docker save. The image replaces an earlier one of that name,
-and takes precedence over a public one. Built modules get it with mesh build --no-cache MODULE.`,
+		Short: "Import an image file into the mesh's registry, so that Dockerfiles and modules can refer to it by name",
+		Long: `Import an image file into the mesh's registry, so that Dockerfiles (FROM) and upstream artifacts
+can refer to it as NAME. PATH is the output of 'docker save', or an OCI layout in a directory or
+tar file. The image replaces any earlier import of that name, and takes precedence over the public
+image. To use it in a module that is already built, run 'mesh build --no-cache MODULE'.`,
 		Example: "  docker save node:22 -o node.tar\n  mesh registry import node.tar node:22",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,7 +57,7 @@ func (a *app) uploadBlob(ctx context.Context, client *apiclient.Client, name str
 	for in := (api.ImageChunkIn{Name: name, Digest: blob.Digest}); !in.Last; left -= int64(len(in.Data)) {
 		in.Data, in.Last = buffer[:min(left, api.ImageChunkSize)], left <= api.ImageChunkSize
 		if _, err := io.ReadFull(content, in.Data); err != nil {
-			return fmt.Errorf("read blob %s: %w", blob.Digest, err)
+			return fmt.Errorf("read blob %s from the image file: %w", blob.Digest, err)
 		}
 		out, err := api.ImageUpload.Do(ctx, client, in)
 		if err != nil || out.Complete {
@@ -70,7 +71,7 @@ func (a *app) uploadBlob(ctx context.Context, client *apiclient.Client, name str
 func (a *app) registryMappingsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "mappings",
-		Short:   "List the image names that resolve to local images",
+		Short:   "List the image names for which builds use an imported image instead of the public image",
 		Example: "  mesh registry mappings",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -88,7 +89,7 @@ func (a *app) registryMappingsCommand() *cobra.Command {
 func (a *app) registryUnmapCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "unmap NAME",
-		Short:   "Remove a mapping, so that later builds use the public image",
+		Short:   "Remove the mapping from an image name to an imported image, so that later builds pull the public image",
 		Example: "  mesh registry unmap golang:1.26",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -17,9 +17,10 @@ func (a *app) registryLoginCommand() *cobra.Command {
 	var user, file string
 	command := &cobra.Command{
 		Use:   "login HOST --user USER [--password-file FILE]",
-		Short: "Store a login for private base and upstream images",
-		Long: `Store a login for private base and upstream images. The password or token is read from the
-terminal, standard input or a file. Builds of every repository can pull with it.`,
+		Short: "Store a login for an external registry, so that builds can pull private images from it",
+		Long: `Store a login for an external registry, so that builds can pull private images from it. Builds of
+every repository can use the login. The password or token is read from the terminal, standard input
+or a file.`,
 		Example: "  mesh registry login ghcr.io --user ci < token.txt",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -36,7 +37,7 @@ terminal, standard input or a file. Builds of every repository can pull with it.
 			})
 		},
 	}
-	command.Flags().StringVarP(&user, "user", "u", "", "the user name")
+	command.Flags().StringVarP(&user, "user", "u", "", "user name for the registry (required)")
 	command.Flags().StringVar(&file, "password-file", "", "read the password from this file")
 	return command
 }
@@ -60,7 +61,7 @@ func (a *app) readPassword(ctx context.Context, file string) ([]byte, error) {
 func (a *app) registryLogoutCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "logout HOST",
-		Short:   "Remove a registry's login",
+		Short:   "Remove the stored login for an external registry",
 		Example: "  mesh registry logout ghcr.io",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -75,7 +76,7 @@ func (a *app) registryMirrorCommand() *cobra.Command {
 	var remove bool
 	command := &cobra.Command{
 		Use:     "mirror HOST MIRROR | mirror HOST --remove",
-		Short:   "Set or remove a mirror that is tried before an outside registry",
+		Short:   "Set or remove a mirror for an external registry; builds try the mirror first",
 		Example: "  mesh registry mirror docker.io harbor.example.org/hub",
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -98,14 +99,14 @@ func (a *app) registryMirrorCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&remove, "remove", false, "stop using the mirror")
+	command.Flags().BoolVar(&remove, "remove", false, "remove the mirror configured for the registry HOST")
 	return command
 }
 
 func (a *app) registryHostsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "hosts",
-		Short:   "List the outside registries that have a login or a mirror",
+		Short:   "List the external registries for which a login or a mirror is configured",
 		Example: "  mesh registry hosts",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

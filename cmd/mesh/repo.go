@@ -26,9 +26,10 @@ func (a *app) repoCommand() *cobra.Command {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.watchRepository(ctx, client, in) })
 		},
 	}
-	add.Flags().StringVar(&in.Ref, "ref", "", "branch, tag or full ref (default the remote's HEAD)")
-	add.Flags().StringVar(&in.Watch, "watch", "", "path of the bare repository on the catalogue's machine, to detect commits immediately")
-	add.Flags().BoolVar(&in.Decides, "state", false, "use its mesh.json as the desired state (see mesh repo state)")
+	add.Flags().StringVar(&in.Ref, "ref", "", "branch, tag or full git ref to watch (default: the remote's HEAD)")
+	add.Flags().StringVar(&in.Watch, "watch", "",
+		"path of this bare repository on the catalogue's machine; the catalogue watches its files to detect commits immediately")
+	add.Flags().BoolVar(&in.Decides, "state", false, "use the repository's mesh.json as the mesh's desired configuration (see 'mesh repo state')")
 	list := &cobra.Command{
 		Use:     "ls",
 		Short:   "List repositories and their state",
@@ -106,7 +107,7 @@ func (a *app) confirmRefChange(ctx context.Context, client *apiclient.Client, in
 	case errors.As(err, &problem) && problem.Code == api.CodeNotFound:
 		return nil
 	case problem != nil && problem.Code == api.CodeForbidden:
-		fmt.Fprintf(a.stderr, "warning: you may not list repositories; if %s is already watched, this replaces its ref\n", in.URL)
+		fmt.Fprintf(a.stderr, "warning: you lack permission to list repositories; if %s is already watched, this replaces its ref\n", in.URL)
 		return nil
 	case err != nil || watched.Ref == in.Ref:
 		return err
@@ -118,7 +119,7 @@ func (a *app) confirmRefChange(ctx context.Context, client *apiclient.Client, in
 	return a.confirm(ctx, "switch to "+to+"?")
 }
 
-// repoShowOutput is the JSON output of repo show.
+// repoShowOutput is the JSON output of `mesh repo show`.
 type repoShowOutput struct {
 	Repository api.Repository     `json:"repository"`
 	Modules    []api.ModuleStatus `json:"modules"`

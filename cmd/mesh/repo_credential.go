@@ -19,8 +19,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// credentialFiles holds the paths of a credential's parts. Secrets are never passed as arguments, which are
-// visible to other users and saved in shell history.
+// credentialFiles holds the user name and file paths given to `mesh repo credential`. Secrets are read from
+// files because command-line arguments are visible to other users and saved in shell history.
 type credentialFiles struct {
 	user                       string
 	token                      string // "-" is standard input
@@ -53,11 +53,11 @@ func (a *app) repoCredentialCommand() *cobra.Command {
 		},
 	}
 	flags := command.Flags()
-	flags.StringVar(&files.token, "token-file", "", "file with the token or password for an HTTP(S) URL; - reads standard input")
-	flags.StringVar(&files.user, "user", "", "user name for the token or key (default the user in the URL, else git)")
-	flags.StringVar(&files.key, "ssh-key", "", "file with an OpenSSH private key")
+	flags.StringVar(&files.token, "token-file", "", "file with the token or password for an HTTP(S) repository; use - for standard input")
+	flags.StringVar(&files.user, "user", "", "user name to log in to the git server with (default: the user in the URL, or else \"git\")")
+	flags.StringVar(&files.key, "ssh-key", "", "file with the OpenSSH private key for an SSH repository")
 	flags.StringVar(&files.passphrase, "passphrase-file", "", "file with the passphrase of the private key")
-	flags.StringVar(&files.knownHost, "known-hosts", "", "known_hosts file with the SSH server's keys; other keys are rejected")
+	flags.StringVar(&files.knownHost, "known-hosts", "", "known_hosts file with the git server's SSH host keys; a server with any other key is rejected")
 	flags.BoolVar(&remove, "remove", false, "remove the credential from the catalogue and all builders")
 	return command
 }
@@ -128,14 +128,14 @@ func pinnedHostKeys(file, url string) ([]string, error) {
 	}
 	known, err := knownhosts.New(file)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", file, err)
+		return nil, fmt.Errorf("read known_hosts file %s: %w", file, err)
 	}
 	port := u.Port
 	if port == "" {
 		port = "22"
 	}
-	// knownhosts has no lookup function, but rejecting a random key yields an error that lists the known
-	// keys.
+	// Package knownhosts has no lookup function, so ask it to verify a random key: the resulting error lists
+	// the server's known keys.
 	randomKey, _, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// repoHookOutput is the JSON output of repo hook. The secret is never shown again.
+// repoHookOutput is the JSON output of `mesh repo hook`, the only place where the webhook secret is shown.
 type repoHookOutput struct {
 	api.RepositoryHookOut
 	Secret string `json:"secret,omitempty"` // empty if the user supplied the secret
@@ -40,8 +40,8 @@ func (a *app) repoHookCommand() *cobra.Command {
 		},
 	}
 	flags := command.Flags()
-	flags.BoolVar(&rotate, "rotate", false, "replace an existing webhook's secret; the old one stops working")
-	flags.StringVar(&file, "secret-file", "", "read the secret from this file, for example to share it between repositories; - reads standard input")
+	flags.BoolVar(&rotate, "rotate", false, "replace the secret of the existing webhook; the old secret stops working")
+	flags.StringVar(&file, "secret-file", "", "read the webhook secret from this file instead of generating it; use - for standard input")
 	flags.BoolVar(&remove, "remove", false, "remove the repository's webhook")
 	return command
 }

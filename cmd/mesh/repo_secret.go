@@ -13,7 +13,7 @@ func (a *app) repoSecretCommand() *cobra.Command {
 	command := &cobra.Command{Use: "secret", Short: "Manage the secrets that a repository's builds can use"}
 	remove := &cobra.Command{
 		Use:     "rm URL NAME",
-		Short:   "Revoke a build secret",
+		Short:   "Revoke a secret, so that the repository's builds can no longer use it",
 		Example: "  mesh repo secret rm https://git.example.org/shop.git npmrc",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -48,7 +48,7 @@ func (a *app) repoSecretSetCommand() *cobra.Command {
 	var file string
 	command := &cobra.Command{
 		Use:     "set URL NAME [--file FILE]",
-		Short:   "Grant a build secret; the value comes from standard input or a file",
+		Short:   "Grant a repository's builds access to a secret, whose value is read from standard input or a file",
 		Example: "  mesh repo secret set https://git.example.org/shop.git npmrc --file ~/.npmrc",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -64,6 +64,6 @@ func (a *app) repoSecretSetCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().StringVar(&file, "file", "", "read the value from this file")
+	command.Flags().StringVar(&file, "file", "", "read the secret's value from this file instead of standard input")
 	return command
 }

@@ -18,12 +18,12 @@ import (
 )
 
 func (a *app) reservationCommand() *cobra.Command {
-	root := &cobra.Command{Use: "reservation", Short: "Manage capacity reservations"}
+	root := &cobra.Command{Use: "reservation", Short: "Manage reservations of CPU, memory, disk and devices on nodes"}
 	var w requirementFlags
 	var in api.ReservationIn
 	create := &cobra.Command{
 		Use:   "create [MODULE] [--cpu CORES] [--memory SIZE] [--device CLASS=COUNT] [--gang N] [--from TIME] [--to TIME]",
-		Short: "Reserve capacity, now or for a future period",
+		Short: "Reserve CPU, memory, disk or devices on nodes, now or for a future period",
 		Long: "Reserve capacity, now or for a future period. With MODULE, the module runs on the reserved nodes\n" +
 			"until the reservation ends. Otherwise the capacity is only set aside. A reservation that does\n" +
 			"not fit stays pending.",
@@ -45,10 +45,10 @@ func (a *app) reservationCommand() *cobra.Command {
 	}
 	w.addTo(create, false)
 	create.Flags().StringVar(&w.Tenant, "tenant", "", "tenant that owns the reservation")
-	create.Flags().StringVar(&w.Pool, "pool", "", "pool to reserve in (see mesh pool ls)")
-	create.Flags().IntVar(&w.Gang, "gang", 0, "number of nodes to reserve together, all or none")
-	create.Flags().StringVar(&w.Topology, "same", "", "with --gang, label whose value all nodes must share, such as rack")
-	create.Flags().BoolVar(&w.WholeNode, "whole-node", false, "reserve entire nodes exclusively")
+	create.Flags().StringVar(&w.Pool, "pool", "", "node pool to reserve capacity in (see 'mesh pool ls')")
+	create.Flags().IntVar(&w.Gang, "gang", 0, "number of nodes to reserve as a group; nothing is reserved until all of them are available")
+	create.Flags().StringVar(&w.Topology, "same", "", "with --gang, a node label such as rack that must have the same value on all the reserved nodes")
+	create.Flags().BoolVar(&w.WholeNode, "whole-node", false, "reserve entire nodes, so that no other reservation can use them")
 
 	var filter api.ReservationListIn
 	list := &cobra.Command{
@@ -79,11 +79,11 @@ func (a *app) reservationCommand() *cobra.Command {
 				return callAndPrint(a, cmd, call, ref, a.printReservation)
 			},
 		}
-		command.Flags().StringVar(&ref.Pool, "pool", "", "the reservation's pool; required if your permissions are limited to that pool")
+		command.Flags().StringVar(&ref.Pool, "pool", "", "node pool that the reservation belongs to; required if your permissions are limited to that pool")
 		return command
 	}
 	root.AddCommand(create, list,
-		subcommand("show", "Show a reservation and, if it is pending, the reason", api.ReservationShow),
+		subcommand("show", "Show a reservation and, if it is pending, why it has not been granted", api.ReservationShow),
 		subcommand("release", "Release a reservation and unassign its module", api.ReservationRelease))
 	return root
 }
@@ -211,15 +211,15 @@ func (a *app) poolCommand() *cobra.Command {
 	var labels, prewarm, policy []string
 	put := &cobra.Command{
 		Use:     "put POOL [--where LABEL=VALUE] [--class CLASS] [--tenant TENANT] [--prewarm MODULE]",
-		Short:   "Create or replace a pool",
+		Short:   "Create or replace a pool, a named set of nodes for scheduling",
 		Example: "  mesh pool put training --where zone=eu --class gpu --prewarm trainer",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			in.Name = args[0]
-			if in.Where, err = parsePairs("--where", labels); err != nil {
+			if in.Where, err = parseNameValuePairs("--where", labels); err != nil {
 				return err
 			}
-			values, err := parsePairs("--policy", policy)
+			values, err := parseNameValuePairs("--policy", policy)
 			if err != nil {
 				return err
 			}
@@ -238,15 +238,16 @@ func (a *app) poolCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.PoolPut, in, func(out api.Pool) { list(out) })
 		},
 	}
-	put.Flags().StringArrayVar(&labels, "where", nil, "select nodes with this label, as LABEL=VALUE; may be repeated")
-	put.Flags().StringVar(&in.Class, "class", "", "select nodes with a device of this class, such as gpu")
-	put.Flags().StringVar(&in.Sharing, "sharing", "", "with --class, select only devices with this sharing mode")
-	put.Flags().StringVar(&in.Tenant, "tenant", "", "restrict the pool to this tenant")
-	put.Flags().StringSliceVar(&prewarm, "prewarm", nil, "modules or image references that the pool's nodes pull in advance")
-	put.Flags().StringArrayVar(&policy, "policy", nil, "policy value for an extension, as KEY=JSON")
+	put.Flags().StringArrayVar(&labels, "where", nil, "include only nodes with this label in the pool, as LABEL=VALUE; may be repeated")
+	put.Flags().StringVar(&in.Class, "class", "", "include only nodes that have a device of this class, such as gpu")
+	put.Flags().StringVar(&in.Sharing, "sharing", "",
+		"with --class, include only nodes whose device reports this sharing mode (how workloads can share the device)")
+	put.Flags().StringVar(&in.Tenant, "tenant", "", "allow only this tenant to use the pool")
+	put.Flags().StringSliceVar(&prewarm, "prewarm", nil, "modules or image references whose images the pool's nodes should pull before they are needed")
+	put.Flags().StringArrayVar(&policy, "policy", nil, "setting to store on the pool for controller extensions to read, as KEY=JSON; may be repeated")
 	archive := &cobra.Command{
 		Use:     "archive POOL",
-		Short:   "Close a pool to new reservations; mesh pool put reopens it",
+		Short:   "Close a pool to new reservations; 'mesh pool put' reopens it",
 		Example: "  mesh pool archive training",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -261,10 +262,10 @@ func (a *app) capacityCommand() *cobra.Command {
 	var in api.CapacityIn
 	root := &cobra.Command{
 		Use:   "capacity [--pool POOL]",
-		Short: "Show each node's free capacity and its claimed devices, ports and roles",
-		Long: "Show each node's free capacity and the holders of its devices, ports and roles. For CPU and\n" +
-			"memory reservations, use mesh reservation ls --node NODE. For manual assignments, use mesh node\n" +
-			"show NODE.",
+		Short: "Show each node's free CPU, memory and disk, and which of its devices, ports and exclusive roles are taken",
+		Long: "Show each node's free CPU, memory and disk, and which module or reservation holds each device,\n" +
+			"port and exclusive role. For CPU and memory reservations, use 'mesh reservation ls --node NODE'.\n" +
+			"For manual assignments, use 'mesh node show NODE'.",
 		Example: "  mesh capacity --pool training",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -275,7 +276,7 @@ func (a *app) capacityCommand() *cobra.Command {
 	var filter api.CapacityIn
 	moves := &cobra.Command{
 		Use:     "moves [--pool POOL]",
-		Short:   "Suggest better nodes for placed modules, without moving them",
+		Short:   "Suggest better nodes for the replicas scheduled by 'mesh place', without moving them",
 		Example: "  mesh capacity moves",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -288,12 +289,12 @@ func (a *app) capacityCommand() *cobra.Command {
 			})
 		},
 	}
-	moves.Flags().StringVar(&filter.Pool, "pool", "", "consider only this pool")
+	moves.Flags().StringVar(&filter.Pool, "pool", "", "suggest moves only within this node pool")
 	var since string
 	var usageIn api.UsageIn
 	usage := &cobra.Command{
 		Use:     "usage [--tenant TENANT] [--since TIME]",
-		Short:   "Show a tenant's total reserved resource hours",
+		Short:   "Show how much capacity a tenant reserved over a period, in core-hours, GB-hours and device-hours",
 		Example: "  mesh capacity usage --tenant acme --since 168h",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -312,8 +313,8 @@ func (a *app) capacityCommand() *cobra.Command {
 			})
 		},
 	}
-	usage.Flags().StringVar(&usageIn.Tenant, "tenant", "", "tenant to report on (default the mesh itself)")
-	usage.Flags().StringVar(&since, "since", "24h", "start of the period, as a duration before now or a timestamp")
+	usage.Flags().StringVar(&usageIn.Tenant, "tenant", "", "tenant to report on (default: report on the reservations that have no tenant)")
+	usage.Flags().StringVar(&since, "since", "24h", "start of the reporting period, as a duration before now (24h) or a timestamp (2027-01-31T08:00:00Z)")
 	root.AddCommand(moves, usage)
 	return root
 }
@@ -362,7 +363,8 @@ func (a *app) printCapacity(out api.CapacityOut) {
 		}
 		name := n.Node
 		if n.Closed != "" {
-			// Reworded only for display, because the API value must stay compatible.
+			// The API must keep returning "never heard of" for compatibility, so substitute clearer words
+			// when printing.
 			name += " (" + strings.Replace(n.Closed, "never heard of", "never reported", 1) + ")"
 		}
 		if n.By != "" {
@@ -378,7 +380,7 @@ func (a *app) printCapacity(out api.CapacityOut) {
 }
 
 func (a *app) quotaCommand() *cobra.Command {
-	root := &cobra.Command{Use: "quota", Short: "Manage limits on how much each tenant can reserve"}
+	root := &cobra.Command{Use: "quota", Short: "Manage limits on how much capacity each tenant can reserve"}
 	list := func(quotas ...api.Quota) {
 		rows := [][]string{}
 		for _, q := range quotas {
@@ -402,13 +404,13 @@ func (a *app) quotaCommand() *cobra.Command {
 	set := &cobra.Command{
 		Use:   "set TENANT [RESOURCE=AMOUNT…]",
 		Short: "Set or remove a tenant's quota",
-		Long: "Replace all limits of a tenant. Without limits, remove its quota.\n\n" +
+		Long: "Replace a tenant's quota with the given limits. If no limits are given, remove the quota.\n\n" +
 			"RESOURCE is cpu (in thousandths of a core), memory or disk (a size such as 64G), a device class\n" +
 			"such as gpu, nodes (reserved with --whole-node), or reservations.",
 		Example: "  mesh quota set acme cpu=16000 memory=64G gpu=4",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			texts, err := parsePairs("limit", args[1:])
+			texts, err := parseNameValuePairs("limit", args[1:])
 			if err != nil {
 				return err
 			}

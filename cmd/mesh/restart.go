@@ -23,7 +23,7 @@ func (a *app) restartCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				target := a.parseTarget(args[0], node)
+				target := a.parseResourceTarget(args[0], node)
 				found, err := api.ResourceRunning.Do(ctx, client, target)
 				if err != nil {
 					return err

@@ -23,10 +23,10 @@ func (a *app) registryRetainCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "retain",
 		Short: "Delete unused content from the registry",
-		Long: "Delete unused content from the registry. The plan is shown first, and exactly that plan is\n" +
-			"applied.\n\n" +
-			"Content is retained if a node's declaration references it, if a node runs or previously ran it,\n" +
-			"or if genesis or a module's current manifest references it. The newest manifests of each module\n" +
+		Long: "Delete unused content from the registry. The content to delete is shown first, and nothing else is\n" +
+			"deleted.\n\n" +
+			"Content is retained if a node's declaration references it, if a node runs or previously ran it, or\n" +
+			"if the installer or a module's current manifest references it. The newest manifests of each module\n" +
 			"are retained too.\n\n" + exitHelp,
 		Example: "  mesh registry retain --plan\n  mesh registry retain --keep 5 --grace 168h",
 		Args:    cobra.NoArgs,
@@ -57,9 +57,9 @@ func (a *app) registryRetainCommand() *cobra.Command {
 	flags := command.Flags()
 	flags.IntVar(&in.Keep, "keep", api.DefaultKeep, "number of recent manifests to retain per module")
 	flags.DurationVar(&grace, "grace", api.DefaultGrace, "how long to retain content after it becomes unused")
-	flags.BoolVar(&in.Carried, "carried", false, "also delete carried (installer-supplied) images that nothing references by tag or digest")
-	flags.BoolVar(&planOnly, "plan", false, "show the plan without deleting anything")
-	flags.BoolVar(&exitCode, "exit-code", false, "with --plan, exit 3 if anything would be deleted")
+	flags.BoolVar(&in.Carried, "carried", false, "also delete images shipped with the installer, if nothing references them by tag or digest")
+	flags.BoolVar(&planOnly, "plan", false, "show what would be deleted, without deleting it")
+	flags.BoolVar(&exitCode, "exit-code", false, "with --plan, exit with code 3 if anything would be deleted")
 	return command
 }
 
@@ -129,7 +129,7 @@ func (a *app) printRetentionPlan(plan api.Retention) {
 	var rows [][]string
 	for _, r := range p.Repositories {
 		if r.Goes+r.Waits == 0 {
-			continue // omitted from the table; -o json still lists this entry
+			continue // nothing to delete in this repository, so only -o json lists it
 		}
 		why := make([]string, 0, len(r.Why))
 		for _, reason := range slices.Sorted(maps.Keys(r.Why)) {

@@ -16,7 +16,7 @@ func (a *app) rollbackCommand() *cobra.Command {
 	var in api.RollbackIn
 	command := &cobra.Command{
 		Use:   "rollback NODE [--to GENERATION]",
-		Short: "Roll a node back to an earlier generation",
+		Short: "Roll a node back to the modules and settings of an earlier push",
 		Long: "Restore the modules, manifests, settings and bindings of a node's earlier generation. Secrets\n" +
 			"keep their current values. The plan is shown first, and exactly that plan is pushed as a new\n" +
 			"generation. A rolled-back module stays on the earlier manifest until a newer one is built.\n\n" + exitHelp,
@@ -30,7 +30,8 @@ func (a *app) rollbackCommand() *cobra.Command {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.rollBackNode(ctx, client, in) })
 		},
 	}
-	command.Flags().Int64Var(&in.To, "to", 0, "generation to restore (default the last applied one that differs; see mesh node history)")
+	command.Flags().Int64Var(&in.To, "to", 0,
+		"generation to restore, from 'mesh node history' (default: the latest applied generation that differs from the current one)")
 	return command
 }
 
@@ -70,7 +71,7 @@ func (a *app) historyCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.NodeHistory, in, func(out api.NodeHistoryOut) { a.printHistory(out.Generations) })
 		},
 	}
-	command.Flags().IntVar(&in.Limit, "limit", 20, "number of recent generations to list")
+	command.Flags().IntVar(&in.Limit, "limit", 20, "number of recent pushes to list")
 	return command
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) rolloutCommand() *cobra.Command {
-	root := &cobra.Command{Use: "rollout", Short: "Manage the background rollouts started by mesh push --detach"}
+	root := &cobra.Command{Use: "rollout", Short: "Manage the background rollouts started by 'mesh push --detach'"}
 	list := &cobra.Command{
 		Use:     "ls",
 		Short:   "List rollouts, newest first",
@@ -31,7 +31,7 @@ func (a *app) rolloutCommand() *cobra.Command {
 	}
 	resume := &cobra.Command{
 		Use:     "resume ROLLOUT",
-		Short:   "Resume a paused rollout with a fresh plan for its remaining nodes",
+		Short:   "Resume a paused rollout, after recomputing the changes for its remaining nodes",
 		Example: "  mesh rollout resume k3v9x2ab",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -41,7 +41,7 @@ func (a *app) rolloutCommand() *cobra.Command {
 		},
 	}
 	root.AddCommand(list, resume,
-		a.rolloutActionCommand("pause", "Pause a rollout before its next wave", api.RolloutPause),
+		a.rolloutActionCommand("pause", "Pause a rollout before it pushes to its next group of nodes", api.RolloutPause),
 		a.rolloutActionCommand("cancel", "Cancel a rollout without undoing its completed pushes", api.RolloutCancel))
 	return root
 }
@@ -85,13 +85,13 @@ func explainRolloutState(r api.Rollout) string {
 	return "waiting for " + strings.Join(pending, ", ")
 }
 
-// pendingRolloutsByNode maps each node that a running or paused rollout has yet to update to that rollout's
-// ID.
+// pendingRolloutsByNode returns rollout IDs by node name, for the nodes that a running or paused rollout has
+// not updated yet.
 func (a *app) pendingRolloutsByNode(ctx context.Context, client *apiclient.Client) map[string]string {
 	nodes := map[string]string{}
 	all, err := api.RolloutList.Do(ctx, client, api.None{})
 	if err != nil {
-		return nodes // the operator may lack permission to list rollouts
+		return nodes // ignore the error: an operator without permission to list rollouts must still be able to push
 	}
 	for _, r := range all.Rollouts {
 		for _, node := range r.Nodes {

@@ -44,10 +44,10 @@ func (a *app) secretCommand() *cobra.Command {
 		},
 	}
 	addRequiredNodeFlag(give, &in.Node)
-	give.Flags().StringVar(&file, "file", "", "read the value from this file")
+	give.Flags().StringVar(&file, "file", "", "read the secret's value from this file instead of standard input")
 	list := &cobra.Command{
 		Use:     "ls",
-		Short:   "List secrets with their origin and age",
+		Short:   "List module secrets and how and when each was created, without their values",
 		Example: "  mesh secret ls",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -72,7 +72,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 	in := api.SecretRotateIn{}
 	rotate := &cobra.Command{
 		Use:     "rotate MODULE NAME --node NODE",
-		Short:   "Regenerate a secret that the mesh generated, effective at the next push",
+		Short:   "Regenerate a secret that the mesh generated; the next push deploys the new value",
 		Example: "  mesh secret rotate shop session-key --node n1",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -111,8 +111,8 @@ func (a *app) readSecretValue(ctx context.Context, file string) ([]byte, error) 
 	return value, nil
 }
 
-// warnTrailingNewline warns about a single line that ends in a newline, as echo writes it.
-// Values of several lines, such as PEM keys, normally end in one.
+// warnTrailingNewline warns if a single-line secret ends in a newline, which `echo` probably added by
+// accident. Multi-line secrets, such as PEM keys, normally end in a newline and get no warning.
 func warnTrailingNewline(stderr io.Writer, value []byte) {
 	if _, rest, found := bytes.Cut(value, []byte("\n")); found && len(rest) == 0 {
 		_, _ = io.WriteString(stderr, "warning: the value ends in a newline, which is stored with it; "+

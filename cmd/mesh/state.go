@@ -20,7 +20,7 @@ func (a *app) exportCommand() *cobra.Command {
 		Use:   "export [-o FILE]",
 		Short: "Export the mesh's configuration as a mesh.json document",
 		Long: "Export repositories, node labels, assignments, placements and suspended modules as one document,\n" +
-			"suitable for git. It contains no derived state and no secrets. Apply it with mesh apply.",
+			"suitable for git. It contains no derived state and no secrets. Apply it with 'mesh apply'.",
 		Example: "  mesh export -o mesh.json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -34,13 +34,13 @@ func (a *app) exportCommand() *cobra.Command {
 					return err
 				}
 				if err := os.WriteFile(file, out.Document, 0o644); err != nil { //nolint:gosec // the file is meant for git and contains no secrets
-					return fmt.Errorf("write %s: %w", file, err)
+					return fmt.Errorf("write the exported configuration to %s: %w", file, err)
 				}
 				return nil
 			})
 		},
 	}
-	command.Flags().StringVarP(&file, "output", "o", "", "the file to write (default standard output)")
+	command.Flags().StringVarP(&file, "output", "o", "", "file to write the mesh.json document to (default: standard output)")
 	return command
 }
 
@@ -49,11 +49,12 @@ func (a *app) applyCommand() *cobra.Command {
 	var prune, dryRun, exitCode, behind, relocate bool
 	command := &cobra.Command{
 		Use:   "apply -f FILE | --behind [--dry-run] [--prune]",
-		Short: "Apply a mesh.json document; nodes change at the next push",
-		Long: "Update the mesh's configuration to match a document in the format of mesh export. The changes\n" +
+		Short: "Apply the configuration in a mesh.json file to the mesh; nodes change at the next push",
+		Long: "Update the mesh's configuration to match a document in the format of 'mesh export'. The changes\n" +
 			"are shown first and then applied atomically. Nodes change at the next push.\n\n" +
-			"Entries missing from the document are removed only with --prune; -y alone removes nothing. If\n" +
-			"the document omits a whole list, that list is left unchanged.\n\n" + exitHelp,
+			"Repositories, assignments and placements that are missing from the document are removed only with\n" +
+			"--prune; -y alone removes nothing. If the document omits a whole section, such as \"assignments\",\n" +
+			"that part of the configuration is left unchanged.\n\n" + exitHelp,
 		Example: "  mesh apply -f mesh.json --dry-run\n  mesh apply --behind --prune",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -90,11 +91,11 @@ func (a *app) applyCommand() *cobra.Command {
 	}
 	addRelocateFlag(command, &relocate)
 	flags := command.Flags()
-	flags.StringVarP(&file, "file", "f", "", "mesh.json file to apply; - is standard input")
-	flags.BoolVar(&behind, "behind", false, "apply the mesh.json of the repository named with mesh repo state")
-	flags.BoolVar(&prune, "prune", false, "also remove entries that are not in the mesh.json")
+	flags.StringVarP(&file, "file", "f", "", "mesh.json file to apply; use - for standard input")
+	flags.BoolVar(&behind, "behind", false, "instead of a local file, apply the mesh.json in the repository selected with 'mesh repo state'")
+	flags.BoolVar(&prune, "prune", false, "also remove the repositories, assignments and placements that the mesh.json does not list")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the changes without applying them")
-	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit 3 when the mesh differs from the mesh.json")
+	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit with code 3 if the mesh's configuration differs from the mesh.json")
 	return command
 }
 
@@ -121,7 +122,7 @@ func (a *app) confirmAndApplyMeshJSON(ctx context.Context, client *apiclient.Cli
 	if err := a.reportMissingReferences(plan); err != nil {
 		return err
 	}
-	added, changed, removed := countStateChanges(plan)
+	added, changed, removed := countMeshJSONChanges(plan)
 	if !in.Prune {
 		removed = 0
 	}
@@ -144,7 +145,7 @@ func (a *app) confirmAndApplyMeshJSON(ctx context.Context, client *apiclient.Cli
 	})
 }
 
-func countStateChanges(plan api.StateOut) (added, changed, removed int) {
+func countMeshJSONChanges(plan api.StateOut) (added, changed, removed int) {
 	for _, c := range plan.Changes {
 		switch c.Action {
 		case api.StateAdd:
@@ -171,7 +172,7 @@ func (a *app) printMeshJSONChanges(plan api.StateOut, prune bool) {
 	for _, note := range plan.Notes {
 		fmt.Fprintln(a.stdout, "    "+note)
 	}
-	added, changed, removed := countStateChanges(plan)
+	added, changed, removed := countMeshJSONChanges(plan)
 	left := ""
 	if removed > 0 && !prune {
 		left = " (only with --prune)"
@@ -207,10 +208,10 @@ func (a *app) repoStateCommand() *cobra.Command {
 	var off bool
 	command := &cobra.Command{
 		Use:   "state URL [--off]",
-		Short: "Use a repository's mesh.json as the desired state",
-		Long: "Use the mesh.json at the root of a repository as the desired state. Anyone with write access to\n" +
-			"it can then propose changes: mesh behind reports the differences, and mesh apply --behind\n" +
-			"applies them. Only one repository can be selected at a time.",
+		Short: "Use a repository's mesh.json as the mesh's desired configuration",
+		Long: "Use the mesh.json at the root of a repository as the mesh's desired configuration. Anyone with\n" +
+			"write access to the repository can then propose changes: 'mesh behind' reports the differences,\n" +
+			"and 'mesh apply --behind' applies them. Only one repository can be selected at a time.",
 		Example: "  mesh repo state https://git.example.org/infra.git",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

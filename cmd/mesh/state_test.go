@@ -41,13 +41,13 @@ func newMeshForExport(t *testing.T) *mesh {
 // docs.
 func documentedExport() string { return docBlock("```json\n") }
 
-// docBlock returns the text of docs/guides/mesh-json.md from after start to the end of that code block.
-func docBlock(start string) string {
+// docBlock returns the text of docs/guides/mesh-json.md between startMarker and the end of its code block.
+func docBlock(startMarker string) string {
 	text, err := os.ReadFile("../../docs/guides/mesh-json.md")
 	if err != nil {
 		panic(err)
 	}
-	_, block, _ := strings.Cut(string(text), start)
+	_, block, _ := strings.Cut(string(text), startMarker)
 	block, _, _ = strings.Cut(block, "```")
 	return block
 }

@@ -166,7 +166,8 @@ func (a *app) behindCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit 3 if anything is behind, or 5 if the catalogue is not polling repositories")
+	command.Flags().BoolVar(&exitCode, "exit-code", false,
+		"exit with code 3 if anything is out of date, or with code 5 if the catalogue is not polling repositories")
 	return command
 }
 
@@ -212,7 +213,8 @@ func (a *app) warnIfCatalogueDown(c api.Catalogue) {
 	}
 }
 
-// printBrokenModules lists the modules whose source cannot be built. They do not count as behind.
+// printBrokenModules lists the modules whose source cannot be built. They are printed separately because they
+// are not in the list of modules that are behind.
 func (a *app) printBrokenModules(broken []api.ModuleStatus) {
 	for _, m := range broken {
 		fmt.Fprintf(a.stderr, "%s is %s: %s\n", m.Module, m.State, firstLine(m.Error))

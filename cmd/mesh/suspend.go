@@ -12,7 +12,7 @@ import (
 func (a *app) repoSuspendCommand(suspended bool) *cobra.Command {
 	command := &cobra.Command{
 		Use:     "suspend URL",
-		Short:   "Stop polling a repository; its modules are not changed",
+		Short:   "Stop polling a repository for new commits until it is resumed; its modules are not changed",
 		Example: "  mesh repo suspend https://git.example.org/shop.git",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -37,7 +37,7 @@ func (a *app) repoSuspendCommand(suspended bool) *cobra.Command {
 func (a *app) moduleSuspendCommand(suspended bool) *cobra.Command {
 	command := &cobra.Command{
 		Use:     "suspend MODULE",
-		Short:   "Exclude a module from mesh build --behind; it can still be built by name",
+		Short:   "Exclude a module from 'mesh build --behind'; it can still be built by name",
 		Example: "  mesh module suspend shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -53,7 +53,7 @@ func (a *app) moduleSuspendCommand(suspended bool) *cobra.Command {
 		},
 	}
 	if !suspended {
-		command.Use, command.Short = "resume MODULE", "Include a suspended module in mesh build --behind again"
+		command.Use, command.Short = "resume MODULE", "Include a suspended module in 'mesh build --behind' again"
 		command.Example = "  mesh module resume shop"
 	}
 	return command
@@ -80,7 +80,7 @@ func (a *app) nodeSuspendCommand(suspended bool) *cobra.Command {
 		},
 	}
 	if suspended {
-		command.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
+		command.Flags().StringVar(&in.Reason, "reason", "", "why the node is suspended; shown to other operators")
 	} else {
 		command.Use, command.Short = "resume NODE", "Resume pushes to a suspended node"
 		command.Example = "  mesh node resume n2"

@@ -11,7 +11,7 @@ import (
 )
 
 func (a *app) tenantCommand() *cobra.Command {
-	root := &cobra.Command{Use: "tenant", Short: "Suspend, resume and delete tenants; they do not need to be created"}
+	root := &cobra.Command{Use: "tenant", Short: "Suspend, resume and delete tenants (a tenant exists as soon as its name is used)"}
 	list := &cobra.Command{
 		Use:     "ls",
 		Short:   "List suspended and deleted tenants",
@@ -55,7 +55,7 @@ func (a *app) tenantSuspendCommand(suspended bool) *cobra.Command {
 	in := api.TenantSuspendIn{Suspended: suspended}
 	cmd := &cobra.Command{
 		Use:     "suspend TENANT [--reason TEXT]",
-		Short:   "Suspend a tenant, disabling all roles scoped to it",
+		Short:   "Suspend a tenant, so that operators cannot use the roles they were granted for it",
 		Example: "  mesh tenant suspend acme --reason \"contract ended\"",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -64,10 +64,10 @@ func (a *app) tenantSuspendCommand(suspended bool) *cobra.Command {
 		},
 	}
 	if !suspended {
-		cmd.Use, cmd.Short = "resume TENANT", "Resume a tenant, enabling the roles scoped to it again"
+		cmd.Use, cmd.Short = "resume TENANT", "Resume a suspended tenant, so that operators can use their roles for it again"
 		cmd.Example = "  mesh tenant resume acme"
 		return cmd
 	}
-	cmd.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
+	cmd.Flags().StringVar(&in.Reason, "reason", "", "why the tenant is suspended; shown to other operators")
 	return cmd
 }

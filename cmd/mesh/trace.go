@@ -17,11 +17,11 @@ func (a *app) traceCommand() *cobra.Command {
 		Use:   "trace COMMIT|DIGEST|BUILD|MODULE|NODE",
 		Short: "Trace a change from its commit to the nodes that run it",
 		Long: "Trace a commit, manifest digest, build, module or node through each stage: commit, build,\n" +
-			"manifest, declaration and running state. Commits, digests and build IDs can be abbreviated to\n" +
-			"four characters.\n\n" +
+			"manifest, declaration and running state. Commits, digests and build IDs can be abbreviated to four\n" +
+			"characters.\n\n" +
 			"The \"signed\" line shows the build's provenance, checked against the builder's key, the manifest\n" +
-			"digest and the mesh's records. The result is either verified, or one of missing, unreachable,\n" +
-			"altered, unknown-key, withdrawn and contradicts, with a reason.",
+			"digest and the mesh's records. The result is \"verified\", or one of these failure codes with an\n" +
+			"explanation: missing, unreachable, altered, unknown-key, withdrawn, contradicts.",
 		Example: "  mesh trace c95e3d3f\n  mesh trace shop --sbom",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -112,7 +112,7 @@ func (a *app) printTraceChain(chain api.TraceChain) {
 	if len(chain.Nodes) > 0 {
 		rows := make([][]string, 0, len(chain.Nodes))
 		for _, node := range chain.Nodes {
-			rows = append(rows, traceRow(node))
+			rows = append(rows, formatTraceNodeRow(node))
 		}
 		fmt.Fprintln(a.stdout)
 		printTable(a.stdout, "", []string{"NODE", "STATE", "GENERATION", "PUSHED", "BY", "APPLIED", "RUNS", "NOTE"}, rows)
@@ -137,7 +137,7 @@ func describeProvenance(check api.ProvenanceCheck) string {
 	return text
 }
 
-func traceRow(node api.TraceNode) []string {
+func formatTraceNodeRow(node api.TraceNode) []string {
 	generation, pushed, applied := "-", "-", "-"
 	if node.Generation > 0 {
 		generation, pushed = strconv.FormatInt(node.Generation, 10), timeAgo(node.PushedAt)

@@ -58,7 +58,7 @@ func (s upgradeFixture) enqueueCommand(kind command.Kind, payload any) (id strin
 	return id
 }
 
-// waitForState waits until a command is in a state.
+// waitForState waits until the host command with the given ID reaches the given state.
 func (s upgradeFixture) waitForState(id, state string) (a command.Answer) {
 	s.t.Helper()
 	reconciletest.Until(s.t, "command "+id+" is "+state, func() bool {

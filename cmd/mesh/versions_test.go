@@ -82,7 +82,8 @@ func TestPromotePinsTargetNodes(t *testing.T) {
 		}
 	}
 	m.run("node", "label", "n2", "stage=test").wantExit(exitDone)
-	m.run(append(promote, "-y")...).wantExit(exitBlocked).wantStderr("n1 runs " + shortID(two.Digest) + " of web, and n2 runs " + shortID(one.Digest))
-	m.run("promote", "web", "--from", "stage=none", "--to", "stage=live").wantExit(exitFailed).wantStderr("no node with stage=none has web")
+	m.run(append(promote, "-y")...).wantExit(exitBlocked).
+		wantStderr("n1 runs version " + shortID(two.Digest) + " of module web, but node n2 runs version " + shortID(one.Digest))
+	m.run("promote", "web", "--from", "stage=none", "--to", "stage=live").wantExit(exitFailed).wantStderr("no node with label stage=none has module web")
 	m.run("promote", "web", "--from", "stage=test", "--to", "live").wantExit(exitUsage)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) volumeCommand() *cobra.Command {
-	command := &cobra.Command{Use: "volume", Short: "List and delete the volumes of modules"}
+	command := &cobra.Command{Use: "volume", Short: "List and delete the volumes that hold modules' persistent data"}
 	command.AddCommand(a.volumeListCommand(), a.volumeRemoveCommand())
 	return command
 }
@@ -21,7 +21,7 @@ func (a *app) volumeListCommand() *cobra.Command {
 	var in api.VolumeListIn
 	command := &cobra.Command{
 		Use:     "ls [MODULE]",
-		Short:   "List volumes, including those of unassigned modules",
+		Short:   "List data volumes, including those left on nodes by modules that are no longer assigned",
 		Example: "  mesh volume ls shop --node n1",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -58,7 +58,7 @@ func (a *app) volumeRemoveCommand() *cobra.Command {
 		Example: "  mesh volume rm shop/uploads --node n1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			target := a.parseTarget(args[0], node)
+			target := a.parseResourceTarget(args[0], node)
 			if target.Module == "" || target.Resource == "" {
 				return usageError("%q is not MODULE/NAME; mesh volume ls lists the volumes", args[0])
 			}
@@ -67,13 +67,13 @@ func (a *app) volumeRemoveCommand() *cobra.Command {
 			})
 		},
 	}
-	addSingleNodeFlag(command, &node, "the volume's node; required if several nodes have one of that name")
+	addSingleNodeFlag(command, &node, "node to delete the volume from; required if the volume exists on several nodes")
 	return command
 }
 
 func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api.VolumeRemoveIn) (err error) {
 	if in.Node == "" {
-		if in.Node, err = volumeNode(ctx, client, in.Module, in.Name); err != nil {
+		if in.Node, err = findNodeWithVolume(ctx, client, in.Module, in.Name); err != nil {
 			return err
 		}
 	}
@@ -95,8 +95,8 @@ func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api
 	return a.printDone("deleted %s", volume)
 }
 
-// volumeNode returns the only node that has the volume.
-func volumeNode(ctx context.Context, client *apiclient.Client, module, name string) (string, error) {
+// findNodeWithVolume returns the only node that has the volume.
+func findNodeWithVolume(ctx context.Context, client *apiclient.Client, module, name string) (string, error) {
 	list, err := api.VolumeList.Do(ctx, client, api.VolumeListIn{Module: module})
 	if err != nil {
 		return "", err
@@ -118,5 +118,6 @@ func volumeNode(ctx context.Context, client *apiclient.Client, module, name stri
 
 // addRelocateFlag adds --relocate-stateful, which is required to move a stateful module.
 func addRelocateFlag(command *cobra.Command, value *bool) {
-	command.Flags().BoolVar(value, "relocate-stateful", false, "let stateful modules start on another node WITHOUT their data")
+	command.Flags().BoolVar(value, "relocate-stateful", false,
+		"allow modules with persistent data to move to another node, where they start WITHOUT that data")
 }

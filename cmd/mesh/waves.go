@@ -30,11 +30,11 @@ func (w waveOptions) resolveWaveSize(nodes int) (int, error) {
 	return size, nil
 }
 
-// pushWaves pushes the plan to size nodes at a time, ordered by name. A wave starts only after every node of
-// the previous wave has applied its declaration.
-func (a *app) pushWaves(ctx context.Context, client *apiclient.Client, plan api.PlanOut, size int) error {
+// pushWaves pushes the plan in waves of waveSize nodes, in the plan's order. A wave starts only after every
+// node of the previous wave has applied its declaration.
+func (a *app) pushWaves(ctx context.Context, client *apiclient.Client, plan api.PlanOut, waveSize int) error {
 	var states []api.NodePush
-	waves := slices.Collect(slices.Chunk(plan.Nodes, size))
+	waves := slices.Collect(slices.Chunk(plan.Nodes, waveSize))
 	for i, wave := range waves {
 		if len(waves) > 1 {
 			fmt.Fprintf(a.stderr, "wave %d of %d: %s\n", i+1, len(waves), strings.Join(nodeNames(wave), ", "))

@@ -120,7 +120,7 @@ func handleCount(ctx context.Context, c *extension.MethodContext, in CountIn) (C
 	var out CountOut
 	row := c.Tx.QueryRow(ctx, `SELECT coalesce(max(widgets), 0) FROM mesh.plg_acme_counts WHERE tenant = $1`, in.TenantID)
 	if err := row.Scan(&out.Widgets); err != nil {
-		return out, fmt.Errorf("read the widget count of %s: %w", in.TenantID, err)
+		return out, fmt.Errorf("read the widget count for tenant %s: %w", in.TenantID, err)
 	}
 	return out, nil
 }
@@ -143,7 +143,7 @@ INSERT INTO mesh.plg_acme_counts (tenant, widgets)
 SELECT tenant, count(*) FROM mesh.plg_acme_widgets WHERE $1 = $2 OR tenant = $3 GROUP BY tenant
 ON CONFLICT (tenant) DO UPDATE SET widgets = excluded.widgets`, key, sweepKey, strings.TrimPrefix(key, tenantKeyPrefix))
 		if err != nil {
-			return fmt.Errorf("count the widgets of %s: %w", key, err)
+			return fmt.Errorf("recount widgets for work queue key %s: %w", key, err)
 		}
 		return nil
 	})
@@ -180,7 +180,7 @@ DELETE FROM mesh.plg_acme_widgets WHERE id IN (SELECT id FROM mesh.plg_acme_widg
 			_, err = tx.Exec(ctx, `DELETE FROM mesh.plg_acme_counts WHERE tenant = $1`, tenant)
 		}
 		if err != nil {
-			return fmt.Errorf("delete the widgets of %s: %w", tenant, err)
+			return fmt.Errorf("delete the widgets of tenant %s: %w", tenant, err)
 		}
 		return nil
 	})

@@ -49,7 +49,7 @@ func (v *visitCounter) readCredential() (credential, error) {
 		return c, err
 	}
 	if err := json.Unmarshal(text, &c); err != nil {
-		return c, errors.New("the database's credential is not JSON")
+		return c, errors.New("the database credential file is not valid JSON")
 	}
 	if c.Database == "" {
 		c.Database = c.User
@@ -112,7 +112,7 @@ func (v *visitCounter) ensureConnected(ctx context.Context) (*pgx.Conn, error) {
 	}
 	conn, err := pgx.Connect(ctx, c.connectionURL())
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s:%d: no connection", c.Host, c.Port) // omit the driver's error, which contains the user name
+		return nil, fmt.Errorf("cannot connect to the database at %s:%d", c.Host, c.Port) // omit the driver's error, which contains the user name
 	}
 	if _, err := conn.Exec(ctx, "CREATE TABLE IF NOT EXISTS visits (id bigserial PRIMARY KEY, at timestamptz NOT NULL DEFAULT now())"); err != nil {
 		_ = conn.Close(context.WithoutCancel(ctx))
