@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/internal/carried"
 )
 
-// importCarried imports the container images and Go modules shipped with the installer (--carried). If none
+// importCarriedImagesAndGoModules imports the container images and Go modules shipped with the installer (--carried). If none
 // of the images were shipped, it builds them from this machine's installed packages.
-func (in *Installer) importCarried(ctx context.Context) (string, error) {
+func (in *Installer) importCarriedImagesAndGoModules(ctx context.Context) (string, error) {
 	all, err := carried.ReadIndex(in.carriedDirectory())
 	fromBundle := len(all) > 0
 	if err == nil && !fromBundle {
@@ -41,7 +41,7 @@ func (in *Installer) importCarried(ctx context.Context) (string, error) {
 	modules := filepath.Join(in.carriedDirectory(), gitserve.GoProxy)
 	if fsutil.Exists(modules) {
 		if err := fsutil.CopyChangedFiles(modules, in.layout().NodePath(layout.Repositories+"/"+gitserve.GoProxy)); err != nil {
-			return "", fmt.Errorf("copy carried Go modules: %w", err)
+			return "", fmt.Errorf("copy the Go modules shipped with the installer: %w", err)
 		}
 	}
 	return fmt.Sprintf("%d images", len(all)), nil

@@ -34,7 +34,7 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 	if !hasDeclaration {
 		report, err := localnode.Report(ctx, in.layout().Host())
 		if err != nil {
-			return "", fmt.Errorf("get host status: %w", err)
+			return "", fmt.Errorf("get status from mesh-host: %w", err)
 		}
 		declaration, err := in.servers.Backend().Declaration(ctx, report)
 		if err != nil {
@@ -58,8 +58,8 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 }
 
 // activeRegistry returns a client for the registry that the mesh currently uses, which may have moved to
-// another node since installation. node is where the registry module runs, or "" if the registry runs as a
-// plain process.
+// another node since installation. It also returns the name of the registry's node, or "" before hand-over or
+// if the registry is not a module.
 func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *registry.Client, _ error) {
 	if !in.layout().HandedOver() {
 		store, err := in.servers.RegistryClient()
@@ -86,7 +86,7 @@ func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *regist
 func (in *Installer) startHost(ctx context.Context) (hasDeclaration bool, err error) {
 	fingerprint, err := in.servers.Fingerprint(keys.BrokerServer)
 	if err != nil {
-		return false, fmt.Errorf("configure host: %w", err)
+		return false, fmt.Errorf("get broker certificate fingerprint for the host's configuration: %w", err)
 	}
 	public, _ := in.keys.Declaration.Public().(ed25519.PublicKey)
 	return in.localNodeHost().Start(ctx, host.Config{
@@ -99,9 +99,9 @@ func (in *Installer) localNodeHost() localnode.Host {
 	return localnode.Host{Layout: in.layout(), Env: in.environment}
 }
 
-// ensureRegistry makes a registry available to the later installation phases. It uses the permanent registry
-// if an earlier run already gave the host a declaration, and otherwise starts the temporary bootstrap
-// registry.
+// ensureRegistry makes a registry available to the later installation phases. If an earlier installer run
+// already had mesh-host start the permanent registry, that registry is used. Otherwise a temporary bootstrap
+// registry is started.
 func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
 	if fsutil.Exists(in.layout().Host().ConfigFile()) {
 		hasDeclaration, err := in.startHost(ctx)

@@ -33,7 +33,7 @@ import (
 // initial state in the database, applies the first declaration, and waits for the controller to respond.
 func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 	if !in.layout().HandedOver() {
-		if err := in.bootstrapControlPlane(ctx); err != nil {
+		if err := in.seedDatabaseAndStartController(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -51,7 +51,7 @@ func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), nil
 }
 
-func (in *Installer) bootstrapControlPlane(ctx context.Context) error {
+func (in *Installer) seedDatabaseAndStartController(ctx context.Context) error {
 	database := in.servers.CatalogueDatabase()
 	pool, err := store.WaitOpen(ctx, database.URL)
 	if err != nil {
@@ -65,12 +65,12 @@ func (in *Installer) bootstrapControlPlane(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	controllers, err := store.WaitOpen(ctx, input.Config.Database)
+	controllerPool, err := store.WaitOpen(ctx, input.Config.Database)
 	if err != nil {
 		return err
 	}
-	defer controllers.Close()
-	out, err := reconcile.Adopt(ctx, controllers, input)
+	defer controllerPool.Close()
+	out, err := reconcile.Adopt(ctx, controllerPool, input)
 	if err != nil {
 		return err
 	}

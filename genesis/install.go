@@ -24,7 +24,7 @@ type Installer struct {
 	Dir      string // installation directory
 	Mesh     string // name of the mesh; default "mesh"
 	Node     string // node name of this machine; default "n1"
-	Address  string // IP address at which containers and other machines reach this one; default is that of the container bridge network
+	Address  string // IP address at which containers and other machines reach this machine; default is its container bridge address
 	Engine   string // container engine socket as unix:///path; default is Docker's
 	Source   string // path or URL of a Mesh checkout, or of a repository created by [AssembleSource]
 	Programs string // directory that contains the Mesh binaries
@@ -34,9 +34,9 @@ type Installer struct {
 	// Foundation selects how the registry, PostgreSQL and the broker run: FoundationProcesses or
 	// FoundationContainers. The default is containers if their images were carried, and processes otherwise.
 	Foundation string
-	// Marks makes every child of this process inherit an open marker file, so that the next installer run can
-	// find and terminate orphaned children. It affects the whole process, so set it only in a dedicated
-	// installer program.
+	// Marks enables the cleanup of orphaned child processes: every child inherits an open marker file, by
+	// which the next installer run finds and terminates it. This affects all children of the current process,
+	// so set Marks only in a dedicated installer program.
 	Marks bool
 	// Offline makes public image names, such as busybox:1.35, resolve to the images built from this machine's
 	// packages, so that they are not pulled from upstream. Installing from carried images implies it.
@@ -60,7 +60,7 @@ func (in *Installer) layout() layout.Layout { return layout.Layout{Dir: in.Dir} 
 
 // Install runs all installation phases. It is safe to run again after success, failure or interruption.
 func (in *Installer) Install(ctx context.Context) error {
-	if err := in.resolveDir(); err != nil {
+	if err := in.resolveInstallDir(); err != nil {
 		return err
 	}
 	if fsutil.Exists(in.layout().RestoreStateFile()) && !in.layout().HandedOver() {
@@ -87,7 +87,7 @@ func (in *Installer) phases() []journal.Phase {
 		{Name: "preflight", Run: in.runPreflight},
 		{Name: "keys", Run: in.installKeysAndPrograms},
 		{Name: "registry", Run: in.ensureRegistry},
-		{Name: "carry", Run: in.importCarried},
+		{Name: "carry", Run: in.importCarriedImagesAndGoModules},
 		{Name: "source", Run: in.fetchSource},
 		{Name: "init build", Run: in.buildInitialModules},
 		{Name: "foundation", Run: in.startFoundation},
@@ -132,13 +132,14 @@ func (in *Installer) writeAddressesScript() error {
 	return fsutil.WriteFile(in.layout().Path("addresses.sh"), []byte(text), 0o644)
 }
 
-// installProgram replaces a binary by rename, so that a running copy is not affected.
-func installProgram(from, to string) error {
-	text, err := os.ReadFile(from)
+// installProgram copies a binary to dst. It replaces dst atomically, so a process that is running the old
+// binary is not affected.
+func installProgram(src, dst string) error {
+	text, err := os.ReadFile(src)
 	if err != nil {
 		return err
 	}
-	return fsutil.WriteFile(to, text, 0o755)
+	return fsutil.WriteFile(dst, text, 0o755)
 }
 
 func (in *Installer) controllerURL() string {

@@ -173,7 +173,7 @@ func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 	}
 	i.startEngine()
 	for range 2 {
-		if output, err := i.runGenesis("uninstall", "--yes"); err != nil || strings.Contains(output, "could not remove from the engine") {
+		if output, err := i.runGenesis("uninstall", "--yes"); err != nil || strings.Contains(output, "could not remove images and build caches") {
 			t.Fatalf("uninstall: %v\n%s", err, output)
 		}
 	}

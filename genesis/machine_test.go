@@ -95,7 +95,7 @@ func (m *machine) startEngine() {
 	defer log.Close()
 	m.engine = "unix://" + dir + "/s.sock"
 	m.dockerd = m.command("dockerd", "--data-root", dir+"/data", "--exec-root", dir+"/exec", "--pidfile", dir+"/pid", "--host", m.engine)
-	m.dockerd.Env = append(m.dockerd.Env, "TMPDIR="+dir) // containerd dumps its stacks there if it is slow to stop
+	m.dockerd.Env = append(m.dockerd.Env, "TMPDIR="+dir) // keeps containerd's stack dumps out of the TMPDIR that the test checks for leftovers
 	m.dockerd.Stdout, m.dockerd.Stderr = log, log
 	if err := m.dockerd.Start(); err != nil {
 		m.t.Fatal(err)

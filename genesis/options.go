@@ -50,8 +50,9 @@ func (in *Installer) loadSavedOptions() error {
 	return nil
 }
 
-// chooseFoundation sets in.Foundation. An existing installation keeps its foundation. A new one defaults to
-// containers if images were carried, and to processes otherwise.
+// chooseFoundation sets in.Foundation to "processes" or "containers". An existing installation keeps its
+// recorded choice. A new installation defaults to containers if images were shipped with the installer, and
+// to processes otherwise.
 func (in *Installer) chooseFoundation() error {
 	text, err := os.ReadFile(in.layout().FoundationFile())
 	switch {
@@ -89,8 +90,8 @@ func (in *Installer) setDefaultAddress() {
 	in.Address = "127.0.0.1"
 }
 
-// resolveDir makes in.Dir absolute, and checks that it or its nearest existing ancestor is a directory.
-func (in *Installer) resolveDir() (err error) {
+// resolveInstallDir makes in.Dir absolute, and checks that it or its nearest existing ancestor is a directory.
+func (in *Installer) resolveInstallDir() (err error) {
 	if in.Dir, err = filepath.Abs(in.Dir); err != nil {
 		return err
 	}

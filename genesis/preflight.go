@@ -43,7 +43,7 @@ func (c Check) String() string {
 
 // Preflight checks for problems that would make the installation fail. It changes nothing on the machine.
 func (in *Installer) Preflight(ctx context.Context) ([]Check, error) {
-	if err := in.resolveDir(); err != nil {
+	if err := in.resolveInstallDir(); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(in.applyDefaults(), in.chooseFoundation()); err != nil {

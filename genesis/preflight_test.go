@@ -48,7 +48,8 @@ func TestCheckPortsNamesConflictingProcess(t *testing.T) {
 	}
 }
 
-// Another installer may take a port after it is chosen and before it is bound.
+// Another program may bind a port after the installer chose it. Until the host is configured, the installer
+// must choose a replacement.
 func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	t.Parallel()
 	in, port := installationWithBusyPort(t)

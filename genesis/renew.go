@@ -9,13 +9,15 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 )
 
-// renewInterval is the time between certificate checks. Renewal becomes due months before expiry.
+// renewInterval is the time between certificate checks. Checks can be infrequent, because renewal is due
+// months before expiry.
 const renewInterval = 6 * time.Hour
 
-// Renew renews the foundation's certificates that are due, and reports each on out. It reuses the keys, so
-// pinned fingerprints stay valid, and it interrupts no connection. The controller renews its own certificate.
-func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error {
-	return servers.Renew(ctx, dir, now, out)
+// Renew renews the foundation's certificates that are close to expiry, and writes a line to w for each
+// renewed server certificate. It reuses the keys, so pinned fingerprints stay valid, and it interrupts no
+// connection. The controller renews its own certificate.
+func Renew(ctx context.Context, dir string, now time.Time, w io.Writer) error {
+	return servers.Renew(ctx, dir, now, w)
 }
 
 // KeepRenewing calls [Renew] periodically until ctx is done.

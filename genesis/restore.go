@@ -44,7 +44,7 @@ type restoreState struct {
 // Restore verifies the whole backup before it changes anything, then runs the restore phases. It is safe to
 // run again with the same file after a failure or interruption.
 func (r *Restorer) Restore(ctx context.Context) error {
-	if err := r.resolveDir(); err != nil {
+	if err := r.resolveInstallDir(); err != nil {
 		return err
 	}
 	started := time.Now()
@@ -88,11 +88,11 @@ func (r *Restorer) phases() []journal.Phase {
 		{Name: "preflight", Run: r.runPreflight},
 		{Name: "keys", Run: r.restoreKeys},
 		{Name: "registry", Run: r.ensureRegistry},
-		{Name: "carry", Run: r.importCarried},
+		{Name: "carry", Run: r.importCarriedImagesAndGoModules},
 		{Name: "modules", Run: r.restoreArtifacts},
 		{Name: "source", Run: r.fetchSource},
 		{Name: "foundation", Run: r.startFoundation},
-		{Name: "database", Run: r.loadDatabase},
+		{Name: "database", Run: r.restoreDatabase},
 		{Name: "hand-over", Run: r.resumeControlPlane},
 		{Name: "watch", Run: r.awaitCatalogue},
 		{Name: "builder", Run: r.awaitBuilder},
@@ -143,12 +143,12 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	return nil
 }
 
-// resolveMigrations applies r.Plugins, and checks that every database migration that the backup needs is
-// available.
+// resolveMigrations updates the backup's list of database migrations with the plugin options in r.Plugins,
+// and checks that every listed migration is available.
 func (r *Restorer) resolveMigrations() (err error) {
 	if len(r.Plugins.Migrations) > 0 && len(r.backup.Checksums) == 0 {
 		fmt.Fprintln(r.Out, "      warning: this backup has no checksums, so the restored controller verifies the migration files when it starts.\n"+
-			"      It also has no rows of plugin tables outside the schema mesh.")
+			"      The backup also omits plugin tables outside the database schema \"mesh\".")
 	}
 	if r.backup, err = r.Plugins.Apply(r.backup); err != nil {
 		return err
@@ -168,7 +168,8 @@ func (r *Restorer) backupPorts() []int {
 	return all
 }
 
-// writeRestoreState records the backup ID and the new epoch, and restores the ports and foundation files.
+// writeRestoreState saves the backup ID and the new epoch, so that an interrupted restore can resume. It also
+// restores the files that record the ports and the kind of foundation.
 func (r *Restorer) writeRestoreState() error {
 	if r.state.Backup == "" {
 		r.state = restoreState{Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now())}

@@ -35,15 +35,15 @@ func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
 	return "CA, declaration key, identity of node " + r.Node + ", operator credential (operator.json)", nil
 }
 
-func (r *Restorer) loadDatabase(ctx context.Context) (string, error) {
+func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 	if r.layout().HandedOver() {
 		return "skipped: already restored", nil
 	}
 	if _, err := r.servers.PrepareDatabase(ctx); err != nil {
 		return "", err
 	}
-	// Do not load the backup again once the new epoch has started. The host may already have the epoch's
-	// first declaration, and would reject a different one with the same generation.
+	// If an interrupted restore already started the new epoch, keep its database. Reloading the backup would
+	// reuse a generation number that the host may have seen, and the host would reject the new declaration.
 	if resumed, err := reconcile.Resumed(ctx, r.servers.ControllerDatabase().URL, r.state.Epoch); err != nil || resumed {
 		return "skipped: already loaded", err
 	}
@@ -133,7 +133,8 @@ func (r *Restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser
 	return func() (io.ReadCloser, error) { return os.Open(name) }, errors.Join(err, file.Close())
 }
 
-// resumeControlPlane starts the new epoch and applies the control plane's declaration.
+// resumeControlPlane starts the restored controller: it records the new epoch in the database, has the host
+// apply the epoch's first declaration, and waits for the controller to respond.
 func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 	if !r.layout().HandedOver() {
 		input, err := r.buildControllerResumeInput(ctx)
@@ -162,13 +163,14 @@ func (r *Restorer) buildControllerResumeInput(ctx context.Context) (reconcile.Re
 		return input, err
 	}
 	input.Foundation, input.Registry = records.Resources, records.Registry
-	input.Settings = r.machineSettings()
+	input.Settings = r.machineSpecificModuleSettings()
 	input.Given, err = r.controlPlaneSecrets(input.Config)
 	input.Given = append(input.Given, records.Secrets...)
 	return input, err
 }
 
-// awaitBuilder waits for the restored builder to connect, if the node had one.
+// awaitBuilder waits for the restored builder to connect. It returns immediately if the backed-up node had no
+// builder.
 func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
 	if !slices.ContainsFunc(r.backup.Held, func(m archive.Module) bool { return m.Module == controlplane.BuilderModule }) {
 		return "skipped: no builder was assigned to " + r.Node, nil
@@ -180,8 +182,8 @@ func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
 	return controlplane.AwaitBuilderConnected(ctx, client, r.Node)
 }
 
-// verifyImagesAfterHostReport waits for the host's report and then verifies the running images. A backup does not
-// record which resources are running.
+// verifyImagesAfterHostReport verifies the running images. It first waits for a report from the host, because
+// the restored database does not record which containers are running.
 func (r *Restorer) verifyImagesAfterHostReport(ctx context.Context) (string, error) {
 	client := r.apiClient()
 	defer client.Close()

@@ -179,7 +179,7 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 	s.run(s.commandFromDocs(backupPage, "mesh backup verify"))
 	s.runScheduledBackups(useMesh(first))
 	exportBefore := s.run(useMesh(first) + "mesh export")
-	// Give the second node a generation that is newer than the backup.
+	// Push to the second node after the backup, so that its generation is ahead of the restored database.
 	s.run(useMesh(first) + "mesh unassign notes --node m2 --yes; mesh push m2 --yes")
 	s.run("mesh-genesis uninstall --yes --dir " + first)
 	docker := func(args ...string) *exec.Cmd {

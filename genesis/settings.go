@@ -16,8 +16,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 )
 
-// initialSettings returns a module's settings in a new mesh. Unlike [Installer.machineSettings], a restore
-// does not apply them again, because the operator may have changed them.
+// initialSettings returns a module's settings in a new mesh: this machine's proxies and mirrors, plus
+// [Installer.machineSpecificModuleSettings]. A restore does not call it, so as not to overwrite settings that
+// the operator has changed.
 func (in *Installer) initialSettings(ctx context.Context, module string) map[string]string {
 	settings := map[string]string{
 		"http-proxy": environment.Proxy(),
@@ -35,18 +36,18 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 		settings[name] = in.omitURLWithCredentials(module, name, settings[name])
 	}
 	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
-	maps.Copy(settings, in.machineSettings()[module])
+	maps.Copy(settings, in.machineSpecificModuleSettings()[module])
 	return settings
 }
 
-// machineSettings returns, by module, the control plane settings that depend on this machine's addresses and
+// machineSpecificModuleSettings returns, by module, the control plane settings that depend on this machine's addresses and
 // paths.
-func (in *Installer) machineSettings() map[string]map[string]string {
+func (in *Installer) machineSpecificModuleSettings() map[string]map[string]string {
 	return map[string]map[string]string{
 		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.servers.BrokerAddress()},
 		"catalogue":  {"serve-port": strconv.Itoa(in.ports.Git), "metrics-port": strconv.Itoa(in.ports.Metrics)},
 		controlplane.BuilderModule: {
-			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxy(in.builderGoProxy),
+			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxyForBuilds(in.builderGoProxy),
 			"metrics-port": strconv.Itoa(in.ports.Builder),
 		},
 	}
@@ -56,8 +57,8 @@ func (in *Installer) machineSettings() map[string]map[string]string {
 // without a password too, because that is often a token.
 var urlCredentials = regexp.MustCompile(`(^|://|[,|])[^/]*@`)
 
-// omitURLWithCredentials returns url for use as a module setting. Settings are not secret, so if url contains
-// credentials, it returns "" and prints how the operator can set the value.
+// omitURLWithCredentials returns url unchanged unless it contains credentials, which a module setting would
+// expose. In that case it returns "" and prints how the operator can set the value manually.
 func (in *Installer) omitURLWithCredentials(module, setting, url string) string {
 	if !urlCredentials.MatchString(url) {
 		return url
@@ -68,9 +69,9 @@ func (in *Installer) omitURLWithCredentials(module, setting, url string) string 
 	return ""
 }
 
-// goProxy returns the GOPROXY value for builds, or "" for Go's default. If Go modules were shipped with the
+// goProxyForBuilds returns the GOPROXY value for builds, or "" for Go's default. If Go modules were shipped with the
 // installer, the catalogue serves them and takes precedence over externalProxy.
-func (in *Installer) goProxy(externalProxy string) string {
+func (in *Installer) goProxyForBuilds(externalProxy string) string {
 	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
 		return externalProxy
 	}

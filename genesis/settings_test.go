@@ -20,7 +20,7 @@ func TestNewBuilderGetsTheMachinesSettingsAndToolchains(t *testing.T) {
 		if got[name] != want {
 			t.Errorf("%s = %q, want %q", name, got[name], want)
 		}
-		if _, reset := in.machineSettings()[controlplane.BuilderModule][name]; reset {
+		if _, reset := in.machineSpecificModuleSettings()[controlplane.BuilderModule][name]; reset {
 			t.Errorf("a restore would overwrite %s", name)
 		}
 	}

@@ -10,21 +10,21 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/source"
 )
 
-// AssembleSource commits a self-contained copy of each module of a Mesh checkout to the bare repository,
-// under modules/<name>, and returns the head commit.
+// AssembleSource commits a self-contained copy of each module of a Mesh checkout to the Git repository
+// bareRepo, under modules/<name>, and returns the head commit.
 //
 // A module is built only from files under its own path, but the controller, catalogue and builder share one
 // Go module. So each Go bundle without a go.mod gets a copy of go.mod, go.sum and exactly the packages that
-// it imports. A module's tree then changes only when one of its inputs does, and the usual rule decides
-// whether it is behind. See docs/design/installer.md.
+// it imports. A module then needs a rebuild only when code that it uses has changed. See
+// docs/design/installer.md.
 //
-// Modules listed in without are omitted. A process foundation does not need its servers' modules, and their
-// base images may be unavailable.
+// The modules in excludedModules are omitted. For example, a foundation that runs as processes does not need
+// the broker module, whose base image may be unavailable.
 //
 // An unchanged checkout adds no commit. The first commit is reproducible, because it uses the checkout's
 // commit time.
-func AssembleSource(ctx context.Context, checkout, bare string, without ...string) (string, error) {
-	return source.Assemble(ctx, checkout, bare, without...)
+func AssembleSource(ctx context.Context, checkout, bareRepo string, excludedModules ...string) (string, error) {
+	return source.Assemble(ctx, checkout, bareRepo, excludedModules...)
 }
 
 // fetchSource imports Mesh's source into the repository that the catalogue will watch.
@@ -55,7 +55,7 @@ func (in *Installer) buildInitialModules(ctx context.Context) (string, error) {
 	}
 	defer client.Close()
 	return initbuild.Build{
-		Layout: in.layout(), Node: in.Node, Engine: in.Engine, GoImage: in.toolchains["go"], GoProxy: in.goProxy(in.machineGoProxy),
+		Layout: in.layout(), Node: in.Node, Engine: in.Engine, GoImage: in.toolchains["go"], GoProxy: in.goProxyForBuilds(in.machineGoProxy),
 		GitAddress: net.JoinHostPort(in.Address, strconv.Itoa(in.ports.Git)), SourceURL: in.sourceURL(),
 		Registry: client, SigningKey: in.keys.InitBuilder, Out: in.Out,
 	}.Run(ctx)

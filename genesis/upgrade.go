@@ -15,31 +15,31 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 )
 
-// Upgrade gives a running mesh what it needs to build a newer release of itself: images, Go modules and
-// source. It changes nothing on any node; the operator builds and pushes afterwards. It is safe to repeat.
+// Upgrade imports the images, Go modules and source code of a newer Mesh release into a running mesh. It
+// changes nothing on any node; the operator builds and pushes afterwards. It is safe to repeat.
 func (in *Installer) Upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
 	return in.rerunPhases(ctx,
-		journal.Phase{Name: "carry", Run: in.importCarried},
+		journal.Phase{Name: "carry", Run: in.importCarriedImagesAndGoModules},
 		journal.Phase{Name: "source", Run: in.fetchSource},
-		journal.Phase{Name: "go", Run: in.checkToolchain},
+		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
 	)
 }
 
 // ImportImages is like [Installer.Upgrade], but does not import Mesh's source code.
 func (in *Installer) ImportImages(ctx context.Context) error {
 	return in.rerunPhases(ctx,
-		journal.Phase{Name: "carry", Run: in.importCarried},
-		journal.Phase{Name: "go", Run: in.checkToolchain},
+		journal.Phase{Name: "carry", Run: in.importCarriedImagesAndGoModules},
+		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
 	)
 }
 
 // rerunPhases runs the given installation phases again in a running mesh. It does not record them in the
 // journal, which tracks only the progress of the installation.
 func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) error {
-	if err := in.resolveDir(); err != nil {
+	if err := in.resolveInstallDir(); err != nil {
 		return err
 	}
 	if !in.layout().HandedOver() {
@@ -63,9 +63,9 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 	return nil
 }
 
-// checkToolchain returns a message that says whether the builders' Go toolchain is new enough for this Mesh
+// checkBuilderGoVersion returns a message that says whether the builders' Go toolchain is new enough for this Mesh
 // version and, if not, how to upgrade it.
-func (in *Installer) checkToolchain(ctx context.Context) (string, error) {
+func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) {
 	_, client, err := in.activeRegistry(ctx)
 	if err != nil {
 		return "", err
@@ -93,13 +93,13 @@ func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string
 		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image)
 }
 
-// InstallationOf reports whether bare is the path of an installation's repository of Mesh source code, and
-// returns that installation's directory.
-func InstallationOf(bare string) (dir string, ok bool) {
-	bare, err := filepath.Abs(bare)
+// InstallationOf returns the directory of the installation whose Mesh source repository is at repoPath. It
+// returns false if repoPath belongs to no installed mesh.
+func InstallationOf(repoPath string) (dir string, ok bool) {
+	repoPath, err := filepath.Abs(repoPath)
 	if err != nil {
 		return "", false
 	}
-	dir, ok = strings.CutSuffix(bare, layout.Layout{Dir: "/"}.SourceDir())
+	dir, ok = strings.CutSuffix(repoPath, layout.Layout{Dir: "/"}.SourceDir())
 	return dir, ok && layout.Layout{Dir: dir}.HandedOver()
 }

@@ -37,7 +37,7 @@ func (in *Installer) controlPlaneComponents(registryNode string) (containers []c
 // installer runs the same check as its last phase. Verify changes nothing.
 func Verify(ctx context.Context, dir string, out io.Writer) error {
 	in := &Installer{Dir: dir, Out: out}
-	if err := in.resolveDir(); err != nil {
+	if err := in.resolveInstallDir(); err != nil {
 		return err
 	}
 	if !in.layout().HandedOver() {
@@ -55,7 +55,8 @@ func Verify(ctx context.Context, dir string, out io.Writer) error {
 const reportTimeout = 30 * time.Second
 
 // verifyImages checks that the image digest of each running control plane container exists in the mesh's
-// registry. This detects images that exist only locally, whose IDs also look like digests.
+// registry. Checking the digest's format would not be enough, because the ID of a local-only image also looks
+// like a digest.
 func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()
@@ -81,7 +82,7 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 }
 
 // findRunningImagesInRegistry looks up each component's running images in the registry. It returns a line to
-// print for each image found, and an error that lists the others.
+// print for each image found, and an error that lists the images not found.
 func findRunningImagesInRegistry(ctx context.Context, client *apiclient.Client, store *registry.Client, parts []component) (verified []string, err error) {
 	var problems []error
 	for _, c := range parts {
@@ -90,11 +91,11 @@ func findRunningImagesInRegistry(ctx context.Context, client *apiclient.Client, 
 			return nil, err
 		}
 		if len(images) == 0 {
-			problems = append(problems, fmt.Errorf("%s has no running image reported on %s; see mesh node show %s", c.module, c.node, c.node))
+			problems = append(problems, fmt.Errorf("module %s has no running image reported on node %s; see mesh node show %s", c.module, c.node, c.node))
 		}
 		for _, image := range images {
 			if err := store.Resolve(ctx, registry.ImageRepository(c.module, c.artifact), image); err != nil {
-				problems = append(problems, fmt.Errorf("%s runs %q, which does not resolve as a manifest in the mesh's registry: %w", c.module, image, err))
+				problems = append(problems, fmt.Errorf("module %s runs image %q, which could not be found in the mesh's registry: %w", c.module, image, err))
 				continue
 			}
 			verified = append(verified, fmt.Sprintf("      ok    %-11s %.19s", c.module, image))

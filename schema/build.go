@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Job is a request to a builder to build one module. ID matches the job with its [Result].
+// Job is a request to a builder to build one module. The job's [Result] carries the same ID.
 type Job struct {
 	Schema     int    `json:"schema"`
 	ID         string `json:"id"`
@@ -40,7 +40,7 @@ type BuildAccess struct {
 	Nodes      []string                 `json:"nodes,omitempty"`      // addresses of the mesh's nodes, which build steps must not reach
 }
 
-// RegistryLogin is a credential for an outside image registry.
+// RegistryLogin is a credential for an external image registry.
 type RegistryLogin struct {
 	User     string `json:"user"`
 	Password string `json:"password"`
@@ -52,7 +52,8 @@ type RepositoryCredential struct {
 	Password string `json:"password,omitempty"` // password, token, or the passphrase of PrivateKey
 	// PrivateKey is an OpenSSH private key (PEM), for ssh addresses.
 	PrivateKey string `json:"privateKey,omitempty"`
-	// HostKeys are the ssh server's public keys, as lines of authorized_keys. Any other is refused.
+	// HostKeys are the SSH server's public keys, in authorized_keys format. A server that presents another
+	// key is rejected.
 	HostKeys []string `json:"hostKeys,omitempty"`
 }
 
@@ -117,8 +118,8 @@ type Result struct {
 	Ended        time.Time               `json:"ended"`
 }
 
-// Reproduction reports whether two builds of an artifact were identical. If not, Difference describes the
-// first differing layer and file.
+// Reproduction is the result of building an artifact twice. Same is true if both builds were identical.
+// Otherwise Difference describes the first differing layer and file.
 type Reproduction struct {
 	Same       bool   `json:"same"`
 	Difference string `json:"difference,omitempty"`
@@ -185,9 +186,9 @@ type Machine struct {
 	Address  string `json:"address,omitempty"` // source address of the broker connection
 }
 
-// InventoryBroker is the key in [Report.Inventory] for a [BrokerStatus]. It appears only when the host's
-// status is queried on the node, because a report that reaches the controller already proves that the broker
-// is connected.
+// InventoryBroker is the key in [Report.Inventory] for a [BrokerStatus]. The key is present only in status
+// queries made locally on the node. Reports to the controller omit it, because their arrival proves that the
+// broker is connected.
 const InventoryBroker = "broker"
 
 // BrokerStatus is the state of a host's broker connection. Fix suggests a remedy for Problem, if one is
@@ -211,8 +212,8 @@ type Device struct {
 	// Links maps a link type, such as "nvlink", to the paths of the connected devices of the same class.
 	// Links are symmetric.
 	Links map[string][]string `json:"links,omitempty"`
-	// Sharing names the mode in which the device can be shared, and is matched against the mode in device
-	// requests. It is empty for a device that cannot be shared.
+	// Sharing is the device's sharing mode, or empty if the device cannot be shared. The scheduler compares
+	// it with the mode that a device request asks for.
 	Sharing string `json:"sharing,omitempty"`
 }
 
@@ -261,7 +262,7 @@ type ResourceStatus struct {
 // Failing reports whether the phase is failing or failed.
 func (s ResourceStatus) Failing() bool { return s.Phase == "failing" || s.Phase == "failed" }
 
-// Agent describes the host program and its machine. Memory and disk in bytes.
+// Agent describes a node's mesh-host program and its machine. DiskFree and MemoryFree are in bytes.
 type Agent struct {
 	Version    string    `json:"version"`
 	Schema     int       `json:"schema"` // newest document schema version that the host supports

@@ -16,11 +16,11 @@ func Canonical(v any) ([]byte, error) {
 	data, err := json.Marshal(v, jsonv1.DefaultOptionsV1(),
 		json.FormatNilSliceAsNull(false), json.FormatNilMapAsNull(false))
 	if err != nil {
-		return nil, fmt.Errorf("encode %T: %w", v, err)
+		return nil, fmt.Errorf("encode %T as JSON: %w", v, err)
 	}
 	text := jsontext.Value(data)
 	if err := text.Canonicalize(); err != nil {
-		return nil, fmt.Errorf("encode %T canonically: %w", v, err)
+		return nil, fmt.Errorf("encode %T as canonical JSON: %w", v, err)
 	}
 	return text, nil
 }

@@ -11,9 +11,9 @@ const EnvFileCompose = "compose"
 // MaxContainerFile is the size limit, in bytes, of the file that [ContainerFile.Source] names.
 const MaxContainerFile = 512 << 10
 
-// ContainerFile is a file that is part of a container's definition, so a change replaces the
-// container. A module.json sets Source or Content; the builder replaces Source with Data.
-// A file with neither Content nor Data is empty.
+// ContainerFile is a file that the host puts in a container. Changing the file recreates the container. A
+// module.json sets either Source or Content; the builder reads the Source file into Data. A file with neither
+// Content nor Data is empty.
 type ContainerFile struct {
 	Target  string  `json:"target"`
 	Source  string  `json:"source,omitempty"`  // path of the file to copy, relative to the module's directory

@@ -23,8 +23,8 @@ func (c Credential) ConnectionURL(provision string) string {
 		u.Path = "/" + c.Database
 	}
 	if provision == "postgresql" && c.CA == "" {
-		// The postgres module does not enable TLS by default, but some clients, such as lib/pq, require TLS
-		// unless the URL disables it.
+		// Without a CA the server has no TLS, which is the postgres module's default. Disable TLS in the URL,
+		// because some clients, such as lib/pq, would otherwise require it.
 		u.RawQuery = "sslmode=disable"
 	}
 	return u.String()

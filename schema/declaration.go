@@ -2,9 +2,8 @@ package schema
 
 import "encoding/json"
 
-// Declaration is the complete desired state of one node. Hash is the digest of its canonical JSON without the
-// epoch, generation, hash and signature. Signature is the Ed25519 signature of its canonical JSON without
-// only the signature.
+// Declaration is the complete desired state of one node. Hash is computed by [HashDeclaration]. Signature is
+// an Ed25519 signature over the canonical JSON of all the other fields.
 type Declaration struct {
 	Schema     int               `json:"schema"`
 	Node       string            `json:"node"`
@@ -74,7 +73,7 @@ type Credential struct {
 }
 
 // ModuleNode is an element of ${module.nodes}, which lists all nodes that a module is assigned to, including
-// the current one, sorted by name.
+// the local node, sorted by name.
 type ModuleNode struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`

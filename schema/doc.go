@@ -7,7 +7,7 @@
 //
 // The parsers are strict, and report errors with file:line:column. They run these steps:
 //
-//  1. scan tokenises the input and records each value's position. It enforces size, depth and
+//  1. scanJSON tokenises the input and records each value's position. It enforces size, depth and
 //     length limits, and rejects duplicate keys, trailing data, invalid UTF-8 and numbers that
 //     canonical JSON cannot represent.
 //  2. checker.checkShape checks JSON kinds and field names. For an unknown, renamed, miscased

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// MaxErrors limits the errors reported for one document. Fixing the first ones usually fixes the rest.
+// MaxErrors limits the errors reported for one document, because later errors are usually caused by earlier
+// errors.
 const MaxErrors = 20
 
 // Error is a validation error at a position in the source text. Line and Column start at 1, and Column counts

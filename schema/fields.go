@@ -12,8 +12,8 @@ import (
 
 type jsonKind = jsontext.Kind
 
-// resourceFields lists the fields of each resource type, other than id, type and after. See payloadFields for
-// those that depend on the document type.
+// resourceFields lists the JSON fields of each resource type, except the common fields "id", "type" and
+// "after". Fields that differ between module.json, manifests and declarations are listed by payloadFields.
 var resourceFields = map[string][]string{
 	TypeDirectory: {"path", "mode", "owner"},
 	TypeFile:      {"path", "mode", "owner", "content"},
@@ -96,14 +96,14 @@ func (c *checker) allowedFields(n *jsonNode, s *jsonShape, path string, doc docu
 	set := fieldSet{doc: doc, goType: s.goType, noun: s.noun, allowed: s.names}
 	switch s.goType {
 	case reflect.TypeFor[Resource]():
-		set.kind = c.readDiscriminator(n, path, "type", "resource type", resourceTypes)
+		set.kind = c.readTypeOrKindField(n, path, "type", "resource type", resourceTypes)
 		if set.kind == "" {
 			return set
 		}
 		set.noun = withArticle(set.kind)
 		set.allowed = slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, set.kind), resourceFields[set.kind])
 	case reflect.TypeFor[Artifact]():
-		set.kind = c.readDiscriminator(n, path, "kind", "artifact kind", artifactKinds)
+		set.kind = c.readTypeOrKindField(n, path, "kind", "artifact kind", artifactKinds)
 		if set.kind == "" {
 			return set
 		}
@@ -115,10 +115,10 @@ func (c *checker) allowedFields(n *jsonNode, s *jsonShape, path string, doc docu
 	return set
 }
 
-func (c *checker) readDiscriminator(n *jsonNode, path, field, description string, allowedValues []string) string {
+func (c *checker) readTypeOrKindField(n *jsonNode, path, field, description string, allowedValues []string) string {
 	d := n.objectField(field)
 	if d == nil {
-		c.found.add(n.start, appendJSONPath(path, field), "missing; specify the %s: %s", description, joinWithOr(allowedValues))
+		c.errs.add(n.start, appendJSONPath(path, field), "missing; specify the %s: %s", description, joinWithOr(allowedValues))
 		return ""
 	}
 	if d.kind != '"' {
@@ -129,16 +129,17 @@ func (c *checker) readDiscriminator(n *jsonNode, path, field, description string
 		if near := closestName(d.text, allowedValues); near != "" {
 			hint = fmt.Sprintf("; did you mean %q?", near)
 		}
-		c.found.add(d.start, appendJSONPath(path, field), "%s is not a valid %s: expected %s%s", quote(d.text), description, joinWithOr(allowedValues), hint)
-		d.dropped = true
+		c.errs.add(d.start, appendJSONPath(path, field), "%s is not a valid %s: expected %s%s", quote(d.text), description, joinWithOr(allowedValues), hint)
+		d.rejected = true
 		return ""
 	}
 	return d.text
 }
 
-// unknownFieldMessage explains why the field name is not allowed, and suggests the field that was probably
-// intended. The suggest callback returns the user's value rewritten for that field, or "" if the value needs
-// no change. suggest("artifacts") must return one artifact definition rather than a map.
+// unknownFieldMessage explains why a field is not allowed, and suggests the field that was probably intended.
+// The suggest callback rewrites the user's value in the syntax of the intended field, or returns "" if the
+// value needs no change. For the field "artifacts", it must return a single artifact definition, not a map of
+// them.
 func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string) string) string {
 	if renamed := renamedFields[f.goType][name]; renamed != "" {
 		return fmt.Sprintf("is called %q now; rename it", renamed)

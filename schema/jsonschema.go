@@ -8,7 +8,7 @@ import (
 )
 
 // jsonSchemas are generated from the CUE definitions by `make generate`, and a test checks that they
-// are current. Generating them at run time would link the encoder into every program.
+// are current. They are embedded so that Mesh's binaries need not link CUE's JSON Schema encoder.
 //
 //go:embed jsonschema/*.schema.json
 var jsonSchemas embed.FS

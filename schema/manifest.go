@@ -14,7 +14,7 @@ const (
 const RegistryName = "registry.mesh"
 
 // Manifest is the output of a build: the module.json with every artifact resolved to a digest. It contains no
-// timestamps, host names or builder names.
+// timestamps, host names or builder names, so its digest does not depend on when or where it was built.
 type Manifest struct {
 	Schema       int                  `json:"schema"` // version of the document format; see [Version]
 	Module       string               `json:"module"`
@@ -35,7 +35,7 @@ type Manifest struct {
 
 // Source identifies the git repository, directory and commit that a manifest was built from.
 type Source struct {
-	Repository string `json:"repository"` // the URL that the catalogue watches, even if the builder cloned from another
+	Repository string `json:"repository"` // the URL that the catalogue watches, even if the builder cloned from a different URL
 	Path       string `json:"path"`       // the module's directory; "" is the repository root
 	Ref        string `json:"ref"`        // full git ref name, such as refs/heads/main
 	Commit     string `json:"commit"`     // git commit hash, 40 hex digits

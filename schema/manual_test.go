@@ -49,11 +49,12 @@ func parseDefinitions(t *testing.T) map[string]*ast.Field {
 	return definitions
 }
 
-// fieldPage renders a table for each object that a document can contain, and one of the value formats they use.
+// fieldPage renders the reference page for one document type: a table of fields for each JSON object, and a
+// table of value formats.
 type fieldPage struct {
 	t           *testing.T
 	definitions map[string]*ast.Field
-	objects     []string          // definitions to render; grows as fields refer to further ones
+	objects     []string          // names of the CUE definitions to render; referenced definitions are appended while rendering
 	formats     map[string]string // allowed values, by title
 	text        strings.Builder
 }
@@ -124,7 +125,7 @@ func (p *fieldPage) describeType(expr ast.Expr) string {
 // describeNamedType returns a link to an object or format, and adds the link's target to the page.
 func (p *fieldPage) describeNamedType(name string) string {
 	definition, title := p.definitions[name], definitionTitle(name)
-	if definition == nil || name == "#Text" || name == "#Count" { // the title says it all
+	if definition == nil || name == "#Text" || name == "#Count" { // self-explanatory types need no link
 		return title
 	}
 	if _, isObject := definition.Value.(*ast.StructLit); isObject {
@@ -160,7 +161,7 @@ func fieldLabel(field *ast.Field) string {
 	return name
 }
 
-// titles overrides the titles that definitionTitle derives.
+// titles holds the display names of CUE definitions for which definitionTitle's default is unsuitable.
 var titles = map[string]string{
 	"int": "integer", "bool": "boolean", "#Text": "non-empty string", "#Count": "integer (0 or more)",
 	"#Image": "image artifact", "#Bundle": "bundle artifact", "#Health": "health check", "#Upstream": "image reference",

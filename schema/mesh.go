@@ -36,8 +36,9 @@ type MeshNode struct {
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
-// MeshAssignment assigns a module to a node. Bindings map a provision to "module@node". At pins the module to
-// a manifest digest; if empty, the module follows the newest manifest.
+// MeshAssignment assigns a module to a node. Bindings maps each required provision to its provider, written
+// "module@node". The At field pins the module to a manifest digest; if it is empty, the module follows the
+// newest manifest.
 type MeshAssignment struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
@@ -119,7 +120,7 @@ func writeSortedList[E any](out *bytes.Buffer, name string, list []E, order func
 	for i, entry := range slices.SortedFunc(slices.Values(list), order) {
 		text, err := json.Marshal(entry, json.Deterministic(true), jsontext.SpaceAfterColon(true), jsontext.SpaceAfterComma(true))
 		if err != nil {
-			return fmt.Errorf("encode %s: %w", name, err)
+			return fmt.Errorf("encode the %s list in mesh.json: %w", name, err)
 		}
 		if i > 0 {
 			out.WriteByte(',')
@@ -138,8 +139,8 @@ func (c *checker) checkMeshFile(m *Mesh) {
 	checkUnique := c.newUniquenessCheck()
 	for i, r := range m.Repositories {
 		at := jsonPath{"repositories", i, "url"}
-		// Reject a repository URL that contains credentials. The error omits the URL, so that they do not
-		// leak.
+		// Reject a repository URL that contains credentials. The error omits the URL to avoid leaking the
+		// credentials.
 		if scheme, rest, ok := strings.Cut(r.URL, "://"); ok {
 			user, _, hasUser := strings.Cut(strings.SplitN(rest, "/", 2)[0], "@")
 			if hasUser && (strings.HasPrefix(scheme, "http") || strings.Contains(user, ":")) {

@@ -19,7 +19,7 @@ type Module struct {
 	// OwnSecrets declares, by name, the secrets that belong to the module rather than to a provision.
 	OwnSecrets map[string]OwnSecret `json:"own-secrets,omitempty"`
 	// Inputs lists paths outside the module's directory that its builds can read, relative to the repository
-	// root. When one changes, the module needs a new build.
+	// root. A change to any of these paths makes the module need a new build.
 	Inputs []string `json:"inputs,omitempty"`
 }
 
@@ -42,8 +42,8 @@ type Requirement struct {
 	Optional bool   `json:"optional,omitempty"`
 }
 
-// Claim is held by at most one module on a node. Exactly one of Role, Port and Device is
-// set; in module.json a bare string is a role.
+// Claim is a role, port or device that only one module on a node may hold. Exactly one of Role, Port and
+// Device is set. In module.json a bare string is short for a role claim.
 type Claim struct {
 	Role     string `json:"role,omitempty"`
 	Port     int    `json:"port,omitempty"`
@@ -93,7 +93,8 @@ type Artifact struct {
 	Args       map[string]string `json:"args,omitempty"`
 	// Reference of an upstream image, with tag or digest.
 	Reference string `json:"reference,omitempty"`
-	// Platforms to build an image for, or to copy from an upstream index, as "os/arch".
+	// Platforms lists the "os/arch" pairs to build an image for, or to copy from a multi-platform upstream
+	// image.
 	Platforms []string `json:"platforms,omitempty"`
 	// Target is the Dockerfile stage to build; by default the last.
 	Target string `json:"target,omitempty"`

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// A field that NewFields misses would make an old host refuse its whole declaration.
+// If NewFields missed a field, the controller would send that field to an old host, which would reject the
+// whole declaration.
 func TestNewFieldsCoversEveryAddedResourceField(t *testing.T) {
 	t.Parallel()
 	released := strings.Fields(`id type after artifact path mode owner content sealed source digest strip image

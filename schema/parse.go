@@ -70,15 +70,15 @@ func parseDocument[T any](file string, data []byte, doc documentKind, validate f
 		limit = scanLimits{maxModuleBytes, maxModuleItems}
 	}
 	found := &errorCollector{}
-	root := scan(data, limit, found)
+	root := scanJSON(data, limit, found)
 	if root == nil {
 		return nil, found.toErrors(file, data)
 	}
-	c := &checker{document: doc, found: found, root: root}
+	c := &checker{document: doc, errs: found, root: root}
 	c.checkShape(root, shapes()[doc], "", doc)
 	c.checkValues()
 	value := new(T)
-	if !root.dropped {
+	if !root.rejected {
 		err := json.Unmarshal(data, value, jsonv1.DefaultOptionsV1(), json.MatchCaseInsensitiveNames(false))
 		switch {
 		case err == nil && validate != nil:

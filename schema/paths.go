@@ -13,8 +13,9 @@ const (
 	PathGrants = "grants"
 )
 
-// OwnedPath is a path that Mesh manages on a node: that of a directory, file or archive resource, a secret
-// file, or a provision's grants directory. Owner names that resource, secret or provision in error messages.
+// OwnedPath is a path that Mesh manages on a node. It belongs to a resource (directory, file or archive), a
+// secret, or a provision that stores its grants there. Owner names that resource, secret or provision in
+// error messages.
 type OwnedPath struct {
 	Path  string
 	Kind  string
@@ -61,7 +62,7 @@ func PathConflicts(paths []OwnedPath) []PathConflict {
 	return conflicts
 }
 
-// describeConflict explains why inner cannot be at or below outer. It returns "" if there is no conflict.
+// describeConflict explains why two equal or nested paths cannot coexist. It returns "" if they can.
 func describeConflict(outer, inner OwnedPath) string {
 	switch {
 	case outer.Path == inner.Path:

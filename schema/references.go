@@ -56,9 +56,9 @@ func (r Reference) String() string {
 // credentialFields are the fields of a provision that come from its sealed [Credential].
 var credentialFields = []string{"url", "user", "password", "database"}
 
-// SecretKey returns the key in Resource.Secrets that resolves the reference: "secret.NAME"
-// for a raw value, "provision.NAME" for a [Credential] as JSON. It returns "" if the
-// reference is not to a secret value.
+// SecretKey returns the key under which [Resource.Secrets] holds the referenced secret: "secret.NAME" for a
+// module's own secret, or "provision.NAME" for a JSON-encoded [Credential]. It returns "" if the reference is
+// not to a secret value.
 func (r Reference) SecretKey() string {
 	if r.Kind == RefSecret && r.Field == "" || r.Kind == RefProvision && slices.Contains(credentialFields, r.Field) {
 		return string(r.Kind) + "." + r.Name
@@ -70,9 +70,9 @@ func (r Reference) SecretKey() string {
 // ${…} reference to the result: Expand would read "$${" as an escape.
 func Escape(s string) string { return strings.ReplaceAll(s, "${", "$${") }
 
-// Expand replaces each ${…} in s with the result of value, and each "$${" with a literal "${". Substituted
-// text is not expanded again.
-func Expand(s string, value func(Reference) (string, error)) (string, error) {
+// Expand replaces each ${…} in s with the text that the resolve callback returns, and each "$${" with a
+// literal "${". Substituted text is not expanded again.
+func Expand(s string, resolve func(Reference) (string, error)) (string, error) {
 	if !strings.Contains(s, "${") {
 		return s, nil
 	}
@@ -97,7 +97,7 @@ func Expand(s string, value func(Reference) (string, error)) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		text, err := value(reference)
+		text, err := resolve(reference)
 		if err != nil {
 			return "", err
 		}

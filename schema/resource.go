@@ -34,8 +34,8 @@ type Resource struct {
 	Source string `json:"source,omitempty"` // for archives: https://registry.mesh/v2/modules/<module>/blobs/<digest>
 	Digest string `json:"digest,omitempty"` // for archives: sha256:<hex> of the uncompressed tar
 	Strip  int    `json:"strip,omitempty"`  // for archives: number of leading path components to remove
-	// SyncTo is a persistent directory that the host updates from the archive. Files that
-	// containers wrote there are retained. It needs a host with [CapabilityApplications].
+	// SyncTo is a persistent directory into which the host copies the archive's files, retaining files that
+	// containers wrote there. The field requires a host with [CapabilityApplications].
 	SyncTo string `json:"sync-to,omitempty"`
 
 	Image        string            `json:"image,omitempty"` // for containers: registry.mesh/<repository>@sha256:<hex>
@@ -77,9 +77,9 @@ type Resource struct {
 	Privileged       bool              `json:"privileged,omitempty"`
 	StdinOpen        bool              `json:"stdin-open,omitempty"`
 	TTY              bool              `json:"tty,omitempty"`
-	// Secrets holds the sealed values that Env and Files refer to, by [Reference.SecretKey].
-	// Only declarations have it. If it is not empty, the values of Env and the Content of
-	// Files are templates that the host passes to [Expand]; otherwise they are literal.
+	// Secrets holds the sealed values that Env and Files refer to, keyed by [Reference.SecretKey]. The field
+	// appears only in declarations. If it is not empty, the host expands ${…} references in environment
+	// values and file contents; otherwise the host uses them literally.
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
 
 	Exec      string   `json:"exec,omitempty"` // for services: absolute path of the program
@@ -109,8 +109,8 @@ type Port struct {
 	Protocol  string `json:"protocol,omitempty"` // "tcp" (default) or "udp"
 }
 
-// Published returns the node side of the port mapping, with defaults filled in. Two ports conflict if their
-// results are equal.
+// Published returns the port number, address and protocol that the mapping occupies on the node, with
+// defaults filled in. Two mappings conflict if Published returns the same value for both.
 func (p Port) Published() Port {
 	return Port{Host: cmp.Or(p.Host, p.Container), Address: p.Address, Protocol: cmp.Or(p.Protocol, "tcp")}
 }
@@ -133,12 +133,13 @@ type Health struct {
 	Window   int      `json:"window,omitempty"`  // seconds that the container or service may take to become healthy
 	Timeout  int      `json:"timeout,omitempty"` // timeout of a single check
 	Path     string   `json:"path,omitempty"`    // for containers: HTTP path, requested from the container directly
-	Port     int      `json:"port,omitempty"`    // container port for Path; by default the first published or exposed one
+	Port     int      `json:"port,omitempty"`    // container port to request Path from; default is the first published or exposed port
 	Disable  bool     `json:"disable,omitempty"` // for containers: ignore the image's HEALTHCHECK
 }
 
-// Sealed is data encrypted to a single recipient (HPKE, X25519, base mode). Info binds it to the mesh, node,
-// key fingerprint, module, secret and version, so it cannot be reused in another field.
+// Sealed is data encrypted to a single recipient (HPKE, X25519, base mode). Info names the mesh, node, key
+// fingerprint, module, secret and version. Decryption fails with any other Info, so the ciphertext cannot be
+// passed off as a different secret.
 type Sealed struct {
 	Recipient string `json:"recipient"` // fingerprint of the sealing key, sha256:<hex>
 	Info      string `json:"info"`

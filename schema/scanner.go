@@ -44,7 +44,7 @@ type jsonNode struct {
 	keyStart int
 	text     string // decoded string, or the number as written
 	children []*jsonNode
-	dropped  bool // an error was recorded for this value, so later validation steps skip it
+	rejected bool // an error was recorded for this value, so later validation steps skip it
 }
 
 // objectField returns the value of the named object field, or nil.
@@ -53,7 +53,7 @@ func (n *jsonNode) objectField(name string) *jsonNode {
 		return nil
 	}
 	for _, child := range n.children {
-		if child.key == name && !child.dropped {
+		if child.key == name && !child.rejected {
 			return child
 		}
 	}
@@ -138,15 +138,15 @@ type scanner struct {
 	data  []byte
 	dec   *jsontext.Decoder
 	limit scanLimits
-	found *errorCollector
+	errs  *errorCollector
 }
 
 // errStop aborts the scan after a validation error has been recorded.
 var errStop = errors.New("JSON scan stopped after a validation error")
 
-// scan parses exactly one JSON value. If the input is malformed or exceeds a limit, it adds an error to errs
+// scanJSON parses exactly one JSON value. If the input is malformed or exceeds a limit, it adds an error to errs
 // and returns nil.
-func scan(data []byte, limit scanLimits, errs *errorCollector) *jsonNode {
+func scanJSON(data []byte, limit scanLimits, errs *errorCollector) *jsonNode {
 	if len(data) > limit.bytes {
 		errs.add(limit.bytes, "", "the document has %d bytes; the limit is %d", len(data), limit.bytes)
 		return nil
@@ -159,7 +159,7 @@ func scan(data []byte, limit scanLimits, errs *errorCollector) *jsonNode {
 		errs.add(0, "", "is encoded as %s; save the file as plain UTF-8", encoding)
 		return nil
 	}
-	s := &scanner{data: data, limit: limit, found: errs,
+	s := &scanner{data: data, limit: limit, errs: errs,
 		dec: jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true))}
 	root, err := s.scanValue("", 0)
 	if err == nil {
@@ -203,19 +203,19 @@ func (s *scanner) addSyntaxError(err error) {
 	}
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
-		s.found.add(len(s.data), "", "the document ends too early; a closing quote, bracket or brace is missing")
+		s.errs.add(len(s.data), "", "the document ends too early; a closing quote, bracket or brace is missing")
 	case strings.Contains(message, "UTF-8"), strings.Contains(message, "surrogate"):
-		s.found.add(offset, "", "invalid UTF-8 in a string")
+		s.errs.add(offset, "", "invalid UTF-8 in a string")
 	case offset < len(s.data) && (s.data[offset] == '/' || s.data[offset] == '#'):
-		s.found.add(offset, "", "not JSON: comments are not allowed")
+		s.errs.add(offset, "", "not JSON: comments are not allowed")
 	case offset < len(s.data) && s.data[offset] == ',' && isTrailingComma(s.data[offset+1:]):
-		s.found.add(offset, "", "not JSON: a comma after the last entry")
+		s.errs.add(offset, "", "not JSON: a comma after the last entry")
 	case offset < len(s.data) && describeConfusableChar(s.data[offset:]) != "":
-		s.found.add(offset, "", "not JSON: %s", describeConfusableChar(s.data[offset:]))
+		s.errs.add(offset, "", "not JSON: %s", describeConfusableChar(s.data[offset:]))
 	case offset < len(s.data) && s.data[offset] == '\'':
-		s.found.add(offset, "", "not JSON: field names and strings must use double quotes")
+		s.errs.add(offset, "", "not JSON: field names and strings must use double quotes")
 	default:
-		s.found.add(offset, "", "not JSON: %s", truncate(strings.TrimPrefix(message, "jsontext: ")))
+		s.errs.add(offset, "", "not JSON: %s", truncate(strings.TrimPrefix(message, "jsontext: ")))
 	}
 }
 
@@ -234,14 +234,14 @@ func (s *scanner) scanValue(path string, depth int) (*jsonNode, error) {
 	}
 	n := &jsonNode{kind: token.Kind(), start: start}
 	if depth > maxDepth {
-		s.found.add(start, path, "nested more than %d deep", maxDepth)
+		s.errs.add(start, path, "nested more than %d deep", maxDepth)
 		return nil, errStop
 	}
 	switch n.kind {
 	case '"':
 		n.text = token.String()
 		if strings.ContainsRune(n.text, 0) {
-			s.found.add(start, path, "contains the character NUL (\\u0000), which is not allowed")
+			s.errs.add(start, path, "contains the character NUL (\\u0000), which is not allowed")
 		}
 	case '0':
 		n.text = token.String()
@@ -260,11 +260,11 @@ func (s *scanner) scanValue(path string, depth int) (*jsonNode, error) {
 func (s *scanner) checkNumber(n *jsonNode, path string) {
 	value, err := strconv.ParseFloat(n.text, 64)
 	if err != nil {
-		s.found.add(n.start, path, "%s is outside the supported number range", truncate(n.text))
+		s.errs.add(n.start, path, "%s is outside the supported number range", truncate(n.text))
 		return
 	}
 	if !strings.ContainsAny(n.text, ".eE") && (value > maxSafeInteger || value < -maxSafeInteger) {
-		s.found.add(n.start, path, "%s is beyond ±%d, where integers stop being exact in JSON", truncate(n.text), int64(maxSafeInteger))
+		s.errs.add(n.start, path, "%s is beyond ±%d, where integers stop being exact in JSON", truncate(n.text), int64(maxSafeInteger))
 	}
 }
 
@@ -291,16 +291,16 @@ func (s *scanner) scanObject(n *jsonNode, path string, depth int) error {
 		}
 		if first := seen[key]; first != nil {
 			line, _ := (&lineCounter{data: s.data}).lineAndColumn(first.keyStart)
-			s.found.add(keyStart, childPath, "given twice; the first is on line %d", line)
-			child.dropped = true
+			s.errs.add(keyStart, childPath, "given twice; the first is on line %d", line)
+			child.rejected = true
 		} else {
 			seen[key] = child
 		}
 		if strings.ContainsRune(key, 0) {
-			s.found.add(keyStart, childPath, "the name contains the character NUL (\\u0000), which is not allowed")
+			s.errs.add(keyStart, childPath, "the name contains the character NUL (\\u0000), which is not allowed")
 		}
 		if n.children = append(n.children, child); len(n.children) > s.limit.items {
-			s.found.add(n.start, path, "has more than %d fields", s.limit.items)
+			s.errs.add(n.start, path, "has more than %d fields", s.limit.items)
 			return errStop
 		}
 	}
@@ -315,7 +315,7 @@ func (s *scanner) scanList(n *jsonNode, path string, depth int) error {
 			return err
 		}
 		if n.children = append(n.children, child); len(n.children) > s.limit.items {
-			s.found.add(n.start, path, "has more than %d entries", s.limit.items)
+			s.errs.add(n.start, path, "has more than %d entries", s.limit.items)
 			return errStop
 		}
 	}

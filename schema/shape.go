@@ -88,8 +88,8 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[MeshDevice]():      "a device",
 }
 
-// buildShape derives the expected JSON structure of the Go type t. It stores its results in cache.
-func buildShape(t reflect.Type, cache map[reflect.Type]*jsonShape) *jsonShape {
+// jsonShapeOf derives the expected JSON structure of the Go type t. It stores its results in cache.
+func jsonShapeOf(t reflect.Type, cache map[reflect.Type]*jsonShape) *jsonShape {
 	if s := cache[t]; s != nil {
 		return s
 	}
@@ -105,7 +105,7 @@ func buildShape(t reflect.Type, cache map[reflect.Type]*jsonShape) *jsonShape {
 	switch t.Kind() {
 	case reflect.Pointer:
 		delete(cache, t)
-		return buildShape(t.Elem(), cache)
+		return jsonShapeOf(t.Elem(), cache)
 	case reflect.String:
 		s.kind = shapeString
 	case reflect.Bool:
@@ -115,16 +115,16 @@ func buildShape(t reflect.Type, cache map[reflect.Type]*jsonShape) *jsonShape {
 	case reflect.Float64:
 		s.kind = shapeNumber
 	case reflect.Slice:
-		s.kind, s.elem = shapeList, buildShape(t.Elem(), cache)
+		s.kind, s.elem = shapeList, jsonShapeOf(t.Elem(), cache)
 	case reflect.Map:
-		s.kind, s.elem = shapeMap, buildShape(t.Elem(), cache)
+		s.kind, s.elem = shapeMap, jsonShapeOf(t.Elem(), cache)
 	case reflect.Struct:
 		s.kind, s.noun = shapeObject, nouns[t]
 		s.shorthand = t == reflect.TypeFor[Requirement]() || t == reflect.TypeFor[Claim]() || t == reflect.TypeFor[OwnSecret]()
 		s.fields = make(map[string]*jsonShape)
 		for field := range t.Fields() {
 			name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-			fieldShape := buildShape(field.Type, cache)
+			fieldShape := jsonShapeOf(field.Type, cache)
 			if !strings.Contains(options, "omit") && (fieldShape.kind == shapeList || fieldShape.kind == shapeMap) {
 				copied := *fieldShape
 				copied.nullable = true
@@ -143,20 +143,20 @@ func buildShape(t reflect.Type, cache map[reflect.Type]*jsonShape) *jsonShape {
 var shapes = sync.OnceValue(func() map[documentKind]*jsonShape {
 	known := make(map[reflect.Type]*jsonShape)
 	return map[documentKind]*jsonShape{
-		documentModule:      buildShape(reflect.TypeFor[Module](), known),
-		documentManifest:    buildShape(reflect.TypeFor[Manifest](), known),
-		documentDeclaration: buildShape(reflect.TypeFor[Declaration](), known),
-		documentJob:         buildShape(reflect.TypeFor[Job](), known),
-		documentResult:      buildShape(reflect.TypeFor[Result](), known),
-		documentReport:      buildShape(reflect.TypeFor[Report](), known),
-		documentMesh:        buildShape(reflect.TypeFor[Mesh](), known),
+		documentModule:      jsonShapeOf(reflect.TypeFor[Module](), known),
+		documentManifest:    jsonShapeOf(reflect.TypeFor[Manifest](), known),
+		documentDeclaration: jsonShapeOf(reflect.TypeFor[Declaration](), known),
+		documentJob:         jsonShapeOf(reflect.TypeFor[Job](), known),
+		documentResult:      jsonShapeOf(reflect.TypeFor[Result](), known),
+		documentReport:      jsonShapeOf(reflect.TypeFor[Report](), known),
+		documentMesh:        jsonShapeOf(reflect.TypeFor[Mesh](), known),
 	}
 })
 
 // checker holds the validation state for one document.
 type checker struct {
 	document      documentKind
-	found         *errorCollector
+	errs          *errorCollector
 	root          *jsonNode
 	engine        *cueEngine // evaluates the CUE definitions; set only during checkValues
 	fallbackError string     // raw CUE or decoding error, reported only if no other error was recorded
@@ -165,11 +165,11 @@ type checker struct {
 // checkShape recursively checks JSON kinds and field names. It marks rejected values, so that later
 // validation steps skip them.
 func (c *checker) checkShape(n *jsonNode, s *jsonShape, path string, doc documentKind) {
-	if n.dropped || s.kind == shapeAny {
+	if n.rejected || s.kind == shapeAny {
 		return
 	}
 	if !c.checkKind(n, s, path) {
-		n.dropped = true
+		n.rejected = true
 		return
 	}
 	switch {
@@ -187,18 +187,18 @@ func (c *checker) checkShape(n *jsonNode, s *jsonShape, path string, doc documen
 		}
 		fields := c.allowedFields(n, s, path, doc)
 		for _, child := range n.children {
-			if child.dropped {
+			if child.rejected {
 				continue
 			}
 			childPath := appendJSONPath(path, child.key)
 			if !slices.Contains(fields.allowed, child.key) {
-				c.found.add(child.keyStart, childPath, "%s", fields.unknownFieldMessage(child.key, func(intended string) string {
+				c.errs.add(child.keyStart, childPath, "%s", fields.unknownFieldMessage(child.key, func(intended string) string {
 					if intended == "artifacts" {
 						return c.suggestValue(child, shapes()[documentModule].fields[intended].elem)
 					}
 					return c.suggestValue(child, s.fields[intended])
 				}))
-				child.dropped = true
+				child.rejected = true
 				continue
 			}
 			c.checkShape(child, s.fields[child.key], childPath, doc)
@@ -213,18 +213,18 @@ func (c *checker) checkKind(n *jsonNode, s *jsonShape, path string) bool {
 		want, ok = "a string or an object", ok || n.kind == '"'
 	}
 	if ok && s.kind == shapeInteger && strings.ContainsAny(n.text, ".eE") {
-		c.found.add(n.start, path, "must be an integer, not %s", truncate(n.text))
+		c.errs.add(n.start, path, "must be an integer, not %s", truncate(n.text))
 		return false
 	}
 	if ok && s.goType == reflect.TypeFor[time.Time]() {
 		if err := new(time.Time).UnmarshalText([]byte(n.text)); err != nil {
-			c.found.add(n.start, path, "must be a time such as 2026-01-31T12:00:00Z, not %s", quote(n.text))
+			c.errs.add(n.start, path, "must be a time such as 2026-01-31T12:00:00Z, not %s", quote(n.text))
 			return false
 		}
 	}
 	if ok && s.goType == reflect.TypeFor[[]byte]() {
 		if _, err := base64.StdEncoding.Strict().DecodeString(n.text); err != nil || strings.ContainsAny(n.text, "\r\n") {
-			c.found.add(n.start, path, "must be base64")
+			c.errs.add(n.start, path, "must be base64")
 			return false
 		}
 	}
@@ -237,7 +237,7 @@ func (c *checker) checkKind(n *jsonNode, s *jsonShape, path string) bool {
 		if form != "" || n.kind == 't' || n.kind == 'f' {
 			got = describeValue(n)
 		}
-		c.found.add(n.start, path, "must be %s, not %s%s", want, got, suggestionSuffix(form))
+		c.errs.add(n.start, path, "must be %s, not %s%s", want, got, suggestionSuffix(form))
 	}
 	return ok
 }

@@ -40,8 +40,8 @@ var fallbackExamples = map[reflect.Type]string{
 	reflect.TypeFor[Mount](): `for example {"source": "/srv/web", "target": "/data"}`,
 }
 
-// identifierFields are the fields whose values are names. If one holds a number, the error does not suggest
-// putting it in quotes, because that would not make it a valid name.
+// identifierFields are the JSON fields whose values are names. When the user writes a number for a name, the
+// error does not suggest quoting it, because a quoted number is still not a valid name.
 var identifierFields = []string{"name", "kind", "type", "id"}
 
 func formatSuggestion(value any) string {
@@ -97,7 +97,7 @@ func (c *checker) convertToShape(n *jsonNode, s *jsonShape) any {
 	case s.kind == shapeString && !slices.Contains(identifierFields, n.key):
 		return convertToString(n)
 	case n.kind == '"' && (s.kind == shapeInteger || s.kind == shapeNumber):
-		return parseQuantity(n.key, n.text, s.kind)
+		return parseSizeOrDuration(n.key, n.text, s.kind)
 	}
 	return nil
 }
@@ -162,7 +162,8 @@ func convertToStringMap(n *jsonNode) any {
 		name, value := child.key, convertToString(child)
 		if n.kind == '[' {
 			var hasValue bool
-			// In Docker Compose, a NAME without a value inherits it from the shell. module.json has no equivalent.
+			// Suggest nothing for a NAME without a value: Docker Compose takes the value from the shell, and
+			// module.json has no equivalent.
 			if name, value, hasValue = strings.Cut(child.text, "="); !hasValue {
 				return nil
 			}
@@ -251,9 +252,9 @@ func parseComposeMount(text string) any {
 	return mount
 }
 
-// parseQuantity parses a number with an optional unit. The result is in bytes for memory fields and in
+// parseSizeOrDuration parses a number with an optional unit. The result is in bytes for memory fields and in
 // seconds otherwise.
-func parseQuantity(field, text string, kind shapeKind) any {
+func parseSizeOrDuration(field, text string, kind shapeKind) any {
 	if n, err := strconv.ParseFloat(text, 64); err == nil {
 		if kind == shapeInteger && n != math.Trunc(n) {
 			return nil

@@ -17,10 +17,11 @@ type jsonPath []any
 
 func (p jsonPath) child(steps ...any) jsonPath { return append(slices.Clip(p), steps...) }
 
-// addError records an error at the value at p, or at its closest existing ancestor.
+// addError records a validation error for the JSON path p. If the document has no value at p, the error
+// points at the closest enclosing value.
 func (c *checker) addError(p jsonPath, format string, args ...any) {
 	if n, _ := c.root.lookupPath(p...); !c.alreadyRejected(p) {
-		c.found.add(n.start, p.format(), format, args...)
+		c.errs.add(n.start, p.format(), format, args...)
 	}
 }
 
@@ -32,7 +33,7 @@ func (c *checker) addKeyError(p jsonPath, format string, args ...any) {
 		offset = n.keyStart
 	}
 	if !c.alreadyRejected(p) {
-		c.found.add(offset, p.format(), format, args...)
+		c.errs.add(offset, p.format(), format, args...)
 	}
 }
 
@@ -50,7 +51,7 @@ func (c *checker) alreadyRejected(p jsonPath) bool {
 		if at < 0 || at >= len(n.children) {
 			return false
 		}
-		if n = n.children[at]; n.dropped {
+		if n = n.children[at]; n.rejected {
 			return true
 		}
 	}
@@ -84,7 +85,7 @@ func (c *checker) checkModule(m *Module) {
 	}
 	c.visitArtifactKeys(c.root, nil, func(n *jsonNode, path string) {
 		if isResourceField := strings.HasPrefix(path, "resources[") && strings.Count(path, ".") == 1; !isResourceField {
-			c.found.add(n.keyStart, path, `"artifact" is reserved and cannot be used as a name`)
+			c.errs.add(n.keyStart, path, `"artifact" is reserved and cannot be used as a name`)
 		}
 	})
 	mc := moduleChecker{c, nil, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
@@ -101,7 +102,7 @@ func (c *checker) checkManifestAt(at jsonPath, m *Manifest) {
 		return
 	}
 	c.visitArtifactKeys(base, at, func(n *jsonNode, path string) {
-		c.found.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentManifest))
+		c.errs.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentManifest))
 	})
 	mc := moduleChecker{c, at, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
 	mc.checkAll()

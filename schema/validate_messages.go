@@ -7,7 +7,7 @@ import (
 
 func (c *checker) checkDeclaration(d *Declaration) {
 	c.visitArtifactKeys(c.root, nil, func(n *jsonNode, path string) {
-		c.found.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentDeclaration))
+		c.errs.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentDeclaration))
 	})
 	at := jsonPath{"resources"}
 	var owned []OwnedPath

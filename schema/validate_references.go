@@ -43,7 +43,7 @@ func (mc moduleChecker) checkReferencesIn(n *jsonNode, at string, inContainer bo
 			return "", mc.checkReferenceTarget(r, requiredProvisions)
 		})
 		if err != nil {
-			mc.found.add(n.start, at, "%s", err)
+			mc.errs.add(n.start, at, "%s", err)
 		}
 	}
 	for i, child := range n.children {

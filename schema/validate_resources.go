@@ -139,8 +139,8 @@ func (c *checker) checkPathConflicts(owned []OwnedPath, locations []jsonPath) {
 	}
 }
 
-// checkMounts rejects single-file mounts: after the file is replaced atomically, the container would keep
-// seeing the old one.
+// checkMounts rejects mounts of a single file that Mesh manages. The host updates such a file by renaming a
+// new file over it, so the container would keep seeing the old content.
 func (c *checker) checkMounts(at jsonPath, resources []Resource, owned []OwnedPath) {
 	files := make(map[string]string)
 	for _, p := range owned {

@@ -59,8 +59,8 @@ func (e *cueEngine) returnToPool() {
 	}
 }
 
-// newCUEEngine compiles the definitions. Their comments are skipped unless options ask for them: only the
-// documentation needs them.
+// newCUEEngine compiles the embedded CUE definitions. By default it discards their comments; the
+// documentation generator passes a parser option to keep them.
 func newCUEEngine(options ...parser.Option) *cueEngine {
 	ctx := cuecontext.New()
 	instance := build.NewContext().NewInstance("", nil)
@@ -70,12 +70,12 @@ func newCUEEngine(options ...parser.Option) *cueEngine {
 			err = addCUEFile(instance, name, text, options)
 		}
 		if err != nil {
-			panic(fmt.Sprintf("schema: definitions in %s: %v", name, err))
+			panic(fmt.Sprintf("schema: parse embedded CUE file %s: %v", name, err))
 		}
 	}
 	root := ctx.BuildInstance(instance)
 	if err := root.Err(); err != nil {
-		panic(fmt.Sprintf("schema: definitions: %v", err))
+		panic(fmt.Sprintf("schema: compile embedded CUE definitions: %v", err))
 	}
 	return &cueEngine{ctx: ctx, root: root, byName: make(map[string]cue.Value)}
 }
@@ -96,7 +96,7 @@ func (e *cueEngine) lookupDefinition(name string) cue.Value {
 	if !ok {
 		v = e.root.LookupPath(cue.MakePath(cue.Def(name)))
 		if err := v.Err(); err != nil {
-			panic(fmt.Sprintf("schema: definition #%s: %v", name, err))
+			panic(fmt.Sprintf("schema: look up CUE definition #%s: %v", name, err))
 		}
 		e.byName[name] = v
 	}
@@ -106,7 +106,7 @@ func (e *cueEngine) lookupDefinition(name string) cue.Value {
 // checkValues validates every object against its CUE definition. Selecting the definition in Go is faster
 // than using CUE disjunctions, and yields errors with a position.
 func (c *checker) checkValues() {
-	if c.root.dropped {
+	if c.root.rejected {
 		return
 	}
 	c.engine = acquireCUEEngine()
@@ -192,8 +192,8 @@ func (c *checker) checkAgainstDefinition(n *jsonNode, s *jsonShape, path string,
 	}
 }
 
-// checkRequiredFields records an error for each missing required field. CUE omits these errors when another
-// value is invalid.
+// checkRequiredFields records an error for each missing required field. The check is done in Go because CUE
+// does not report missing fields when another value is invalid.
 func (c *checker) checkRequiredFields(n *jsonNode, s *jsonShape, path string, definition cue.Value) {
 	if s.kind == shapeObject && n.kind == '{' {
 		fields, err := definition.Fields(cue.Optional(true))
@@ -209,7 +209,7 @@ func (c *checker) checkRequiredFields(n *jsonNode, s *jsonShape, path string, de
 			if wanted := expectedValueText(fields.Value()); wanted != "" {
 				message += "; it must be " + wanted
 			}
-			c.found.add(n.start, appendJSONPath(path, name), "%s", message)
+			c.errs.add(n.start, appendJSONPath(path, name), "%s", message)
 		}
 	}
 	for i, child := range n.children {
@@ -220,7 +220,7 @@ func (c *checker) checkRequiredFields(n *jsonNode, s *jsonShape, path string, de
 		if s.kind == shapeObject {
 			inner = s.fields[child.key]
 		}
-		if child.dropped || inner == nil || checkedSeparately[inner.goType] {
+		if child.rejected || inner == nil || checkedSeparately[inner.goType] {
 			continue
 		}
 		if next, badKey := childConstraint(definition, step); !badKey {
@@ -229,14 +229,15 @@ func (c *checker) checkRequiredFields(n *jsonNode, s *jsonShape, path string, de
 	}
 }
 
-// isIntendedAsField reports whether the user meant child to be the named field: it has that name, or it was
-// already rejected as a misspelling or as the field's counterpart in another type of document.
+// isIntendedAsField reports whether the user meant the JSON field child to be the named field, so that the
+// field should not be reported as missing. That covers the exact name, a rejected misspelling, and a rejected
+// equivalent from another document type, such as "image" for "artifact".
 func isIntendedAsField(child *jsonNode, name string) bool {
 	if child.key == name {
 		return true
 	}
 	payload := []string{"artifact", "source", "digest", "image", "sealed", "content"}
-	return child.dropped && (closestName(child.key, []string{name}) != "" ||
+	return child.rejected && (closestName(child.key, []string{name}) != "" ||
 		slices.Contains(payload, child.key) && slices.Contains(payload, name))
 }
 
@@ -263,7 +264,7 @@ func (c *checker) toCUEExpr(n *jsonNode, s *jsonShape, path string, doc document
 			return list
 		}
 		for i, child := range n.children {
-			if child.dropped {
+			if child.rejected {
 				list.Elts = append(list.Elts, ast.NewIdent("_"))
 			} else if e := c.toCUEExpr(child, s.elem, appendJSONPath(path, i), doc, nestedChecks, false); e != nil {
 				list.Elts = append(list.Elts, e)
@@ -280,7 +281,7 @@ func (c *checker) toCUEExpr(n *jsonNode, s *jsonShape, path string, doc document
 			if s.kind == shapeObject {
 				childShape = s.fields[child.key]
 			}
-			if child.dropped || childShape == nil {
+			if child.rejected || childShape == nil {
 				continue
 			}
 			if e := c.toCUEExpr(child, childShape, appendJSONPath(path, child.key), doc, nestedChecks, false); e != nil {
@@ -296,7 +297,7 @@ func cueNumberLiteral(text string) ast.Expr {
 	digits, negative := strings.CutPrefix(text, "-")
 	kind := token.INT
 	if strings.ContainsAny(digits, ".eE") {
-		// Round to float64, as other JSON parsers do. This also bounds the exponent.
+		// Round to float64, as other JSON parsers do, so that CUE never has to evaluate a huge exponent.
 		kind = token.FLOAT
 		value, _ := strconv.ParseFloat(digits, 64)
 		digits = strconv.FormatFloat(value, 'e', -1, 64)
@@ -338,17 +339,17 @@ func (c *checker) addCUEError(err cueerrors.Error, base *jsonNode, path string, 
 	case !exists: // checkRequiredFields reports missing fields
 	case badKey:
 		if expected := attributeText(constraint, "key"); expected != "" {
-			c.found.add(at.keyStart, path, "%s is not %s", quote(at.key), expected)
+			c.errs.add(at.keyStart, path, "%s is not %s", quote(at.key), expected)
 		}
 	case wanted != "":
-		c.found.add(at.start, path, "must be %s, not %s%s", wanted, describeValue(at), suggestionSuffix(c.suggestRestartPolicy(at)))
+		c.errs.add(at.start, path, "must be %s, not %s%s", wanted, describeValue(at), suggestionSuffix(c.suggestRestartPolicy(at)))
 	default:
-		c.found.add(at.start, path, "%s", truncate(message))
+		c.errs.add(at.start, path, "%s", truncate(message))
 	}
 }
 
-// childConstraint returns the constraint for a field or element of v. badKey is true if no field or pattern
-// matches.
+// childConstraint returns the CUE constraint on a field or list element of v. The badKey result is true if v
+// does not allow the field.
 func childConstraint(v cue.Value, step any) (next cue.Value, badKey bool) {
 	selectors := []cue.Selector{cue.AnyIndex}
 	if name, ok := step.(string); ok {

@@ -2,14 +2,14 @@ package api
 
 import "time"
 
-// RegistryLoginIn is a credential for an outside image registry.
+// RegistryLoginIn is a credential for an external image registry.
 type RegistryLoginIn struct {
 	Host     string `json:"host"`
 	User     string `json:"user"`
 	Password string `json:"password"`
 }
 
-// RegistryHostRef names an outside image registry.
+// RegistryHostRef names an external image registry.
 type RegistryHostRef struct {
 	Host string `json:"host"`
 }
@@ -21,7 +21,7 @@ type RegistryMirrorIn struct {
 	Mirror string `json:"mirror"`
 }
 
-// RegistryHost is an outside registry that has a login or a mirror.
+// RegistryHost is an external image registry for which a login or a mirror is configured.
 type RegistryHost struct {
 	Host   string `json:"host"`
 	User   string `json:"user,omitempty"`

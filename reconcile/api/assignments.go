@@ -40,10 +40,10 @@ type Assignment struct {
 	Node     string            `json:"node"`
 	Settings map[string]string `json:"settings,omitempty"`
 	Bindings map[string]string `json:"bindings,omitempty"`
-	Origin   string            `json:"origin"`       // what created the assignment: "hand" (an operator), "placer" (the scheduler), "genesis" or "brought"
+	Origin   string            `json:"origin"`       // creator: "hand" (operator), "placer" (scheduler), "genesis" (installer) or "brought" (dependency)
 	At       string            `json:"at,omitempty"` // digest of the pinned manifest; empty follows the newest
-	// RolledBack is the digest of the manifest that a rollback replaced. If set, the pin in At ends when a
-	// newer manifest is built.
+	// RolledBack is the digest of the manifest that a rollback replaced. If it is set, the assignment is
+	// pinned only until a newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
 }
 

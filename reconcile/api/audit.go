@@ -2,7 +2,8 @@ package api
 
 import "time"
 
-// AuditListIn requests the audit records numbered below Before, or the newest records if Before is 0.
+// AuditListIn requests one page of audit records. The Before field is an exclusive upper bound on the record
+// number; 0 selects the newest records.
 type AuditListIn struct {
 	Before int64  `json:"before,omitempty"`
 	Caller string `json:"caller,omitempty"` // filter by operator
@@ -32,8 +33,8 @@ type AuditVerifyIn struct {
 // AuditVerifyOut is the result of verifying one page of the audit log.
 type AuditVerifyOut struct {
 	Records     int            `json:"records"`     // number of records checked
-	Chained     int            `json:"chained"`     // number of checked records that are in the hash chain
-	Checkpoints int            `json:"checkpoints"` // number of checkpoints checked
+	Chained     int            `json:"chained"`     // how many of the checked records are protected by the audit log's hash chain
+	Checkpoints int            `json:"checkpoints"` // number of hash chain checkpoints checked
 	Problems    []AuditProblem `json:"problems"`
 	Next        int64          `json:"next,omitempty"` // pass as [AuditVerifyIn.After] to verify the next page; 0 at the end of the log
 }

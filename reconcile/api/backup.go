@@ -19,8 +19,8 @@ func Fetch(ctx context.Context, via Fetcher, call Call[None, File]) (io.ReadClos
 	return via.Fetch(ctx, call.Path(), []byte("{}"))
 }
 
-// RecoveryKeyIn sets the public recovery key. Replacing an existing key requires Replace, because earlier
-// backups can only be decrypted with the old private key.
+// RecoveryKeyIn sets the public key that backups are encrypted to. An existing key is overwritten only if
+// Replace is true, because earlier backups can only be decrypted with the old private key.
 type RecoveryKeyIn struct {
 	Recipient string `json:"recipient"`
 	Replace   bool   `json:"replace,omitempty"`

@@ -2,8 +2,9 @@ package api
 
 import "time"
 
-// Batch is a group of high-impact commands for several nodes. The commands are held until Required operators
-// other than the requester have approved it. State is pending, approved, expired or cancelled.
+// Batch is a group of high-impact commands for several nodes, which wait until other operators approve them.
+// The Required field is the number of approvals needed; the requester cannot approve. State is pending,
+// approved, expired or cancelled.
 type Batch struct {
 	ID        string      `json:"id"`
 	Tenant    string      `json:"tenant,omitempty"`
@@ -25,7 +26,8 @@ const (
 	BatchCancelled = "cancelled"
 )
 
-// BatchLeaf permits one command in a batch, identified by node (Subject) and command kind.
+// BatchLeaf is one command that a batch is allowed to send. Subject is the target node, and Kind is the
+// command kind.
 type BatchLeaf struct {
 	Subject string `json:"subject"`
 	Kind    string `json:"kind"`

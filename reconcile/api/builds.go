@@ -6,8 +6,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BuildRequestIn requests builds. Set one of Behind, Modules, or Repository with Path and Ref. Retry includes
-// modules whose last build of the same input failed.
+// BuildRequestIn requests builds of all out-of-date modules (Behind), of named modules (Modules), or of one
+// directory (Repository, Path and Ref). If Retry is true, modules whose last build of the same source failed
+// are included.
 type BuildRequestIn struct {
 	Behind     bool     `json:"behind,omitempty"`
 	Retry      bool     `json:"retry,omitempty"`
@@ -70,7 +71,7 @@ type BuildListOut struct {
 }
 
 // BuildShowIn selects a build by ID, unique ID prefix or module name. A module name selects the module's
-// newest build; with Open, an unfinished build is preferred.
+// newest build, or its unfinished build if it has one and Open is true.
 type BuildShowIn struct {
 	ID   string `json:"id"`
 	Open bool   `json:"open,omitempty"`

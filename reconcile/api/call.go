@@ -16,14 +16,14 @@ func (call Call[In, Out]) Do(ctx context.Context, via Caller, in In) (Out, error
 	var out Out
 	body, err := json.Marshal(in)
 	if err != nil {
-		return out, fmt.Errorf("encode %s.%s: %w", call.Group, call.Method, err)
+		return out, fmt.Errorf("encode request for API method %s.%s: %w", call.Group, call.Method, err)
 	}
 	response, err := via.Post(ctx, call.Path(), body)
 	if err != nil {
 		return out, err
 	}
 	if err := json.Unmarshal(response, &out); err != nil {
-		return out, fmt.Errorf("decode %s.%s response: %w", call.Group, call.Method, err)
+		return out, fmt.Errorf("decode response from API method %s.%s: %w", call.Group, call.Method, err)
 	}
 	return out, nil
 }

@@ -18,8 +18,8 @@ type Wanted struct {
 	Resources    placement.Amounts         `json:"resources,omitzero"`
 	Devices      []placement.DeviceRequest `json:"devices,omitempty"`
 	Capabilities []string                  `json:"capabilities,omitempty"`
-	// Gang is the number of nodes to book atomically. Topology is a label that must have the same value on
-	// all of them.
+	// Gang is the number of nodes to reserve together: either all are reserved or none. Topology names a node
+	// label, such as rack, that must have the same value on all those nodes.
 	Gang     int    `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
 	// Apart names a node label, such as zone, to spread replicas over. Each new replica goes to a node whose
@@ -61,8 +61,8 @@ type PlaceIn struct {
 // PlaceOut lists the module's reservations, both placed and pending.
 type PlaceOut struct {
 	Reservations []Reservation `json:"reservations"`
-	// ByHand lists the nodes that the module was assigned to manually. They do not count as replicas and are
-	// not changed.
+	// ByHand lists the nodes that an operator assigned the module to with `mesh assign`. The scheduler does
+	// not count those assignments as replicas and never changes them.
 	ByHand []string `json:"byHand,omitempty"`
 }
 
@@ -137,16 +137,16 @@ type NodeFit struct {
 	Node    string             `json:"node"`
 	Total   float64            `json:"total,omitempty"`
 	Scores  map[string]float64 `json:"scores,omitempty"` // unweighted result of each scoring function, keyed by its ID
-	Peers   int                `json:"peers,omitempty"`  // replicas that share this node's [Wanted.Apart] label value; ranking prefers fewer, then score
+	Peers   int                `json:"peers,omitempty"`  // number of replicas on nodes with the same [Wanted.Apart] label value; fewest ranks first
 	Devices []Booked           `json:"devices,omitempty"`
 	Filter  string             `json:"filter,omitempty"` // filter that rejected the node
 	Reason  string             `json:"reason,omitempty"`
 	Detail  string             `json:"detail,omitempty"`
 }
 
-// Pool is a set of nodes in which reservations are placed. A node belongs to it if it matches the labels in
-// Where and, if Class is set, has a device of that class. The pool "default" contains every node unless it is
-// redefined.
+// Pool is a set of nodes in which reservations are placed. A node is a member if it has all the labels in the
+// Where field and, if Class is set, a device of that class. The pool "default" contains every node unless an
+// operator redefines it.
 type Pool struct {
 	Name    string            `json:"name"`
 	Tenant  string            `json:"tenant,omitempty"` // if set, only this tenant may reserve in the pool

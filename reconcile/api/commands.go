@@ -11,8 +11,9 @@ type Target struct {
 	Module   string `json:"module"`
 	Resource string `json:"resource,omitempty"`
 	Node     string `json:"node,omitempty"`
-	// Within is the deadline, in seconds, for a host to start the command. Set it to the time the caller will
-	// wait. The default is 15 minutes.
+	// Within is the number of seconds after which the command expires if the host has not started it. Set it
+	// to the caller's own timeout, so that the command does not start after the caller has given up. The
+	// default is 15 minutes.
 	Within int `json:"within,omitempty"`
 }
 
@@ -70,15 +71,15 @@ type Command struct {
 	Result  json.RawMessage `json:"result,omitempty"`  // format depends on Kind; retained for ten minutes
 }
 
-// CommandsOut lists host commands by node. Known is an opaque summary of their states; pass it to
-// [CommandWatch] to wait for a change.
+// CommandsOut lists host commands by node. The Known field is an opaque token for their current states; pass
+// it to [CommandWatch] to wait for a change.
 type CommandsOut struct {
 	Commands []Command `json:"commands"`
 	Known    string    `json:"known,omitempty"`
 }
 
-// CommandWatchIn waits up to 10 s for any of the given commands to change state. Known is the state summary
-// from the previous [CommandsOut]. Callers can only watch their own commands.
+// CommandWatchIn waits up to 10 s for any of the given commands to change state. Copy the Known field from
+// the previous [CommandsOut]. Callers can only watch their own commands.
 type CommandWatchIn struct {
 	IDs   []string `json:"ids"`
 	Known string   `json:"known,omitempty"`

@@ -35,14 +35,17 @@ func (p DrainPlan) Off() []string {
 	return removed
 }
 
-// Instead describes where a drained module moves. Node is the replacement node; if there is none, Waits holds
-// the reason.
-type Instead struct{ Node, Waits string }
+// Instead is the scheduler's choice of a replacement node for a module on a drained node.
+type Instead struct {
+	Node  string // the replacement node; empty if none was found
+	Waits string // why no replacement node was found
+}
 
-// Moved updates each module in the drain plan with its replacement node. The map is keyed by module name.
-func (p DrainPlan) Moved(to map[string]Instead) {
+// Moved records in the drain plan which node each removed module moves to. The replacements map is keyed by
+// module name.
+func (p DrainPlan) Moved(replacements map[string]Instead) {
 	for i, m := range p.Modules {
-		if replacement, ok := to[m.Module]; ok && m.Stays == "" {
+		if replacement, ok := replacements[m.Module]; ok && m.Stays == "" {
 			p.Modules[i].To, p.Modules[i].Waits = replacement.Node, replacement.Waits
 		}
 	}

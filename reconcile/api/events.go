@@ -31,8 +31,8 @@ type Event struct {
 	Data    json.RawMessage `json:"data"`
 }
 
-// Webhook is a URL that events are posted to. Waiting counts the deliveries that will be retried, and Dead
-// those that ran out of retries.
+// Webhook is a URL that events are posted to. The Waiting field counts the deliveries that will be retried,
+// and the Dead field counts the deliveries that ran out of retries.
 type Webhook struct {
 	ID      string    `json:"id"`
 	URL     string    `json:"url"`

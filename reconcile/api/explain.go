@@ -62,8 +62,9 @@ const (
 	ProvenanceContradicts = "contradicts" // validly signed, but inconsistent with the build record
 )
 
-// ProvenanceCheck is the result of comparing a builder's signed statement with the build record. Message
-// explains a failure or adds a caveat. Fields that cannot be trusted in the given State are empty.
+// ProvenanceCheck is the result of comparing a builder's signed provenance statement with the build record.
+// Message explains a failure or adds a caveat. If verification fails, the fields that could not be verified
+// are empty.
 type ProvenanceCheck struct {
 	State    string    `json:"state"`
 	Message  string    `json:"message,omitempty"`
@@ -84,8 +85,8 @@ type SBOMRef struct {
 	Digest   string `json:"digest"`
 }
 
-// SBOM is an [SBOMRef] with its CycloneDX document. Signed is the verification state of the provenance that
-// references it.
+// SBOM is a bundle's software bill of materials in CycloneDX format. The Signed field is the result of
+// verifying the build's provenance statement, such as [ProvenanceVerified].
 type SBOM struct {
 	Module   string `json:"module"`
 	Artifact string `json:"artifact"`

@@ -14,8 +14,9 @@ type NodeHistoryOut struct {
 	Generations []Generation `json:"generations"`
 }
 
-// Generation is a pushed declaration and its outcome. State is pushed until the node reports applied, failed,
-// rolled-back or refused. It is superseded if a newer generation was pushed before the node reported.
+// Generation is a pushed declaration and its outcome. State is "pushed" until the node reports "applied",
+// "failed", "rolled-back" or "refused". It is "superseded" if a newer declaration was pushed before the node
+// reported.
 type Generation struct {
 	Generation int64     `json:"generation"`
 	Hash       string    `json:"hash"`
@@ -27,7 +28,7 @@ type Generation struct {
 	State        string         `json:"state"`
 	Cause        string         `json:"cause,omitempty"`
 	SettledAt    time.Time      `json:"settledAt,omitzero"`
-	RolledBackTo int64          `json:"rolledBackTo,omitempty"` // generation that this one restored, if it is a rollback
+	RolledBackTo int64          `json:"rolledBackTo,omitempty"` // for a rollback, the earlier generation that it restored
 }
 
 // ModuleChange holds a module's manifest digest before and after a push. An empty digest means the module was
@@ -49,8 +50,9 @@ func (c ModuleChange) String() string {
 	return c.Module + " " + Short(c.From) + " -> " + Short(c.To)
 }
 
-// RollbackIn restores a node's assignments from generation To. Zero selects the last applied generation whose
-// assignments differ from the current ones. Hash is the hash of the rollback plan that the operator reviewed.
+// RollbackIn restores a node's assignments from an earlier push. The To field is that push's generation; zero
+// selects the last applied generation whose assignments differ from the current assignments. Hash identifies
+// the rollback plan that the operator reviewed.
 type RollbackIn struct {
 	Node string `json:"node"`
 	To   int64  `json:"to,omitempty"`
@@ -60,7 +62,7 @@ type RollbackIn struct {
 // RollbackPlan lists the changes that a rollback would make on a node.
 type RollbackPlan struct {
 	To       int64     `json:"to"`
-	PushedAt time.Time `json:"pushedAt"` // when generation To was pushed
+	PushedAt time.Time `json:"pushedAt"` // when the generation to restore was originally pushed
 	PushedBy string    `json:"pushedBy"`
 	Plan     NodePlan  `json:"plan"`
 }

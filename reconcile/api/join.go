@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NodeInviteIn requests a single-use token that lets a machine join as Node. Rejoin allows it to replace the
-// node's current machine.
+// NodeInviteIn requests a single-use token that lets a machine join under the given node name. If Rejoin is
+// true, the machine may replace the node's current machine.
 type NodeInviteIn struct {
 	Node   string            `json:"node"`
 	Labels map[string]string `json:"labels,omitempty"`
@@ -35,7 +35,7 @@ type NodeInviteOut struct {
 type NodeJoinIn struct {
 	Node       string `json:"node"`
 	Nonce      string `json:"nonce"`
-	Address    string `json:"address"`  // IP address at which other machines reach it
+	Address    string `json:"address"`  // IP address at which other machines reach the joining machine
 	Identity   []byte `json:"identity"` // ed25519 public key
 	SealingKey []byte `json:"sealingKey"`
 	Proof      []byte `json:"proof"` // signature that proves possession of the identity key; see [NodeJoinIn.Sign]

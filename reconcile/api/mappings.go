@@ -1,6 +1,7 @@
 package api
 
-// ImageMapping is an image name that resolves in the mesh's registry instead of an outside one.
+// ImageMapping makes an image name resolve to an image in the mesh's registry, so that it is not pulled from
+// an external registry.
 type ImageMapping struct {
 	Name   string `json:"name"`
 	Digest string `json:"digest"`
@@ -31,13 +32,14 @@ type ImageChunkIn struct {
 // ImageChunkOut is the response to an uploaded image chunk. It holds the session to send with the next chunk.
 type ImageChunkOut struct {
 	Session  string `json:"session,omitempty"`
-	Complete bool   `json:"complete"` // the registry has the blob; send no more of it
+	Complete bool   `json:"complete"` // the registry has the whole blob, so the client can skip the remaining chunks
 }
 
-// ImageMapIn maps a name to an image whose blobs were uploaded.
+// ImageMapIn finishes an image import: it makes an image name resolve to the image whose blobs were just
+// uploaded.
 type ImageMapIn struct {
 	Name string `json:"name"`
 	// Documents are the image's OCI manifests and indexes, each listed before any index that refers to it.
-	// Name is mapped to the last one.
+	// The image name will resolve to the last document.
 	Documents [][]byte `json:"documents"`
 }

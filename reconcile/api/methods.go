@@ -149,7 +149,8 @@ var (
 	BackupKey   = Call[RecoveryKeyIn, RecoveryKey]{"backups", "key", "mesh:backups:key", Mutation}
 	BackupShow  = Call[None, Backups]{"backups", "show", "mesh:backups:read", Query}
 	BackupWrite = Call[None, File]{"backups", "write", "mesh:backups:write", Mutation} // the backup includes private keys
-	// BackupWriteImages also includes the deployed, pinned and mapped images.
+	// BackupWriteImages is like BackupWrite, but adds the images that are deployed, pinned or imported with
+	// `mesh registry import`.
 	BackupWriteImages = Call[None, File]{"backups", "writeImages", "mesh:backups:write", Mutation}
 
 	StateExport = Call[None, StateExportOut]{"state", "export", "mesh:state:read", Query}

@@ -15,8 +15,8 @@ type NodeAddIn struct {
 	Labels     map[string]string `json:"labels,omitempty"`
 }
 
-// Node is a machine in the mesh. State is applied, behind, pushed, failed, refused, rolled-back, silent,
-// never-heard or cloned. A suspended node shows suspended instead of applied, behind or pushed.
+// Node is a machine in the mesh. State is one of the node state constants, such as [NodeApplied]. While
+// pushes to the node are suspended, "suspended" replaces the states "applied", "behind" and "pushed".
 type Node struct {
 	Name         string            `json:"name"`
 	Address      string            `json:"address"`
@@ -28,7 +28,7 @@ type Node struct {
 	Pushed       int64             `json:"pushed"`              // generation last pushed
 	PushedAt     time.Time         `json:"pushedAt,omitzero"`
 	Applied      int64             `json:"applied"`            // generation last applied
-	AppliedAt    time.Time         `json:"appliedAt,omitzero"` // when the node first reported it as applied
+	AppliedAt    time.Time         `json:"appliedAt,omitzero"` // when the node first reported that it had applied that generation
 	LastReport   time.Time         `json:"lastReport,omitzero"`
 	Host         string            `json:"host,omitempty"` // mesh-host version
 	Outcome      string            `json:"outcome,omitempty"`
@@ -91,8 +91,9 @@ type NodeModule struct {
 	// Blocked explains why the newest manifest cannot be pushed.
 	Blocked []Blocked `json:"blocked,omitempty"`
 	Pin     *Pin      `json:"pin,omitempty"` // nil if the module follows the newest manifest
-	// Outcome is pushed, failed, refused or rolled-back while the module's last pushed definition, including
-	// settings and secrets, is not applied. Otherwise it is empty.
+	// Outcome says why the last push of the module, including its settings and secrets, is not in effect:
+	// "pushed" (no result yet), "failed", "refused" or "rolled-back". It is empty once the node has applied
+	// the push.
 	Outcome string `json:"outcome,omitempty"`
 	// Partial lists the resources that a failed update of the module left in place on the node.
 	Partial []string `json:"partial,omitempty"`

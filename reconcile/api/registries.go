@@ -16,8 +16,8 @@ type Registry struct {
 	Copy *RegistryCopy `json:"copy,omitempty"` // most recent copy into this registry
 }
 
-// RegistryCopy is the progress of copying one registry's contents to another. State is copying, waiting or
-// done. A waiting copy is retried, and Message gives the cause.
+// RegistryCopy is the progress of copying one registry's contents to another. State is "copying", "waiting"
+// or "done". In state "waiting", Message says what stopped the copy, and the controller will retry it.
 type RegistryCopy struct {
 	From      string    `json:"from"`
 	Use       bool      `json:"use"` // whether the mesh switches to the destination registry after the copy
@@ -39,17 +39,18 @@ const (
 	CopyDone    = "done"
 )
 
-// RegistryListOut lists registries, the foundation's first.
+// RegistryListOut lists the mesh's registries, starting with the foundation registry.
 type RegistryListOut struct {
 	Registries []Registry `json:"registries"`
 }
 
-// RegistryCopyIn starts copying the current registry's contents to another registry. To is the destination
-// registry's node, or "foundation".
+// RegistryCopyIn starts copying the current registry's contents to another registry. The To field names the
+// destination registry's node, or is "foundation".
 type RegistryCopyIn struct {
 	To string `json:"to"`
-	// Use switches the mesh to the destination once the copy is complete.
+	// Use, if true, switches the mesh to the destination registry once the copy is complete.
 	Use bool `json:"use,omitempty"`
-	// Lost declares the current registry lost, so the mesh switches to the destination without copying.
+	// Lost, if true, means that the current registry cannot be recovered, so the mesh switches to the
+	// destination without copying.
 	Lost bool `json:"lost,omitempty"`
 }

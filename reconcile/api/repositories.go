@@ -12,8 +12,8 @@ type RepositoryAddIn struct {
 	URL   string `json:"url"`
 	Ref   string `json:"ref,omitempty"`
 	Watch string `json:"watch,omitempty"`
-	// Decides makes the repository's mesh.json file the desired state of the whole mesh. It is equivalent to
-	// calling [RepositoryState] afterwards.
+	// Decides, if true, selects this repository's mesh.json as the desired state of the whole mesh, as `mesh
+	// repo state` does.
 	Decides bool `json:"decides,omitempty"`
 }
 
@@ -28,7 +28,8 @@ type RepositorySuspendIn struct {
 	Suspended bool   `json:"suspended"`
 }
 
-// RepositoryStateIn sets or unsets the repository whose mesh.json is the desired state of the mesh.
+// RepositoryStateIn selects a repository's mesh.json as the desired state of the mesh if Decides is true, and
+// deselects it otherwise.
 type RepositoryStateIn struct {
 	URL     string `json:"url"`
 	Decides bool   `json:"decides"`
@@ -84,17 +85,18 @@ type RepositoryCredentialInfo struct {
 	Builders []string  `json:"builders,omitempty"`
 }
 
-// RepositoryHookIn creates a repository's incoming webhook. Secret authenticates its requests and must be 16
-// to 256 printable characters, known only to the caller and the forge. It is sent once, over TLS, and sealed
-// before it is stored. An existing webhook is replaced only if Rotate is set.
+// RepositoryHookIn creates a repository's incoming webhook. Secret authenticates the webhook's requests and
+// must be 16 to 256 printable characters, known only to the caller and the Git server. The secret is sent
+// once, over TLS, and sealed before it is stored. An existing webhook is replaced only if Rotate is set.
 type RepositoryHookIn struct {
 	URL    string `json:"url"`
 	Secret string `json:"secret"`
 	Rotate bool   `json:"rotate,omitempty"`
 }
 
-// RepositoryHookOut lists the webhook URLs to configure in the forge, one per catalogue. It holds only the
-// path if no catalogue has an external URL, and is empty if no catalogue accepts webhooks.
+// RepositoryHookOut lists the webhook URLs to configure on the Git server, one per running catalogue. If no
+// catalogue has a public URL, Addresses holds only the URL path. If no catalogue accepts webhooks, it is
+// empty.
 type RepositoryHookOut struct {
 	URL       string   `json:"url"`
 	Addresses []string `json:"addresses"`
@@ -135,8 +137,8 @@ const (
 	CatalogueAbsent = "absent" // has never polled
 )
 
-// Catalogue is the status of the program that polls repositories. Spoke is the time of its last heartbeat.
-// Unless State is ok, commits made after that time may be unknown to the mesh.
+// Catalogue is the status of the program that polls repositories. The Spoke field is the time of its last
+// heartbeat. Unless State is "ok", commits made after that time may be unknown to the mesh.
 type Catalogue struct {
 	State   string    `json:"state"`
 	Message string    `json:"message,omitempty"`

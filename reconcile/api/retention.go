@@ -14,7 +14,7 @@ type RegistryPlanIn struct {
 	ID      string `json:"id,omitempty"`
 	Keep    int    `json:"keep,omitempty"`    // number of recent manifests to keep per module; at least 1
 	Grace   int64  `json:"grace,omitempty"`   // seconds to keep content after it becomes unreferenced
-	Carried bool   `json:"carried,omitempty"` // also delete imported images that are no longer tagged
+	Carried bool   `json:"carried,omitempty"` // include imported images that are no longer tagged in the deletions
 }
 
 // RegistryRetainIn starts the deletions of a planned registry cleanup and waits up to 10 s for progress. If
@@ -57,18 +57,19 @@ type Freed struct {
 	Young int   `json:"young,omitempty"` // number of unreferenced blobs that are too recent to remove
 }
 
-// RetentionPlan divides the registry's manifests into those to keep (Kept), those still in the grace period
-// (Waits) and those to delete (Goes).
+// RetentionPlan describes what a registry cleanup would keep and delete.
 type RetentionPlan struct {
-	Kept  int   `json:"kept"`
-	Waits int   `json:"waits"`
-	Goes  int   `json:"goes"`
+	Kept  int   `json:"kept"`  // number of manifests to keep
+	Waits int   `json:"waits"` // number of unreferenced manifests whose grace period has not ended
+	Goes  int   `json:"goes"`  // number of manifests to delete
 	Bytes int64 `json:"bytes"` // space that the deletions would free
-	// Next is the earliest time at which a grace period ends.
+	// Next is the earliest time at which a manifest's grace period ends, so that a later cleanup can delete
+	// it.
 	Next time.Time `json:"next,omitzero"`
 	// Unnamed counts blobs that no manifest references, such as those left by interrupted uploads.
 	Unnamed Freed `json:"unnamed"`
-	// ByHand reports that the registry has no online garbage collection, so space must be freed manually.
+	// ByHand is true if the registry cannot collect garbage while it runs. Deleting manifests then frees no
+	// space until an operator runs the registry's garbage collection.
 	ByHand       bool                  `json:"byHand,omitempty"`
 	Repositories []RetentionRepository `json:"repositories"`
 	// Items lists the manifests to delete, in deletion order. It is omitted from progress responses.
@@ -84,7 +85,7 @@ const (
 	StaysRecent   = "recent"   // one of the newest manifests of its module
 	StaysCarried  = "carried"  // an imported copy of an external image
 	StaysPinned   = "pinned"   // a toolchain image that builders have pinned
-	StaysBuilding = "building" // its module is being built
+	StaysBuilding = "building" // belongs to a module that is being built
 	StaysYoung    = "young"    // unreferenced, but still in the grace period
 )
 
@@ -92,9 +93,9 @@ const (
 // retained OCI manifests by the reason for keeping them.
 type RetentionRepository struct {
 	Repository string         `json:"repository"`
-	Kept       int            `json:"kept"`
-	Waits      int            `json:"waits"`
-	Goes       int            `json:"goes"`
+	Kept       int            `json:"kept"`  // number of manifests to keep
+	Waits      int            `json:"waits"` // number of unreferenced manifests whose grace period has not ended
+	Goes       int            `json:"goes"`  // number of manifests to delete
 	Bytes      int64          `json:"bytes"`
 	Why        map[string]int `json:"why,omitempty"`
 }

@@ -19,7 +19,7 @@ type Rollout struct {
 	ID      string        `json:"id"`
 	By      string        `json:"by"`
 	State   string        `json:"state"`
-	Message string        `json:"message,omitempty"` // why it is paused
+	Message string        `json:"message,omitempty"` // why the rollout is paused
 	Soak    int           `json:"soak,omitempty"`
 	Created time.Time     `json:"created"`
 	Nodes   []RolloutNode `json:"nodes"`
@@ -43,8 +43,8 @@ const (
 	RolloutCancelled = "cancelled"
 )
 
-// RolloutWaiting is the state of a [RolloutNode] whose wave has not started. Its other states are those of a
-// [Node].
+// RolloutWaiting is the state of a [RolloutNode] whose wave has not started. It is followed by [NodePushed]
+// and [NodeApplied].
 const RolloutWaiting = "waiting"
 
 // RolloutRef names a rollout by its id.
@@ -64,11 +64,11 @@ type RolloutListOut struct {
 	Rollouts []Rollout `json:"rollouts"`
 }
 
-// WaveSize returns the number of nodes to push at once. text is a count or a percentage of nodes, such as
-// 10%. An empty text means all nodes.
-func WaveSize(text string, nodes int) (int, error) {
+// WaveSize parses a wave size and returns the number of nodes to push at once. The size is a count, a
+// percentage of totalNodes such as "10%", or empty for all nodes.
+func WaveSize(text string, totalNodes int) (int, error) {
 	if text == "" {
-		return max(nodes, 1), nil
+		return max(totalNodes, 1), nil
 	}
 	share, percent := strings.CutSuffix(text, "%")
 	n, err := strconv.Atoi(share)
@@ -76,7 +76,7 @@ func WaveSize(text string, nodes int) (int, error) {
 	case err != nil || n < 1 || percent && n > 100:
 		return 0, &Error{Code: CodeInvalidInput, Message: fmt.Sprintf("invalid wave size %s: expected a number of nodes or a percentage such as 10%%", text)}
 	case percent:
-		return max(1, (nodes*n+99)/100), nil
+		return max(1, (totalNodes*n+99)/100), nil
 	}
 	return n, nil
 }

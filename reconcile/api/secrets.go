@@ -12,7 +12,8 @@ type SecretGiveIn struct {
 }
 
 // SecretRotateIn selects the secret to rotate. Name is either a secret that the module declares or a
-// provision that it requires; the latter selects its credential for the provider.
+// provision that it requires. A provision name, such as postgresql, selects the credential that the module
+// uses for that service.
 type SecretRotateIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
@@ -33,7 +34,7 @@ type SecretInfo struct {
 	Name     string    `json:"name"`
 	Origin   string    `json:"origin"`
 	Made     time.Time `json:"made"`
-	Usable   bool      `json:"usable"` // sealed to the node's current key
+	Usable   bool      `json:"usable"` // whether the secret is sealed to the node's current key, so that the node can decrypt it
 	Provider string    `json:"provider,omitempty"`
 }
 

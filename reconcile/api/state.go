@@ -5,14 +5,12 @@ type StateExportOut struct {
 	Document []byte `json:"document"`
 }
 
-// StateIn supplies a mesh.json to plan or apply. Document is its content, and File is the file name to show
-// in errors. If Behind is set, the mesh.json from the watched Git repository is used instead. Prune also
-// removes whatever the mesh.json does not list.
+// StateIn supplies a mesh.json to plan or apply.
 type StateIn struct {
-	File     string `json:"file,omitempty"`
-	Document []byte `json:"document,omitempty"`
-	Behind   bool   `json:"behind,omitempty"`
-	Prune    bool   `json:"prune,omitempty"`
+	File     string `json:"file,omitempty"`     // file name to show in errors
+	Document []byte `json:"document,omitempty"` // content of the mesh.json
+	Behind   bool   `json:"behind,omitempty"`   // ignore Document and read mesh.json from the repository selected by `mesh repo state`
+	Prune    bool   `json:"prune,omitempty"`    // remove the repositories, manual assignments and placements that the mesh.json omits
 	// RelocateStateful lets a stateful module start on another node without its data.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }

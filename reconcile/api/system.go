@@ -14,7 +14,7 @@ type Status struct {
 	State        *StateWatched  `json:"state,omitempty"`
 }
 
-// SelfCheck is the report behind `mesh doctor`; OK is false when any finding is an error.
+// SelfCheck is the report that `mesh doctor` prints. OK is false if any finding is an error.
 type SelfCheck struct {
 	OK       bool      `json:"ok"`
 	Findings []Finding `json:"findings"`

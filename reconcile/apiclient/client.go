@@ -54,10 +54,10 @@ func ReadContext(path string) (ContextFile, error) {
 
 // Client calls a controller.
 type Client struct {
-	url   string
-	route string // suffix for error messages that names the HTTP proxy; empty without a proxy
-	token string
-	http  *http.Client
+	url       string
+	proxyHint string // suffix for error messages that names the HTTP proxy; empty without a proxy
+	token     string
+	http      *http.Client
 
 	// Patience is how long a call retries while the controller is unavailable, for example during an upgrade.
 	// Only requests that the controller has not started processing are retried. Zero disables retries.
@@ -153,7 +153,7 @@ func (c *Client) fetchBody(ctx context.Context, path string, body []byte) ([]byt
 func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCloser, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, fmt.Errorf("call %s: %w", c.url, err)
+		return nil, fmt.Errorf("create request to controller at %s: %w", c.url, err)
 	}
 	request.Header.Set("Authorization", "Bearer "+c.token)
 	request.Header.Set("Content-Type", "application/json")
@@ -162,7 +162,7 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, c.url+c.route, err)
+		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, c.url+c.proxyHint, err)
 	}
 	if response.StatusCode/100 == 2 {
 		return response.Body, nil

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/net/http/httpproxy"
 )
 
-// WithProxy configures c to honour HTTPS_PROXY and NO_PROXY, read with getenv, and returns c. Call it before
-// the first request. The controller's certificate stays pinned.
+// WithProxy makes the client honour HTTPS_PROXY and NO_PROXY, which it looks up with getenv, and returns the
+// client. Call it before the first request. The controller's fingerprint is still verified when a proxy is
+// used.
 func (c *Client) WithProxy(getenv func(string) string) *Client {
 	config := httpproxy.Config{
 		HTTPSProxy: cmp.Or(getenv("HTTPS_PROXY"), getenv("https_proxy")),
@@ -32,6 +33,6 @@ func (c *Client) WithProxy(getenv func(string) string) *Client {
 		// against the controller's pinned fingerprint.
 		transport.DialTLSContext = (&tls.Dialer{NetDialer: &net.Dialer{Timeout: transport.TLSHandshakeTimeout}}).DialContext
 	}
-	c.route = " through the proxy " + proxy.Host + " (NO_PROXY=" + controller.Hostname() + " connects directly)"
+	c.proxyHint = " through the proxy " + proxy.Host + " (NO_PROXY=" + controller.Hostname() + " connects directly)"
 	return c
 }

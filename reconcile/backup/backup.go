@@ -21,19 +21,19 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// Migrations returns the extension's migrations. Install and restore also apply them, before a controller
-// runs.
+// Migrations returns the backup extension's database migrations. They are exported because the installer must
+// apply them before any controller runs.
 func Migrations() []store.Migration { return store.Embedded(migrationFiles, "backup") }
 
 // Config configures the backup extension.
 type Config struct {
 	Mesh, Version string
 	Epoch         int64
-	Key           ed25519.PrivateKey // signs declarations
+	Key           ed25519.PrivateKey // the declaration signing key, needed to decrypt the stored [Installation]
 	Registry      func(ctx context.Context, q inventory.Queryer) (*registry.Client, error)
 }
 
-// Backup writes backups.
+// Backup implements the API methods that set the recovery key, and create and list backups.
 type Backup struct{ config Config }
 
 // New returns a Backup that uses config.
@@ -81,7 +81,7 @@ func readRecoveryKey(ctx context.Context, q inventory.Queryer) (*api.RecoveryKey
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the recovery key: %w", err)
+		return nil, fmt.Errorf("read public recovery key from the database: %w", err)
 	}
 	return &key, nil
 }
@@ -92,7 +92,7 @@ INSERT INTO mesh.recovery_key AS k (recipient, made_by) VALUES ($1, $2)
 ON CONFLICT (one) DO UPDATE SET recipient = excluded.recipient, made_by = excluded.made_by, made_at = excluded.made_at
 WHERE $3 OR k.recipient = excluded.recipient`, in.Recipient, by, in.Replace)
 	if err != nil {
-		return api.RecoveryKey{}, fmt.Errorf("record the recovery key: %w", err)
+		return api.RecoveryKey{}, fmt.Errorf("store public recovery key: %w", err)
 	}
 	key, err := readRecoveryKey(ctx, tx)
 	if err != nil {
@@ -119,9 +119,9 @@ func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error
 	}
 	var node string
 	if err := tx.QueryRow(ctx, `SELECT coalesce((SELECT node FROM mesh.installation), '')`).Scan(&node); err != nil {
-		return out, fmt.Errorf("read the installation: %w", err)
+		return out, fmt.Errorf("look up the node that the mesh was installed on: %w", err)
 	}
-	held, rebuilt, err := partitionModules(ctx, tx, node)
+	held, rebuilt, err := listBackedUpAndRebuiltModules(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
@@ -141,14 +141,15 @@ func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error
 	return out, nil
 }
 
-// maxBackupAge is the age at which the newest backup triggers a warning. It allows for a late weekly backup.
+// maxBackupAge is the age at which the newest backup triggers a warning. It is a week plus a day, so that a
+// slightly late weekly backup causes no warning.
 const maxBackupAge = 8 * 24 * time.Hour
 
 // checkBackupAge warns if backups have stopped, because a scheduled job can fail unnoticed.
 func checkBackupAge(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	var last *time.Time
 	if err := c.Store.QueryRow(ctx, `SELECT max(written_at) FROM mesh.backups`).Scan(&last); err != nil {
-		return nil, fmt.Errorf("read the last backup: %w", err)
+		return nil, fmt.Errorf("read the time of the last backup: %w", err)
 	}
 	if last == nil || c.Clock.Now().Sub(*last) < maxBackupAge {
 		return nil, nil

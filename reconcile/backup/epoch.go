@@ -14,7 +14,7 @@ func recordEpoch(ctx context.Context, _ *extension.Context, tx pgx.Tx, restore e
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.epochs (epoch, backup, made_at) VALUES ($1, $2, $3)`,
 		restore.Epoch, restore.Backup, restore.BackupTime)
 	if err != nil {
-		return fmt.Errorf("record epoch %d: %w", restore.Epoch, err)
+		return fmt.Errorf("store new epoch %d after restore: %w", restore.Epoch, err)
 	}
 	return nil
 }

@@ -31,11 +31,12 @@ SELECT module, digest, (module, digest) IN (SELECT module, digest FROM mesh.mani
 FROM used JOIN mesh.manifest_documents USING (module, digest) GROUP BY module, digest ORDER BY module, digest`
 
 // moduleVersionsToBackUp returns the module versions whose artifacts are saved when a backup includes images.
-// It fails if the registry lacks a deployed or pinned one, and skips a missing rollback target.
+// A version that is missing from the registry is an error if it is deployed or pinned, and is skipped if it
+// is only a rollback target.
 func moduleVersionsToBackUp(ctx context.Context, q inventory.Queryer, client *registry.Client) ([]archive.Release, error) {
 	rows, err := q.Query(ctx, releasesSQL)
 	if err != nil {
-		return nil, fmt.Errorf("list deployed and pinned releases: %w", err)
+		return nil, fmt.Errorf("list deployed and pinned module versions: %w", err)
 	}
 	var releases []archive.Release
 	var r archive.Release
@@ -101,7 +102,7 @@ func (b *Backup) findMissingPinnedVersions(ctx context.Context, q inventory.Quer
 SELECT module, pinned, array_agg(node ORDER BY node) FROM mesh.assignments
 WHERE pinned IS NOT NULL AND EXISTS (SELECT FROM mesh.epochs WHERE epoch > $1) GROUP BY module, pinned ORDER BY module, pinned`, FirstEpoch)
 	if err != nil {
-		return nil, fmt.Errorf("list pinned releases: %w", err)
+		return nil, fmt.Errorf("list pinned module versions: %w", err)
 	}
 	pins, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct {
 		Module, Digest string
@@ -121,7 +122,7 @@ WHERE pinned IS NOT NULL AND EXISTS (SELECT FROM mesh.epochs WHERE epoch > $1) G
 	for _, pin := range pins {
 		lacks, err := store.MissingContent(ctx, registry.ManifestRepository(pin.Module), pin.Digest)
 		if err != nil {
-			return findings, fmt.Errorf("check pinned releases: %w", err)
+			return findings, fmt.Errorf("look up pinned module versions in the registry: %w", err)
 		}
 		if len(lacks) > 0 {
 			findings = append(findings, api.Finding{

@@ -30,8 +30,8 @@ type Installation struct {
 
 const installationInfo = "mesh-installation/1"
 
-// deriveSealingKey derives the key that encrypts the Installation from the key that signs declarations, so
-// that no additional key has to be stored.
+// deriveSealingKey returns the key that encrypts the [Installation] in the database. It is derived from the
+// declaration signing key, so that no additional key has to be stored.
 func deriveSealingKey(declarationKey ed25519.PrivateKey) (*ecdh.PrivateKey, error) {
 	seed, err := hkdf.Key(sha256.New, declarationKey.Seed(), nil, installationInfo, 32)
 	if err != nil {
@@ -40,8 +40,9 @@ func deriveSealingKey(declarationKey ed25519.PrivateKey) (*ecdh.PrivateKey, erro
 	return ecdh.X25519().NewPrivateKey(seed)
 }
 
-// KeepInstallation encrypts and stores the Installation, replacing the previous one, so that a controller on
-// any node can back it up. It does nothing if the schema predates backups.
+// KeepInstallation stores the installer's keys and configuration in the database, encrypted, so that a
+// controller on any node can back them up. It replaces any earlier copy. It does nothing if the database is
+// too old to have the mesh.installation table.
 func KeepInstallation(ctx context.Context, tx pgx.Tx, declaration ed25519.PrivateKey, in Installation) error {
 	if ready, err := tableExists(ctx, tx, "mesh.installation"); err != nil || !ready {
 		return err
@@ -63,7 +64,7 @@ INSERT INTO mesh.installation (node, info, sealed) VALUES ($1, $2, $3)
 ON CONFLICT (one) DO UPDATE SET node = excluded.node, info = excluded.info, sealed = excluded.sealed, kept_at = excluded.kept_at`,
 		in.Node, sealed.Info, sealed.Data)
 	if err != nil {
-		return fmt.Errorf("record the installation: %w", err)
+		return fmt.Errorf("store installer keys and configuration in the database: %w", err)
 	}
 	return nil
 }
@@ -79,7 +80,7 @@ func readInstallation(ctx context.Context, q inventory.Queryer, declarationKey e
 		return in, errNoInstallation
 	}
 	if err != nil {
-		return in, fmt.Errorf("read the installation: %w", err)
+		return in, fmt.Errorf("read installer keys and configuration from the database: %w", err)
 	}
 	key, err := deriveSealingKey(declarationKey)
 	if err != nil {
@@ -88,7 +89,7 @@ func readInstallation(ctx context.Context, q inventory.Queryer, declarationKey e
 	sealed.Recipient = pki.KeyFingerprint(key.PublicKey().Bytes())
 	text, err := pki.Open(key.Bytes(), sealed)
 	if err != nil {
-		return in, fmt.Errorf("read the installation: %w", err)
+		return in, fmt.Errorf("decrypt installer keys and configuration: %w", err)
 	}
 	return in, json.Unmarshal(text, &in)
 }

@@ -31,7 +31,7 @@ func LoadExisting(ctx context.Context, tx pgx.Tx, r *archive.Reader) (missing []
 	var all databaseLayout
 	for name := ""; name != archive.TablesName; {
 		if name, _, err = r.Next(); err != nil {
-			return nil, fmt.Errorf("find the database in the backup: %w", err)
+			return nil, fmt.Errorf("find the list of database tables in the backup: %w", err)
 		}
 	}
 	if err := r.JSON(&all); err != nil {
@@ -40,8 +40,8 @@ func LoadExisting(ctx context.Context, tx pgx.Tx, r *archive.Reader) (missing []
 	if missing, err = missingRelations(ctx, tx, all); err != nil {
 		return nil, err
 	}
-	// The rows are a consistent snapshot that includes the effects of triggers, so turn off both triggers and
-	// foreign key checks.
+	// Turn off triggers and foreign key checks while loading. The backed-up rows already include the
+	// triggers' effects and satisfy the foreign keys.
 	if err := setReplicationRole(ctx, tx, "replica"); err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func LoadExisting(ctx context.Context, tx pgx.Tx, r *archive.Reader) (missing []
 	for _, s := range all.Sequences {
 		// For a missing sequence, to_regclass returns NULL and setval does nothing.
 		if _, err := tx.Exec(ctx, `SELECT setval(to_regclass($1), $2)`, pgx.Identifier{s.Schema, s.Name}.Sanitize(), s.Last); err != nil {
-			return nil, fmt.Errorf("set sequence %s.%s: %w", s.Schema, s.Name, err)
+			return nil, fmt.Errorf("restore database sequence %s.%s: %w", s.Schema, s.Name, err)
 		}
 	}
 	return missing, setReplicationRole(ctx, tx, "origin")
@@ -68,7 +68,7 @@ func missingRelations(ctx context.Context, tx pgx.Tx, all databaseLayout) (missi
 	}
 	err = tx.QueryRow(ctx, `SELECT array_agg(name) FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL`, names).Scan(&missing)
 	if err != nil {
-		return nil, fmt.Errorf("look up the backup's tables: %w", err)
+		return nil, fmt.Errorf("check that the backed-up tables exist in the database: %w", err)
 	}
 	return missing, nil
 }
@@ -90,10 +90,10 @@ func loadRows(ctx context.Context, tx pgx.Tx, r *archive.Reader, all []table, sk
 			names = append(names, t.quotedName())
 		}
 	}
-	// CASCADE, because a partitioned table, or one that the backup omits, may have foreign keys to the
-	// truncated tables.
+	// CASCADE is required because tables outside this list (partitioned tables, and tables that the backup
+	// omits) may have foreign keys to the truncated tables.
 	if _, err := tx.Exec(ctx, `TRUNCATE `+strings.Join(names, ", ")+` CASCADE`); err != nil {
-		return fmt.Errorf("truncate tables: %w", err)
+		return fmt.Errorf("truncate tables before loading the backup: %w", err)
 	}
 	name, _, err := r.Next()
 	for _, t := range all {
@@ -106,7 +106,7 @@ func loadRows(ctx context.Context, tx pgx.Tx, r *archive.Reader, all []table, sk
 			_, err = tx.Conn().PgConn().CopyFrom(ctx, r.Joined(name), `COPY `+t.quotedName()+` (`+t.quotedColumns()+`) FROM STDIN`)
 		}
 		if err != nil {
-			return fmt.Errorf("load table %s.%s: %w", t.Schema, t.Name, err)
+			return fmt.Errorf("load table %s.%s from the backup: %w", t.Schema, t.Name, err)
 		}
 		name, _, err = r.Next()
 	}

@@ -20,12 +20,13 @@ func RecordPluginSQL(ctx context.Context, tx pgx.Tx, name, script string) error 
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.plugin_migrations (name, script) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET script = excluded.script`, name, script)
 	if err != nil {
-		return fmt.Errorf("record migration %s for backups: %w", name, err)
+		return fmt.Errorf("store SQL of plugin migration %s for future backups: %w", name, err)
 	}
 	return nil
 }
 
-// RecordPlugins stores the plugins' applied SQL migrations, including those that an earlier release applied.
+// RecordPlugins stores the SQL of every applied plugin migration, so that backups can include it. This covers
+// migrations that were applied by an older Mesh release.
 func RecordPlugins(ctx context.Context, pool *store.Pool, plugins []extension.Extension) error {
 	for _, plugin := range plugins {
 		for _, m := range plugin.Migrations {
@@ -36,7 +37,7 @@ func RecordPlugins(ctx context.Context, pool *store.Pool, plugins []extension.Ex
 INSERT INTO mesh.plugin_migrations (name, script) SELECT name, $3 FROM mesh.mesh_migrations WHERE name = $1 AND checksum = $2
 ON CONFLICT (name) DO UPDATE SET script = excluded.script`, m.Name, m.Checksum(), m.SQL)
 			if err != nil {
-				return fmt.Errorf("record migration %s for backups: %w", m.Name, err)
+				return fmt.Errorf("store SQL of plugin migration %s for future backups: %w", m.Name, err)
 			}
 		}
 	}
@@ -65,7 +66,8 @@ func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 	return plugins
 }
 
-// ddlKeyword matches SQL that may change the schema, or the search path that later changes use.
+// ddlKeyword matches SQL statements that may change the schema. It includes search_path, which determines the
+// schema that later statements change.
 var ddlKeyword = regexp.MustCompile(`(?i)\b(create|alter|drop|grant|revoke|search_path)\b`)
 
 // ddlRecorder wraps a transaction and records the DDL statements passed to Exec, for a restore to replay.

@@ -50,8 +50,9 @@ type databaseLayout struct {
 	Sequences []sequence `json:"sequences"`
 }
 
-// backedUpSQL is true for a relation c in namespace n that belongs in a backup: it is in one of Mesh's schemas
-// ($1), or the controller's role created it elsewhere for a plugin.
+// backedUpSQL is a SQL condition on pg_class c and pg_namespace n that selects the tables and sequences to
+// back up: those in Mesh's schemas ($1), and those that the controller's role created in other schemas for a
+// plugin.
 const backedUpSQL = `(n.nspname = ANY($1) OR pg_get_userbyid(c.relowner) = current_user AND n.nspname !~ '^(pg_|information_schema$)')`
 
 // tablesSQL lists each table with its columns and the tables that it references. Transaction IDs (xid8) are
@@ -69,11 +70,11 @@ GROUP BY n.nspname, c.relname, c.oid
 HAVING bool_and(a.atttypid <> 'xid8'::regtype OR a.atthasdef OR NOT a.attnotnull)
 ORDER BY n.nspname, c.relname`
 
-func readTables(ctx context.Context, tx pgx.Tx) (databaseLayout, error) {
+func readDatabaseLayout(ctx context.Context, tx pgx.Tx) (databaseLayout, error) {
 	var all databaseLayout
 	rows, err := tx.Query(ctx, tablesSQL, schemas, migrationsTable)
 	if err != nil {
-		return all, fmt.Errorf("list tables: %w", err)
+		return all, fmt.Errorf("list database tables to back up: %w", err)
 	}
 	references := map[string][]string{}
 	var t table
@@ -84,10 +85,10 @@ func readTables(ctx context.Context, tx pgx.Tx) (databaseLayout, error) {
 		t.Columns, to = nil, nil
 		return nil
 	}); err != nil {
-		return all, fmt.Errorf("list tables: %w", err)
+		return all, fmt.Errorf("list database tables to back up: %w", err)
 	}
 	all.Tables = sortByForeignKeys(all.Tables, references)
-	// A sequence that was never used has no last value.
+	// Skip sequences that were never used: they have no last value to restore.
 	rows, err = tx.Query(ctx, `
 SELECT schemaname, sequencename, last_value FROM pg_sequences
 JOIN pg_namespace n ON n.nspname = schemaname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = sequencename
@@ -96,7 +97,7 @@ WHERE `+backedUpSQL+` AND last_value IS NOT NULL ORDER BY 1, 2`, schemas)
 		all.Sequences, err = pgx.CollectRows(rows, pgx.RowToStructByPos[sequence])
 	}
 	if err != nil {
-		return all, fmt.Errorf("list sequences: %w", err)
+		return all, fmt.Errorf("list database sequences to back up: %w", err)
 	}
 	return all, nil
 }
@@ -130,15 +131,15 @@ func appliedMigrations(ctx context.Context, tx pgx.Tx) (map[string][]string, err
 			applied[schema], err = pgx.CollectRows(rows, pgx.RowTo[string])
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read migrations of %s: %w", schema, err)
+			return nil, fmt.Errorf("list applied migrations in database schema %s: %w", schema, err)
 		}
 	}
 	return applied, nil
 }
 
-// dumpTables writes every row that is visible to the transaction.
+// dumpTables writes the list of tables and all their rows to the backup archive.
 func dumpTables(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
-	all, err := readTables(ctx, tx)
+	all, err := readDatabaseLayout(ctx, tx)
 	if err != nil {
 		return err
 	}
@@ -148,7 +149,7 @@ func dumpTables(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
 	for _, t := range all.Tables {
 		rows := to.Parts(t.entryName())
 		if _, err := tx.Conn().PgConn().CopyTo(ctx, rows, `COPY `+t.quotedName()+` (`+t.quotedColumns()+`) TO STDOUT`); err != nil {
-			return fmt.Errorf("write table %s.%s: %w", t.Schema, t.Name, err)
+			return fmt.Errorf("write table %s.%s to the backup: %w", t.Schema, t.Name, err)
 		}
 		if err := rows.Close(); err != nil {
 			return err

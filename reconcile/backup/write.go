@@ -19,9 +19,9 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// modulesSQL lists every module with its current manifest. The last column is true for the control plane: the
-// modules that genesis ($3) assigned to the first node ($1), and that node's builder ($2). For those, a
-// pinned manifest takes precedence.
+// modulesSQL lists every module with its current manifest digest. The last column is true for control plane
+// modules: those on the first node ($1) that the installer assigned (origin $3), and that node's builder
+// ($2). If a control plane module is pinned, the pinned digest is returned instead.
 const modulesSQL = `
 SELECT m.module, coalesce(a.pinned, m.digest), coalesce(m.document->'source'->>'repository', ''), a.module IS NOT NULL
 FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module AND a.node = $1 AND (a.origin = $3 OR a.module = $2)
@@ -29,11 +29,11 @@ ORDER BY m.module`
 
 const builderModule = "builder"
 
-// partitionModules returns the modules whose artifacts are always backed up, and those that can be rebuilt.
-func partitionModules(ctx context.Context, q inventory.Queryer, node string) (backedUp, toRebuild []archive.Module, err error) {
+// listBackedUpAndRebuiltModules returns the modules whose artifacts are always backed up, and those that can be rebuilt.
+func listBackedUpAndRebuiltModules(ctx context.Context, q inventory.Queryer, node string) (backedUp, toRebuild []archive.Module, err error) {
 	rows, err := q.Query(ctx, modulesSQL, node, builderModule, inventory.OriginGenesis)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read modules: %w", err)
+		return nil, nil, fmt.Errorf("list modules for the backup: %w", err)
 	}
 	backedUp, toRebuild = []archive.Module{}, []archive.Module{}
 	var m archive.Module
@@ -47,7 +47,7 @@ func partitionModules(ctx context.Context, q inventory.Queryer, node string) (ba
 		return nil
 	})
 	if err != nil {
-		return nil, nil, fmt.Errorf("read modules: %w", err)
+		return nil, nil, fmt.Errorf("list modules for the backup: %w", err)
 	}
 	return backedUp, toRebuild, nil
 }
@@ -77,7 +77,7 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 		return nil, err
 	}
 	defer store.Close()
-	held, _, err := partitionModules(ctx, c.Store, installation.Node)
+	held, _, err := listBackedUpAndRebuiltModules(ctx, c.Store, installation.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err 
 	if summary.Nodes, err = inventory.NodeNames(ctx, tx); err != nil {
 		return err
 	}
-	summary.Held, summary.Rebuilt, err = partitionModules(ctx, tx, summary.Node)
+	summary.Held, summary.Rebuilt, err = listBackedUpAndRebuiltModules(ctx, tx, summary.Node)
 	return err
 }
 
@@ -223,7 +223,7 @@ func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spoo
 			return err
 		}
 		if err := to.Unpack(ctx, piece, open); err != nil {
-			return err // io.EOF is an error too: the registry closed the connection during the upload
+			return err // returned here, so that io.EOF from a dropped upload is not mistaken for the end of the backup
 		}
 	}
 	if errors.Is(err, io.EOF) {

@@ -23,9 +23,10 @@ const (
 )
 
 // findMissingReferences lists the nodes, manifests and modules that a mesh.json refers to but that do not
-// exist. Modules are not checked if the file adds a repository, which may contain them.
+// exist. If the file adds a repository, unknown modules are accepted, because the new repository may contain
+// them.
 func findMissingReferences(
-	ctx context.Context, c *extension.Context, tx pgx.Tx, current snapshot, wanted schema.Mesh, changes changeSet,
+	ctx context.Context, c *extension.Context, tx pgx.Tx, current snapshot, desired schema.Mesh, changes changeSet,
 ) ([]api.StateMissing, error) {
 	var out []api.StateMissing
 	seen := map[string]bool{}
@@ -40,10 +41,10 @@ func findMissingReferences(
 			})
 		}
 	}
-	for _, n := range wanted.Nodes {
+	for _, n := range desired.Nodes {
 		checkNode(n.Name)
 	}
-	for _, a := range wanted.Assignments {
+	for _, a := range desired.Assignments {
 		checkNode(a.Node)
 	}
 	for _, a := range changes.assign {
@@ -119,7 +120,7 @@ func (d changeSet) applyChanges(ctx context.Context, c *extension.MethodContext,
 			return nil, err
 		}
 	}
-	for _, p := range d.unplace { // remove first, because new assignments may need the ports
+	for _, p := range d.unplace { // remove placements first, because new assignments may need their ports
 		if _, err := c.Capacity.Place(ctx, tx, c.Caller, p); err != nil {
 			return nil, err
 		}
@@ -155,7 +156,7 @@ func (r repositoryChange) apply(ctx context.Context, tx pgx.Tx) error {
 		if _, err := builds.AddRepository(ctx, tx, *r.add); err != nil {
 			return err
 		}
-		if !r.suspended { // adding a repository also resumes it
+		if !r.suspended { // AddRepository already resumed polling, so only a suspension needs another request
 			return nil
 		}
 	}

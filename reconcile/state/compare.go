@@ -38,7 +38,8 @@ func (d *changeSet) addToSummary(action, kind, name, detail string) {
 	d.summary = append(d.summary, api.StateChange{Action: action, Kind: kind, Name: name, Detail: detail})
 }
 
-// computeChanges compares the current state with a mesh.json. Lists that the document omits are not compared.
+// computeChanges returns the changes that make the current state match a mesh.json. A top-level list that the
+// file omits, such as "assignments", causes no changes.
 func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
 	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}}
 	if wanted.Repositories != nil {
@@ -115,7 +116,8 @@ func refOrHEAD(ref string) string {
 	return ref
 }
 
-// recordNodeLabelChanges compares only labels, because a mesh.json never adds or removes nodes.
+// recordNodeLabelChanges records the label changes for existing nodes. Labels are the only part of a node
+// that a mesh.json can change.
 func (d *changeSet) recordNodeLabelChanges(current []inventory.NodeRow, wanted []schema.MeshNode) {
 	for _, w := range wanted {
 		at := slices.IndexFunc(current, func(n inventory.NodeRow) bool { return n.Name == w.Name })

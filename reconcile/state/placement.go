@@ -63,7 +63,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		p = toMeshPlacement(toPlaceRequest(p)) // round CPUs to millicores, as they are stored
 		before, known := existing[p.Name()]
 		delete(existing, p.Name())
-		if !p.From.After(current.readAt) || known && before.From.IsZero() { // the start time is not retained once a placement has started
+		if !p.From.After(current.readAt) || known && before.From.IsZero() { // a started placement has no stored start time to compare
 			p.From = time.Time{}
 		}
 		desired := flattenPlacement(p)
@@ -89,7 +89,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 // flattenPlacement returns a placement's values keyed by JSON path, without the module and pool that identify
 // it.
 func flattenPlacement(p schema.MeshPlacement) map[string]string {
-	p.Pool, p.From, p.To = "", normalizeTime(p.From), normalizeTime(p.To)
+	p.Pool, p.From, p.To = "", toDatabaseTime(p.From), toDatabaseTime(p.To)
 	text, _ := json.Marshal(p) // cannot fail for this type
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(text, &fields)
@@ -108,8 +108,8 @@ func flattenPlacement(p schema.MeshPlacement) map[string]string {
 	return out
 }
 
-// normalizeTime converts t to the zone and precision that the database stores.
-func normalizeTime(t time.Time) time.Time { return t.UTC().Truncate(time.Microsecond) }
+// toDatabaseTime converts t to the zone and precision that the database stores.
+func toDatabaseTime(t time.Time) time.Time { return t.UTC().Truncate(time.Microsecond) }
 
 // unquoteJSON returns the text of a JSON value, unquoted if it is a string.
 func unquoteJSON(value json.RawMessage) string {

@@ -1,16 +1,16 @@
-// Package state is the extension that exports the mesh's configuration as a mesh.json and applies such a
-// document.
+// Package state is the extension that exports the mesh's configuration as a mesh.json, and applies a
+// mesh.json to the mesh.
 //
-// The document holds only operator decisions: watched repositories, node labels, manual assignments,
-// placements and suspended modules. It omits secrets, automatically added dependencies and modules installed
-// by genesis, and applying it never removes those for being absent.
+// The file holds only operator decisions: watched repositories, node labels, manual assignments, placements
+// and suspended modules. Secrets, automatically added dependencies and modules installed by genesis are not
+// listed, and their absence from the file does not remove them.
 //
-// A plan applies the document in a savepoint and rolls it back, so it fails for the same reasons that a real
-// apply would. An apply runs in one transaction and requires the plan to be unchanged. It can leave nodes
-// behind but pushes nothing.
+// Planning applies the file in a savepoint and rolls it back, so it fails for the same reasons that a real
+// apply would. Applying runs in one transaction and requires the plan to be unchanged. It pushes nothing, so
+// affected nodes need a push afterwards.
 //
-// An operator can designate a watched repository as the source of the document. A commit there is reported as
-// a difference and takes effect only when an operator applies it.
+// An operator can select a watched repository as the source of mesh.json. A commit to that repository is
+// reported as a difference and takes effect only when an operator applies it.
 package state
 
 import (
@@ -84,7 +84,7 @@ func handleApply(ctx context.Context, c *extension.MethodContext, in api.StateAp
 // applyMeshJSON updates the mesh to match a mesh.json. It changes nothing if the file refers to a node,
 // module or manifest that does not exist.
 func applyMeshJSON(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, in api.StateIn) (api.StateOut, error) {
-	wanted, err := loadRequestedMeshJSON(ctx, tx, in)
+	desired, err := loadRequestedMeshJSON(ctx, tx, in)
 	if err != nil {
 		return api.StateOut{}, err
 	}
@@ -95,12 +95,12 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, i
 	if err != nil {
 		return api.StateOut{}, err
 	}
-	changes := computeChanges(current, *wanted)
+	changes := computeChanges(current, *desired)
 	out := api.StateOut{Changes: changes.summary}
 	if out.Hash, err = hashPlan(changes.summary, in.Prune); err != nil {
 		return out, err
 	}
-	if out.Missing, err = findMissingReferences(ctx, c.Context, tx, current, *wanted, changes); err != nil || len(out.Missing) > 0 {
+	if out.Missing, err = findMissingReferences(ctx, c.Context, tx, current, *desired, changes); err != nil || len(out.Missing) > 0 {
 		return out, err
 	}
 	before, err := nodesByModule(ctx, tx)

@@ -36,9 +36,9 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	return nodes, err
 }
 
-// refuseStatefulMoves returns an error if a stateful module was moved from one node to another. The map
-// before holds each module's previous nodes.
-func refuseStatefulMoves(ctx context.Context, tx pgx.Tx, before map[string][]string) error {
+// refuseStatefulMoves returns an error if a stateful module was moved to another node, which would leave its
+// data behind. previousNodes holds each module's nodes before the mesh.json was applied.
+func refuseStatefulMoves(ctx context.Context, tx pgx.Tx, previousNodes map[string][]string) error {
 	after, err := nodesByModule(ctx, tx)
 	if err != nil {
 		return err
@@ -46,11 +46,11 @@ func refuseStatefulMoves(ctx context.Context, tx pgx.Tx, before map[string][]str
 	without := func(a, b []string) []string {
 		return slices.DeleteFunc(slices.Clone(a), func(node string) bool { return slices.Contains(b, node) })
 	}
-	for _, module := range slices.Sorted(maps.Keys(before)) {
-		if len(without(after[module], before[module])) == 0 {
+	for _, module := range slices.Sorted(maps.Keys(previousNodes)) {
+		if len(without(after[module], previousNodes[module])) == 0 {
 			continue
 		}
-		if err := inventory.RefuseRelocation(ctx, tx, module, without(before[module], after[module])...); err != nil {
+		if err := inventory.RefuseRelocation(ctx, tx, module, without(previousNodes[module], after[module])...); err != nil {
 			return err
 		}
 	}

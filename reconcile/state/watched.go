@@ -23,12 +23,12 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	if file.Error != "" {
 		return out, nil
 	}
-	wanted, err := decodeMeshFile(file)
+	desired, err := decodeMeshFile(file)
 	if err != nil {
 		return nil, err
 	}
 	current, err := readSnapshot(ctx, c, c.Store)
-	out.Differences = len(computeChanges(current, *wanted).summary)
+	out.Differences = len(computeChanges(current, *desired).summary)
 	return out, err
 }
 
@@ -46,22 +46,22 @@ func checkWatchedMeshJSON(ctx context.Context, c *extension.Context) ([]api.Find
 
 // decodeMeshFile decodes a mesh.json that the catalogue has already validated.
 func decodeMeshFile(file *builds.MeshFile) (*schema.Mesh, error) {
-	wanted := &schema.Mesh{}
-	if err := json.Unmarshal(file.Document, wanted); err != nil {
-		return nil, fmt.Errorf("mesh.json of %s: %w", file.Repository, err)
+	desired := &schema.Mesh{}
+	if err := json.Unmarshal(file.Document, desired); err != nil {
+		return nil, fmt.Errorf("decode mesh.json from repository %s: %w", file.Repository, err)
 	}
-	return wanted, nil
+	return desired, nil
 }
 
 // loadRequestedMeshJSON returns the mesh.json from the request or, if in.Behind is set, from the repository
 // selected by `mesh repo state`.
 func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema.Mesh, error) {
 	if !in.Behind {
-		wanted, err := schema.ParseMesh(in.File, in.Document)
+		desired, err := schema.ParseMesh(in.File, in.Document)
 		if err != nil {
 			return nil, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
 		}
-		return wanted, nil
+		return desired, nil
 	}
 	file, err := builds.ReadMeshFile(ctx, q)
 	switch {

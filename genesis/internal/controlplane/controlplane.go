@@ -28,7 +28,7 @@ func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL str
 			if repository.URL != sourceURL {
 				continue
 			}
-			if repository.State == "ok" || repository.State == "suspended" { // after a restore, the repository may be suspended and so never read
+			if repository.State == "ok" || repository.State == "suspended" { // a restored mesh may have suspended it, so no read will come
 				return repository, nil
 			}
 			return repository, fmt.Errorf("catalogue has not read repository %s: state %s: %s", repository.URL, repository.State, repository.Message)
@@ -79,7 +79,7 @@ func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) er
 				continue
 			}
 			if node.State != "applied" {
-				return fmt.Errorf("push to node %s: %s: %s", node.Node, node.State, node.Message)
+				return fmt.Errorf("push to node %s ended in state %s: %s", node.Node, node.State, node.Message)
 			}
 		}
 		if !waiting {

@@ -37,7 +37,8 @@ func CABundle() string {
 	return file
 }
 
-// PackageMirrors returns the builder's settings for the mirrors that this machine's package managers use.
+// PackageMirrors reads this machine's npm registry, pip index and GOPRIVATE, and returns them as settings for
+// the builder module.
 func PackageMirrors(ctx context.Context) map[string]string {
 	npm := cmp.Or(firstNonEmptyEnv("npm_config_registry", "NPM_CONFIG_REGISTRY"), queryToolConfig(ctx, "npm", "config", "get", "registry"))
 	if strings.TrimSuffix(npm, "/") == "https://registry.npmjs.org" {

@@ -8,8 +8,8 @@ import (
 )
 
 // CopyTree copies a directory and preserves symbolic links.
-func CopyTree(from, to string) error {
-	return mirrorTree(from, to, func(path, target string, entry fs.DirEntry) error {
+func CopyTree(src, dst string) error {
+	return mirrorTree(src, dst, func(path, target string, entry fs.DirEntry) error {
 		if entry.Type()&fs.ModeSymlink == 0 {
 			return CopyFile(path, target)
 		}
@@ -21,13 +21,14 @@ func CopyTree(from, to string) error {
 	})
 }
 
-// CopyFile copies a file and creates its parent directories. Of the mode, it preserves only the executable bit.
-func CopyFile(from, to string) error {
-	text, err := os.ReadFile(from)
+// CopyFile copies src to dst and creates dst's parent directories. The copy has mode 0755 if src is
+// executable, and 0644 otherwise.
+func CopyFile(src, dst string) error {
+	text, err := os.ReadFile(src)
 	if err != nil {
 		return err
 	}
-	info, err := os.Stat(from)
+	info, err := os.Stat(src)
 	if err != nil {
 		return err
 	}
@@ -35,17 +36,17 @@ func CopyFile(from, to string) error {
 	if info.Mode()&0o111 != 0 {
 		mode = 0o755
 	}
-	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(dst), 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(to, text, mode)
+	return os.WriteFile(dst, text, mode)
 }
 
-// CopyChangedFiles copies the directory from to the directory to, skipping identical files. Each file is
-// written atomically. It compares contents, so a repeated call repairs files that were copied from a damaged
+// CopyChangedFiles copies the directory src to dst, skipping identical files. Each file is written
+// atomically. Files are compared by content, so a repeated call repairs files that were copied from a damaged
 // or incomplete source.
-func CopyChangedFiles(from, to string) error {
-	return mirrorTree(from, to, func(path, target string, _ fs.DirEntry) error {
+func CopyChangedFiles(src, dst string) error {
+	return mirrorTree(src, dst, func(path, target string, _ fs.DirEntry) error {
 		if same, err := sameContent(path, target); same || err != nil {
 			return err
 		}
@@ -57,18 +58,18 @@ func CopyChangedFiles(from, to string) error {
 	})
 }
 
-// mirrorTree recreates the directories of from under to, and calls visit with each file's source and target
+// mirrorTree recreates the directories of src under dst, and calls visit with each file's source and target
 // path.
-func mirrorTree(from, to string, visit func(path, target string, entry fs.DirEntry) error) error {
-	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
+func mirrorTree(src, dst string, visit func(path, target string, entry fs.DirEntry) error) error {
+	return filepath.WalkDir(src, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		relative, err := filepath.Rel(from, path)
+		relative, err := filepath.Rel(src, path)
 		if err != nil {
 			return err
 		}
-		target := filepath.Join(to, relative)
+		target := filepath.Join(dst, relative)
 		if entry.IsDir() {
 			return os.MkdirAll(target, 0o755)
 		}

@@ -55,9 +55,9 @@ type imageRecord struct {
 	Servers map[string]string `json:"servers"`
 }
 
-// legacyServers lists the PostgreSQL and broker images of installations created before
+// legacyServerImages lists the PostgreSQL and broker images of installations created before
 // [layout.ImageRecordFile] existed. Those installations always stored images under their public names.
-var legacyServers = map[string]string{
+var legacyServerImages = map[string]string{
 	carried.InstalledPostgres: carried.PostgresReference,
 	carried.InstalledBroker:   carried.BrokerReference,
 }
@@ -69,7 +69,7 @@ func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imag
 	record := imageRecord{Servers: map[string]string{}}
 	switch err := files.ReadJSON(file, &record); {
 	case errors.Is(err, fs.ErrNotExist) && im.Layout.PortsAreFinal():
-		record = imageRecord{PublicNames: true, Servers: maps.Clone(legacyServers)}
+		record = imageRecord{PublicNames: true, Servers: maps.Clone(legacyServerImages)}
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return record, err
 	}

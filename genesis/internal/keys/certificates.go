@@ -34,9 +34,9 @@ func (k *Set) EnsureCertificate(name string, hosts ...string) (certPEM, keyPEM [
 	return certPEM, keyPEM, err
 }
 
-// IssueModuleCertificates issues the TLS certificates of the registry and broker modules. When the foundation
-// runs in containers, no service renews its certificates. So the registry gets a separate CA with which it
-// renews its own certificate, and the broker's certificate is valid until the mesh's CA expires.
+// IssueModuleCertificates issues the TLS certificates of the registry and broker modules. A foundation that
+// runs in containers has no certificate renewal service. The registry therefore gets a separate CA to renew
+// its own certificate with, and the broker gets a certificate that is valid until the mesh's CA expires.
 func (k *Set) IssueModuleCertificates(node string, hosts []string) error {
 	if !fsutil.Exists(k.layout.KeyFile(RegistryServer + ".pem")) {
 		authority, err := pki.NewCA("registry of " + node)

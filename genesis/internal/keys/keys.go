@@ -26,11 +26,11 @@ type Set struct {
 	Registry                       ed25519.PrivateKey
 	InitBuilder                    ed25519.PrivateKey // signs the provenance of the modules that the installer builds
 	Token                          string             // the operator's API token
-	ControllerRole                 string             // PostgreSQL password, as are CatalogueRole and Superuser
-	CatalogueRole                  string
-	Superuser                      string
-	BrokerAdmin                    string
-	ControllerAccount, NodeAccount string // broker passwords
+	ControllerRole                 string             // the controller's PostgreSQL password
+	CatalogueRole                  string             // the catalogue's PostgreSQL password
+	Superuser                      string             // the PostgreSQL superuser's password
+	BrokerAdmin                    string             // the broker administrator's password
+	ControllerAccount, NodeAccount string             // broker passwords of the controller and of this machine's node
 }
 
 // Load reads the installation's keys. It writes nothing, so a missing key is an error.
@@ -41,13 +41,13 @@ func Load(l layout.Layout) (_ *Set, err error) {
 	}
 	for name, key := range k.signingKeysByFile() {
 		if *key, err = ReadSigningKey(l.KeyFile(name)); err != nil {
-			return nil, fmt.Errorf("load key %s: %w", name, err)
+			return nil, fmt.Errorf("read signing key file %s: %w", name, err)
 		}
 	}
 	for name, password := range k.passwordsByFile() {
 		text, err := os.ReadFile(l.KeyFile(name))
 		if err != nil {
-			return nil, fmt.Errorf("load password %s: %w", name, err)
+			return nil, fmt.Errorf("read password file %s: %w", name, err)
 		}
 		*password = string(text)
 	}
@@ -63,12 +63,12 @@ func LoadOrCreate(l layout.Layout, mesh string) (*Set, error) {
 	}
 	for name := range k.signingKeysByFile() {
 		if err := ensureSigningKey(l.KeyFile(name)); err != nil {
-			return nil, fmt.Errorf("create key %s: %w", name, err)
+			return nil, fmt.Errorf("create signing key file %s: %w", name, err)
 		}
 	}
 	for name := range k.passwordsByFile() {
 		if err := ensurePassword(l.KeyFile(name)); err != nil {
-			return nil, fmt.Errorf("create password %s: %w", name, err)
+			return nil, fmt.Errorf("create password file %s: %w", name, err)
 		}
 	}
 	return Load(l)
@@ -144,7 +144,7 @@ func ReadSigningKey(path string) (ed25519.PrivateKey, error) {
 	}
 	key, ok := parsed.(ed25519.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("%s is not an ed25519 key", path)
+		return nil, fmt.Errorf("signing key file %s does not contain an Ed25519 key", path)
 	}
 	return key, nil
 }

@@ -56,11 +56,12 @@ func (l Layout) NodePath(declared string) string { return l.Path("node", declare
 // OperatorFile returns the path of the operator's CLI context file.
 func (l Layout) OperatorFile() string { return l.Path("operator.json") }
 
-// MarkerFile returns the path of an empty file that every child process of the installer inherits open.
+// MarkerFile returns the path of an empty file that the installer keeps open, so that all its children
+// inherit the descriptor.
 //
-// Children of a killed installer (a compiler, git, initdb) would keep writing while the next run works, so
-// that run terminates every process that has the marker open. The host closes inherited descriptors when it
-// detaches, so it and its servers are not affected.
+// Children of a killed installer (a compiler, git, initdb) would keep writing during the next installer run,
+// so the next run terminates every process that has the marker open. mesh-host closes inherited descriptors
+// when it detaches, so it and its servers are not terminated.
 func (l Layout) MarkerFile() string { return l.Path("genesis", "mark") }
 
 // TempDir returns the directory for temporary files. The installer empties it at the start of each run.
@@ -77,8 +78,8 @@ func (l Layout) HandOverFile() string { return l.Path("genesis", "adopted.json")
 // containers.
 func (l Layout) FoundationFile() string { return l.Path("genesis", "foundation") }
 
-// ResultFile returns the path of the result of the installer's build of a module. The file holds the result
-// until it can be stored in the controller's database.
+// ResultFile returns the path where the installer saves a module's build result until the controller's
+// database exists.
 func (l Layout) ResultFile(module string) string {
 	return l.Path("genesis", "results", module+".json")
 }

@@ -40,7 +40,7 @@ func (h Host) Start(ctx context.Context, config host.Config) (hasDeclaration boo
 		return false, fmt.Errorf("load node identity: %w", err)
 	}
 	if err := host.SaveConfig(hostLayout.ConfigFile(), config); err != nil {
-		return false, fmt.Errorf("configure host: %w", err)
+		return false, fmt.Errorf("write mesh-host configuration: %w", err)
 	}
 	report, err := Report(ctx, hostLayout)
 	if errors.Is(err, host.ErrNotRunning) {
@@ -50,7 +50,7 @@ func (h Host) Start(ctx context.Context, config host.Config) (hasDeclaration boo
 		report, err = Report(ctx, hostLayout)
 	}
 	if err != nil {
-		return false, fmt.Errorf("get host status: %w", err)
+		return false, fmt.Errorf("get status from mesh-host: %w", err)
 	}
 	return report.Seen >= foundationGeneration, nil
 }
@@ -73,7 +73,7 @@ func (h Host) WithProblems(err error) error {
 	problems := []error{err}
 	for _, resource := range report.Resources {
 		if resource.Message != "" {
-			problems = append(problems, fmt.Errorf("%s is %s: %s", resource.ID, resource.Phase, resource.Message))
+			problems = append(problems, fmt.Errorf("resource %s is %s: %s", resource.ID, resource.Phase, resource.Message))
 		}
 	}
 	return errors.Join(problems...)
@@ -117,7 +117,7 @@ func (h Host) runProgram(ctx context.Context, program string, args ...string) er
 	command.Stdout, command.Stderr = out, out
 	if err := command.Run(); err != nil {
 		text, _ := os.ReadFile(out.Name())
-		return fmt.Errorf("%s %s: %w: %s", program, args[0], err, output.Tail(text))
+		return fmt.Errorf("run \"%s %s\": %w: %s", program, args[0], err, output.Tail(text))
 	}
 	return nil
 }

@@ -54,13 +54,13 @@ func ReadByName(l layout.Layout) (map[string]int, error) {
 	return recorded, nil
 }
 
-// Choose returns the installation's ports. It starts from the recorded ports, or from fixed in a new
-// installation, and assigns the lowest free port to each unset field. Recorded ports can be incomplete if an
-// older Mesh version wrote them.
-func Choose(l layout.Layout, address string, first int, fixed *Set) (Set, error) {
+// Choose returns the installation's ports and saves them in the ports file. It keeps the ports already in
+// that file, or uses fixedPorts if there is no file. Each port that is still unset, as in a file from an
+// older Mesh version, gets the next free port starting at lowestPort.
+func Choose(l layout.Layout, address string, lowestPort int, fixedPorts *Set) (Set, error) {
 	p, err := Read(l)
 	if errors.Is(err, os.ErrNotExist) {
-		p = *fixed
+		p = *fixedPorts
 	} else if err != nil {
 		return p, err
 	}
@@ -69,14 +69,14 @@ func Choose(l layout.Layout, address string, first int, fixed *Set) (Set, error)
 	for _, port := range all {
 		taken[*port] = true
 	}
-	next, chosen := first, false
+	next, chosen := lowestPort, false
 	for _, port := range all {
 		if *port != 0 {
 			continue
 		}
 		for ; taken[next] || !IsFree(address, next); next++ {
-			if next > first+1000 {
-				return p, fmt.Errorf("choose ports: none free between %d and %d", first, next)
+			if next > lowestPort+1000 {
+				return p, fmt.Errorf("choose ports: none free between %d and %d", lowestPort, next)
 			}
 		}
 		*port, chosen = next, true

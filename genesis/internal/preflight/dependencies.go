@@ -20,12 +20,13 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// CheckSource checks that from is a Mesh checkout or a repository. A remote URL is not contacted here.
-func CheckSource(from string) Check {
-	if strings.Contains(from, "://") {
-		return okCheck("%s", from)
+// CheckSource checks that sourceLocation is a Mesh checkout or a Git repository. It accepts any URL without
+// contacting the server.
+func CheckSource(sourceLocation string) Check {
+	if strings.Contains(sourceLocation, "://") {
+		return okCheck("%s", sourceLocation)
 	}
-	dir, err := filepath.Abs(from)
+	dir, err := filepath.Abs(sourceLocation)
 	if fsutil.Exists(filepath.Join(dir, "go.mod")) {
 		if fsutil.Exists(filepath.Join(dir, "modules")) {
 			return okCheck("%s", dir)

@@ -109,12 +109,12 @@ func checkClock() Check {
 	if err != nil {
 		return okCheck("%s", time.Now().Format(time.DateTime))
 	}
-	return checkClockAgainstBuild(time.Now(), info.ModTime())
+	return checkClockAgainstBuildTime(time.Now(), info.ModTime())
 }
 
-// checkClockAgainstBuild checks that now is within ten years after this program's build time. A later time
-// suggests a wrong clock: no Mesh version is in use, and no certificate is valid, for that long.
-func checkClockAgainstBuild(now, built time.Time) Check {
+// checkClockAgainstBuild checks that the system time is between this program's build time and ten years
+// later. A time outside that range suggests a wrong clock, which would cause certificates to be rejected.
+func checkClockAgainstBuildTime(now, built time.Time) Check {
 	const slack = 25 * time.Hour // the binary's modification time may be from another time zone
 	if now.After(built.Add(-slack)) && now.Before(built.AddDate(10, 0, 0)) {
 		return okCheck("%s", now.UTC().Format("2006-01-02 15:04 UTC"))
@@ -129,8 +129,8 @@ func checkClockAgainstBuild(now, built time.Time) Check {
 
 var machineIDPattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// checkMachineID checks that file contains a machine ID, which distinguishes machines cloned from one disk.
-// In a VM template image, the ID has not been generated yet.
+// checkMachineID warns if the file contains no machine ID, as in a VM template image. Mesh needs the ID to
+// distinguish machines cloned from one disk.
 func checkMachineID(file string) Check {
 	text, err := os.ReadFile(file)
 	id := string(bytes.TrimSpace(text))

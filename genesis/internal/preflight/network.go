@@ -37,8 +37,8 @@ func (t Target) checkAddress() Check {
 	return okCheck("%s", t.Address)
 }
 
-// checkAddressChange returns a failed check and true if the mesh is running at an address other than the
-// requested one. Its servers would keep listening on the old address.
+// checkAddressChange returns a failed check and true if the mesh is already running at an address other than
+// t.Address. The change is refused because the running servers would keep listening on the old address.
 func (t Target) checkAddressChange() (Check, bool) {
 	existing, err := host.LoadConfig(t.Layout.Host().ConfigFile())
 	if err != nil || existing.Address == "" || existing.Address == t.Address || host.Running(t.Layout.Host()) == 0 {

@@ -25,7 +25,7 @@ func TestCheckClockRejectsImplausibleTimes(t *testing.T) {
 		built.AddDate(25, 0, 0):    Fail,
 		built.Add(-20 * time.Hour): OK,
 	} {
-		if got := checkClockAgainstBuild(now, built); got.Level != want || (want != OK) != (got.Fix != "") {
+		if got := checkClockAgainstBuildTime(now, built); got.Level != want || (want != OK) != (got.Fix != "") {
 			t.Errorf("%s: %+v, want %s", now, got, want)
 		}
 	}

@@ -42,7 +42,7 @@ func Acquire(ctx context.Context, l layout.Layout) (*os.File, error) {
 func OpenMarker(l layout.Layout) error {
 	fd, err := syscall.Open(l.MarkerFile(), syscall.O_CREAT|syscall.O_RDONLY, 0o600) // no O_CLOEXEC: children must inherit it
 	if err != nil {
-		return fmt.Errorf("open %s: %w", l.MarkerFile(), err)
+		return fmt.Errorf("open marker file %s for tracking child processes: %w", l.MarkerFile(), err)
 	}
 	_ = fd // stays open until the process exits
 	return nil

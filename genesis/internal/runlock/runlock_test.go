@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The machines that tests simulate are namespaces on one real machine, so they can see different files at the
-// same installation path.
+// Simulated machines are mount namespaces on one real machine, so different marker files can have the same
+// path. An installer must not mistake another machine's processes for its own orphans.
 func TestProcessesWithOpenFileIgnoresOtherMountNamespaces(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

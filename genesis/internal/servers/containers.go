@@ -18,8 +18,8 @@ import (
 )
 
 // containerFoundation runs the registry, PostgreSQL and the broker as ordinary modules, from the manifests
-// that the installer built. The controller's first declaration describes them identically, so they are not
-// restarted when the controller takes over.
+// that the installer built. The installer and the controller declare identical containers for these servers,
+// so the servers are not restarted when the controller takes over.
 type containerFoundation struct{ *Foundation }
 
 // foundationModules are the modules that make up a container foundation.

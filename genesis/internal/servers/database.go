@@ -31,7 +31,7 @@ func (f *Foundation) PrepareDatabase(ctx context.Context) (string, error) {
 	defer pool.Close()
 	for role, password := range map[string]string{controllerRole: f.Keys.ControllerRole, catalogueRole: f.Keys.CatalogueRole} {
 		if err := ensureRole(ctx, pool, role, password); err != nil {
-			return "", fmt.Errorf("create role %s: %w", role, err)
+			return "", fmt.Errorf("create PostgreSQL role %s: %w", role, err)
 		}
 	}
 	var one int
@@ -64,7 +64,7 @@ func ensureRole(ctx context.Context, pool *store.Pool, role, password string) er
 	} else if err != nil {
 		return err
 	}
-	// PostgreSQL logs failed statements. Turn that off, because this one contains the password.
+	// Disable PostgreSQL's logging of failed statements, because the role statement contains the password.
 	_, err = pool.Exec(ctx, fmt.Sprintf(`SET LOCAL log_min_error_statement = panic;
 %s ROLE %s LOGIN NOSUPERUSER NOCREATEROLE NOCREATEDB PASSWORD '%s'`, verb, role, password))
 	return err

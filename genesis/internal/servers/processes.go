@@ -145,7 +145,8 @@ func (f processFoundation) prepareServices(ctx context.Context) ([]schema.Resour
 	}, nil
 }
 
-// serviceResource returns a foundation service that runs command. Port 0 means no health check.
+// serviceResource returns the resource that runs command as a foundation service, with a TCP health check on
+// port unless port is 0.
 func serviceResource(id string, command foundation.Command, port int) schema.Resource {
 	env := map[string]string{}
 	for _, pair := range command.Env {

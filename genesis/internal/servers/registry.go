@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// emptyDigest matches no blob. It is used to probe a registry.
-const emptyDigest = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
+// nonexistentDigest matches no blob. The installer requests it only to check that a registry responds.
+const nonexistentDigest = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
 
 // registryProcess is the bootstrap registry, a child process that runs until the foundation starts. It uses
 // the data directory of the foundation's registry, so nothing has to be copied afterwards.
@@ -50,8 +50,8 @@ func (f *Foundation) StartBootstrapRegistry(ctx context.Context) error {
 	go func() {
 		defer close(child.exited)
 		defer log.Close()
-		// Linux sends Pdeathsig to the child when the OS thread that started it exits, so keep that thread
-		// alive.
+		// Linux kills the registry process (Pdeathsig) when the OS thread that started it exits. Locking this
+		// goroutine to its thread keeps the thread alive while the registry runs.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		process := exec.CommandContext(processCtx, command.Exec, command.Args...)
@@ -81,7 +81,7 @@ func (f *Foundation) StartBootstrapRegistry(ctx context.Context) error {
 	}
 	if err != nil {
 		f.StopBootstrapRegistry()
-		return fmt.Errorf("start the registry: %w", err)
+		return fmt.Errorf("start temporary bootstrap registry: %w", err)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (f *Foundation) waitRegistry(ctx context.Context) error {
 	}
 	defer client.Close()
 	_, err = retry.Do(ctx, func() (bool, error) {
-		_, err := client.HasBlob(ctx, "modules/none", emptyDigest)
+		_, err := client.HasBlob(ctx, "modules/none", nonexistentDigest)
 		if registry.NotFound(err) {
 			err = nil
 		}

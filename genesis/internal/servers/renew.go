@@ -17,9 +17,9 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// Renew renews the certificates of the CA and the foundation servers if they are due for renewal. It prints a
-// line to out for each renewed server certificate.
-func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error {
+// Renew renews the certificates of the CA and the foundation servers if they are due for renewal. It writes a
+// line to w for each renewed server certificate.
+func Renew(ctx context.Context, dir string, now time.Time, w io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error 
 		if err != nil {
 			problems = append(problems, fmt.Errorf("renew %s certificate: %w", server.name, err))
 		} else if !expiry.IsZero() {
-			fmt.Fprintf(out, "renewed the %s certificate, valid until %s\n", server.name, expiry.Format(time.DateOnly))
+			fmt.Fprintf(w, "renewed the %s certificate, valid until %s\n", server.name, expiry.Format(time.DateOnly))
 		}
 	}
 	return errors.Join(problems...)

@@ -1,5 +1,6 @@
-// Package servers sets up the foundation of a mesh: the registry, PostgreSQL and the broker, as processes or as
-// containers. It also runs the bootstrap registry that precedes them.
+// Package servers sets up the foundation of a mesh: the registry, PostgreSQL and the broker, as processes or
+// as containers. It also runs the temporary bootstrap registry that the installer uses until those servers
+// start.
 package servers
 
 import (
@@ -41,8 +42,9 @@ type Backend interface {
 	Declaration(ctx context.Context, host schema.Report) (schema.Declaration, error)
 	// waitReady blocks until the registry, PostgreSQL and the broker respond.
 	waitReady(ctx context.Context) error
-	// DatabaseRecords returns the description of the foundation that the installer stores in the controller's
-	// database.
+	// DatabaseRecords returns the registry address and the resources, assignments and secrets that run the
+	// foundation servers. The installer stores them in the database, so that the controller keeps the servers
+	// running.
 	DatabaseRecords(ctx context.Context) (Records, error)
 	registryURL() string
 	BrokerAdmin() bus.Admin
@@ -57,15 +59,17 @@ func (f *Foundation) Backend() Backend {
 	return processFoundation{f}
 }
 
-// Records describes the foundation in the controller's database.
+// Records is the data that the controller needs in its database to keep the registry, PostgreSQL and the
+// broker running.
 type Records struct {
-	Resources   []schema.Resource // resources that belong to no module
+	Resources   []schema.Resource // services that run the servers as processes; empty if the servers are modules
 	Registry    inventory.Registry
 	Assignments []api.Assignment
 	Secrets     []reconcile.GivenSecret
 }
 
-// FixedPorts returns the ports that the foundation modules claim, which the installer cannot choose.
+// FixedPorts returns the ports that are hard-coded in the postgres and broker modules. It returns an empty
+// set if the foundation does not run in containers, because the installer then chooses every port.
 func FixedPorts(containers bool) *ports.Set {
 	if !containers {
 		return &ports.Set{}
@@ -112,7 +116,7 @@ func (f *Foundation) listenAddresses(port int) []string {
 func BlockedError(blocked []api.Blocked) error {
 	var errs []error
 	for _, b := range blocked {
-		errs = append(errs, fmt.Errorf("module %s: %s", b.Module, b.Message))
+		errs = append(errs, fmt.Errorf("module %s is blocked: %s", b.Module, b.Message))
 	}
 	return errors.Join(errs...)
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Assemble commits a self-contained copy of each module of a Mesh checkout to the bare git repository at
-// bare, and returns the head commit. It omits the modules named in without. See docs/design/installer.md.
-func Assemble(ctx context.Context, checkout, bare string, without ...string) (string, error) {
-	bare, err := filepath.Abs(bare)
+// Assemble commits a self-contained copy of each module of a Mesh checkout, except excludedModules, to the
+// Git repository bareRepo. It returns the head commit. See docs/design/installer.md.
+func Assemble(ctx context.Context, checkout, bareRepo string, excludedModules ...string) (string, error) {
+	bareRepo, err := filepath.Abs(bareRepo)
 	if err != nil {
 		return "", err
 	}
@@ -35,31 +35,31 @@ func Assemble(ctx context.Context, checkout, bare string, without ...string) (st
 	var programs []mainPackage
 	for _, entry := range entries {
 		dir := filepath.Join("modules", entry.Name())
-		if !entry.IsDir() || slices.Contains(without, entry.Name()) || !fsutil.Exists(filepath.Join(checkout, dir, "module.json")) {
+		if !entry.IsDir() || slices.Contains(excludedModules, entry.Name()) || !fsutil.Exists(filepath.Join(checkout, dir, "module.json")) {
 			continue
 		}
-		found, err := assembleModule(checkout, dir, work)
+		found, err := copyModuleDirectory(checkout, dir, work)
 		if err != nil {
-			return "", fmt.Errorf("assemble module %s: %w", entry.Name(), err)
+			return "", fmt.Errorf("copy module %s from the Mesh checkout: %w", entry.Name(), err)
 		}
 		programs = append(programs, found...)
 	}
 	if err := copyMainPackageSources(ctx, checkout, programs); err != nil {
-		return "", fmt.Errorf("assemble source: %w", err)
+		return "", fmt.Errorf("copy Go source files from the Mesh checkout: %w", err)
 	}
 	when, err := runGit(ctx, checkout, "log", "-1", "--format=%cI")
 	if err != nil {
 		when = time.Now().Format(time.RFC3339) // not a Git checkout, such as an unpacked archive
 	}
-	return commitTree(ctx, work, bare, when)
+	return commitTree(ctx, work, bareRepo, when)
 }
 
 // mainPackage is a main package, such as ./cmd/x, and the directory that its sources are copied to.
-type mainPackage struct{ name, to string }
+type mainPackage struct{ name, targetDir string }
 
-// assembleModule copies a module's directory from the checkout into workTree. It returns the module's Go main
+// copyModuleDirectory copies a module's directory from the checkout into workTree. It returns the module's Go main
 // packages, whose source files the caller must still copy.
-func assembleModule(checkout, dir, workTree string) ([]mainPackage, error) {
+func copyModuleDirectory(checkout, dir, workTree string) ([]mainPackage, error) {
 	if err := fsutil.CopyTree(filepath.Join(checkout, dir), filepath.Join(workTree, dir)); err != nil {
 		return nil, err
 	}
@@ -88,8 +88,8 @@ type goPackage struct {
 	Module                    *struct{ Main bool }
 }
 
-// copyMainPackageSources copies the source files that each main package needs. It runs `go list` once for all
-// of them, which is as fast as for one.
+// copyMainPackageSources copies the source files that each main package needs. To save time, it runs `go
+// list` once for all the packages.
 func copyMainPackageSources(ctx context.Context, checkout string, programs []mainPackage) error {
 	if len(programs) == 0 {
 		return nil
@@ -119,7 +119,7 @@ func copyMainPackageSources(ctx context.Context, checkout string, programs []mai
 			if err != nil {
 				return err
 			}
-			if err := fsutil.CopyFile(file, filepath.Join(program.to, relative)); err != nil {
+			if err := fsutil.CopyFile(file, filepath.Join(program.targetDir, relative)); err != nil {
 				return err
 			}
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 )
 
-// commitTree commits the files in workTree to the main branch of bareRepo. If the repository does not exist,
-// it is created atomically, because git can neither use nor reinitialise a partial one.
+// commitTree commits the files in workTree to the main branch of bareRepo. A new repository is created under
+// a temporary name and then renamed, because git can neither use nor reinitialise a half-created repository.
 func commitTree(ctx context.Context, workTree, bareRepo, commitDate string) (string, error) {
 	if fsutil.Exists(filepath.Join(bareRepo, "HEAD")) {
 		return commitToRepository(ctx, workTree, bareRepo, commitDate)
@@ -70,7 +70,7 @@ func runGit(ctx context.Context, dir string, args ...string) (string, error) {
 	return runGitWithEnv(ctx, nil, dir, args...)
 }
 
-// runGitWithEnv runs git with extra variables, ignoring the system and user configuration.
+// runGitWithEnv runs git with extra environment variables, ignoring the system and user Git configuration.
 func runGitWithEnv(ctx context.Context, env []string, dir string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, "git", args...)
 	command.Dir = dir

@@ -21,11 +21,11 @@ import (
 
 // RequiredTools returns the programs that [Import] needs to import Mesh's source code from the given path or
 // URL.
-func RequiredTools(from string) []string {
+func RequiredTools(location string) []string {
 	switch {
-	case strings.Contains(from, "://"):
+	case strings.Contains(location, "://"):
 		return []string{"git"}
-	case fsutil.Exists(filepath.Join(from, "go.mod")):
+	case fsutil.Exists(filepath.Join(location, "go.mod")):
 		return []string{"git", "go"}
 	}
 	return nil
@@ -33,26 +33,26 @@ func RequiredTools(from string) []string {
 
 // Import copies Mesh's source into the local repository that the catalogue will watch. The source is a
 // checkout, a bare repository or a remote URL. It returns the head commit.
-func Import(ctx context.Context, l layout.Layout, from string, without ...string) (string, error) {
-	if strings.Contains(from, "://") {
+func Import(ctx context.Context, l layout.Layout, location string, excludedModules ...string) (string, error) {
+	if strings.Contains(location, "://") {
 		clone := l.Path("genesis", "source")
-		if err := cloneSource(ctx, from, clone); err != nil {
+		if err := cloneSource(ctx, location, clone); err != nil {
 			return "", err
 		}
-		from = clone
+		location = clone
 	}
-	return importLocal(ctx, l, from, without)
+	return importLocalSource(ctx, l, location, excludedModules)
 }
 
-// importLocal imports Mesh's source code from a local path. It runs [Assemble] on a checkout, and copies a
+// importLocalSource imports Mesh's source code from a local path. It runs [Assemble] on a checkout, and copies a
 // repository that Assemble created earlier.
-func importLocal(ctx context.Context, l layout.Layout, from string, excludedModules []string) (commit string, err error) {
-	if fsutil.Exists(filepath.Join(from, "go.mod")) {
-		return Assemble(ctx, from, l.SourceDir(), excludedModules...)
+func importLocalSource(ctx context.Context, l layout.Layout, location string, excludedModules []string) (commit string, err error) {
+	if fsutil.Exists(filepath.Join(location, "go.mod")) {
+		return Assemble(ctx, location, l.SourceDir(), excludedModules...)
 	}
-	bare, err := git.Directory(from)
+	bare, err := git.Directory(location)
 	if err != nil {
-		return "", fmt.Errorf("--source %s is neither a Mesh checkout nor a Git repository: %w", from, err)
+		return "", fmt.Errorf("--source %s is neither a Mesh checkout nor a Git repository: %w", location, err)
 	}
 	return copyRepository(ctx, l, bare)
 }
@@ -71,7 +71,7 @@ func copyRepository(ctx context.Context, l layout.Layout, bareRepo string) (stri
 	}
 	to := l.SourceDir()
 	if err := fsutil.CopyChangedFiles(filepath.Join(bareRepo, "objects"), filepath.Join(to, "objects")); err != nil {
-		return "", fmt.Errorf("copy %s: %w", bareRepo, err)
+		return "", fmt.Errorf("copy Git objects from repository %s: %w", bareRepo, err)
 	}
 	if err := os.MkdirAll(filepath.Join(to, "refs", "heads"), 0o755); err != nil {
 		return "", err
@@ -103,14 +103,15 @@ func Modules(ctx context.Context, l layout.Layout) ([]string, error) {
 	return commit.List("modules")
 }
 
-// Serve serves repositories and Go modules on the catalogue's port until the catalogue is installed.
+// Serve starts a temporary HTTP server for Git repositories and Go modules on the catalogue's address. The
+// installer's builds use it because the catalogue is not running yet.
 func Serve(ctx context.Context, l layout.Layout, address string) (stop func(), err error) {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return func() {}, nil // an interrupted installation already started the catalogue
 	}
 	if err != nil {
-		return nil, fmt.Errorf("serve Go modules: %w", err)
+		return nil, fmt.Errorf("start temporary Go module proxy: %w", err)
 	}
 	server := &http.Server{Handler: &gitserve.Handler{Root: l.NodePath(layout.Repositories)}, ReadHeaderTimeout: time.Minute}
 	done := make(chan struct{})

@@ -38,9 +38,9 @@ func removeImagesAndCachesWithRetry(ctx context.Context, config host.Config) err
 	}
 }
 
-// removeImagesAndCaches removes from the container engine the images that the host pulled, and everything
-// that the builder created, such as build caches. It recognises the former by the registry address in their
-// names, and the latter by the node name.
+// removeImagesAndCaches removes from the container engine the images that the host pulled, which are named
+// after the host's registry proxy. It also removes everything that this node's builder created, such as build
+// caches.
 func removeImagesAndCaches(ctx context.Context, config host.Config) error {
 	hostEngine, err := hostengine.Open(config.Engine)
 	if err != nil {

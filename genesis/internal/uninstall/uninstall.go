@@ -91,14 +91,15 @@ func tearDownNode(ctx context.Context, l layout.Layout, out io.Writer, keepData 
 	fmt.Fprintln(out, "stopped the host and its containers and services")
 	config.Engine = address
 	if err := removeImagesAndCachesWithRetry(ctx, config); err != nil {
-		fmt.Fprintf(out, "could not remove from the engine at %s:\n%v\n", config.Engine, err)
+		fmt.Fprintf(out, "could not remove images and build caches from the container engine at %s:\n%v\n", config.Engine, err)
 	} else {
 		fmt.Fprintln(out, "removed the mesh's images and caches from the engine")
 	}
 	return nil
 }
 
-// stopHost stops the host, through systemd if possible so that it is not restarted.
+// stopHost stops mesh-host. If systemd is running, it stops the unit first, because systemd would otherwise
+// restart the process.
 func stopHost(ctx context.Context, hostLayout host.Layout) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -20,8 +20,8 @@ var (
 	ErrDamaged  = errors.New("backup is damaged")
 )
 
-// maxDocument is the maximum number of bytes that [Reader.JSON] reads.
-const maxDocument = 64 << 20
+// maxJSONEntryBytes is the maximum number of bytes that [Reader.JSON] reads.
+const maxJSONEntryBytes = 64 << 20
 
 // Reader reads a backup sequentially. [Reader.Next] advances to an entry, and Read returns its content.
 type Reader struct {
@@ -32,8 +32,8 @@ type Reader struct {
 	peeked       *tar.Header // read ahead by [Reader.Joined], for the next call to Next
 }
 
-// Open returns a Reader that decrypts file with key. If the file's content is at fault, errors from Open and
-// from the Reader wrap one of this package's errors.
+// Open returns a Reader that decrypts file with key. If the file is not a usable backup, errors from Open and
+// from the Reader wrap [ErrNoBackup], [ErrKey], [ErrCut] or [ErrDamaged].
 func Open(file io.Reader, key Key) (*Reader, error) {
 	r := &Reader{file: encryptedFile{Reader: file}}
 	plain, err := age.Decrypt(&r.file, key.identity)
@@ -125,15 +125,15 @@ func (j *joinedReader) Read(p []byte) (int, error) {
 
 // JSON decodes the current entry as JSON.
 func (r *Reader) JSON(into any) error {
-	text, err := io.ReadAll(io.LimitReader(r, maxDocument))
+	text, err := io.ReadAll(io.LimitReader(r, maxJSONEntryBytes))
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal(text, into)
 }
 
-// classifyError maps a read error to one of this package's errors. Decrypted data is authenticated, so a zstd
-// or tar error means that the file is not a backup, and not that it was corrupted.
+// classifyError maps a read error to one of this package's errors. Corruption always makes decryption fail.
+// So if decryption succeeded and zstd or tar failed, the file is intact but is not a backup.
 func (r *Reader) classifyError(err error) error {
 	if r.file.readErr != nil {
 		return r.file.readErr
@@ -147,7 +147,8 @@ func (r *Reader) classifyError(err error) error {
 	return fmt.Errorf("%w, somewhere before byte %d", ErrDamaged, r.file.n)
 }
 
-// errorRecorder records a reader's last error, which the layers above may wrap or hide.
+// errorRecorder records a reader's last error, because the zstd and tar readers that consume it may wrap or
+// hide the error.
 type errorRecorder struct {
 	io.Reader
 	readErr error
@@ -173,7 +174,7 @@ type encryptedFile struct {
 func (s *encryptedFile) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
 	s.n += int64(n)
-	if room := maxHead - len(s.head); room > 0 {
+	if room := maxHeaderSize - len(s.head); room > 0 {
 		s.head = append(s.head, p[:min(n, room)]...)
 	}
 	if errors.Is(err, io.EOF) {
@@ -184,12 +185,11 @@ func (s *encryptedFile) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Sizes in an age file: the prefix searched for the header, the nonce after the header, and the overhead of
-// each chunk.
+// Sizes in an age-encrypted file, in bytes.
 const (
-	maxHead  = 4 << 10
-	nonce    = 16
-	overhead = 16
+	maxHeaderSize = 4 << 10
+	nonceSize     = 16
+	chunkOverhead = 16
 )
 
 const ageMagic = "age-encryption.org/v1\n"
@@ -205,5 +205,5 @@ func (s *encryptedFile) endsOnChunkBoundary() bool {
 		return false
 	}
 	line := bytes.IndexByte(s.head[mac+1:], '\n')
-	return line >= 0 && (s.n-int64(mac+1+line+1)-nonce)%(chunkSize+overhead) == 0
+	return line >= 0 && (s.n-int64(mac+1+line+1)-nonceSize)%(chunkSize+chunkOverhead) == 0
 }

@@ -15,8 +15,8 @@ const (
 	SummaryName      = "backup.json"
 	InstallationName = "installation.json"
 	TablesName       = "database/tables.json"
-	RowsName         = "database/rows/"    // followed by schema.table
-	PieceName        = "registry/pieces/"  // followed by a number; describes one registry object
+	RowsName         = "database/rows/"    // prefix of an entry with a table's rows; followed by schema.table
+	PieceName        = "registry/pieces/"  // prefix of an entry that describes one registry object; followed by a number
 	ContentName      = "registry/content/" // prefix of an entry with a registry object's bytes; numbered like its PieceName entry
 )
 
@@ -37,12 +37,12 @@ type Summary struct {
 	Checksums map[string]string `json:"checksums,omitempty"`
 	// PluginSQL holds the SQL of the plugins' migrations, by name.
 	PluginSQL map[string]string `json:"pluginSql,omitempty"`
-	// Held lists the modules whose artifacts are in the backup. Rebuilt lists those that must be rebuilt
-	// after a restore.
+	// Held lists the control plane modules, whose artifacts every backup contains. Rebuilt lists the modules
+	// that must be rebuilt after a restore.
 	Held    []Module `json:"held"`
 	Rebuilt []Module `json:"rebuilt"`
-	// Included lists the modules that need no rebuild after a restore, because Releases contains their newest
-	// version.
+	// Included lists the modules outside the control plane whose newest version is in the backup, so that
+	// they need no rebuild after a restore.
 	Included []Module `json:"included,omitempty"`
 	// Releases lists the deployed and pinned module versions whose artifacts the backup contains. It is set
 	// only if the backup was requested with images.

@@ -25,11 +25,11 @@ type Writer struct {
 	modTime    time.Time
 }
 
-// Create returns a Writer that encrypts to the public key recipient ("age1…").
+// Create returns a Writer that encrypts a backup to the given public recovery key ("age1…").
 func Create(w io.Writer, recipient string, at time.Time) (*Writer, error) {
 	to, err := age.ParseX25519Recipient(recipient)
 	if err != nil {
-		return nil, fmt.Errorf("recovery key %q: %w", recipient, err)
+		return nil, fmt.Errorf("parse public recovery key %q: %w", recipient, err)
 	}
 	file := &countingWriter{Writer: w}
 	encrypted, err := age.Encrypt(file, to)
@@ -55,7 +55,7 @@ func (a *Writer) Add(name string, size int64, content io.Reader) error {
 		err = a.entries.Flush()
 	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("write backup entry %s: %w", name, err)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (a *Writer) Add(name string, size int64, content io.Reader) error {
 func (a *Writer) AddJSON(name string, document any) error {
 	text, err := json.Marshal(document)
 	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("encode backup entry %s: %w", name, err)
 	}
 	return a.Add(name, int64(len(text)), bytes.NewReader(text))
 }
@@ -106,16 +106,16 @@ func (p *Parts) Close() error {
 // Close finishes the backup. Without it, readers report the file as truncated.
 func (a *Writer) Close() error {
 	if err := a.entries.Close(); err != nil {
-		return fmt.Errorf("finish backup: %w", err)
+		return fmt.Errorf("close the backup's tar stream: %w", err)
 	}
 	if err := a.compressor.Close(); err != nil {
-		return fmt.Errorf("finish backup: %w", err)
+		return fmt.Errorf("finish compressing the backup: %w", err)
 	}
 	if err := a.padToChunk(); err != nil {
-		return fmt.Errorf("finish backup: %w", err)
+		return fmt.Errorf("pad the backup's last chunk: %w", err)
 	}
 	if err := a.encrypted.Close(); err != nil {
-		return fmt.Errorf("finish backup: %w", err)
+		return fmt.Errorf("finish encrypting the backup: %w", err)
 	}
 	return nil
 }
