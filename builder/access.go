@@ -25,7 +25,7 @@ func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error)
 	if sealed, ok := r.job.Access[r.builder.Name]; ok {
 		if err := r.unsealLoginsAndSecrets(sealed); err != nil {
 			return nil, fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push it, then build again",
-				"open the build's credentials: %w", err)
+				"decrypt the build's registry logins and secrets: %w", err)
 		}
 	}
 	for _, password := range r.builder.Network.passwordsInURLs() {
@@ -38,7 +38,7 @@ func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error)
 		r.log.addSecretPartsToRedact(string(secret))
 	}
 	if err := r.writeNodeAddressFile(); err != nil {
-		return nil, fault.Failed(ReasonWorkingDirectory, "", "write the list of nodes: %w", err)
+		return nil, fault.Failed(ReasonWorkingDirectory, "", "write the list of node addresses that build steps must not reach: %w", err)
 	}
 	return registry.WithUpstream(ctx, registry.UpstreamOptions{
 		Access: r.access, Platforms: r.job.Platforms, Note: func(line string) { r.logf("", "%s", line) },
@@ -47,7 +47,7 @@ func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error)
 
 func (r *buildRun) unsealLoginsAndSecrets(sealed schema.Sealed) error {
 	if r.builder.OpenAccess == nil {
-		return errors.New("this builder has no key to decrypt them")
+		return errors.New("this builder has no decryption key")
 	}
 	data, err := r.builder.OpenAccess(r.job.Repository, sealed)
 	if err != nil {
@@ -66,7 +66,7 @@ func (r *buildRun) writeNodeAddressFile() error {
 	return files.Write(filepath.Join(r.builder.Work, nodesFile), []byte(strings.Join(r.access.Nodes, "\n")+"\n"), 0o644, files.KeepOwner)
 }
 
-// artifactSecrets returns the build secrets that an artifact lists.
+// artifactSecrets returns the values of the build secrets that an artifact requests in module.json, by name.
 func (r *buildRun) artifactSecrets(s plan.Step) (map[string][]byte, error) {
 	granted := map[string][]byte{}
 	for _, name := range s.Artifact.Secrets {

@@ -32,7 +32,7 @@ func newBaseImages(r *buildRun, artifact string) *baseImages {
 
 func (b *baseImages) resolve(ctx context.Context, reference, platform string) (buildkit.Base, error) {
 	if strings.HasPrefix(reference, schema.RegistryName+"/") {
-		reference = strings.TrimSuffix(reference, ":latest") // BuildKit adds ":latest", but an untagged mesh-built image means its newest build
+		reference = strings.TrimSuffix(reference, ":latest") // BuildKit appends ":latest"; in the mesh's registry, no tag selects the newest build
 	}
 	key := [2]string{reference, platform}
 	if base, ok := b.resolved[key]; ok {
@@ -61,7 +61,8 @@ func (b *baseImages) resolve(ctx context.Context, reference, platform string) (b
 func (b *baseImages) storeImage(ctx context.Context, reference, platform string) (registry.Base, error) {
 	r := b.run
 	if r.builder.Registry == nil {
-		return registry.Base{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential", "FROM %s needs the mesh's registry", reference)
+		return registry.Base{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential",
+			"cannot resolve base image %s: this builder is not connected to the mesh's registry", reference)
 	}
 	if err := r.checkImageCycle(ctx, "FROM", reference); err != nil {
 		return registry.Base{}, err

@@ -33,8 +33,8 @@ const DefaultMaxArtifact = 8 << 30
 // DefaultMinFree is the default for [Builder.MinFree], in bytes.
 const DefaultMinFree = 1 << 30
 
-// Subdirectories of a builder's working directory. The Builds directory is emptied at startup, and the Caches
-// directory once it is older than [toolchain.CacheAge].
+// Subdirectories of a builder's working directory. Builds is emptied at startup. Caches is emptied when it is
+// older than [toolchain.CacheAge].
 const (
 	Builds = "builds"
 	Caches = "cache"
@@ -70,14 +70,15 @@ type Builder struct {
 	// Open decrypts the sealed credential of the repository at url. If it is nil, jobs with a credential are
 	// refused.
 	Open func(url string, sealed schema.Sealed) ([]byte, error)
-	// OpenAccess decrypts a job's sealed [schema.BuildAccess]. If it is nil, jobs that have one are refused.
+	// OpenAccess decrypts a job's registry logins and build secrets ([schema.BuildAccess]). If it is nil,
+	// jobs that include them are refused.
 	OpenAccess func(url string, sealed schema.Sealed) ([]byte, error)
 	// SigningKey returns the key that signs provenance. If it is nil, no provenance is published.
 	SigningKey  func() (ed25519.PrivateKey, error)
 	MaxArtifact int64
 	MaxClone    int64
-	// MinFree is the number of bytes that must stay free on each disk that a build writes to. The build is
-	// aborted below that. Zero means DefaultMinFree or 5% of the disk, whichever is less.
+	// MinFree is the number of bytes that must stay free on each disk that a build writes to, or the build is
+	// aborted. Zero means DefaultMinFree or 5% of the disk, whichever is less.
 	MinFree int64
 	// Limits are the resource limits of image builds and toolchain containers.
 	Limits engine.Limits

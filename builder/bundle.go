@@ -58,7 +58,8 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 		return compile.Product{}, err
 	}
 	if series := cmp.Or(base.Version, compile.Series(s.Language, r.versions[s.Language])); b.Job.NeedsNewer(series) {
-		r.logBundleWarnings(s, fmt.Sprintf(`the project asks for %s %s or newer and gets %s; name a "base" that has it`, s.Language, b.Job.MinSeries, series))
+		r.logBundleWarnings(s, fmt.Sprintf(`the project requires %s %s or newer, but will run on %s; set "base" to an image with a newer version`,
+			s.Language, b.Job.MinSeries, series))
 	}
 	c := toolchain.Compilation{
 		Source: b.Source, Package: s.Artifact.Package, Options: b.Options, Scratch: scratch, Limit: r.maxArtifactSize(),
@@ -69,7 +70,7 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 	}
 	c.Options.Runtime = base.Runtime
 	if base.differsFromToolchain() && s.Language == compile.Node {
-		r.logBundleWarnings(s, "the base has another Node version or C library than the toolchain, so native add-ons may not load")
+		r.logBundleWarnings(s, "the base image's Node version or C library differs from the toolchain's, so native add-ons may not load")
 	}
 	if !sandboxed {
 		r.logBundleWarnings(s, b.Job.Warnings...)
@@ -130,7 +131,7 @@ func (r *buildRun) logBundleWarnings(s plan.Step, warnings ...string) {
 	}
 }
 
-// withoutCGO matches the compiler's errors about a dependency whose cgo files were left out.
+// withoutCGO matches the compiler errors that can result from building a cgo dependency with cgo disabled.
 var withoutCGO = regexp.MustCompile(`build constraints exclude all Go files|undefined: `)
 
 func addCGOHintToError(s plan.Step, err error) error {

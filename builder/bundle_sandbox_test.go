@@ -108,10 +108,10 @@ func TestNodeBundleUsesItsLockFile(t *testing.T) {
 		}
 	}
 	for tool, p := range map[string]projectFiles{
-		"npm": app("file:words").with(projectFiles{"package-lock.json": `{"lockfileVersion": 1, "dependencies": {"words": {"version": "file:words"}}}`}),
-		"pnpm": app("link:words").with(projectFiles{"pnpm-lock.yaml": "lockfileVersion: '9.0'\nimporters:\n  .:\n    dependencies:\n" +
+		"npm": app("file:words").withFiles(projectFiles{"package-lock.json": `{"lockfileVersion": 1, "dependencies": {"words": {"version": "file:words"}}}`}),
+		"pnpm": app("link:words").withFiles(projectFiles{"pnpm-lock.yaml": "lockfileVersion: '9.0'\nimporters:\n  .:\n    dependencies:\n" +
 			"      words:\n        specifier: link:words\n        version: link:words\n"}),
-		"yarn": app("file:words").with(projectFiles{"yarn.lock": "# yarn lockfile v1\n\n\"words@file:words\":\n  version \"1.0.0\"\n"}),
+		"yarn": app("file:words").withFiles(projectFiles{"yarn.lock": "# yarn lockfile v1\n\n\"words@file:words\":\n  version \"1.0.0\"\n"}),
 	} {
 		r.buildAndCheckOutput(p.commitAsBuildJob(t, ""), "hello "+tool)
 	}
@@ -155,7 +155,7 @@ func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
 		"go.sum":  "example.org/words v1.0.0 " + hash(file, code) + "\nexample.org/words v1.0.0/go.mod " + hash("go.mod", mod) + "\n",
 		"main.go": "package main\n\nimport \"example.org/words\"\n\nfunc main() { println(words.Hello) }\n",
 	}
-	netrc := strings.Replace(packageNetrc, "127.0.0.1", strings.TrimPrefix(index, "https://"), 1) // Go's .netrc lookup includes the port
+	netrc := strings.Replace(packageNetrc, "127.0.0.1", strings.TrimPrefix(index, "https://"), 1) // add the port, because Go matches .netrc entries by host:port
 	r.buildAndCheckOutput(r.withSecret(p.commitAsBuildJob(t, `, "secrets": ["netrc"]`), "netrc", netrc), "hello")
 	r.mustFail(r.withSecret(p.commitAsBuildJob(t, `, "secrets": ["netrc"]`), "netrc", "# no login\n"), schema.OutcomeFailed, builder.ReasonCompile)
 }

@@ -25,11 +25,11 @@ import (
 type projectFiles map[string]string
 
 // commitAsBuildJob commits the files to a new repository and returns a job that builds it. If the files have
-// no module.json, it generates one with a bundle named "app" and appends the JSON in fields to that bundle.
-func (p projectFiles) commitAsBuildJob(t testing.TB, fields string) schema.Job {
+// no module.json, it generates one with a bundle named "app". bundleFields is extra JSON for that bundle.
+func (p projectFiles) commitAsBuildJob(t testing.TB, bundleFields string) schema.Job {
 	t.Helper()
 	repo := testenv.Git(t)
-	repo.Write("module.json", bundleModuleJSON("", `"path": "."`+fields))
+	repo.Write("module.json", bundleModuleJSON("", `"path": "."`+bundleFields))
 	for name, text := range p {
 		repo.Write(name, text)
 	}
@@ -37,7 +37,7 @@ func (p projectFiles) commitAsBuildJob(t testing.TB, fields string) schema.Job {
 	return schema.Job{Repository: repo.URL()}
 }
 
-func (p projectFiles) with(more projectFiles) projectFiles {
+func (p projectFiles) withFiles(more projectFiles) projectFiles {
 	p = maps.Clone(p)
 	maps.Copy(p, more)
 	return p
@@ -118,7 +118,7 @@ func TestGoBundleUsesSiblingModules(t *testing.T) {
 		"front/module.json": bundleModuleJSON(`"inputs": ["go.work", "words"], `, `"path": "."`),
 		"module.json":       bundleModuleJSON("", `"path": "front"`),
 	}
-	replaced := workspace.with(projectFiles{
+	replaced := workspace.withFiles(projectFiles{
 		"front/go.mod":      frontModule + "require example.org/words v0.0.0\nreplace example.org/words => ../words\n",
 		"front/module.json": bundleModuleJSON(`"inputs": ["words"], `, `"path": "."`),
 	})
@@ -128,7 +128,7 @@ func TestGoBundleUsesSiblingModules(t *testing.T) {
 		r.mustBuild(job)
 		job.Path = "front"
 		before := r.mustBuild(job)
-		job.Repository = p.with(projectFiles{"words/words.go": "package words\n\nconst Hello = \"changed\"\n"}).commitAsBuildJob(t, "").Repository
+		job.Repository = p.withFiles(projectFiles{"words/words.go": "package words\n\nconst Hello = \"changed\"\n"}).commitAsBuildJob(t, "").Repository
 		if after := r.buildAndCheckOutput(job, "changed"); after.Tree == before.Tree {
 			t.Error("a change in words/ kept the module's tree hash")
 		}
@@ -157,13 +157,14 @@ func TestPythonBundleInstallsCommittedWheelsWithoutBuildKit(t *testing.T) {
 	r := newBundleRig(t).withToolchainImage(compile.Python)
 	r.BuildKit = ""
 
-	plain := r.buildAndCheckOutput(p.with(projectFiles{"requirements.txt": "greeting==1.0\n", "Procfile": "web: greet $PORT\n"}).commitAsBuildJob(t, ""), "hello")
+	plain := r.buildAndCheckOutput(p.withFiles(
+		projectFiles{"requirements.txt": "greeting==1.0\n", "Procfile": "web: greet $PORT\n"}).commitAsBuildJob(t, ""), "hello")
 	r.assertSBOMContains(plain, "pkg:pypi/greeting@1.0", hash)
 	if !strings.Contains(plain.Log, "warning: dependencies are not fully locked") {
 		t.Errorf("the log has no warning:\n%s", plain.Log)
 	}
 
-	p = p.with(projectFiles{"pyproject.toml": "[project]\nname = 'app'\ndependencies = ['greeting']\n", "uv.lock": `version = 1
+	p = p.withFiles(projectFiles{"pyproject.toml": "[project]\nname = 'app'\ndependencies = ['greeting']\n", "uv.lock": `version = 1
 [[package]]
 name = "app"
 source = { virtual = "." }

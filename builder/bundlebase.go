@@ -37,7 +37,7 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 	}
 	image, err := r.builder.Registry.BundleImage(ctx, layout, spec)
 	if err != nil {
-		return fault.Failed(ReasonUpstream, "check that the base exists for "+platform, "create the bundle's image: %w", err)
+		return fault.Failed(ReasonUpstream, "check that the base image exists for "+platform, "create the bundle's image: %w", err)
 	}
 	artifact.layout, artifact.built.Image = layout, image.Digest
 	return nil
@@ -68,7 +68,7 @@ func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *re
 func (r *buildRun) storeConfiguredBase(ctx context.Context, s plan.Step) (string, error) {
 	stored, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
 	if err != nil {
-		return "", fault.Failed(ReasonUpstream, "check that the base exists for "+platform, "base %s: %w", s.Base, err)
+		return "", fault.Failed(ReasonUpstream, "check that the base image exists for "+platform, "copy base image %s to the registry: %w", s.Base, err)
 	}
 	return schema.RegistryName + "/" + stored.Repository + "@" + stored.Digest, nil
 }
@@ -81,7 +81,7 @@ func (r *buildRun) toolchainImage(ctx context.Context, language string) (toolcha
 	}
 	if r.builder.Registry == nil {
 		return toolchain.Image{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential",
-			"the %s image needs the mesh's registry", language)
+			"cannot fetch the %s toolchain image: this builder is not connected to the mesh's registry", language)
 	}
 	image, err := toolchain.PinOfficial(ctx, r.builder.Registry, language, r.versions[language])
 	if err != nil {
@@ -111,7 +111,7 @@ func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (fo
 	if found.reference, err = r.storeConfiguredBase(ctx, s); err != nil {
 		return found, err
 	}
-	r.logf(s.Name, "checking the interpreter of %s", s.Base)
+	r.logf(s.Name, "checking the interpreter in base image %s", s.Base)
 	installer := map[string]string{compile.Node: "/npm/bin/npm-cli.js", compile.Python: "/pip/__main__.py"}[s.Language]
 	debian := false // Debian images use glibc even if the musl package is installed
 	env, err := r.builder.Registry.WalkImage(ctx, found.reference, platform, func(name string) {

@@ -40,7 +40,7 @@ type blockedBuild struct {
 // signalBlocked tells the test that the build has reached the blocking point.
 func (s *blockedBuild) signalBlocked() { s.once.Do(func() { close(s.reached) }) }
 
-// commitModule commits a module called m.
+// commitModule commits a module named "m" with the given artifacts and files.
 func (s *blockedBuild) commitModule(artifacts string, files map[string]string) {
 	s.repo.Write("module.json", `{"name": "m", "artifacts": `+artifacts+`}`)
 	for name, text := range files {
@@ -204,7 +204,7 @@ var engineCancelPoints = map[string]func(s *blockedBuild) func(schema.Progress){
 // commitHangingBundle commits a Node bundle whose build script starts a detached child and then hangs.
 func (s *blockedBuild) commitHangingBundle() {
 	s.processMarker = fmt.Sprint(1_000_000_000 + time.Now().UnixNano()%1_000_000_000)
-	s.commitModule(`{"prog": {"kind": "bundle", "path": "."}}`, shellProject.with(projectFiles{
+	s.commitModule(`{"prog": {"kind": "bundle", "path": "."}}`, shellProject.withFiles(projectFiles{
 		"build.sh": "setsid sh -c 'echo compiling for long; exec sleep " + s.processMarker + " > /dev/null 2>&1' &\nsleep 3600\n",
 	}))
 }
@@ -309,7 +309,7 @@ func waitFor(t *testing.T, description string, ok func() bool) {
 	testenv.Eventually(t, testenv.Timeout, description, ok)
 }
 
-// processExists reports whether any process has word in its command line.
+// processExists reports whether any process has the given text in its command line.
 func processExists(t *testing.T, word string) bool {
 	t.Helper()
 	found, err := filepath.Glob("/proc/[0-9]*/cmdline")

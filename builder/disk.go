@@ -71,7 +71,7 @@ func (b *Builder) checkFreeSpace(dir string) error {
 		if errors.Is(err, os.ErrNotExist) {
 			return nil
 		}
-		return fault.Failed(ReasonWorkingDirectory, "check that the builder can read the directory", "check free disk space of %s: %w", dir, err)
+		return fault.Failed(ReasonWorkingDirectory, "check that the builder can read the directory", "check free disk space in directory %s: %w", dir, err)
 	}
 	size, free := int64(disk.Blocks)*disk.Bsize, int64(disk.Bavail)*disk.Bsize
 	minFree := b.MinFree
@@ -82,7 +82,7 @@ func (b *Builder) checkFreeSpace(dir string) error {
 		return nil
 	}
 	return fault.Failed(ReasonDiskShort, remedyDiskShort,
-		"only %d MiB are free on the disk of %s; builds must leave %d MiB free", free>>20, dir, minFree>>20)
+		"only %d MiB are free on the disk that contains %s; builds must leave %d MiB free", free>>20, dir, minFree>>20)
 }
 
 // pruneBuildCache frees disk space for the next build by deleting BuildKit's caches.

@@ -34,9 +34,9 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	}
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
-		// Keep file modification times in builds with network access, which may not be reproducible anyway,
-		// because web servers derive ETags from them. Drop them in a reproducibility check, where they would
-		// hide every other difference.
+		// Web servers derive ETags from file modification times, so keep the times if the build uses the
+		// network and may not be reproducible anyway. A reproducibility check always resets them, because
+		// differing times would hide every other difference.
 		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
 		image, err = build.Image(ctx, daemon, out)
 		return err
@@ -79,8 +79,8 @@ func (r *buildRun) buildDockerfileIntoDir(
 	return bases.provenanceResources(), nil
 }
 
-// runBuildKit prepares a Dockerfile build with the configured limits, secrets and network access, connects to
-// the daemon, and calls export to run it. It returns the base images used.
+// runBuildKit prepares a Dockerfile build with the configured limits, secrets and network access, and
+// connects to the daemon. The export callback then runs the build. runBuildKit returns the base images used.
 func (r *buildRun) runBuildKit(
 	ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error,
 ) (*baseImages, error) {

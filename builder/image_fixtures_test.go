@@ -60,17 +60,17 @@ func (r *testRig) withSealedAccess(job schema.Job, access schema.BuildAccess) sc
 	return job
 }
 
-// commitImageModule commits a module named "m" with one image artifact named "i". The JSON in fields is added
-// to the artifact, and files alternates file names and contents.
-func commitImageModule(t *testing.T, fields, dockerfile string, files ...string) (*testenv.Repo, schema.Job) {
+// commitImageModule commits a module named "m" with one image artifact named "i". artifactFields is extra
+// JSON for that artifact. namesAndContents lists additional files as pairs of name and content.
+func commitImageModule(t *testing.T, artifactFields, dockerfile string, namesAndContents ...string) (*testenv.Repo, schema.Job) {
 	t.Helper()
 	repo := testenv.Git(t)
-	if fields != "" {
-		fields = ", " + fields
+	if artifactFields != "" {
+		artifactFields = ", " + artifactFields
 	}
-	repo.Write("module.json", `{"name": "m", "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"`+fields+`}}}`)
+	repo.Write("module.json", `{"name": "m", "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"`+artifactFields+`}}}`)
 	repo.Write("Dockerfile", dockerfile)
-	for pair := range slices.Chunk(files, 2) {
+	for pair := range slices.Chunk(namesAndContents, 2) {
 		repo.Write(pair[0], pair[1])
 	}
 	repo.Commit("add an image")

@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// classifyImageError adds a reason code and a remedy to an error from BuildKit. It uses reason if no more
-// specific code applies.
-func (r *buildRun) classifyImageError(s plan.Step, reason string, err error) error {
+// classifyImageError adds a reason code and a remedy to an error from BuildKit. It uses defaultReason if no
+// more specific code applies.
+func (r *buildRun) classifyImageError(s plan.Step, defaultReason string, err error) error {
 	var known *fault.Error
 	var refused *archive.Refused
 	var step *buildkit.StepError
@@ -33,9 +33,9 @@ func (r *buildRun) classifyImageError(s plan.Step, reason string, err error) err
 	case errors.Is(err, syscall.ENOSPC):
 		return fault.Failed(ReasonDiskShort, remedyDiskShort, "%w", err)
 	case errors.As(err, &step):
-		return r.classifyStepError(s, reason, step)
+		return r.classifyStepError(s, defaultReason, step)
 	}
-	return fault.Failed(reason, "", "%w", err)
+	return fault.Failed(defaultReason, "", "%w", err)
 }
 
 func (r *buildRun) classifyStepError(s plan.Step, reason string, step *buildkit.StepError) error {
@@ -47,7 +47,7 @@ func (r *buildRun) classifyStepError(s plan.Step, reason string, step *buildkit.
 		return fault.Failed(ReasonOutOfMemory, "raise the limit: "+r.cliCommandToChangeSetting("memory=BYTES"),
 			"a step was killed, most likely for exceeding the memory limit of %d MiB: %w", limit>>20, step)
 	case enableNetwork == "" && step.ConnectionReset():
-		remedy = `a connection was reset; mesh logs builder/buildkit shows whether Mesh refused it, which the builder's "network-allow" setting overrides`
+		remedy = `a connection was reset; if "mesh logs builder/buildkit" shows that Mesh refused it, add the address to the builder's "network-allow" setting`
 	case step.ExitCode == 0:
 		remedy = "correct the Dockerfile; mesh module check finds most errors before a commit"
 	case strings.Contains(step.Output, syscall.ENOEXEC.Error()):

@@ -12,7 +12,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// minToolchainLayer is the size in bytes from which a layer is assumed to belong to a real toolchain image.
+// minToolchainLayer is a size in bytes. Layers at least this large are assumed to belong to a real toolchain
+// image.
 const minToolchainLayer = 20 << 20
 
 // loadImage loads a published image, given as repository@digest, into the engine.

@@ -40,11 +40,12 @@ func (l *buildLog) addSecretToRedact(secret string) {
 	slices.SortStableFunc(l.secrets, func(a, b string) int { return len(b) - len(a) })
 }
 
-// minToken is the minimum length of a word within a secret for that word to be redacted on its own.
+// minToken is a length threshold: words of at least this length within a secret are also redacted
+// individually.
 const minToken = 8
 
-// addSecretPartsToRedact registers each line and long word of a secret that may be a whole file, such as .npmrc or a
-// private key. Output is logged line by line, and tools print single values from such files.
+// addSecretPartsToRedact registers each line and each long word of a secret for redaction. A secret can be a
+// whole file, such as .npmrc, which would never match a single log line or a single value that a tool prints.
 func (l *buildLog) addSecretPartsToRedact(secret string) {
 	for line := range strings.FieldsFuncSeq(secret, func(r rune) bool { return r == '\n' || r == '\r' }) {
 		l.addSecretToRedact(strings.TrimSpace(line))

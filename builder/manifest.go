@@ -39,7 +39,7 @@ func setResourceArtifactLocation(module string, resource *schema.Resource, built
 	}
 	b, ok := built[name]
 	if !ok {
-		return fault.Failed(ReasonInvalidModule, "", "resource %s: no artifact %q", resource.ID, name)
+		return fault.Failed(ReasonInvalidModule, "", "resource %s refers to unknown artifact %q", resource.ID, name)
 	}
 	resource.Artifact = ""
 	switch {
@@ -106,8 +106,8 @@ func verifyFileDigest(ctx context.Context, name, digest string) error {
 	return nil
 }
 
-// publish uploads the images, then the blobs, and the manifest last. The build becomes visible only with the
-// manifest.
+// publish uploads the images, then the blobs, and the manifest last, so that an interrupted upload never
+// exposes an incomplete build.
 func (r *buildRun) publish(ctx context.Context) error {
 	if r.unchanged != nil { // already published: this build ran only to check reproducibility
 		r.finishWithExistingManifest()

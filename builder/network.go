@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/input"
 )
 
-// Network configures network access for build steps. The settings never enter an image.
+// Network configures network access for build steps. The settings are never stored in the built image.
 type Network struct {
 	Enabled   bool
 	Proxy     string            // URL of a proxy for HTTP and HTTPS
@@ -32,7 +32,8 @@ const (
 	stepCargoConfig = "/.cargo/config.toml" // cargo searches all parent directories; no environment variable can set its mirror
 )
 
-// maxCABundle is BuildKit's size limit for a secret.
+// maxCABundle is the maximum size of the CA bundle. The bundle is passed to steps as a BuildKit secret, which
+// cannot be larger.
 const maxCABundle = 500 << 10
 
 // canGiveStepsNetworkAccess reports whether this builder can run steps with network access.

@@ -8,7 +8,8 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 )
 
-// Listing an HTTPS mirror in PIP_TRUSTED_HOST would turn off pip's certificate check.
+// An HTTPS mirror must not be listed in PIP_TRUSTED_HOST, because that would turn off pip's certificate
+// check.
 func TestOnlyPlainHTTPMirrorsAreTrustedHosts(t *testing.T) {
 	t.Parallel()
 	for mirror, want := range map[string]string{"http://user:pass@mirror.test:81/x": "mirror.test", "https://mirror.test/x": "", "": ""} {

@@ -212,8 +212,9 @@ func checkManifestsComplete(t *testing.T, reg *registrytest.Registry, client *re
 	}
 }
 
-// registryProxy injects faults between a client and a registry. Each request decrements countdown, and the
-// one that reaches 0 gets status 500. intercept, if set, may handle any other request.
+// registryProxy injects faults between a client and a registry. Each request decrements the countdown field,
+// and the request that brings it to 0 gets status 500. The optional intercept callback may handle any other
+// request.
 type registryProxy struct {
 	countdown atomic.Int64
 	intercept func(http.ResponseWriter, *http.Request) bool

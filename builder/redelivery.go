@@ -25,8 +25,9 @@ type activeBuild struct {
 	graceTimer *time.Timer   // cancels the build unless the job is redelivered; nil while a delivery is active
 }
 
-// errDeliveryLost is the context cause when a build is abandoned because its job went to another builder.
-var errDeliveryLost = errors.New("the job's delivery was lost, and the job was not redelivered to this builder")
+// errDeliveryLost is the cancellation cause of a build whose job the broker requeued and did not redeliver to
+// this worker.
+var errDeliveryLost = errors.New("build abandoned: the broker requeued its job and did not redeliver it to this builder")
 
 // startOrResumeBuild returns the current build if d redelivers its job. Otherwise it stops that build and
 // starts a new one. Deliveries are handled sequentially, so it needs no lock.
@@ -68,8 +69,8 @@ func (w *Worker) requeueJobButKeepBuilding(active *activeBuild, cause error) err
 		grace = DefaultGrace
 	}
 	active.graceTimer = time.AfterFunc(grace, func() { active.cancel(errDeliveryLost) })
-	w.Log.Warn("lost the job's delivery; waiting for redelivery", "build", active.id, "error", cause, "grace", grace)
-	return bus.Requeue(fmt.Errorf("build %s: %w", active.id, cause))
+	w.Log.Warn("cannot acknowledge the build job; keeping the build in case the broker redelivers the job", "build", active.id, "error", cause, "grace", grace)
+	return bus.Requeue(fmt.Errorf("requeue job for build %s: %w", active.id, cause))
 }
 
 // stopCurrentBuild cancels the current build, if any, waits for it and clears it.

@@ -16,7 +16,7 @@ import (
 // Only the first build is published.
 func (r *buildRun) checkReproducible(ctx context.Context, s plan.Step, first *stagedArtifact) error {
 	second := *r
-	// The base name of a build directory identifies the build, so it must stay unique.
+	// Derive the name from the first build's directory, so that build directory names stay unique.
 	second.dir = filepath.Join(r.dir, filepath.Base(r.dir)+"-2")
 	if err := os.MkdirAll(second.dir, 0o700); err != nil {
 		return err
@@ -29,7 +29,7 @@ func (r *buildRun) checkReproducible(ctx context.Context, s plan.Step, first *st
 	r.logf(s.Name, "rebuilding to check reproducibility")
 	rebuilt, err := second.buildArtifact(ctx, s)
 	if err != nil {
-		return fmt.Errorf("rebuild for comparison: %w", err)
+		return fmt.Errorf("rebuild artifact to check reproducibility: %w", err)
 	}
 	reproduction := schema.Reproduction{Same: rebuilt.built.Digest == first.built.Digest && rebuilt.built.Image == first.built.Image}
 	if !reproduction.Same {

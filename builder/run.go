@@ -44,8 +44,8 @@ type buildRun struct {
 	networked map[string]bool // by artifact: whether a step had network access
 	plan      []plan.Step
 	staged    map[string]*stagedArtifact
-	// unchanged is the module's already published manifest if the build's inputs have not changed since, and
-	// otherwise nil.
+	// unchanged holds the module's published manifest if that was built from the same inputs as this build.
+	// Otherwise it is nil.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases
 }
@@ -162,7 +162,7 @@ func (r *buildRun) unsealGitCredential(req *clone.Request) error {
 	}
 	data, err := r.builder.Open(r.job.Repository, sealed)
 	if err != nil {
-		return fault.Refused(ReasonCredential, "seal the repository's credential to this builder again", "open repository credential: %w", err)
+		return fault.Refused(ReasonCredential, "seal the repository's credential to this builder again", "decrypt repository credential: %w", err)
 	}
 	var c git.Credential
 	if err := json.Unmarshal(data, &c); err != nil {
@@ -235,7 +235,8 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
 	if manifest.Source.Repository != r.job.Repository || manifest.Source.Path != r.job.Path {
-		r.logf("", "the current manifest was built from another source (%s %s): building it again", manifest.Source.Repository, manifest.Source.Path)
+		r.logf("", "the current manifest was built from another source (repository %s, path %s): building it again",
+			manifest.Source.Repository, manifest.Source.Path)
 		return nil
 	}
 	if format, ok := recipe.UsedToolchains(&manifest)[recipe.Images]; ok && format != recipe.ImageFormat {
@@ -263,8 +264,9 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	return nil
 }
 
-// finishWithExistingManifest finishes the build with the current manifest as its result. "Unchanged" depends on the
-// inputs, not the output: otherwise a non-reproducible module would change with every build.
+// finishWithExistingManifest ends the build with the outcome "unchanged" and the already published manifest.
+// Any rebuilt output is ignored, because a non-reproducible module would otherwise get a new manifest from
+// every build.
 func (r *buildRun) finishWithExistingManifest() {
 	r.result.Outcome, r.result.Digest, r.result.Manifest = schema.OutcomeUnchanged, r.job.Current.Digest, r.unchanged
 	r.done = true

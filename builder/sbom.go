@@ -42,7 +42,7 @@ func (r *buildRun) generateSBOM(s plan.Step, source []archive.Entry, product com
 	bom.Components = &components
 	var out bytes.Buffer
 	if err := cdx.NewBOMEncoder(&out, cdx.BOMFileFormatJSON).SetEscapeHTML(false).EncodeVersion(bom, sbomVersion); err != nil {
-		return nil, fmt.Errorf("encode SBOM of %s: %w", s.Name, err)
+		return nil, fmt.Errorf("encode SBOM for artifact %s: %w", s.Name, err)
 	}
 	return out.Bytes(), nil
 }

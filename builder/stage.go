@@ -147,7 +147,8 @@ func (d *digestWriter) digest() string { return "sha256:" + hex.EncodeToString(d
 // resolveUpstream pins an upstream image to its current digest. The image is copied in the publish phase.
 func (r *buildRun) resolveUpstream(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
 	if r.builder.Registry == nil {
-		return nil, fault.Refused(ReasonUpstream, "start the builder with --store-credential", "an upstream image needs the mesh's registry")
+		return nil, fault.Refused(ReasonUpstream, "start the builder with --store-credential",
+			"cannot copy the upstream image: this builder is not connected to the mesh's registry")
 	}
 	if err := r.checkImageCycle(ctx, "upstream", s.Artifact.Reference); err != nil {
 		return nil, err

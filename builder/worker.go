@@ -27,8 +27,8 @@ type Worker struct {
 	Builder *Builder
 	Bus     *bus.Conn
 	Log     *slog.Logger
-	// Grace is how long a build keeps running while it waits for its job to be redelivered. Zero means
-	// DefaultGrace.
+	// Grace is how long a build keeps running after the broker requeues its job, in case the job is
+	// redelivered to this worker. Zero means DefaultGrace.
 	Grace time.Duration
 
 	current *activeBuild

@@ -277,8 +277,8 @@ func TestResultRedactsCredentials(t *testing.T) {
 	sealed := map[string]schema.Sealed{"one": {Recipient: "sha256:" + strings.Repeat("0", 64), Info: "x", Data: []byte("x")}}
 	mesh.Order(schema.Job{ID: "a", Repository: "http://token-" + canary + "@127.0.0.1:1/x.git", Credentials: sealed})
 	mesh.Order(schema.Job{ID: "b", Repository: "http://127.0.0.1:1/" + canary + ".git", Credentials: sealed})
-	// A repository URL with an embedded token is rejected without connecting. One without a token fails to
-	// connect.
+	// Test two failures: a repository URL with an embedded token is rejected before connecting, and a URL
+	// without a token fails to connect.
 	for _, reason := range []string{clone.ReasonAddress, clone.ReasonUnreachable} {
 		result := mesh.Next()
 		if result.Error == nil || result.Error.Reason != reason {

@@ -15,7 +15,7 @@ func TestDifferenceDescribesFirstMismatch(t *testing.T) {
 		var b bytes.Buffer
 		w := tar.NewWriter(&b)
 		for _, h := range headers {
-			body := h.Gname // the test cases pass the file content in Gname
+			body := h.Gname // the test cases use the header's group name field to hold the file content
 			h.Gname, h.Size = "", int64(len(body))
 			if h.Typeflag == 0 {
 				h.Typeflag = tar.TypeReg

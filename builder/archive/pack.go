@@ -154,8 +154,8 @@ func tarName(e Entry) string {
 	return e.Name
 }
 
-// copyBufferSize is the size of the buffer that all files of an archive share, which avoids an allocation for
-// each of thousands of small files.
+// copyBufferSize is the size of the buffer for copying files into a tar. All files share one buffer, to avoid
+// an allocation per file.
 const copyBufferSize = 128 << 10
 
 func writeTar(w io.Writer, entries []Entry) error {
@@ -193,7 +193,7 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 		return err
 	}
 	defer r.Close()
-	// Hide WriteTo: an *os.File would ignore the buffer and allocate its own.
+	// Wrap r to hide its WriteTo method. Otherwise an *os.File would ignore our buffer and allocate its own.
 	n, err := io.CopyBuffer(tw, struct{ io.Reader }{r}, buffer)
 	if err == nil && n != e.Size {
 		err = fmt.Errorf("read %d bytes, expected %d", n, e.Size)
@@ -201,8 +201,8 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 	return err
 }
 
-// CheckContext validates the names in an image's build context. Unlike in an archive, they may
-// differ only in case, and links may point anywhere: they are resolved inside the image.
+// CheckContext validates the entries of an image's build context. Unlike [Check], it allows names that differ
+// only in case, and links with any target, because links are resolved inside the image.
 func CheckContext(entries []Entry) error {
 	_, _, err := sortAndIndexEntries(entries, false)
 	return err

@@ -24,10 +24,10 @@ const (
 	maxSteps = 1024
 )
 
-// Budget counts entries against the archive limits.
+// Budget tracks an archive's entry count and total name length, to enforce [MaxEntries] and [MaxNames].
 type Budget struct{ entries, bytes int }
 
-// Take counts one entry. It returns a description of the limit that the entry exceeds, or "".
+// Take adds one entry to the totals. It returns a description of the limit that the entry exceeds, or "".
 func (b *Budget) Take(name, target string) string {
 	b.entries++
 	b.bytes += len(name) + len(target)

@@ -13,9 +13,9 @@ import (
 // ErrTooLarge is returned when an archive exceeds its declared size.
 var ErrTooLarge = errors.New("archive is larger than its declared size")
 
-// Unpack extracts the tar in r into dir, which is created if missing and must be empty. It reads and writes
-// at most limit bytes, the archive's declared size. It removes the first strip components of each name; if
-// nothing remains, a file is rejected and a directory is skipped.
+// Unpack extracts the tar in r into dir, which is created if missing and must be empty. The limit argument is
+// the archive's declared size, and caps the bytes read and written. The strip argument works like tar
+// --strip-components, except that a file whose whole name would be stripped is an error.
 //
 // An invalid entry causes a [*Refused] error. Unpack does not sync to disk, so the caller must do that before
 // switching to the new tree.

@@ -31,7 +31,7 @@ func PrivateEngine(t testing.TB) string {
 	if err != nil || os.Getuid() != 0 {
 		t.Skip("a private container engine requires dockerd and root")
 	}
-	// Not t.TempDir: the path of a socket must be short.
+	// Avoid t.TempDir, whose paths can be too long for a Unix socket.
 	dir, err := os.MkdirTemp("", "eng")
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func PrivateEngine(t testing.TB) string {
 			<-exited
 		}
 		if err := testenv.RemoveMounted(dir); err != nil {
-			t.Errorf("remove engine: %v", err)
+			t.Errorf("remove the container engine's directory: %v", err)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)

@@ -20,7 +20,8 @@ const Patience = 4 * time.Minute
 // password is shared by all accounts on the test broker.
 const password = "not-a-secret"
 
-// Mesh is a broker with the mesh's topology, and the controller's connection to it.
+// Mesh is a test broker with Mesh's exchanges and queues, plus a connection to it that acts as the
+// controller.
 type Mesh struct {
 	testenv.BrokerInfo
 	Admin      bus.Admin

@@ -38,7 +38,7 @@ func Held(t testing.TB, address string, builders ...string) (all []string) {
 		}
 		for _, filter := range []client.Filters{label, client.Filters{}.Add("reference", "mesh-build/"+builder)} {
 			images, err := api.ImageList(t.Context(), client.ImageListOptions{All: true, Filters: filter})
-			for err != nil && strings.Contains(err.Error(), "image not known") { // Podman fails if an image is removed concurrently
+			for err != nil && strings.Contains(err.Error(), "image not known") { // retry: Podman's listing fails if an image is removed concurrently
 				images, err = api.ImageList(t.Context(), client.ImageListOptions{All: true, Filters: filter})
 			}
 			if err != nil {

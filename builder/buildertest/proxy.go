@@ -27,15 +27,15 @@ func Careless(t testing.TB, engine string) string {
 	})
 }
 
-// Tell starts a container engine proxy that calls done when the response to a POST request starts. done
-// receives the last two path elements, such as "containers/create". Tell returns the proxy's address. The
-// proxy stops with the test.
-func Tell(t testing.TB, engine string, done func(request string)) string {
+// Tell starts a container engine proxy and returns its address. When the engine starts responding to a POST
+// request, the proxy calls onResponse with the last two path elements, such as "containers/create". The proxy
+// stops with the test.
+func Tell(t testing.TB, engine string, onResponse func(request string)) string {
 	t.Helper()
 	return testenv.StartEngineProxy(t, engine, func(engine *httputil.ReverseProxy) http.Handler {
 		engine.ModifyResponse = func(r *http.Response) error {
 			if parts := strings.Split(r.Request.URL.Path, "/"); r.Request.Method == http.MethodPost {
-				done(strings.Join(parts[max(len(parts)-2, 0):], "/"))
+				onResponse(strings.Join(parts[max(len(parts)-2, 0):], "/"))
 			}
 			return nil
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// generateHistory commits files of size bytes each, half of them compressible. Each later commit changes one
-// file.
+// generateHistory creates a git history. The first commit adds equally sized files, half of them
+// compressible. Each later commit changes one file.
 func generateHistory(repo *testenv.Repo, files, size, commits int) {
 	random := rand.New(rand.NewPCG(1, 2))
 	content := make([]byte, size)

@@ -276,7 +276,7 @@ func TestOnlyRealLFSPointersAreRefused(t *testing.T) {
 	}
 }
 
-// replacingWriter corrupts a response by replacing each occurrence of from with to.
+// replacingWriter corrupts an HTTP response by replacing one byte sequence with another.
 type replacingWriter struct {
 	http.ResponseWriter
 	from, to string

@@ -7,7 +7,8 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// Reason codes of a [fault.Error]. Other reasons from package git are passed through unchanged.
+// Reason codes for clone failures, used in [fault.Error]. Other reasons from package git are passed through
+// unchanged.
 const (
 	ReasonLocal          = "LocalRepositoryRefused"
 	ReasonAddress        = "AddressRefused"

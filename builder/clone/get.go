@@ -71,8 +71,8 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 // read it. Larger repositories stay on disk.
 const memoryLimit = 96 << 20
 
-// fetchWithinLimit calls get with a client that may fetch only the remainder of the size limit.
-func (c *Clone) fetchWithinLimit(get func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
+// fetchWithinLimit runs the callback with a git client that is limited to the unused part of [Request.Limit].
+func (c *Clone) fetchWithinLimit(fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
 		Dir: c.request.Directory, SkipCleanup: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,
 		OnReceive: func(n int) { c.fetched += int64(n) },
@@ -81,7 +81,7 @@ func (c *Clone) fetchWithinLimit(get func(*git.Client) (*git.Commit, error)) (*g
 		return nil, fmt.Errorf("create git client: %w", err)
 	}
 	defer client.Close()
-	commit, err := get(client)
+	commit, err := fetch(client)
 	return commit, wrapGitError(err)
 }
 

@@ -16,7 +16,7 @@ func TestMain(m *testing.M) {
 	testenv.Run(m)
 }
 
-// cloneAndPack clones the repository at the first argument into the second, and packs it.
+// cloneAndPack clones the repository args[0] into the directory args[1], and packs its files as a tar.
 func cloneAndPack(args ...string) error {
 	c, err := clone.Get(context.Background(), clone.Request{Repository: args[0], Directory: args[1]})
 	if err != nil {

@@ -24,7 +24,7 @@ const (
 	maxNesting    = 8
 )
 
-// modulesFile maps submodule paths to URLs.
+// modulesFile is the file in which git maps submodule paths to URLs.
 const modulesFile = ".gitmodules"
 
 // repository is a fetched commit of the top-level repository or of a submodule.
@@ -98,7 +98,7 @@ func (r *repository) loadGitmodules() error {
 	}
 	modules := config.NewModules()
 	if err := modules.Unmarshal(data); err != nil {
-		return fault.Failed(ReasonSubmodule, "see git config --file "+modulesFile+" --list", "%s: %w", path.Join(r.dir, modulesFile), err)
+		return fault.Failed(ReasonSubmodule, "see git config --file "+modulesFile+" --list", "parse %s: %w", path.Join(r.dir, modulesFile), err)
 	}
 	for _, m := range modules.Submodules {
 		r.submodules[path.Clean(m.Path)] = m.URL
@@ -106,7 +106,8 @@ func (r *repository) loadGitmodules() error {
 	return nil
 }
 
-// fetchSubmodule fetches and caches the commit that a gitlink records, even if its branch has moved on.
+// fetchSubmodule fetches and caches a submodule at the commit that its parent repository records, even if the
+// submodule's branch has newer commits.
 func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeEntry) (*repository, error) {
 	if known := c.submodules[dir]; known != nil {
 		return known, nil
@@ -138,8 +139,9 @@ func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeE
 	return submodule, nil
 }
 
-// resolveSubmoduleURL resolves a submodule's URL against its parent's and checks that it is allowed. It
-// returns the job's credential only for the top-level repository's server.
+// resolveSubmoduleURL resolves a submodule's URL relative to the parent repository's URL, and checks that it
+// is allowed. It returns the job's credential only if the submodule is on the same server as the top-level
+// repository.
 func (c *Clone) resolveSubmoduleURL(parent *repository, dir, rawURL string) (string, *git.Credential, error) {
 	parentURL, err := giturl.Parse(parent.address)
 	if err != nil {
@@ -148,7 +150,7 @@ func (c *Clone) resolveSubmoduleURL(parent *repository, dir, rawURL string) (str
 	address, err := parentURL.Resolve(rawURL)
 	if err != nil {
 		return "", nil, fault.Failed(ReasonSubmodule, "use an https:// or ssh:// URL for the submodule",
-			"submodule %s: %w", dir, err)
+			"resolve URL for submodule %s: %w", dir, err)
 	}
 	if _, local := address.Local(); local && parentURL.Scheme != giturl.File {
 		return "", nil, fault.Failed(ReasonSubmodule, "use a remote URL for the submodule",

@@ -179,7 +179,7 @@ func (l *fileLister) addDirectory(dir treeNode, name string) error {
 			inner = name + "/" + entry.Name
 		}
 		if problem := l.budget.Take(inner, ""); problem != "" {
-			return fault.Failed(ReasonTooLarge, "", "%.200q in %s %s", inner, l.base, problem)
+			return fault.Failed(ReasonTooLarge, "", "path %.200q in directory %s %s", inner, l.base, problem)
 		}
 		if err := l.addEntry(dir.repository, inner, entry); err != nil {
 			return err

@@ -47,7 +47,7 @@ const (
 // AppDirectory is the directory in a Node or Python bundle that contains the application.
 const AppDirectory = "app"
 
-// Reason codes of a [fault.Error].
+// Reason codes for compilation failures, used in [fault.Error].
 const (
 	ReasonNotLocked = "DependenciesNotLocked"
 	ReasonCompile   = "CompileFailed"
@@ -107,8 +107,8 @@ func Caches(name string) []string { return languages[name].caches }
 // Path returns the PATH entries of a language's toolchain image, in addition to /usr/bin.
 func Path(name string) []string { return languages[name].path }
 
-// Asks returns the commands that print a toolchain's version, and the environment variables that make their
-// output the same on every machine.
+// Asks returns the commands that query a language's toolchain for its version, and the environment variables
+// that make their output the same on every machine.
 func Asks(name string) (commands [][]string, env []string) {
 	env = slices.Clone(reproducibleEnv)
 	if name == Go {
@@ -138,12 +138,13 @@ type Place struct {
 // Job is the plan for compiling one bundle.
 type Job struct {
 	Steps []Step
-	// Source is written to [Place.Src] before the first step. It includes generated files.
+	// Source lists the files, including generated ones, to write to the directory [Place.Src] before the
+	// first step.
 	Source []archive.Entry
 	// NeedsSandbox, if not nil, explains why the job can run only in BuildKit with network access enabled.
 	NeedsSandbox *fault.Error
-	// Unclear explains why no start command can be determined for the bundle. It is set only if that is known
-	// before compiling.
+	// Unclear is a message explaining why the bundle has no default start command. It is empty unless the
+	// problem can be detected before compiling.
 	Unclear  string
 	Warnings []string
 	// MinSeries is the oldest Node or Python version that the project supports, such as "22" or "3.13".
@@ -194,8 +195,8 @@ type Step struct {
 	Env     []string
 	Network bool
 	Caches  bool // mount the caches writable instead of read-only
-	// Apart runs the step outside the source directory, so that the tool does not load configuration or code
-	// from the project.
+	// Apart, if true, runs the step outside the source directory, so that the tool does not load
+	// configuration or code from the project.
 	Apart   bool
 	Dir     string // working directory, relative to the source
 	Secrets bool   // the step receives the bundle's build secrets
@@ -223,7 +224,7 @@ type Options struct {
 	Container bool // a container runs the bundle
 	OwnBase   bool // module.json sets a base image
 	OwnStart  bool // module.json names an entrypoint
-	OwnArgs   bool // module.json gives a container a command
+	OwnArgs   bool // module.json sets "command" on a container that runs the bundle
 	// Runtime describes the interpreter in the bundle's base image, if it differs from the one used for
 	// compiling.
 	Runtime Runtime
@@ -288,7 +289,7 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 
 func (o Options) validate(language string, src sourceFiles) error {
 	if o.Package != "" && o.Package != "." && NeedsBase(language) {
-		return fault.Failed(ReasonSource, `remove "package", and set "path" to the project's directory`, "a %s bundle has no packages", language)
+		return fault.Failed(ReasonSource, `remove "package", and set "path" to the project's directory`, `"package" is not supported for a %s bundle`, language)
 	}
 	if o.CGO && language != Go {
 		return fault.Failed(ReasonSource, `remove "cgo"`, `"cgo" applies only to Go, and this is a %s bundle`, language)

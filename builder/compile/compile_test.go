@@ -146,7 +146,7 @@ func TestNodeBundleWithoutItsDependenciesFails(t *testing.T) {
 		t.Errorf("need = %v, warnings = %q; want only a warning", j.NeedsSandbox, j.Warnings)
 	}
 	addon := locked.withFile("node_modules/words/package.json", "{}").withFile("node_modules/words/binding.gyp", "")
-	for want, installed := range map[string]files{"left out of node_modules": locked, "was not compiled": addon} {
+	for want, installed := range map[string]files{"missing from node_modules": locked, "was not compiled": addon} {
 		if _, err := j.Finish(installed.archiveEntries()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error = %v, want %q", err, want)
 		}

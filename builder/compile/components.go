@@ -58,14 +58,14 @@ func listGoDependencies(_ sourceFiles, p Product) ([]Component, error) {
 	for _, e := range p.Entries {
 		info, err := readBuildInfo(e)
 		if err != nil {
-			return nil, fmt.Errorf("read build information of %s: %w", e.Name, err)
+			return nil, fmt.Errorf("read Go build information from executable %s: %w", e.Name, err)
 		}
 		found = append(found, Component{Type: "golang", Name: "stdlib", Version: strings.TrimPrefix(info.GoVersion, "go")})
 		for _, m := range info.Deps {
 			modulePath, version, sum := m.Path, m.Version, m.Sum
 			if m.Replace != nil {
 				version, sum = m.Replace.Version, m.Replace.Sum
-				if version != "" { // a module that go.mod replaces with a local directory has no version, and is not listed
+				if version != "" { // empty if the replacement is a local directory; keep the original module path in that case
 					modulePath = m.Replace.Path
 				}
 			}
@@ -95,7 +95,8 @@ func readBuildInfo(e archive.Entry) (*buildinfo.BuildInfo, error) {
 	return buildinfo.Read(readerAt)
 }
 
-// hashToHex converts a prefixed base64 hash to hex. It returns "" for another prefix or invalid base64.
+// hashToHex converts a hash such as "sha512-BASE64" to hex. It returns "" if the prefix does not match or the
+// base64 is invalid.
 func hashToHex(text, prefix string) string {
 	encoded, ok := strings.CutPrefix(text, prefix)
 	sum, err := base64.StdEncoding.DecodeString(encoded)

@@ -21,8 +21,8 @@ var golang = language{
 	components: listGoDependencies,
 }
 
-// goEnvironment returns the fixed environment for go commands. Telemetry cannot be disabled by a variable,
-// but it is written to the compilation's temporary home directory.
+// goEnvironment returns the fixed environment for go commands. No variable disables Go telemetry, but its
+// files are discarded with the compilation's temporary home directory.
 func goEnvironment(network bool, proxy, mode string) []string {
 	if proxy == "" {
 		proxy = "https://proxy.golang.org,direct"

@@ -24,11 +24,11 @@ var ErrNeedsCGO = errors.New("cgo is off")
 
 const remedyCGO = `set "cgo": true on the bundle`
 
-// goPackage holds the files of a directory that the build constraints select.
+// goPackage describes the Go files in one directory that match the build constraints.
 type goPackage struct {
 	name       string
 	imports    []string
-	plain, cgo []string // names of the files that get compiled, and of those skipped because cgo is off
+	plain, cgo []string // plain: files that get compiled; cgo: files skipped because cgo is off
 	opaque     bool     // some files are symlinks or do not parse, so checks are left to the compiler
 }
 
@@ -121,7 +121,7 @@ func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
 				queue = append(queue, local)
 			case !p.isStdlibOrDependency(imported) && !slices.ContainsFunc(pathAndAncestors(local), p.tree.hasFile): // a symlinked parent may provide the package
 				return missingInputError("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
-					"package %s imports %s, which neither the bundle's files nor go.sum provide", relativeGoPackagePattern(queue[0]), imported)
+					"package %s imports %s, which is neither in the bundle's source nor listed in go.sum", relativeGoPackagePattern(queue[0]), imported)
 			case !cgo && (imported == "github.com/mattn/go-sqlite3" || imported == "gorm.io/driver/sqlite"):
 				p.addWarning("%s compiles without cgo but fails at run time; %s", imported, remedyCGO)
 			}
@@ -181,12 +181,13 @@ func (p *goProject) checkCompilesWithoutCGO(pkg goPackage) error {
 		return fault.Failed(ReasonCompile, remedyCGO, `%s imports "C", and %w`, pkg.cgo[0], ErrNeedsCGO)
 	}
 	if !fallback {
-		p.addWarning(`%s imports "C" and is left out; to compile it, %s`, pkg.cgo[0], remedyCGO)
+		p.addWarning(`%s imports "C" and is left out because cgo is off; to compile it, %s`, pkg.cgo[0], remedyCGO)
 	}
 	return nil
 }
 
-// findDeclaredAndCalledNames returns the functions and variables that files declare, and the names they call.
+// findDeclaredAndCalledNames returns the names of the functions and variables declared in the given files,
+// and of the functions called there.
 func findDeclaredAndCalledNames(tree sourceFiles, files []string) (declared, called map[string]bool) {
 	declared, called = map[string]bool{}, map[string]bool{}
 	for _, name := range files {

@@ -48,7 +48,7 @@ func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject,
 func (p *goProject) loadWithoutWorkspace(dir string) error {
 	root, ok := p.tree.nearestDirWith(dir, "go.mod")
 	if !ok {
-		return fault.Failed(ReasonSource, `run go mod init and commit go.mod, or set "path" to where it is`, "there is no go.mod")
+		return fault.Failed(ReasonSource, `run go mod init and commit go.mod, or set "path" to the directory that contains go.mod`, "there is no go.mod")
 	}
 	if err := p.loadVendoredModules(root); err != nil {
 		return err
@@ -56,8 +56,8 @@ func (p *goProject) loadWithoutWorkspace(dir string) error {
 	return p.loadGoMod(root)
 }
 
-// loadWorkspace reads go.work and its member modules. It removes the members that are missing from the
-// bundle's source, so that "inputs" in module.json need only list those that the program uses.
+// loadWorkspace reads go.work and its member modules. Members that are missing from the bundle's source are
+// dropped from go.work, so that "inputs" in module.json needs to list only the members that the program uses.
 func (p *goProject) loadWorkspace(root, dir string) error {
 	name := path.Join(root, "go.work")
 	data, err := p.tree.read(name)
@@ -99,7 +99,8 @@ func (p *goProject) loadGoMod(dir string) error {
 	if err != nil {
 		return err
 	}
-	// Lax parsing accepts the directives of newer Go versions, but leaves out replacements.
+	// ParseLax tolerates directives from newer Go versions. It skips replace directives, so those are parsed
+	// separately below.
 	mod, err := modfile.ParseLax(name, data, nil)
 	if err != nil {
 		return fault.Failed(ReasonSource, "", "%w", err)
@@ -110,7 +111,7 @@ func (p *goProject) loadGoMod(dir string) error {
 	p.local[mod.Module.Mod.Path] = dir
 	mod.Syntax.Stmt = slices.DeleteFunc(mod.Syntax.Stmt, func(e modfile.Expr) bool { return !isReplaceDirective(e) })
 	if mod, err = modfile.Parse(name, modfile.Format(mod.Syntax), func(_, version string) (string, error) { return version, nil }); err != nil {
-		return fault.Failed(ReasonSource, "", "read replacements: %w", err)
+		return fault.Failed(ReasonSource, "", "parse replace directives: %w", err)
 	}
 	if err := p.addReplaceDirectives(name, mod.Replace); err != nil {
 		return err

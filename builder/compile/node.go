@@ -53,8 +53,8 @@ type nodeProject struct {
 	yarnLock archive.Entry // the original yarn.lock; the build may use a copy whose URLs point to the package mirror
 	command  string        // start command, from the Procfile or scripts.start
 	// preferMain makes "bin" or "main" in package.json take precedence over the Procfile and scripts.start.
-	// It keeps the entrypoint of projects that older Mesh releases, which ignored those two, could already
-	// build.
+	// Older Mesh releases always used "bin" or "main", and upgrading Mesh must not change a project's
+	// entrypoint.
 	preferMain bool
 }
 
@@ -81,7 +81,8 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	j.Unclear = start.Unclear
 	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 &&
 		path.Join("/app", scriptFileInCommand(n.command)) != start.Entrypoint[1] {
-		j.addWarning(`the bundle names a "base", so it starts %s if that exists, and not %q; set "entrypoint" to choose`, start.Entrypoint[1], n.command)
+		j.addWarning(`because the bundle sets "base", it starts %s (if that file exists) instead of %q; set "entrypoint" to choose`,
+			start.Entrypoint[1], n.command)
 	}
 	return j, nil
 }
@@ -112,10 +113,10 @@ func loadNodeProject(tree sourceFiles, o Options) (*nodeProject, error) {
 		case n.isVendored():
 		case (kind == "file" || kind == "link") && !localDependencyExists(tree, resolvePath(o.Dir, target)):
 			return nil, missingInputError(resolvePath(o.Dir, target), remedyInputs,
-				"package.json takes %s from %s, which is not among the bundle's files", name, target)
+				"package.json: dependency %s points to %s, which is not among the bundle's files", name, target)
 		case kind == "workspace" && !n.inWorkspace():
 			return nil, missingInputError("", `add the workspace's package.json, lock file, configuration and members to "inputs"`,
-				"package.json takes %s from a workspace that is not among the bundle's files", name)
+				"package.json: dependency %s is in a workspace that is not among the bundle's files", name)
 		}
 	}
 	return n, nil
@@ -153,11 +154,12 @@ func (n *nodeProject) assembleProduct(collected []archive.Entry) (Product, error
 	}
 	if missing := n.missingDependencies(app.hasFileOrDir); len(missing) > 0 {
 		return Product{}, fault.Failed(ReasonCompile, "update and commit the lock file, and check the package manager's configuration",
-			"package.json depends on %s, which the installation left out of node_modules", strings.Join(missing, ", "))
+			"package.json depends on %s, which is missing from node_modules after installation", strings.Join(missing, ", "))
 	}
 	if !n.Sandbox && n.usesDefaultBaseImage() {
 		if addon := findUncompiledNativeAddon(app); addon != "" {
-			return Product{}, fault.Failed(ReasonCompile, "build with BuildKit and its step network on", "the native add-on in %s was not compiled", addon)
+			return Product{}, fault.Failed(ReasonCompile, "build with BuildKit, and turn on network access for builds",
+				"the native add-on in %s was not compiled", addon)
 		}
 	}
 	p := n.chooseEntrypoint(func(file string) bool { return n.entryFileExists(app, file) })
@@ -192,8 +194,8 @@ func findUncompiledNativeAddon(app sourceFiles) string {
 	return ""
 }
 
-// isPackageManagerStateFile reports whether a file is a package manager's bookkeeping, which contains
-// timestamps or links into the toolchain.
+// isPackageManagerStateFile reports whether a file is a package manager's internal state. Bundles omit these
+// files, because they contain timestamps or links into the toolchain.
 func isPackageManagerStateFile(name string) bool {
 	name = "/" + name
 	return slices.ContainsFunc([]string{

@@ -45,8 +45,8 @@ func (n *nodeProject) needsDependencyInstall() bool {
 
 var gitHooks = regexp.MustCompile(`husky|lefthook|git-hooks|\bgit\s`)
 
-// prepareScriptBuildsPackage reports whether package.json has a "prepare" script that is not for installing
-// git hooks, which is that script's most common use.
+// prepareScriptBuildsPackage reports whether package.json has a "prepare" script that the build should run.
+// Most "prepare" scripts install git hooks, and those are skipped.
 func (n *nodeProject) prepareScriptBuildsPackage() bool {
 	script := n.pkg.Scripts["prepare"]
 	return script != "" && !gitHooks.MatchString(script)
@@ -65,7 +65,7 @@ func (n *nodeProject) addInstallAndBuildSteps(j *Job, at Place) error {
 		return n.addPnpmOrYarnSteps(j, name, at)
 	default:
 		return fault.Failed(ReasonSource, "use a Dockerfile, or commit a lock file of npm, pnpm or Yarn",
-			"the project uses %s, whose lock file bundles do not support", name)
+			"the project uses %s, a package manager that bundles do not support", name)
 	}
 }
 
@@ -76,7 +76,7 @@ func (n *nodeProject) npmEnvironment(at Place) []string {
 		"npm_config_update_notifier=false", "npm_config_audit=false", "npm_config_fund=false", "npm_config_loglevel=warn", "npm_config_yes=true",
 	}
 	if !n.allowsNetwork() {
-		// These override the source's .npmrc, which could name a program to run while fetching.
+		// Override the project's .npmrc, which could otherwise make npm run arbitrary code while fetching.
 		env = append(env, "npm_config_git=/nonexistent/git", "npm_config_install_links=false")
 	}
 	if n.Runtime.Musl {
@@ -158,7 +158,7 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	if n.Sandbox && (unlocked || len(scripted) > 0) {
 		run("run install scripts", n.root, wrapCommandWithNodeHeaders("npm", "rebuild", "--foreground-scripts")...)
 	} else if len(scripted) > 0 {
-		j.addWarning("skipped the install scripts of %s: they run only with BuildKit and its step network on", strings.Join(scripted, ", "))
+		j.addWarning("skipped the install scripts of %s: they require BuildKit with network access turned on", strings.Join(scripted, ", "))
 	}
 	if n.Sandbox && n.prepareScriptBuildsPackage() {
 		run(`run the script "prepare"`, n.Dir, "npm", "run", "prepare")

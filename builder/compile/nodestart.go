@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// scriptCall matches a package manager that runs a script, such as "yarn run serve". The first
-// group is the separator and the variable assignments before it.
+// scriptCall matches a command that runs a package.json script, such as "yarn run serve". Group 1 captures
+// any preceding shell separator and variable assignments; group 2 captures the script name.
 var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
 
 // startCommand returns the Procfile's command, or else scripts.start. A command that is only "npm run NAME"
@@ -128,7 +128,7 @@ func (n *nodeProject) entryFileExists(app sourceFiles, file string) bool {
 }
 
 // mainFile returns the sole "bin" entry of package.json, or else "main", or else index.js. If "bin" has
-// several entries, it returns a message that says so instead.
+// several entries, it returns only an error message.
 func (p packageJSON) mainFile() (file, errorMessage string) {
 	var single string
 	var several map[string]string

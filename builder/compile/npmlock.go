@@ -80,7 +80,7 @@ func (l packageLock) checkHashes(src sourceFiles) error {
 	name := npmLockFileName(src)
 	if l.Version < 2 {
 		return fault.Failed(ReasonNotLocked, "run npm install --package-lock-only with npm 7 or newer",
-			"%s has version %d, for which npm asks the registry for further metadata", name, l.Version)
+			"%s uses lockfileVersion %d, which makes npm fetch unpinned metadata from the registry", name, l.Version)
 	}
 	for _, packagePath := range slices.Sorted(maps.Keys(l.Packages)) {
 		entry := l.Packages[packagePath]
@@ -88,7 +88,7 @@ func (l packageLock) checkHashes(src sourceFiles) error {
 		workspace, _, _ := strings.Cut(packagePath, "node_modules/")
 		if !fetched && !localDependencyExists(src, entry.Resolved) || !localDependencyExists(src, workspace) ||
 			packagePath != "" && path.Clean(packagePath) != packagePath {
-			return fault.Failed(ReasonNotLocked, remedyNPM, "%s takes %s from %s, which is neither in the source nor an HTTP download",
+			return fault.Failed(ReasonNotLocked, remedyNPM, "%s: package %s points to %s, which is neither in the source nor an HTTP download",
 				name, packagePath, cmp.Or(entry.Resolved, packagePath))
 		}
 		if l.isInstalledFromTarball(packagePath) && (!hasStrongHash(entry.Integrity) || fetched && isGitURL(entry.Resolved)) {
@@ -137,15 +137,16 @@ func localDependencyExists(src sourceFiles, resolved string) bool {
 	return err == nil && (name == "." || src.hasFile(name) || src.hasDir(name))
 }
 
-// isBundled reports whether a package ships inside another one, whose hash covers both. Its own inBundle flag
-// is not enough: npm downloads it unless an enclosing package declares bundleDependencies.
+// isBundled reports whether a package ships inside another package's tarball, and so needs no hash of its
+// own. The inBundle flag alone is not proof: npm still downloads the package unless an enclosing package
+// declares bundleDependencies.
 func (l packageLock) isBundled(packagePath string) bool {
 	entry := l.Packages[packagePath]
 	if !entry.InBundle || entry.Resolved != "" {
 		return false
 	}
 	for outer, _, nested := cutLast(packagePath, "/node_modules/"); nested; outer, _, nested = cutLast(outer, "/node_modules/") {
-		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // bundleDependencies is a non-empty list of names (has a quote) or true
+		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // matches the JSON value true, or a non-empty list of quoted names
 			return true
 		}
 	}
@@ -158,7 +159,8 @@ var (
 	gitArchive = regexp.MustCompile(`(?i)^https?://github\.com/\w[\w.-]*/\w[\w.-]*/(archive|releases)/(\w[\w.-]*/)*\w[\w.-]*$`)
 )
 
-// isGitURL reports whether npm treats the address as a git repository, for which it ignores the hash.
+// isGitURL reports whether npm treats the address as a git repository. npm does not verify the integrity hash
+// of git dependencies.
 func isGitURL(address string) bool {
 	return gitHost.MatchString(address) && !gitArchive.MatchString(address)
 }

@@ -41,7 +41,7 @@ func (p *pythonProject) readPoetryLock(file string) ([]dependencyEdge, error) {
 		switch {
 		case pkg.Groups == nil && graph[d.name] != nil:
 			return nil, fault.Failed(ReasonSource, "run poetry lock with Poetry 2",
-				"%s has several versions of %s and no markers to choose by", file, pkg.Name)
+				"%s lists several versions of package %s without environment markers to select one", file, pkg.Name)
 		case pkg.Groups == nil:
 			graph[d.name] = d
 		case slices.Contains(pkg.Groups, "main") && !pkg.Optional:
@@ -90,8 +90,8 @@ func (pkg poetryPackage) toLockedDistribution(files []lockedFile) *lockedDistrib
 type poetryGraph map[string]*lockedDistribution
 
 // dependencyEdges converts a Poetry dependency table to edges of the dependency graph. An optional dependency
-// is included only if it is in members, the requirements of the named Python extra.
-func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, members []string) []dependencyEdge {
+// is included only if extraRequirements lists it.
+func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, extraRequirements []string) []dependencyEdge {
 	var edges []dependencyEdge
 	for _, name := range slices.Sorted(maps.Keys(dependencies)) {
 		to := g[normalizePackageName(name)]
@@ -104,7 +104,8 @@ func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, 
 		}
 		for _, alternative := range alternatives {
 			table, _ := alternative.(map[string]any)
-			if optional, _ := table["optional"].(bool); optional && !slices.ContainsFunc(members, func(m string) bool { return requirementPackageName(m) == to.name }) {
+			if optional, _ := table["optional"].(bool); optional &&
+				!slices.ContainsFunc(extraRequirements, func(m string) bool { return requirementPackageName(m) == to.name }) {
 				continue
 			}
 			edge := dependencyEdge{to: to, marker: evaluateExtraMarker(environmentMarkerFromPoetry(table), extra)}

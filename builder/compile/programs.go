@@ -37,8 +37,7 @@ func productFromBinaries(collected []archive.Entry, src sourceFiles, remedy, emp
 	return p, nil
 }
 
-// programCall matches the part of a shell command before the program's arguments, such as "A=1 go run ./cmd/x
-// ".
+// programCall matches a shell command up to the program's arguments, such as "A=1 go run ./cmd/x".
 var programCall = regexp.MustCompile(`^(\w+=\S*\s+)*(exec\s+)?(go run\s+(-\S+\s+)*\S+|cargo run.*?(\s--\s|$)|\S+)\s*`)
 
 // warnIgnoredProcfileArguments warns that a bundle with a single executable starts without the arguments in
@@ -59,7 +58,7 @@ func withRuntimeFiles(p Product, src sourceFiles, patterns []string) (Product, e
 	for _, program := range p.Entries {
 		if files.hasFileOrDir(program.Name) {
 			return p, fault.Failed(ReasonSource, "rename one of them, or use a Dockerfile",
-				"files: %s is also the name of a program in the bundle", program.Name)
+				`"files" includes %s, which is also the name of a program in the bundle`, program.Name)
 		}
 	}
 	p.Entries, p.WorkingDir = append(p.Entries, files.entries()...), "/"

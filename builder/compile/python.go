@@ -62,8 +62,8 @@ type pythonProject struct {
 	options   []string // pip options such as --find-links and --extra-index-url
 	required  []string // names of the packages that must be installed for the build to succeed
 	offline   bool     // every dependency is vendored, so pip needs no network
-	// zipapp installs the dependencies next to the project's Python modules, so that `python3 DIR` runs the
-	// application without PYTHONPATH.
+	// zipapp is true if dependencies are installed next to the project's Python modules, so that `python3
+	// DIR` runs the application without PYTHONPATH.
 	zipapp bool
 }
 
@@ -172,7 +172,7 @@ func (p *pythonProject) useUnlockedRequirements(j *Job, cause error) error {
 	case cause != nil:
 	case p.needsBuildBackend():
 		p.unhashed, p.offline = []string{"."}, false
-		cause = fault.Failed(ReasonNotLocked, remedyPython, "only the project's build backend knows its dependencies")
+		cause = fault.Failed(ReasonNotLocked, remedyPython, "the project's dependencies can be listed only by running its build backend")
 	case p.src.hasFile("Pipfile") && !p.src.hasFile(requirements):
 		return fault.Failed(ReasonSource, "run pipenv requirements --hash > requirements.txt and commit it", "bundles do not support Pipfile")
 	default:

@@ -19,9 +19,9 @@ const packagesDirectory = ".packages"
 
 const pythonShebang = "#!/usr/bin/env python3\n"
 
-// arrangeProjectFiles returns the bundle's files, without dependencies, and its start command. A bundle that
-// runs outside a container becomes a directory for `python3 DIR`. So do container bundles that older Mesh
-// releases could already build, for compatibility. All others keep their source layout.
+// arrangeProjectFiles returns the bundle's files, without dependencies, and its start command. The source
+// layout is kept, except in two cases where the files are rearranged to run as `python3 DIR`: bundles that
+// run outside a container and, for compatibility, container bundles that older Mesh releases could build.
 func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
 	projectFiles := maps.Clone(p.src)
 	maps.DeleteFunc(projectFiles, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
@@ -30,7 +30,7 @@ func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
 		product, err := p.arrangeAsZipappDirectory(maps.Clone(projectFiles))
 		if err != nil || !p.Container || p.OwnStart || product.Unclear == "" {
 			if command := procfileCommand(projectFiles); p.Container && !p.OwnStart && command != "" {
-				j.addWarning(`the bundle names a "base", so it starts %s and not %q; set "entrypoint" to choose`, mainFile, command)
+				j.addWarning(`because the bundle sets "base", it starts %s instead of %q; set "entrypoint" to choose`, mainFile, command)
 			}
 			p.zipapp = true
 			return product, err
@@ -110,7 +110,8 @@ func (p *pythonProject) arrangeWithPythonPath(projectFiles sourceFiles) (Product
 		script := executableEntry(path.Join(packagesDirectory, "bin", path.Base(name)), pythonShebang+text)
 		projectFiles[script.Name] = script
 	}
-	// PYTHONPATH alone does not process the .pth files that some packages install.
+	// Python ignores .pth files in PYTHONPATH directories, and some packages need them. Add a
+	// sitecustomize.py that loads them.
 	projectFiles.addFile(packagesDirectory+"/sitecustomize.py", "import os\nimport site\n\nsite.addsitedir(os.path.dirname(__file__))\n")
 	if name, version := p.normalizedName(), cmp.Or(p.Project.Version, p.Tool.Poetry.Version); name != "" && version != "" {
 		// Write package metadata, so that the application can look up its own version with
@@ -146,7 +147,7 @@ func (p *pythonProject) startCommand() string {
 				return "python3 " + name
 			}
 		}
-		if scripts := slices.Collect(maps.Keys(p.consoleScripts())); len(scripts) == 1 { // a sole console script beats all entry files but __main__.py
+		if scripts := slices.Collect(maps.Keys(p.consoleScripts())); len(scripts) == 1 { // precedence: __main__.py, a sole console script, other entry files
 			return scripts[0]
 		}
 	}
@@ -194,7 +195,8 @@ func (p *pythonProject) addInstalledPackages(product Product, installed sourceFi
 		}
 		e.Name = path.Join(dir, name)
 		if p.zipapp && all.hasFile(e.Name) && !slices.Contains(names, p.normalizedName()) {
-			return product, fault.Failed(ReasonSource, "rename the project's file", "a dependency also installs %s", name)
+			return product, fault.Failed(ReasonSource, "rename the project's file",
+				"file conflict: the project contains %s, which a dependency also installs", name)
 		}
 		all[e.Name] = e
 	}

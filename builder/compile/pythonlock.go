@@ -21,8 +21,8 @@ type lockedDistribution struct {
 	// Where the package comes from; at most one of these is set. Paths are relative to the lock file.
 	index, path, url string
 	virtual          bool // the package itself is not installed, only its dependencies
-	// edges holds the package's dependencies by the name of the Python extra that enables them; the key ""
-	// holds those that need no extra.
+	// edges holds the package's dependencies, keyed by the Python extra (optional feature) that enables them.
+	// Dependencies that need no extra have the key "".
 	edges map[string][]dependencyEdge
 }
 
@@ -32,8 +32,8 @@ type dependencyEdge struct {
 	extras []string
 }
 
-// installCondition specifies when pip must install a package. It is true if all PEP 508 environment markers
-// in any one inner list are true.
+// installCondition specifies when pip must install a package. The PEP 508 environment markers in each inner
+// list are joined with "and", and the lists are joined with "or".
 type installCondition [][]string
 
 // addAlternative adds a list of environment markers as an "or" branch. It returns false if an existing branch
@@ -67,8 +67,8 @@ func (c installCondition) markerSuffix() string {
 // the dependency graph.
 const maxTerms = 256
 
-// reachableDistributions returns the distributions that the roots depend on, each with the condition under
-// which it is needed. It returns false if a condition grows too large.
+// reachableDistributions returns the project's direct and transitive dependencies, each with the condition
+// under which it is needed. It returns false if a condition exceeds maxTerms.
 func reachableDistributions(roots []dependencyEdge) (map[*lockedDistribution]*installCondition, bool) {
 	type visit struct {
 		edges []dependencyEdge
@@ -175,7 +175,7 @@ func (p *pythonProject) requirementLine(j *Job, at Place, file string, d *locked
 		}
 	case !p.tree.hasFileOrDir(local):
 		return "", missingInputError(local, "commit it, or "+remedyInputs,
-			"%s takes %s from %s, which is not among the bundle's files", file, d.name, local)
+			"%s: package %s points to %s, which is not among the bundle's files", file, d.name, local)
 	case d.index != "":
 		p.addPipOption("--find-links=" + path.Join(at.Src, local))
 	case strings.HasSuffix(local, ".whl"):

@@ -18,8 +18,8 @@ const remedyPython = "commit uv.lock or poetry.lock, or run pip-compile --genera
 var pin = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(\[[^\]]*\])?\s*==\s*[^\s;*]+(\s|$)`)
 
 // checkRequirementsPinned returns a [ReasonNotLocked] error for the first line of a requirements.txt that is
-// not an exact version with a hash. That includes option lines, because pip acts on options before it checks
-// hashes.
+// not an exact version with a hash. Lines with pip options are rejected too, because pip acts on options
+// before it checks hashes.
 func checkRequirementsPinned(data []byte) error {
 	joined, startLine := "", 0
 	for number, line := range strings.Split(string(data)+"\n", "\n") {

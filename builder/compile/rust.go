@@ -30,14 +30,14 @@ func rustTargetTriple() string {
 	return "x86_64-unknown-linux-gnu"
 }
 
-// rustOutput is the directory within the workspace that is passed to cargo install --root if the crate has no
-// Cargo.lock.
+// rustOutput is the directory, relative to the workspace, in which cargo installs the binaries of a crate
+// that has no Cargo.lock.
 const rustOutput = ".mesh-install"
 
 func planRustBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	src, crate := tree.subtree(o.Dir), path.Join(o.Dir, o.Package)
 	if !src.hasFile("Cargo.toml") {
-		return nil, fault.Failed(ReasonSource, `set "path" to where it is`, "there is no Cargo.toml")
+		return nil, fault.Failed(ReasonSource, `set "path" to the directory that contains Cargo.toml`, "there is no Cargo.toml")
 	}
 	root, err := checkCrate(tree, crate)
 	if err != nil {
@@ -145,7 +145,8 @@ func checkCrate(tree sourceFiles, crate string) (root string, err error) {
 	for _, name := range slices.Sorted(maps.Keys(manifest.Dependencies)) {
 		table, _ := manifest.Dependencies[name].(map[string]any)
 		if dir, ok := table["path"].(string); ok && !tree.hasFileOrDir(resolvePath(crate, dir)) {
-			return "", missingInputError(resolvePath(crate, dir), remedyInputs, "%s takes %s from %s, which is outside of the bundle's path", file, name, dir)
+			return "", missingInputError(resolvePath(crate, dir), remedyInputs,
+				"%s: dependency %s points to %s, which is outside of the bundle's path", file, name, dir)
 		}
 	}
 	for _, dir := range pathAndAncestors(crate) {

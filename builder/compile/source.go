@@ -63,7 +63,8 @@ func (s sourceFiles) read(name string) ([]byte, error) {
 	return bytes.TrimPrefix(data, []byte("\ufeff")), nil
 }
 
-// prefixEntries returns the entries with dir prepended to their names, omitting those that skip matches.
+// prefixEntries returns the entries with dir prepended to their names. It omits an entry if the skip callback
+// returns true.
 func prefixEntries(entries []archive.Entry, dir string, skip func(name string) bool) []archive.Entry {
 	var out []archive.Entry
 	for _, e := range entries {

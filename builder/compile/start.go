@@ -66,8 +66,8 @@ func commandToEntrypoint(command string) []string {
 	return []string{"/bin/sh", "-c", command, "sh"}
 }
 
-// setStartCommand sets the bundle's entrypoint from a shell command. It can also supply a default for $PORT,
-// which Procfile commands expect.
+// setStartCommand sets the bundle's entrypoint from a shell command. If the command uses $PORT, as Procfile
+// commands often do, PORT defaults to 8080.
 func (p *Product) setStartCommand(command string) {
 	p.Entrypoint = commandToEntrypoint(command)
 	if portVariable.MatchString(command) {

@@ -54,7 +54,7 @@ func (p *pythonProject) readUVLock(file string) ([]dependencyEdge, error) {
 			for _, d := range dependencies {
 				target := slices.IndexFunc(lock.Package, d.matches)
 				if target < 0 {
-					return nil, fault.Failed(ReasonNotLocked, "run uv lock", "%s lacks %s, which %s depends on", file, d.Name, pkg.Name)
+					return nil, fault.Failed(ReasonNotLocked, "run uv lock", "%s does not list package %s, which package %s depends on", file, d.Name, pkg.Name)
 				}
 				all[i].edges[extra] = append(all[i].edges[extra], dependencyEdge{to: &all[target], marker: d.Marker, extras: d.Extra})
 			}

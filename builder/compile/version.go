@@ -35,8 +35,8 @@ var (
 	lowerBound    = regexp.MustCompile(`(?:^|,)\s*(?:>=|==|~=|\^|~)?\s*v?(\d+(?:\.\d+)?)`)
 )
 
-// Series shortens a version to the part that determines binary compatibility: "22" for Node,
-// "3.13" for the other languages.
+// Series shortens a version to the part that determines binary compatibility: the major version for Node
+// ("22"), and major.minor for other languages ("3.13").
 func Series(language, text string) string {
 	if m := versionNumber.FindStringSubmatch(text); m != nil && language == Node {
 		return m[1]
@@ -50,8 +50,8 @@ func minimumInterpreterVersion(language, constraint string) string {
 	return Series(language, lowerBound.FindString(constraint))
 }
 
-// NeedsNewer reports whether the project requires a newer Node or Python version than series, such as "22" or
-// "3.13".
+// NeedsNewer reports whether the project requires a newer Node or Python than the given version, such as "22"
+// or "3.13".
 func (j *Job) NeedsNewer(series string) bool {
 	return j.MinSeries != "" && version.Compare("go"+series, "go"+j.MinSeries) < 0
 }

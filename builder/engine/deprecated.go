@@ -69,8 +69,8 @@ type Findings struct {
 	Lacks  []Lack
 }
 
-// Lack is a restriction that an engine does not enforce for image builds, which lets a malicious Dockerfile
-// harm the machine.
+// Lack identifies an isolation feature, such as a memory limit, that a container engine fails to enforce
+// during image builds. A malicious Dockerfile could use the gap to harm the machine.
 type Lack string
 
 // Restrictions that an engine may fail to enforce.
@@ -83,7 +83,7 @@ const (
 // Lacks lists every [Lack] value.
 var Lacks = []Lack{LacksNetwork, LacksMemory, LacksCancel}
 
-// String returns a phrase that completes "the engine does not ...".
+// String describes the missing isolation feature as a verb phrase, for use after "the engine does not".
 func (l Lack) String() string {
 	switch l {
 	case LacksNetwork:

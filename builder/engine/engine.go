@@ -22,7 +22,8 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Label is the label on objects that a builder creates. Its value is the builder's name.
+// Label is the label key that marks the containers, images and volumes created by a builder. The label's
+// value is the builder's name.
 const Label = registry.BuilderLabel
 
 // Engine is a connection to one container engine. Its methods may be used concurrently.
@@ -100,9 +101,9 @@ func (e *Engine) Save(ctx context.Context, image string, w io.Writer) error {
 	return nil
 }
 
-// Load imports a tar in the format of `docker save`. Cancelling ctx aborts the upload. An engine that has
-// received the whole tar creates the image regardless, so Load waits briefly for its response. That way, a
-// later cleanup finds the image.
+// Load imports a tar in the format of `docker save`. Cancelling ctx aborts the upload. If the upload was
+// already complete, the engine still creates the image, so Load waits briefly for it to finish. Otherwise the
+// image could appear after the caller's cleanup.
 func (e *Engine) Load(ctx context.Context, r io.Reader) error {
 	loadCtx, cancel := withDelayedCancel(ctx)
 	defer cancel()
@@ -117,8 +118,8 @@ func (e *Engine) Load(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
-// contextReader fails reads once its context is cancelled, but still returns io.EOF. A container engine that
-// has received all the data may load the image even if the upload is then aborted.
+// contextReader fails reads once its context is cancelled, except that it passes io.EOF through. Aborting a
+// complete upload would be pointless, because the container engine may load the image anyway.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -144,14 +145,15 @@ func (e *Engine) Has(ctx context.Context, image string) (bool, error) {
 	return true, nil
 }
 
-// Label returns the LABEL argument that lets [Engine.Clear] find a Dockerfile's intermediate images.
+// Label returns the key="value" argument for a Dockerfile LABEL instruction that marks intermediate images
+// for removal by [Engine.Clear].
 func (e *Engine) Label() string { return fmt.Sprintf("%s=%q", Label, e.owner) }
 
 func (e *Engine) ownerFilter() client.Filters {
 	return client.Filters{}.Add("label", Label+"="+e.owner)
 }
 
-// retryInterval is the delay before retrying a removal or listing.
+// retryInterval is the delay before retrying a container engine request that removes or lists objects.
 const retryInterval = 50 * time.Millisecond
 
 // waitForRetry sleeps for retryInterval. It returns false if ctx is cancelled first.
@@ -164,8 +166,8 @@ func waitForRetry(ctx context.Context) bool {
 	}
 }
 
-// Clear removes this builder's containers and untagged intermediate images, repeating until none remain.
-// Objects that the engine creates later, for a request that was abandoned, are removed by the next call.
+// Clear removes this builder's containers and untagged intermediate images, repeating until none remain. A
+// cancelled request can still create an object afterwards; the next call to Clear removes it.
 func (e *Engine) Clear(ctx context.Context) error {
 	for {
 		containers, err := e.removeContainers(ctx)
@@ -245,15 +247,15 @@ func trimDefaultRegistry(name string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(name, "localhost/"), "docker.io/")
 }
 
-// tagsWithPrefix returns the image's name:tag values that start with prefix. Podman returns all of an image's
-// tags, even those that the filter did not match.
+// tagsWithPrefix returns the image's name:tag values that start with prefix. This client-side filtering is
+// needed because Podman returns all of an image's tags, even those that the request's filter did not match.
 func tagsWithPrefix(image image.Summary, prefix string) []string {
 	return slices.DeleteFunc(slices.Clone(image.RepoTags), func(tag string) bool { return !strings.HasPrefix(trimDefaultRegistry(tag), prefix) })
 }
 
-// RemoveTags removes the tags of the named repository that start with prefix, except the reference keep.
-// Images left without a tag are removed too. Tags that a container uses are skipped.
-func (e *Engine) RemoveTags(ctx context.Context, name, prefix, keep string) error {
+// RemoveTags removes the named repository's tags that start with prefix. It skips exceptReference and tags
+// that a container uses. Images left without a tag are removed too.
+func (e *Engine) RemoveTags(ctx context.Context, name, prefix, exceptReference string) error {
 	found, err := e.listImages(ctx, client.Filters{}.Add("reference", name))
 	if err != nil {
 		return err
@@ -261,7 +263,7 @@ func (e *Engine) RemoveTags(ctx context.Context, name, prefix, keep string) erro
 	var errs []error
 	for _, image := range found {
 		for _, tag := range tagsWithPrefix(image, name+":"+prefix) {
-			if trimDefaultRegistry(tag) == keep {
+			if trimDefaultRegistry(tag) == exceptReference {
 				continue
 			}
 			if err := e.removeImage(ctx, tag); !errdefs.IsConflict(err) {
@@ -314,7 +316,8 @@ func (e *Engine) removeContainer(ctx context.Context, id string) error {
 // cancelGrace is how long to wait for the engine's response after the caller has cancelled.
 const cancelGrace = 3 * time.Second
 
-// withDelayedCancel returns a context that is cancelled cancelGrace after ctx, or when release is called.
+// withDelayedCancel returns a context whose cancellation lags behind that of ctx by cancelGrace. The returned
+// function cancels it immediately.
 func withDelayedCancel(ctx context.Context) (delayed context.Context, release func()) {
 	delayed, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cancelGrace, cancel) })

@@ -74,7 +74,7 @@ func TestObjectCreatedDuringCancelIsRemoved(t *testing.T) {
 						if strings.HasSuffix(r.URL.Path, request) {
 							defer close(created)
 							cancel()
-							r = r.WithContext(t.Context()) // engines finish the request even if the client disconnects
+							r = r.WithContext(t.Context()) // like a real engine, finish the request even if the client disconnects
 						}
 						engine.ServeHTTP(w, r)
 					})

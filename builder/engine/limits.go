@@ -18,7 +18,7 @@ type Limits struct {
 func (e *Engine) Root(ctx context.Context) (string, error) {
 	res, err := e.api.Info(ctx, client.InfoOptions{})
 	if err != nil {
-		return "", fmt.Errorf("get system information of container engine %s: %w", e.api.DaemonHost(), err)
+		return "", fmt.Errorf("get system information from container engine %s: %w", e.api.DaemonHost(), err)
 	}
 	return res.Info.DockerRootDir, nil
 }

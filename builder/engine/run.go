@@ -18,20 +18,18 @@ import (
 // removeTimeout bounds the removal of a container or volume, which can be slow on a busy disk.
 const removeTimeout = time.Minute
 
-// RunSpec describes a one-off container. An empty Command runs the image's default command. The tar archives
-// in the In field are extracted before the container starts. If the path Out is set and the command succeeds,
-// the Take callback receives a tar of that path.
+// RunSpec describes a one-off container.
 type RunSpec struct {
 	Image     string
-	Command   []string
+	Command   []string // empty runs the image's default command
 	Env       []string
 	Directory string
 	Network   string
 	Limits    Limits
 	Mounts    []Mount
-	In        []Input
-	Out       string
-	Take      func(io.Reader) error
+	In        []Input               // tar archives to extract into the container before it starts
+	Out       string                // optional path to copy out of the container after the command succeeds
+	Take      func(io.Reader) error // receives the files copied out of the container, as a tar
 }
 
 // Mount mounts a named volume in a container.
@@ -65,7 +63,7 @@ func (e *Engine) Run(ctx context.Context, spec RunSpec, log func(string)) (err e
 	}()
 	for _, in := range spec.In {
 		if _, err := e.api.CopyToContainer(ctx, id, client.CopyToContainerOptions{DestinationPath: in.Directory, Content: in.Tar}); err != nil {
-			return fmt.Errorf("copy into container: %w", err)
+			return fmt.Errorf("copy input files into container: %w", err)
 		}
 	}
 	if err := e.startAndWait(ctx, id, log); err != nil {
@@ -76,7 +74,7 @@ func (e *Engine) Run(ctx context.Context, spec RunSpec, log func(string)) (err e
 	}
 	out, err := e.api.CopyFromContainer(ctx, id, client.CopyFromContainerOptions{SourcePath: spec.Out})
 	if err != nil {
-		return fmt.Errorf("copy out of container: %w", err)
+		return fmt.Errorf("copy output files from container: %w", err)
 	}
 	defer out.Content.Close()
 	return spec.Take(out.Content)
@@ -103,11 +101,12 @@ func (e *Engine) createContainer(ctx context.Context, spec RunSpec) (string, err
 	if len(spec.Command) > 0 {
 		config.Entrypoint, config.Cmd = spec.Command[:1], spec.Command[1:]
 	}
-	createCtx, cancel := withDelayedCancel(ctx) // the engine creates the container even if the request is cancelled
+	// The engine creates the container even if the request is cancelled, so wait for the ID needed to remove it.
+	createCtx, cancel := withDelayedCancel(ctx)
 	defer cancel()
 	res, err := e.api.ContainerCreate(createCtx, client.ContainerCreateOptions{Config: config, HostConfig: host})
 	if err != nil {
-		return "", fmt.Errorf("create container from %s: %w", spec.Image, err)
+		return "", fmt.Errorf("create container from image %s: %w", spec.Image, err)
 	}
 	return res.ID, nil
 }

@@ -41,7 +41,7 @@ func busyboxImageTar(t *testing.T, tag string) io.Reader {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The tag makes the layer unique, so that no other test removes it.
+	// Include the tag as a file to make the layer unique. A shared layer could be removed by another test.
 	if err := archive.Pack(&layer, []archive.Entry{program, archive.Text("tag", tag)}); err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,8 @@ func (e *Engine) MakeVolume(ctx context.Context) (string, error) {
 	var suffix [6]byte
 	_, _ = rand.Read(suffix[:])
 	name := "mesh-work-" + e.owner + "-" + hex.EncodeToString(suffix[:])
-	createCtx, cancel := withDelayedCancel(ctx) // the engine creates the volume even if the request is cancelled
+	// The engine creates the volume even if the request is cancelled, so let the request finish and the caller clean up.
+	createCtx, cancel := withDelayedCancel(ctx)
 	defer cancel()
 	_, err := e.api.VolumeCreate(createCtx, client.VolumeCreateOptions{Name: name, Labels: map[string]string{Label: e.owner}})
 	if err != nil {
@@ -37,8 +38,8 @@ func (e *Engine) RemoveVolume(ctx context.Context, name string) error {
 	return nil
 }
 
-// ExpireVolume removes a volume that is older than age, unless a container uses it.
-func (e *Engine) ExpireVolume(ctx context.Context, name string, age time.Duration) error {
+// ExpireVolume removes a volume that is older than maxAge, unless a container uses it.
+func (e *Engine) ExpireVolume(ctx context.Context, name string, maxAge time.Duration) error {
 	found, err := e.api.VolumeInspect(ctx, name, client.VolumeInspectOptions{})
 	if errdefs.IsNotFound(err) {
 		return nil
@@ -50,7 +51,7 @@ func (e *Engine) ExpireVolume(ctx context.Context, name string, age time.Duratio
 	if err != nil {
 		return fmt.Errorf("inspect volume %s: parse creation time: %w", name, err)
 	}
-	if time.Since(created) < age {
+	if time.Since(created) < maxAge {
 		return nil
 	}
 	if err := e.RemoveVolume(ctx, name); !errdefs.IsConflict(err) {

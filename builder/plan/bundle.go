@@ -31,7 +31,7 @@ func (m Module) planBundle(s *Step) (err error) {
 		return fault.Failed(ReasonInvalidModule, "", "artifact %s: base %q is not an upstream artifact of this module", s.Name, base)
 	case s.AsImage && compile.NeedsBase(s.Language):
 		return fault.Failed(ReasonInvalidModule, `remove "base" to use the default base`,
-			"artifact %s: a container uses this bundle, and %s does not run on the empty image", s.Name, s.Language)
+			`artifact %s: a container uses this bundle, but the "scratch" base image has no %s interpreter`, s.Name, s.Language)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 		return a.Language, err
 	}
 	languages := compile.Detect(func(file string) bool {
-		return m.isVisibleOrParent(joinRepoPath(dir, file)) && m.Files.Exists(joinRepoPath(dir, file))
+		return m.isVisibleToBuildOrAncestor(joinRepoPath(dir, file)) && m.Files.Exists(joinRepoPath(dir, file))
 	})
 	found := slices.Sorted(maps.Keys(languages))
 	if len(found) == 1 {
@@ -67,7 +67,8 @@ func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 	}
 	all := strings.Join(slices.Sorted(maps.Keys(compile.Files())), ", ")
 	if len(found) == 0 {
-		return "", fault.Failed(ReasonLanguage, `add one of these files, or set "language"`, "bundle %s: %s has none of %s", name, displayDir(dir), all)
+		return "", fault.Failed(ReasonLanguage, `add one of these files, or set "language"`,
+			"bundle %s: cannot detect the language: %s has none of %s", name, displayDir(dir), all)
 	}
 	return "", fault.Failed(ReasonLanguage, `set "language"`,
 		"bundle %s: %s has project files of several languages: %s", name, displayDir(dir), strings.Join(found, ", "))
@@ -82,9 +83,9 @@ type Bundle struct {
 	Job *compile.Job
 }
 
-// Bundle selects and checks the source files of a bundle. By default they are the files under the bundle's
-// "path". The whole module directory is used if a local dependency lies outside that path, or, together with
-// the "inputs" paths, if module.json lists any.
+// Bundle selects and checks the source files of a bundle. If module.json lists "inputs", it selects those
+// paths and the module's directory. Otherwise it selects the bundle's "path", or the whole module directory
+// if a local dependency is outside that path.
 func (m Module) Bundle(s Step) (Bundle, error) {
 	if len(m.Inputs) > 0 {
 		return m.loadBundleFromRoot("", s)

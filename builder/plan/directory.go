@@ -18,7 +18,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// maxRead is the size limit for a file that is read whole, as in package clone.
+// maxRead is the size limit for a file that is read into memory. It matches the limit for real builds in
+// package clone.
 const maxRead = 16 << 20
 
 // directory implements [Files] for a directory on disk.
@@ -28,8 +29,8 @@ type directory struct {
 	lfs   map[string]bool // files tracked by Git LFS
 }
 
-// Directory returns the files that a commit of root would contain, omitting ignored files and empty
-// directories. If root is outside a repository or is itself ignored, it returns all files.
+// Directory returns the files under root that git would commit, omitting ignored files and empty directories.
+// If root is outside a repository or is itself ignored, it returns all files.
 func Directory(root string) (Files, error) {
 	d := &directory{root: root, names: map[string]bool{}, lfs: map[string]bool{}}
 	if info, err := os.Stat(root); err != nil {
@@ -76,8 +77,8 @@ func (d *directory) gitListFiles(dir, pathspec string) []string {
 	return names
 }
 
-// addPath adds a path that git listed. A directory is a nested repository, whose files are included like a
-// submodule's. A deleted file is skipped, because the next commit will not contain it.
+// addPath records a path printed by git ls-files. Git prints a directory only for a nested repository, so
+// addPath scans it like a submodule. A deleted file is skipped, because the next commit will not contain it.
 func (d *directory) addPath(name string) error {
 	info, err := os.Lstat(filepath.Join(d.root, name))
 	switch {

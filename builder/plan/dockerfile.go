@@ -68,7 +68,8 @@ func (v variables) Get(name string) (string, bool) {
 
 func (v variables) Keys() []string { return slices.Sorted(maps.Keys(v)) }
 
-// ParseDockerfile evaluates a Dockerfile's last stage for a platform; "" is this machine's.
+// ParseDockerfile parses a Dockerfile and evaluates its last stage for a platform. An empty platform means
+// this machine's platform.
 func ParseDockerfile(data []byte, args map[string]string, platform string) (*Dockerfile, error) {
 	return parseDockerfileForTarget(data, args, platform, "")
 }

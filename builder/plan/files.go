@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// InlineFiles returns the module's resources, with the "source" path of each entry in a container's "files"
+// InlineFiles returns the module's resources with container files embedded: each "source" path in "files" is
 // replaced by that file's content. An executable file gets mode 0755 unless the entry sets a mode.
 func (m Module) InlineFiles() ([]schema.Resource, error) {
 	resources, total := slices.Clone(m.Resources), 0

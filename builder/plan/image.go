@@ -101,8 +101,8 @@ func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error)
 	return matcher, nil
 }
 
-// checkImage validates an image artifact, and checks that the files its Dockerfile copies exist. A real build
-// leaves the latter to BuildKit.
+// checkImage validates an image artifact, and checks that the files its Dockerfile copies exist. In a real
+// build, BuildKit reports missing files.
 func (m Module) checkImage(s Step) error {
 	image, err := m.Image(s)
 	if err != nil {
@@ -123,7 +123,8 @@ func (m Module) checkImage(s Step) error {
 		"not found in the build context %s: %s", displayDir(s.Context), strings.Join(missing, "; "))
 }
 
-// copySourceMayExist reports whether a COPY source may exist. A pattern is allowed to match nothing.
+// copySourceMayExist returns false only if a COPY source is definitely missing from the build context. It
+// returns true for any glob pattern, because COPY allows patterns that match nothing.
 func (i *Image) copySourceMayExist(source string) bool {
 	name := path.Join("/", source)[1:]
 	return name == "" || strings.ContainsAny(name, `*?[\`) || slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
@@ -156,9 +157,9 @@ func (m Module) imageWarnings(s Step) (warnings []string) {
 	return warnings
 }
 
-// emptyContextWarnings warns if a Dockerfile in a subdirectory copies its default build context, which holds
-// only Dockerfiles and .dockerignore files. Its author probably meant to use a parent directory as the
-// context.
+// emptyContextWarnings warns if a Dockerfile in a subdirectory copies its whole directory, but the directory
+// contains only Dockerfiles and .dockerignore files. The author probably forgot to set "context" to a parent
+// directory.
 func (i *Image) emptyContextWarnings(s Step) []string {
 	hasContent := slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
 		return e.Name != path.Base(s.Dockerfile) && !strings.Contains(e.Name, "Dockerfile") && path.Ext(e.Name) != ".dockerignore"

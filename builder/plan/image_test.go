@@ -41,7 +41,8 @@ func writeLocalModule(t *testing.T, moduleFields, artifactFields string, files m
 	return m
 }
 
-// assertErrorsOrWarningsContain checks that the problems and warnings contain want, or that there are none if it is "".
+// assertErrorsOrWarningsContain checks that the module's errors or warnings contain the expected text. An
+// empty text means that no errors or warnings are expected.
 func assertErrorsOrWarningsContain(t *testing.T, name string, m plan.Module, want string) {
 	t.Helper()
 	var got string

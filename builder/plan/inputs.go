@@ -54,16 +54,16 @@ func (m Module) isVisibleToBuild(name string) bool {
 	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(name, root) })
 }
 
-// isVisibleOrParent reports whether a build may read a path. If module.json lists "inputs", it also accepts
+// isVisibleToBuildOrAncestor reports whether a build may read a path. If module.json lists "inputs", it also accepts
 // the parent directories of readable paths.
-func (m Module) isVisibleOrParent(name string) bool {
+func (m Module) isVisibleToBuildOrAncestor(name string) bool {
 	return m.isVisibleToBuild(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(root, name) })
 }
 
 // resolvePath converts a module-relative path from module.json to a repository-relative path.
 func (m Module) resolvePath(errorPrefix, field, name string) (string, error) {
 	full := joinRepoPath(m.Path, name)
-	if path.IsAbs(name) || !m.isVisibleOrParent(full) {
+	if path.IsAbs(name) || !m.isVisibleToBuildOrAncestor(full) {
 		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", errorPrefix, field, name)
 	}
 	if full != "" && !m.Files.Exists(full) {
@@ -121,7 +121,7 @@ func (m Module) followLink(name string) (string, error) {
 			return name, err
 		}
 		target := joinRepoPath(path.Dir(name), entry.Target)
-		if path.IsAbs(entry.Target) || !m.isVisibleOrParent(target) {
+		if path.IsAbs(entry.Target) || !m.isVisibleToBuildOrAncestor(target) {
 			return "", fault.Failed(ReasonArchive, remedyInputs, "%q: is a link to %q, which leads outside the module", name, entry.Target)
 		}
 		if target != "" && !m.Files.Exists(target) {
@@ -188,21 +188,21 @@ type fileLister struct {
 	found  []archive.Entry
 }
 
-// addPathAs adds the file or directory at the repository path source to the listing, renamed to name.
-func (l *fileLister) addPathAs(source, name string, depth int) error {
+// addPathAs adds the file or directory at repoPath to the listing, as entryName.
+func (l *fileLister) addPathAs(repoPath, entryName string, depth int) error {
 	if depth > maxLinkDepth {
-		return linkLoopError(name)
+		return linkLoopError(entryName)
 	}
-	entries, err := l.listFiles(source)
+	entries, err := l.listFiles(repoPath)
 	if err != nil {
 		return err
 	}
 	for _, entry := range entries {
 		full, relative := entry.Name, entry.Name
-		if source != "" {
-			relative = strings.TrimPrefix(full[len(source):], "/")
+		if repoPath != "" {
+			relative = strings.TrimPrefix(full[len(repoPath):], "/")
 		}
-		entry.Name = joinUncleaned(name, relative)
+		entry.Name = joinUncleaned(entryName, relative)
 		if why := l.budget.Take(entry.Name, entry.Target); why != "" {
 			return &archive.Refused{Name: entry.Name, Why: why}
 		}
@@ -225,7 +225,7 @@ func (l *fileLister) addPathAs(source, name string, depth int) error {
 // linkEscapes reports whether a link points out of the listed directory, or at a file that the listing omits.
 func (l *fileLister) linkEscapes(full, relative, target string) bool {
 	resolved := joinRepoPath(path.Dir(full), target)
-	return isWithinDir(joinRepoPath(path.Dir(relative), target), "..") || !l.isVisibleOrParent(resolved)
+	return isWithinDir(joinRepoPath(path.Dir(relative), target), "..") || !l.isVisibleToBuildOrAncestor(resolved)
 }
 
 func (l *fileLister) addLinkTarget(link, name string, depth int) error {

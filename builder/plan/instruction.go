@@ -15,8 +15,8 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 )
 
-// errUnknownValue stops the evaluation of an instruction that uses a variable which the base
-// image may define.
+// errUnknownValue means that a Dockerfile instruction cannot be checked, because it uses a variable that only
+// the base image could define.
 var errUnknownValue = errors.New("the value depends on the base image")
 
 var (
@@ -67,7 +67,7 @@ func (d *Dockerfile) newVariableExpander(env variables) instructions.SingleWordE
 	}
 }
 
-// maxVariable is Linux's limit for one environment variable.
+// maxVariable is Linux's size limit for one environment variable, in bytes.
 const maxVariable = 128 << 10
 
 func (v variables) expandAndSet(name, word string, expand instructions.SingleWordExpander) (err error) {
@@ -76,7 +76,7 @@ func (v variables) expandAndSet(name, word string, expand instructions.SingleWor
 		return nil
 	}
 	if len(v[name]) > maxVariable {
-		return fmt.Errorf("%s expands to more than %d bytes", name, maxVariable)
+		return fmt.Errorf("variable %s expands to more than %d bytes", name, maxVariable)
 	}
 	return err
 }

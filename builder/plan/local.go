@@ -8,7 +8,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Local returns the module in a directory on disk, omitting the files that git ignores.
+// Local returns a [Module] whose files are read from a directory on disk, omitting the files that git
+// ignores.
 func Local(dir string, module *schema.Module) (Module, error) {
 	if len(module.Inputs) == 0 {
 		files, err := Directory(dir)
@@ -21,8 +22,8 @@ func Local(dir string, module *schema.Module) (Module, error) {
 	if err != nil {
 		return Module{}, err
 	}
-	// Outside a git repository, use as the repository root the nearest parent directory that contains the
-	// first path in "inputs".
+	// Find the repository root. If there is no .git, use the nearest parent directory that contains the first
+	// path in "inputs".
 	root := cmp.Or(findUpwards(dir, ".git"), findUpwards(filepath.Dir(dir), module.Inputs[0]), dir)
 	relative, err := filepath.Rel(root, dir)
 	if err != nil {

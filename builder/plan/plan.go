@@ -1,6 +1,6 @@
-// Package plan determines and validates the inputs of a module's artifacts without building them. It only
-// reads files: those of a commit in the builder, and those of a directory ([Local]) in `mesh module check`.
-// Both therefore report the same errors. [Module.Check] finds all that need no compiler, container engine or
+// Package plan determines and validates the inputs of a module's artifacts without building them. The builder
+// uses it on a cloned commit and `mesh module check` on a directory ([Local]), so both report the same
+// errors. [Module.Check] finds the errors that can be detected without a compiler, container engine or
 // registry.
 package plan
 
@@ -21,7 +21,7 @@ type Files interface {
 	Entries(dir string) ([]archive.Entry, error)
 }
 
-// Reason codes of a [fault.Error].
+// Reason codes for invalid build inputs, used in [fault.Error].
 const (
 	ReasonNoModule      = "ModuleFileNotFound"
 	ReasonInvalidModule = "InvalidModule"

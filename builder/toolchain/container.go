@@ -40,7 +40,7 @@ type Container struct {
 
 	mu      sync.Mutex
 	version string
-	pinned  string // image reference for which the version field was cached; has a digest if the mesh built the image
+	pinned  string // reference of the image that c.version describes; includes a digest for mesh-built images
 	digest  string // digest of the toolchain image
 }
 
@@ -60,8 +60,8 @@ func (c *Container) imageTag() string {
 	return localImageName(c.Owner) + ":" + c.Language + "-" + strings.TrimPrefix(c.digest, "sha256:")[:12]
 }
 
-// CacheAge is the lifetime of a cache. Caches do not record which entries are still needed, so they are
-// deleted entirely at this age.
+// CacheAge is the lifetime of a toolchain's download and build caches. They do not record which entries are
+// still needed, so the builder deletes a whole cache when it reaches this age.
 const CacheAge = 30 * 24 * time.Hour
 
 func cacheVolume(owner, language, name string) string {
@@ -88,9 +88,9 @@ func (c *Container) pathVariable() string {
 	return "PATH=" + strings.Join(append(slices.Clone(compile.Path(c.Language)), "/usr/bin", "/bin"), ":")
 }
 
-// Version implements [Toolchain]. The first call loads the image from the mesh's registry, which pins it to
-// one digest for all builders. For a mesh-built image, each call selects the newest build, and Compile uses
-// that until the next call.
+// Version implements [Toolchain]. The first call loads the toolchain image from the mesh's registry, which
+// gives all builders the same digest. If this mesh built the image, every call switches to its newest build,
+// which later Compile calls then use.
 func (c *Container) Version(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,7 +107,7 @@ func (c *Container) resolveVersionLocked(ctx context.Context) (string, error) {
 		return c.version, nil
 	}
 	c.pinned, c.version = pinned, ""
-	if err := c.loadImage(ctx); err != nil {
+	if err := c.loadImageIntoEngine(ctx); err != nil {
 		return "", fmt.Errorf("load toolchain image %s into the container engine: %w", c.Image, err)
 	}
 	commands, versionEnv := compile.Asks(c.Language)
@@ -117,13 +117,13 @@ func (c *Container) resolveVersionLocked(ctx context.Context) (string, error) {
 		var out []string
 		err := c.Engine.Run(ctx, engine.RunSpec{Image: c.imageTag(), Command: command, Network: "none", Env: env}, func(line string) { out = append(out, line) })
 		if err != nil {
-			return "", fmt.Errorf("run %s in %s: %w: %s", strings.Join(command, " "), c.Image, err, strings.Join(out, "; "))
+			return "", fmt.Errorf("run %s in toolchain image %s: %w: %s", strings.Join(command, " "), c.Image, err, strings.Join(out, "; "))
 		}
 		lines = append(lines, strings.TrimSpace(strings.Join(out, "\n")))
 	}
 	version, err := compile.Version(c.Language, lines)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", c.Image, err)
+		return "", fmt.Errorf("parse the version reported by toolchain image %s: %w", c.Image, err)
 	}
 	c.version = version
 	return version, nil
@@ -142,13 +142,13 @@ func (c *Container) ensureImage(ctx context.Context) error {
 	if err != nil || exists {
 		return err
 	}
-	if err := c.loadImage(ctx); err != nil {
+	if err := c.loadImageIntoEngine(ctx); err != nil {
 		return fmt.Errorf("load toolchain image %s into the container engine: %w", c.Image, err)
 	}
 	return nil
 }
 
-func (c *Container) loadImage(ctx context.Context) error {
+func (c *Container) loadImageIntoEngine(ctx context.Context) error {
 	platform := "linux/" + runtime.GOARCH
 	pinned, err := c.Registry.Pin(ctx, c.pinned, platform, toolchainRepository(c.Language))
 	if err != nil {

@@ -35,8 +35,8 @@ type Host struct {
 	Trusted bool
 }
 
-// locateCommands print where each toolchain is installed. The program on PATH may be only a version manager's
-// shim.
+// locateCommands holds, by language, a command that prints where the toolchain is installed. Searching PATH
+// is not enough, because it may find only a version manager's shim.
 var locateCommands = map[string][]string{
 	compile.Go:     {"go", "env", "GOROOT"},
 	compile.Node:   {"node", "-p", "process.execPath"},
@@ -158,8 +158,8 @@ func (h Host) prepareDirectories(source []archive.Entry, at compile.Place) error
 	return nil
 }
 
-// wrapStepError gives a non-zero exit status the reason code of a compile failure. Other errors get only the
-// step's description.
+// wrapStepError adds the compile step's description to an error, and classifies a non-zero exit status as
+// [compile.ReasonCompile]. Archive and context errors are returned unchanged.
 func wrapStepError(s compile.Step, err error) error {
 	var exit *exitError
 	if errors.As(err, &exit) {
@@ -180,7 +180,7 @@ type exitError struct {
 }
 
 func (e *exitError) Error() string {
-	if e.status == signalStatus+int64(syscall.SIGKILL) {
+	if e.status == signalExitBase+int64(syscall.SIGKILL) {
 		return fmt.Sprintf("%s was killed, probably because it ran out of memory", e.program)
 	}
 	if e.summary != "" {

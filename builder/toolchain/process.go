@@ -20,8 +20,8 @@ import (
 )
 
 // process is one command of a locally installed toolchain. It runs in its own process group, and is killed
-// when the context is cancelled or the builder dies. Descendants that left the group are killed when it
-// exits.
+// when the context is cancelled or the builder dies. When the command exits, its remaining descendants are
+// killed, even those in other process groups.
 type process struct {
 	program string
 	args    []string
@@ -86,14 +86,14 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	return err
 }
 
-// signalStatus plus the signal number is the exit status that shells and container engines report for a
-// killed process.
-const signalStatus = 128
+// signalExitBase is added to a signal number to get the exit status of a killed process, as in shells and
+// container engines.
+const signalExitBase = 128
 
 // exitStatus returns the status that a container engine would report for the process.
 func exitStatus(exit *exec.ExitError) int64 {
 	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return signalStatus + int64(status.Signal())
+		return signalExitBase + int64(status.Signal())
 	}
 	return int64(exit.ExitCode())
 }
@@ -102,8 +102,8 @@ func exitStatus(exit *exec.ExitError) int64 {
 // change their process group or session.
 const markName = "MESH_STEP"
 
-// killProcessesWithEnvMarker kills every process that has mark in its environment. It repeats to catch processes
-// that were forked in the meantime.
+// killProcessesWithEnvMarker kills every process whose environment contains the given NAME=value entry. It
+// repeats to catch processes that were forked in the meantime.
 func killProcessesWithEnvMarker(mark string) {
 	for range 100 { // bounded, so that a fork bomb cannot block the builder
 		found, _ := filepath.Glob("/proc/[0-9]*/environ")

@@ -61,7 +61,7 @@ func TestUnlockedDependenciesAreRefusedOutsideTheSandbox(t *testing.T) {
 		want           string // substring of the error
 	}{
 		{"no package-lock.json", compile.Node, map[string]string{"package.json": `{"devDependencies": {"left-pad": "1"}}`}, "left-pad"},
-		{"lock of npm 6", compile.Node, map[string]string{"package.json": `{}`, "package-lock.json": `{"lockfileVersion": 1}`}, "version 1"},
+		{"lock of npm 6", compile.Node, map[string]string{"package.json": `{}`, "package-lock.json": `{"lockfileVersion": 1}`}, "lockfileVersion 1"},
 		{"git dependency", compile.Node, lock(`"resolved": "git+ssh://git@example.org/a.git#0123"`), "node_modules/a"},
 		{"git dependency with a hash", compile.Node, lock(`"resolved": "git+ssh://git@example.org/a.git#0123", ` + strong), "git@example.org"},
 		{"git by HTTP with a hash", compile.Node, lock(`"resolved": "https://github.com/x/a", ` + strong), "node_modules/a"},

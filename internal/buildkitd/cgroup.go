@@ -56,7 +56,7 @@ func (c cgroup) remove() {
 	for _, pattern := range []string{parent + "/buildkit/*", parent + "/buildkit", parent} {
 		dirs, _ := filepath.Glob(pattern)
 		for _, dir := range dirs {
-			_ = syscall.Rmdir(dir) // the glob also matches cgroup control files; those disappear with their directory
+			_ = syscall.Rmdir(dir) // ignore errors: the glob also matches control files, which Rmdir rejects
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"os"
 )
 
-// Names under which buildkitd runs this program as a CNI plugin. buildkitd always calls the "loopback"
-// plugin, which is a no-op here because package relay configures the loopback interface.
+// buildkitd runs this program as a CNI plugin under these two names. The "loopback" plugin must exist because
+// buildkitd always calls it, but it does nothing: package relay configures the loopback interface.
 const (
 	relayPlugin    = "mesh-relay"
 	loopbackPlugin = "loopback"

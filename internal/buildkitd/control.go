@@ -15,10 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/buildkitd/relay"
 )
 
-// controlOK is the success response on the control socket; any other response is an error message. Processes
-// in buildkitd's namespaces use the socket to ask the supervising process for network access. A request is
-// the ID of a network namespace: sent with its file descriptor, it attaches the namespace to the traffic
-// relay, and without one, it detaches it.
+// controlOK is the success response on the control socket. Any other response is an error message.
 const controlOK = "ok"
 
 func requestNetworkAttach(id, namespacePath string) error {
@@ -30,6 +27,8 @@ func requestNetworkAttach(id, namespacePath string) error {
 	return sendControlRequest(id, unix.UnixRights(int(file.Fd())))
 }
 
+// sendControlRequest asks buildkitd's supervising process to attach a network namespace to the traffic relay.
+// unixRights carries the namespace's file descriptor. If it is nil, the namespace is detached instead.
 func sendControlRequest(namespaceID string, unixRights []byte) error {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(sandboxDir, controlFile)})
 	if err != nil {
@@ -41,7 +40,7 @@ func sendControlRequest(namespaceID string, unixRights []byte) error {
 	}
 	response, err := io.ReadAll(conn)
 	if err == nil && string(response) != controlOK {
-		err = fmt.Errorf("configure network %s: %s", namespaceID, response)
+		err = fmt.Errorf("configure network namespace %s: %s", namespaceID, response)
 	}
 	return err
 }
@@ -84,7 +83,7 @@ func (s controlServer) serve(ctx context.Context, listener *net.UnixListener) {
 }
 
 func (s controlServer) handleRequest(ctx context.Context, conn *net.UnixConn) error {
-	id, namespace, err := readRequest(conn)
+	id, namespace, err := readControlRequest(conn)
 	if err != nil {
 		return err
 	}
@@ -105,7 +104,7 @@ func (s controlServer) handleRequest(ctx context.Context, conn *net.UnixConn) er
 	return nil
 }
 
-func readRequest(conn *net.UnixConn) (id string, namespace *os.File, err error) {
+func readControlRequest(conn *net.UnixConn) (id string, namespace *os.File, err error) {
 	text, rights := make([]byte, 256), make([]byte, unix.CmsgSpace(4))
 	n, rightsLen, _, _, err := conn.ReadMsgUnix(text, rights)
 	if err != nil {

@@ -43,8 +43,9 @@ type Daemon struct {
 	Relay     *relay.Relay
 }
 
-// RunHelper runs the init process or the CNI plugin if this process was started as one. A program that
-// calls [Daemon.Run] must call it first, and exit if ran is true.
+// RunHelper checks whether this executable was started as buildkitd's init process or CNI plugin and, if so,
+// performs that role. A program that uses [Daemon.Run] must call RunHelper at startup, and exit if it returns
+// true.
 func RunHelper() (ran bool, err error) {
 	switch name := filepath.Base(os.Args[0]); name {
 	case initName:
@@ -70,7 +71,7 @@ func (d Daemon) Run(ctx context.Context) error {
 	}
 	held, err := lock.Exclusive("lock")
 	if err != nil {
-		return fmt.Errorf("lock %s: %w", d.Dir, err)
+		return fmt.Errorf("lock buildkitd directory %s: %w", d.Dir, err)
 	}
 	defer held.Close()
 	group, err := cgroupForStateDir(".")
@@ -79,7 +80,7 @@ func (d Daemon) Run(ctx context.Context) error {
 	}
 	defer group.remove()
 	if err := group.limitProcesses(d.Processes); err != nil {
-		return fmt.Errorf("limit the processes of build steps (processes=0 runs without a limit): %w", err)
+		return fmt.Errorf("set the process limit for build steps (to disable the limit, set processes=0): %w", err)
 	}
 	if err := d.writeConfig(group.name); err != nil {
 		return err
@@ -129,7 +130,8 @@ func Check(ctx context.Context, dir string) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", parent.Fd(), socketFile))
 	if err == nil {
 		defer conn.Close()
-		// buildkitd listens before it is ready. Once it serves, it greets a client with its HTTP/2 settings.
+		// buildkitd accepts connections before it is ready, so wait for the first byte of its HTTP/2
+		// handshake.
 		_ = conn.SetDeadline(time.Now().Add(3 * time.Second))
 		_, err = conn.Read(make([]byte, 1))
 	}

@@ -21,7 +21,8 @@ const (
 	machineEtc = "/run/etc"
 )
 
-// runInit is process 1 of the daemon's namespaces. Its working directory is the daemon's directory.
+// runInit acts as the init process (PID 1) in buildkitd's namespaces: it sets up mounts and networking, then
+// runs buildkitd. The working directory must be [Daemon.Dir].
 func runInit(program string) error {
 	if os.Getpid() != 1 {
 		return errors.New(initName + " must be process 1 of its own namespaces")
@@ -115,8 +116,9 @@ func (m mount) createTarget() error {
 	return errors.Join(os.MkdirAll(filepath.Dir(m.target), 0o700), os.WriteFile(m.target, nil, 0o600))
 }
 
-// populateEtcWithSymlinks fills the private /etc with links to the machine's files, except for resolv.conf. A bind mount on
-// that one file would disappear when a DHCP client replaces it.
+// populateEtcWithSymlinks fills buildkitd's private /etc with links to the machine's files, but links
+// resolv.conf to the relay's version. Simply bind-mounting over resolv.conf would not work: the mount
+// disappears when a DHCP client replaces the file.
 func populateEtcWithSymlinks() error {
 	entries, err := os.ReadDir(machineEtc)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 // no public counterpart.
 const BuildKitReference = localHost + "/buildkit:" + pinned.Version
 
-// BuildKit returns the [Maker] of an image that contains only /buildkitd. If buildkitd must be compiled
-// first, the Maker writes a message to progress.
+// BuildKit returns a function that assembles an image containing only /buildkitd. If buildkitd must be
+// compiled first, progress messages go to the given writer.
 func BuildKit(progress io.Writer) Maker {
 	return func(ctx context.Context, cache string) (Image, error) {
 		program, err := pinned.Program(ctx, "buildkitd", progress)

@@ -45,7 +45,7 @@ func findBusybox() (string, error) {
 	}
 	file, err := elf.Open(program)
 	if err != nil {
-		return "", fmt.Errorf("read %s: %w", program, err)
+		return "", fmt.Errorf("read executable %s: %w", program, err)
 	}
 	defer file.Close()
 	for _, section := range file.Progs {
@@ -56,7 +56,7 @@ func findBusybox() (string, error) {
 	return program, nil
 }
 
-// addShell adds the machine's busybox.
+// addShell adds the machine's busybox to the image, to provide sh and basic commands.
 func (t imageFiles) addShell(ctx context.Context) error {
 	program, err := findBusybox()
 	if err != nil {
@@ -65,13 +65,13 @@ func (t imageFiles) addShell(ctx context.Context) error {
 	return t.addBusybox(ctx, program)
 }
 
-// addBusybox adds the busybox binary at the path program, and a symbolic link for each of its applets.
-func (t imageFiles) addBusybox(ctx context.Context, program string) error {
-	list, err := commandOutput(ctx, program, "--list")
+// addBusybox adds the busybox executable to the image, with a symbolic link for each of its commands.
+func (t imageFiles) addBusybox(ctx context.Context, busyboxPath string) error {
+	list, err := commandOutput(ctx, busyboxPath, "--list")
 	if err != nil {
 		return err
 	}
-	t.addFile("usr/bin/busybox", program, 0o755)
+	t.addFile("usr/bin/busybox", busyboxPath, 0o755)
 	for tool := range strings.FieldsSeq(list) {
 		at := path.Join("usr/bin", tool)
 		if _, taken := t[at]; !taken {

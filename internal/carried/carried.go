@@ -33,8 +33,8 @@ type Maker func(ctx context.Context, cache string) (Image, error)
 var toolchains = map[string]Maker{"go": Toolchain, "node": Node, "rust": Rust, "python": Python}
 
 // All assembles the images that a mesh needs, plus the toolchains of the given languages (all by default).
-// registry is the path of the mesh-registry binary.
-func All(ctx context.Context, cache, registry string, languages ...string) ([]Image, error) {
+// registryBinary is the path of mesh-registry.
+func All(ctx context.Context, cache, registryBinary string, languages ...string) ([]Image, error) {
 	if len(languages) == 0 {
 		languages = slices.Collect(maps.Keys(toolchains))
 	}
@@ -42,10 +42,10 @@ func All(ctx context.Context, cache, registry string, languages ...string) ([]Im
 	if err != nil {
 		return nil, err
 	}
-	return Make(ctx, cache, append([]Maker{Busybox, Postgres, Broker, Registry(registry), BuildKit(os.Stderr)}, makers...)...)
+	return Make(ctx, cache, append([]Maker{Busybox, Postgres, Broker, Registry(registryBinary), BuildKit(os.Stderr)}, makers...)...)
 }
 
-// Toolchains returns the makers of the languages' toolchain images.
+// Toolchains returns, for each language, the function that assembles its toolchain image.
 func Toolchains(languages ...string) ([]Maker, error) {
 	var makers []Maker
 	for _, language := range slices.Compact(slices.Sorted(slices.Values(languages))) {
@@ -71,9 +71,9 @@ func Make(ctx context.Context, cache string, makers ...Maker) ([]Image, error) {
 	return images, group.Wait()
 }
 
-// cachedImage returns the cached image for key, calling fill to create it if necessary. fill writes to a
-// temporary directory that is then renamed, so a partial image is never visible.
-func cachedImage(cache, name, key, reference string, fill func(dir string) error) (Image, error) {
+// cachedImage returns the cached image for key. On a cache miss, it calls writeImage with a temporary
+// directory and then renames the directory, so a partial image is never visible.
+func cachedImage(cache, name, key, reference string, writeImage func(dir string) error) (Image, error) {
 	sum := sha256.Sum256([]byte(format + "\n" + reference + "\n" + key))
 	image := Image{Reference: reference, Dir: filepath.Join(cache, name+"-"+hex.EncodeToString(sum[:8]))}
 	if _, err := os.Stat(filepath.Join(image.Dir, "index.json")); err == nil {
@@ -87,7 +87,7 @@ func cachedImage(cache, name, key, reference string, fill func(dir string) error
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	defer os.RemoveAll(dir)
-	if err := fill(dir); err != nil {
+	if err := writeImage(dir); err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	if err := os.Rename(dir, image.Dir); err != nil {

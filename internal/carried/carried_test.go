@@ -98,7 +98,7 @@ func eventually(t *testing.T, description string, f func() error) {
 		select {
 		case <-ctx.Done():
 			t.Fatalf("%s: %v", description, err)
-		case <-time.After(time.Second): // each attempt runs the docker CLI
+		case <-time.After(time.Second): // poll slowly, because each attempt starts the docker CLI
 		}
 	}
 }
@@ -281,7 +281,8 @@ func TestBrokerSupportsOfficialImageVariables(t *testing.T) {
 	})
 }
 
-// This checks only that the binary needs no other files. The registry module's tests cover serving.
+// This test checks only that mesh-registry starts in an otherwise empty image. The registry module's tests
+// cover serving requests.
 func TestRegistryImageRuns(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Registry(testenv.Program(t, "../../cmd/mesh-registry"))(t.Context(), t.TempDir())

@@ -18,7 +18,8 @@ var (
 		`/git-(daemon|shell|imap-send|http-(backend|fetch|push)|sh-i18n--envsubst)$`)
 )
 
-// addDebianPackages adds those of the named packages that are installed, with their dependencies.
+// addDebianPackages adds the files of the named packages and their dependencies to the image. It skips
+// packages that are not installed.
 func (t imageFiles) addDebianPackages(ctx context.Context, names ...string) error {
 	all, err := installedPackagesWithDependencies(ctx, names)
 	if err != nil || len(all) == 0 {
@@ -33,7 +34,8 @@ func (t imageFiles) addDebianPackages(ctx context.Context, names ...string) erro
 			return err
 		}
 	}
-	// Debian creates these links through update-alternatives, so no package lists them.
+	// Add the cc and c++ links explicitly: Debian creates them through update-alternatives, so no package
+	// lists them.
 	for link, program := range map[string]string{"cc": "gcc", "c++": "g++"} {
 		if _, ok := t["usr/bin/"+program]; ok {
 			t.addLink("usr/bin/"+link, program)
@@ -43,7 +45,7 @@ func (t imageFiles) addDebianPackages(ctx context.Context, names ...string) erro
 }
 
 func (t imageFiles) addPackageFile(name string) error {
-	info, _ := os.Lstat(name) // dpkg also lists files that it was configured not to install
+	info, _ := os.Lstat(name) // skip missing files: dpkg also lists files that it was configured not to install
 	_, added := t[mergedUsrPath(name)]
 	if info == nil || added || info.IsDir() || unneededFile.MatchString(name) {
 		return nil
@@ -56,7 +58,8 @@ func (t imageFiles) addPackageFile(name string) error {
 	return err
 }
 
-// installedPackagesWithDependencies returns the installed packages among names and everything that they depend on.
+// installedPackagesWithDependencies returns the named packages and their transitive dependencies, omitting
+// any that are not installed.
 func installedPackagesWithDependencies(ctx context.Context, names []string) ([]string, error) {
 	native, err := commandOutput(ctx, "dpkg", "--print-architecture")
 	if err != nil {

@@ -19,7 +19,7 @@ func WriteIndex(cache string, images []Image) error {
 	for i, image := range images {
 		relative, err := filepath.Rel(cache, image.Dir)
 		if err != nil || !filepath.IsLocal(relative) {
-			return fmt.Errorf("write image index: %s is not in %s", image.Dir, cache)
+			return fmt.Errorf("write image index: image directory %s is not in cache directory %s", image.Dir, cache)
 		}
 		index[i] = Image{Reference: image.Reference, Dir: relative}
 	}

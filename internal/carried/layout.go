@@ -25,7 +25,7 @@ import (
 // imageFiles is the content of an image layer. Keys are slash-separated paths without a leading slash.
 type imageFiles map[string]entry
 
-// entry is a file, symbolic link or directory. It is a directory if from, text and link are all unset.
+// entry is a file, symbolic link or directory in an image. An entry with only its mode set is a directory.
 type entry struct {
 	from string // path of a local file to copy
 	text []byte // literal file content
@@ -45,7 +45,8 @@ func (t imageFiles) addDir(name string, mode int64) { t[cleanPath(name)] = entry
 func cleanPath(name string) string                  { return strings.Trim(path.Clean("/"+name), "/") }
 func (e entry) isDir() bool                         { return e.from == "" && e.text == nil && e.link == "" }
 
-// addLocalFile adds a local file at the same path. It follows links and preserves the executable bit.
+// addLocalFile copies a file from this machine to the same path in the image. It follows links and preserves
+// the executable bit.
 func (t imageFiles) addLocalFile(name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
@@ -145,8 +146,8 @@ func writeLayer(dir string, t imageFiles) (v1.Descriptor, error) {
 	return writeBlob(dir, string(types.OCIUncompressedLayer), func(w io.Writer) error {
 		archive := tar.NewWriter(w)
 		for _, name := range slices.Sorted(maps.Keys(t.addParentDirs())) {
-			if err := writeEntry(archive, name, t[name]); err != nil {
-				return fmt.Errorf("pack %s: %w", name, err)
+			if err := writeTarEntry(archive, name, t[name]); err != nil {
+				return fmt.Errorf("add file %s to the image layer: %w", name, err)
 			}
 		}
 		return archive.Close()
@@ -165,7 +166,7 @@ func (t imageFiles) addParentDirs() imageFiles {
 	return t
 }
 
-func writeEntry(archive *tar.Writer, name string, e entry) error {
+func writeTarEntry(archive *tar.Writer, name string, e entry) error {
 	header := &tar.Header{Name: name, Mode: e.mode, ModTime: time.Unix(0, 0)}
 	switch {
 	case e.link != "":
@@ -199,7 +200,7 @@ func writeEntry(archive *tar.Writer, name string, e entry) error {
 	return err
 }
 
-// writeBlob streams a blob into the layout.
+// writeBlob stores the callback's output as a blob in the OCI layout at dir.
 func writeBlob(dir, mediaType string, fill func(io.Writer) error) (v1.Descriptor, error) {
 	blobs := filepath.Join(dir, "blobs", "sha256")
 	if err := os.MkdirAll(blobs, 0o755); err != nil {

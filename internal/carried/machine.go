@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// addLocalDir recursively adds a local directory at the same path, omitting base names that skip matches. It
-// returns the ELF files that it found, which the caller should pass to addSharedLibraries.
+// addLocalDir copies a directory tree from this machine to the same path in the image, omitting entries for
+// which the skip callback returns true. It returns the ELF files that it found, which the caller should pass
+// to addSharedLibraries.
 func (t imageFiles) addLocalDir(root string, skip func(base string) bool) ([]string, error) {
 	var programs []string
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
@@ -39,8 +40,8 @@ func (t imageFiles) addLocalDir(root string, skip func(base string) bool) ([]str
 	return programs, err
 }
 
-// copyLocalDir adds the files under root at dest, omitting relative paths that skip matches and links that
-// point outside root.
+// copyLocalDir copies the local directory root to the path dest in the image. It omits entries for which the
+// skip callback returns true, and links that point outside root.
 func (t imageFiles) copyLocalDir(root, dest string, skip func(relative string) bool) error {
 	return filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -131,7 +132,8 @@ func checkInstalled(file, packageName string) error {
 	return nil
 }
 
-// CheckPackages returns an error for the first missing package that a mesh's images are assembled from.
+// CheckPackages verifies that the software needed to assemble a mesh's images is installed. The error names
+// the first missing package.
 func CheckPackages(withBroker bool) error {
 	for _, program := range []string{"dpkg-query", "go"} {
 		if _, err := exec.LookPath(program); err != nil {

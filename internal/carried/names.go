@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// localHost is the registry name of images that Mesh assembles. It is never looked up outside the mesh.
+// localHost is the registry host name in references to locally assembled images. It is never looked up
+// outside the mesh.
 const localHost = "local.mesh"
 
 // Image names that Mesh's own modules use for the foundation servers. The installer maps each name to one
@@ -24,7 +25,8 @@ func (i Image) LocalName() string {
 	return localHost + "/" + path.Base(i.Reference)
 }
 
-// InstalledName returns the name by which Mesh's own modules refer to a server image, or "" for other images.
+// InstalledName returns the fixed name by which Mesh's own modules refer to the PostgreSQL, RabbitMQ or
+// registry image, such as local.mesh/postgres:installed. It returns "" for other images.
 func (i Image) InstalledName() string {
 	if i.Reference == RegistryReference {
 		return InstalledRegistry

@@ -11,7 +11,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// NodeReference is the public repository that [Node] replaces. The tag is the major version.
+// NodeReference names the public image for which [Node] assembles a substitute. It has no tag; Node appends
+// the major version.
 const NodeReference = "docker.io/library/node"
 
 // Node assembles an image from the `node` in PATH, with npm and a shell for npm scripts.

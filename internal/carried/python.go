@@ -12,7 +12,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// PythonReference is the public repository that [Python] replaces. The tag is a version such as 3.11.
+// PythonReference names the public image for which [Python] assembles a substitute. It has no tag; Python
+// appends a version such as 3.11.
 const PythonReference = "docker.io/library/python"
 
 // debianPython is an absolute path, because another Python may come first on PATH.
@@ -77,8 +78,8 @@ func Python(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-// addPythonBytecode adds the machine's up-to-date bytecode for the tree's modules. Without it, every container
-// compiles pip and the standard library again.
+// addPythonBytecode adds the machine's up-to-date .pyc files for the Python modules in the image. Without
+// them, every container would compile pip and the standard library again.
 func (t imageFiles) addPythonBytecode(version string) {
 	const timeStart, timeEnd = 8, 12 // position of the source's modification time in the header; see PEP 552
 	suffix := ".cpython-" + strings.ReplaceAll(version, ".", "") + ".pyc"
@@ -94,7 +95,7 @@ func (t imageFiles) addPythonBytecode(version string) {
 		}
 		source, err := os.Stat(e.from)
 		if err == nil && int64(binary.LittleEndian.Uint32(code[timeStart:])) == source.ModTime().Unix() {
-			clear(code[timeStart:timeEnd]) // all files in the image have time zero
+			clear(code[timeStart:timeEnd]) // must match the source file's modification time, which is zero in the image
 			t.addText(name, string(code), 0o644)
 		}
 	}

@@ -11,17 +11,18 @@ import (
 // RegistryReference is the public image that [Registry] replaces.
 const RegistryReference = "ghcr.io/mesh-control/mesh-registry:1"
 
-// Registry returns the Maker of an image that contains only the static mesh-registry binary at program.
-func Registry(program string) Maker {
+// Registry returns a function that assembles an image containing only the static mesh-registry executable at
+// binaryPath.
+func Registry(binaryPath string) Maker {
 	return func(_ context.Context, cache string) (Image, error) {
-		text, err := os.ReadFile(program)
+		text, err := os.ReadFile(binaryPath)
 		if err != nil {
 			return Image{}, fmt.Errorf("assemble image %s: %w", RegistryReference, err)
 		}
 		const at = "/mesh-registry"
 		return cachedImage(cache, "mesh-registry", string(text), RegistryReference, func(dir string) error {
 			t := imageFiles{}
-			t.addFile(at, program, 0o755)
+			t.addFile(at, binaryPath, 0o755)
 			return writeImageLayout(dir, t, v1.Config{Entrypoint: []string{at}})
 		})
 	}

@@ -14,7 +14,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// RustReference is the public repository that [Rust] replaces. The tag is a version such as 1.63.
+// RustReference names the public image for which [Rust] assembles a substitute. It has no tag; Rust appends a
+// version such as 1.63.
 const RustReference = "docker.io/library/rust"
 
 // unneededForRust matches files that the Rust image omits: the parts of gcc that linking does not use, the
@@ -101,7 +102,7 @@ func (t imageFiles) addRustToolchain(ctx context.Context, sysroot string) ([]str
 func (t imageFiles) addLinker(ctx context.Context) ([]string, error) {
 	out, err := commandOutput(ctx, "cc", "-print-libgcc-file-name")
 	if err != nil {
-		return nil, fmt.Errorf("%w; apt-get install gcc libc6-dev", err)
+		return nil, fmt.Errorf("locate libgcc: %w; apt-get install gcc libc6-dev", err)
 	}
 	programs, err := t.addLocalDir(filepath.Dir(strings.TrimSpace(out)), unneededForRust.MatchString)
 	if err != nil {
@@ -118,7 +119,7 @@ func (t imageFiles) addLinker(ctx context.Context) ([]string, error) {
 	// Include libc6, because the linker scripts and links in libc6-dev refer to its files.
 	files, err := commandOutput(ctx, "dpkg", "-L", "libc6-dev", "libc6")
 	if err != nil {
-		return nil, fmt.Errorf("%w; apt-get install libc6-dev", err)
+		return nil, fmt.Errorf("list the C library's files: %w; apt-get install libc6-dev", err)
 	}
 	for file := range strings.FieldsSeq(files) {
 		library := strings.HasPrefix(file, "/usr/lib/") || strings.HasPrefix(file, "/lib/")

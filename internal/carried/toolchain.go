@@ -15,8 +15,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// ToolchainReference is the public repository that [Toolchain] replaces. The tag omits the patch version:
-// 1.26 for every 1.26.x.
+// ToolchainReference names the public Go image for which [Toolchain] assembles a substitute. It has no tag;
+// Toolchain appends a version such as 1.26.
 const ToolchainReference = "docker.io/library/golang"
 
 // buildCache is the path of GOCACHE in a builder's toolchain containers.
@@ -31,7 +31,7 @@ func Toolchain(ctx context.Context, cache string) (Image, error) {
 	}
 	root, version, _ := strings.Cut(strings.TrimSpace(out), "\n")
 	reference := ToolchainReference + ":" + majorMinor(version)
-	key, err := installedPackagesKey(ctx) // the CA certificates come from a package
+	key, err := installedPackagesKey(ctx) // part of the cache key, because the image includes files from Debian packages
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}

@@ -24,8 +24,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// baseImageStore resolves a build's base images and serves them to the daemon. A blob is downloaded
-// only if the daemon reads it, and then to a file, because the daemon reads in small ranges.
+// baseImageStore resolves a build's base images and serves them to the BuildKit daemon. It downloads each
+// blob on first use and caches it in a file, because the daemon makes many small range reads.
 type baseImageStore struct {
 	content.Store
 	dir     string // root directory of the embedded content.Store
@@ -74,7 +74,7 @@ func (s *baseImageStore) registerImage(base Base) ([]byte, error) {
 		return nil, err
 	}
 	if len(config.RootFS.DiffIDs) != len(manifest.Layers) {
-		return nil, fmt.Errorf("image config lists %d layers, its manifest %d", len(config.RootFS.DiffIDs), len(manifest.Layers))
+		return nil, fmt.Errorf("image config lists %d layers, but the image manifest lists %d", len(config.RootFS.DiffIDs), len(manifest.Layers))
 	}
 	for _, data := range [][]byte{base.Manifest, base.Config} {
 		s.blobs[digest.FromBytes(data)] = &baseBlob{size: int64(len(data)), data: data}

@@ -26,7 +26,8 @@ type Spec struct {
 	Target     string   // stage to build; "" is the last
 	Platforms  []string // target platforms, such as "linux/amd64"; must not be empty
 	Secrets    map[string][]byte
-	// Resolve returns the image for a normalised reference. Calls are not concurrent.
+	// Resolve returns the base image for a fully qualified reference, such as
+	// docker.io/library/alpine:latest. Calls are not concurrent.
 	Resolve func(ctx context.Context, reference, platform string) (Base, error)
 
 	Scope   string // cache namespace: only builds with the same Scope share RUN results and cache mounts

@@ -33,7 +33,7 @@ func (b *Build) writeBuildContext(ctx context.Context) (fsutil.FS, error) {
 	}
 	defer root.Close()
 	for _, entry := range b.spec.Context {
-		if err := cmp.Or(ctx.Err(), writeEntry(ctx, root, entry)); err != nil {
+		if err := cmp.Or(ctx.Err(), writeBuildContextEntry(ctx, root, entry)); err != nil {
 			return nil, err
 		}
 	}
@@ -62,7 +62,7 @@ func toGitPermissions(mode fs.FileMode) fs.FileMode {
 	return 0o644
 }
 
-func writeEntry(ctx context.Context, root *os.Root, entry archive.Entry) error {
+func writeBuildContextEntry(ctx context.Context, root *os.Root, entry archive.Entry) error {
 	if err := root.MkdirAll(path.Dir(entry.Name), 0o700); err != nil {
 		return err
 	}

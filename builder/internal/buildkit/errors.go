@@ -16,7 +16,7 @@ var (
 	ErrTooLarge    = errors.New("the image exceeds the size limit")
 )
 
-// StepError reports a build that the daemon ran and that failed.
+// StepError describes the failure of a Dockerfile instruction.
 type StepError struct {
 	Line     int    // line of the failed instruction in the Dockerfile; 0 if unknown
 	ExitCode int    // exit code of the failed RUN instruction; 0 for other failures

@@ -16,9 +16,9 @@ type graphOp struct {
 	digest   string // the operation's new digest, after rewriteGraph has edited it
 }
 
-// rewriteGraph applies edit to every operation of a build graph. Editing changes an operation's digest, by
-// which other operations refer to it. The graph is in dependency order, so one loop can update all those
-// references.
+// rewriteGraph calls the edit callback on every operation of a build graph. Operations refer to each other by
+// digest, and editing changes the digest, so it also updates those references. One loop suffices, because the
+// graph is in dependency order.
 func rewriteGraph(graph *pb.Definition, edit func(*graphOp) error) (*pb.Definition, error) {
 	out := &pb.Definition{
 		Metadata: map[string]*pb.OpMetadata{},
@@ -34,7 +34,7 @@ func rewriteGraph(graph *pb.Definition, edit func(*graphOp) error) (*pb.Definiti
 		for _, input := range n.op.Inputs {
 			from, ok := nodes[input.Digest]
 			if !ok {
-				return nil, fmt.Errorf("build graph uses %s before defining it", input.Digest)
+				return nil, fmt.Errorf("build graph refers to operation %s before defining it", input.Digest)
 			}
 			input.Digest, n.inputs = from.digest, append(n.inputs, from)
 		}

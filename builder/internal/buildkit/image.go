@@ -32,7 +32,7 @@ type Output struct {
 	Layout string
 	// LayerIndex is a directory that persists between builds and records each layer's compressed digest.
 	LayerIndex string
-	// Published reports whether the image's destination already has a blob.
+	// Published reports whether the destination registry already has the blob with this digest.
 	Published func(ctx context.Context, digest string) bool
 	// KeepTimes leaves the modification times of files as they are, so the image is not reproducible.
 	KeepTimes bool
@@ -66,10 +66,10 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 	var root ocispec.Descriptor
 	encoded := strings.NewReader(response.ExporterResponse[exptypes.ExporterImageDescriptorKey])
 	if err := json.NewDecoder(base64.NewDecoder(base64.StdEncoding, encoded)).Decode(&root); err != nil {
-		return Image{}, fmt.Errorf("read the image descriptor: %w", err)
+		return Image{}, fmt.Errorf("decode the image descriptor returned by BuildKit: %w", err)
 	}
-	if root, err = e.writeLayout(ctx, root); err != nil {
-		return Image{}, fmt.Errorf("write the image: %w", err)
+	if root, err = e.writeOCILayout(ctx, root); err != nil {
+		return Image{}, fmt.Errorf("write the image as an OCI layout: %w", err)
 	}
 	image := Image{Digest: root.Digest.String(), MediaType: root.MediaType, Size: root.Size, BaseLayers: e.baseLayers}
 	for _, t := range b.targets {
@@ -121,13 +121,13 @@ func (e *imageExporter) Writer(ctx context.Context, opts ...content.WriterOpt) (
 	return e.Store.Writer(ctx, opts...)
 }
 
-func (e *imageExporter) writeLayout(ctx context.Context, root ocispec.Descriptor) (ocispec.Descriptor, error) {
+func (e *imageExporter) writeOCILayout(ctx context.Context, root ocispec.Descriptor) (ocispec.Descriptor, error) {
 	if err := os.MkdirAll(e.blobDir(), 0o700); err != nil {
 		return root, err
 	}
-	convert := e.convertManifest
+	convert := e.copyImageToOCILayout
 	if root.MediaType == ocispec.MediaTypeImageIndex {
-		convert = e.convertIndex
+		convert = e.copyIndexToOCILayout
 	}
 	root, err := convert(ctx, root)
 	if err != nil {
@@ -141,13 +141,13 @@ func (e *imageExporter) writeLayout(ctx context.Context, root ocispec.Descriptor
 	)
 }
 
-func (e *imageExporter) convertIndex(ctx context.Context, desc ocispec.Descriptor) (ocispec.Descriptor, error) {
+func (e *imageExporter) copyIndexToOCILayout(ctx context.Context, desc ocispec.Descriptor) (ocispec.Descriptor, error) {
 	var index ocispec.Index
 	if err := e.readJSONBlob(ctx, desc, &index); err != nil {
 		return desc, err
 	}
 	for i, child := range index.Manifests {
-		converted, err := e.convertManifest(ctx, child)
+		converted, err := e.copyImageToOCILayout(ctx, child)
 		if err != nil {
 			return desc, err
 		}
@@ -157,7 +157,7 @@ func (e *imageExporter) convertIndex(ctx context.Context, desc ocispec.Descripto
 	return e.writeJSONBlob(desc.MediaType, index)
 }
 
-func (e *imageExporter) convertManifest(ctx context.Context, desc ocispec.Descriptor) (_ ocispec.Descriptor, err error) {
+func (e *imageExporter) copyImageToOCILayout(ctx context.Context, desc ocispec.Descriptor) (_ ocispec.Descriptor, err error) {
 	var manifest ocispec.Manifest
 	var config dockerspec.DockerOCIImage
 	if err := e.readJSONBlob(ctx, desc, &manifest); err != nil {
@@ -168,7 +168,7 @@ func (e *imageExporter) convertManifest(ctx context.Context, desc ocispec.Descri
 	}
 	blobs, diffIDs := []ocispec.Descriptor{}, []digest.Digest{}
 	for i, exported := range manifest.Layers {
-		converted, err := e.convertLayer(ctx, layer{Blob: exported, DiffID: config.RootFS.DiffIDs[i]})
+		converted, err := e.normaliseAndCompressLayer(ctx, layer{Blob: exported, DiffID: config.RootFS.DiffIDs[i]})
 		if err != nil {
 			return desc, fmt.Errorf("convert image layer %d: %w", i+1, err)
 		}

@@ -22,16 +22,16 @@ import (
 
 const bufferSize = 256 << 10
 
-// layer is a blob and the digest of its uncompressed content.
+// layer identifies an image layer by its blob descriptor and the digest of its uncompressed content.
 type layer struct {
 	Blob   ocispec.Descriptor `json:"blob"`
 	DiffID digest.Digest      `json:"diffID"`
 }
 
-// convertLayer normalises the tar headers of a newly built layer and compresses it. Base image layers stay
+// normaliseAndCompressLayer normalises the tar headers of a newly built layer and compresses it. Base image layers stay
 // unchanged. BuildKit's rewrite-timestamp option is not used, because it repeats the work for every unchanged
 // layer in every build.
-func (e *imageExporter) convertLayer(ctx context.Context, exported layer) (layer, error) {
+func (e *imageExporter) normaliseAndCompressLayer(ctx context.Context, exported layer) (layer, error) {
 	if blob, ok := e.bases.layers[exported.DiffID]; ok {
 		e.baseLayers = append(e.baseLayers, blob.Digest.String())
 		return layer{Blob: blob, DiffID: exported.DiffID}, nil
@@ -46,7 +46,7 @@ func (e *imageExporter) convertLayer(ctx context.Context, exported layer) (layer
 		return layer{}, err
 	}
 	defer blob.Close()
-	converted, err := e.writeLayer(contextReader{ctx, content.NewReader(blob)})
+	converted, err := e.writeCompressedLayer(contextReader{ctx, content.NewReader(blob)})
 	if err != nil {
 		return layer{}, err
 	}
@@ -54,7 +54,7 @@ func (e *imageExporter) convertLayer(ctx context.Context, exported layer) (layer
 	return converted, errors.Join(e.Delete(ctx, id), e.writeLayerCache(id, converted))
 }
 
-func (e *imageExporter) writeLayer(blob io.Reader) (layer, error) {
+func (e *imageExporter) writeCompressedLayer(blob io.Reader) (layer, error) {
 	source, err := compression.DecompressStream(blob)
 	if err != nil {
 		return layer{}, err

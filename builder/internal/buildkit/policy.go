@@ -14,8 +14,8 @@ import (
 // cpuPeriod is the CFS scheduling period in microseconds.
 const cpuPeriod = 100_000
 
-// offline makes package managers fail at once in a step without a network. npm would otherwise
-// retry each package for minutes.
+// offline holds environment variables that disable package managers' retries in steps without a network. npm
+// would otherwise retry each package for minutes.
 var offline = &Network{Env: map[string]string{
 	"npm_config_fetch_retries": "0", "YARN_HTTP_RETRY": "0", "PIP_RETRIES": "0", "UV_HTTP_RETRIES": "0", "CARGO_NET_RETRY": "0",
 }}
@@ -58,13 +58,15 @@ func (b *Build) resourceLimits() *pb.LinuxResources {
 
 func (b *Build) cacheScope() string { return digest.FromString(b.spec.Scope).Encoded() }
 
+// applySourceOpPolicy handles an operation that fetches a build input. It redirects image pulls to this build's
+// base image store, and rejects downloads if the build has no network access.
 func (b *Build) applySourceOpPolicy(source *pb.SourceOp) error {
 	switch scheme, rest, _ := strings.Cut(source.Identifier, "://"); {
 	case scheme == "docker-image":
 		source.Identifier, source.Attrs = "oci-layout://"+rest, map[string]string{pb.AttrOCILayoutStoreID: b.id}
 	case scheme == "local":
-		// By default BuildKit detects changed context files by size and modification time, which fails when
-		// all files have a fixed timestamp.
+		// Turn off BuildKit's change detection for build context files. It compares size and modification
+		// time, so it misses changes when all files have a fixed timestamp.
 		source.Attrs[pb.AttrLocalDiffer] = pb.AttrLocalDifferNone
 	case b.spec.Network == nil:
 		return fmt.Errorf("ADD %s: %w", source.Identifier, ErrNoNetwork)
@@ -83,9 +85,9 @@ func (b *Build) isolateStepCaches(step *pb.ExecOp) {
 			b.usesCacheMounts = true
 		}
 	}
-	// Add the repository's cache scope to the step's cache key, by mounting an optional secret that does not
-	// exist and that the step cannot see. The key covers neither secret values nor the contents of cache
-	// mounts, so the same Dockerfile in another repository would otherwise get this build's result.
+	// Make the step's cache key unique to this repository, by mounting a dummy secret whose ID contains the
+	// cache scope. The step cannot see this mount. Cache keys ignore secret values and cache mount contents,
+	// so the same Dockerfile in another repository would otherwise get this build's result.
 	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.cacheScope(), Optional: true}))
 }
 

@@ -46,7 +46,7 @@ func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 		return nil, err
 	}
 	for _, platform := range slices.Compact(slices.Sorted(slices.Values(spec.Platforms))) {
-		t, err := b.convertDockerfile(ctx, platform)
+		t, err := b.convertDockerfileToGraph(ctx, platform)
 		if err != nil {
 			return nil, addLineNumberToError(err)
 		}
@@ -68,12 +68,12 @@ func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 // UsesNetwork reports whether any step of the build has network access.
 func (b *Build) UsesNetwork() bool { return b.usesNetwork }
 
-// usesFixedTimes reports whether steps see the context's files with a constant modification time,
-// which reproducible builds need. Other builds see the current time, as after a git clone: make
-// and cargo compare timestamps, and would otherwise keep stale output from an earlier build.
+// usesFixedTimes reports whether files in the build context get a constant modification time, for
+// reproducibility. Builds with network access or cache mounts get the current time instead, because make and
+// cargo compare timestamps and would otherwise reuse stale output.
 func (b *Build) usesFixedTimes() bool { return !b.usesNetwork && !b.usesCacheMounts }
 
-func (b *Build) convertDockerfile(ctx context.Context, platformName string) (t platformTarget, err error) {
+func (b *Build) convertDockerfileToGraph(ctx context.Context, platformName string) (t platformTarget, err error) {
 	if t.platform, err = platforms.Parse(platformName); err != nil {
 		return t, err
 	}

@@ -51,14 +51,14 @@ func (p *progressLogger) logStatusUpdates(statuses <-chan *client.SolveStatus) {
 func (p *progressLogger) getOrCreateStepLog(id digest.Digest) *stepLog {
 	if p.steps[id] == nil {
 		step := &stepLog{number: len(p.steps) + 1}
-		step.stdout.Say = func(line string) { p.print(step, line) }
+		step.stdout.Say = func(line string) { p.logStepLine(step, line) }
 		step.stderr.Say = step.stdout.Say
 		p.steps[id] = step
 	}
 	return p.steps[id]
 }
 
-func (p *progressLogger) print(step *stepLog, line string) {
+func (p *progressLogger) logStepLine(step *stepLog, line string) {
 	p.log(fmt.Sprintf("#%d %s", step.number, line))
 }
 
@@ -69,7 +69,7 @@ func (p *progressLogger) logStepStartAndEnd(vertex *client.Vertex) {
 	step := p.getOrCreateStepLog(vertex.Digest)
 	if !step.started {
 		step.started = true
-		p.print(step, vertex.Name)
+		p.logStepLine(step, vertex.Name)
 	}
 	step.failed = step.failed || vertex.Error != "" && !strings.HasSuffix(vertex.Error, context.Canceled.Error())
 	if vertex.Completed == nil || vertex.Error != "" || step.done {
@@ -77,9 +77,9 @@ func (p *progressLogger) logStepStartAndEnd(vertex *client.Vertex) {
 	}
 	step.done = true
 	if vertex.Cached {
-		p.print(step, "cached")
+		p.logStepLine(step, "cached")
 	} else {
-		p.print(step, fmt.Sprintf("done in %.1fs", vertex.Completed.Sub(*vertex.Started).Seconds()))
+		p.logStepLine(step, fmt.Sprintf("done in %.1fs", vertex.Completed.Sub(*vertex.Started).Seconds()))
 	}
 }
 

@@ -86,7 +86,7 @@ func classifyBuildError(ctx context.Context, err error, log *progressLogger) err
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	// A daemon that is shutting down cancels its builds.
+	// Our context is still active, so a cancellation means that the daemon is shutting down.
 	if code := grpcerrors.Code(err); code == codes.Unavailable || code == codes.Canceled {
 		return fmt.Errorf("%w: it stopped during the build: %w", ErrUnavailable, err)
 	}

@@ -37,8 +37,8 @@ func buildLayer() ([]byte, error) {
 		"etc/passwd":        []byte(passwd),
 		"etc/group":         []byte(group),
 		"etc/nsswitch.conf": []byte("passwd: files\ngroup: files\nhosts: files dns\n"),
-		// Store the CA certificates at this path only, so that a container that mounts its own /etc/ssl/certs
-		// trusts no others.
+		// Keep a single copy of the CA certificates, so that mounting over /etc/ssl/certs replaces all
+		// trusted CAs.
 		"etc/ssl/certs/ca-certificates.crt": rootCertificates(),
 	}
 	zones, err := openEmbeddedTimeZones()

@@ -32,8 +32,9 @@ var (
 	goSum string
 )
 
-// Program returns the path of "buildkitd" or "buildctl" in the user's cache directory. If the program is
-// missing, it writes a message to progress and compiles it. Concurrent processes share one compilation.
+// Program returns the path of "buildkitd" or "buildctl" in the user's cache directory. If the executable is
+// missing, Program compiles it and prints progress messages to the given writer. Concurrent processes share
+// one compilation.
 func Program(ctx context.Context, name string, progress io.Writer) (string, error) {
 	sum := sha256.Sum256([]byte(goMod + runtime.Version() + runtime.GOARCH))
 	cache, err := os.UserCacheDir()
@@ -47,7 +48,7 @@ func Program(ctx context.Context, name string, progress io.Writer) (string, erro
 	fmt.Fprintf(progress, "      compiling %s %s, which takes a few minutes once per machine\n", name, Version)
 	started := time.Now()
 	done := make(chan error, 1)
-	go func() { done <- compile(ctx, program) }()
+	go func() { done <- compileBuildKitBinary(ctx, program) }()
 	for {
 		select {
 		case <-time.After(30 * time.Second):
@@ -62,10 +63,10 @@ func Program(ctx context.Context, name string, progress io.Writer) (string, erro
 	}
 }
 
-// compile builds a BuildKit binary and installs it atomically at the path program, unless another process
-// does so first.
-func compile(ctx context.Context, program string) error {
-	dir, name := filepath.Split(program)
+// compileBuildKitBinary builds buildkitd or buildctl and installs it atomically at outputPath, unless another
+// process does so first.
+func compileBuildKitBinary(ctx context.Context, outputPath string) error {
+	dir, name := filepath.Split(outputPath)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func compile(ctx context.Context, program string) error {
 		return err
 	}
 	defer held.Close()
-	if _, err := os.Stat(program); err == nil {
+	if _, err := os.Stat(outputPath); err == nil {
 		return nil
 	}
 	for file, text := range map[string]string{"go.mod": goMod, "go.sum": goSum} {
@@ -84,13 +85,13 @@ func compile(ctx context.Context, program string) error {
 	}
 	// The compiler flags match those of Mesh's own programs, so that they share Go's build cache.
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-mod=readonly",
-		"-ldflags=-s -w -buildid= -X "+module+"/version.Version=v"+Version, "-o", program+".part", module+"/cmd/"+name)
+		"-ldflags=-s -w -buildid= -X "+module+"/version.Version=v"+Version, "-o", outputPath+".part", module+"/cmd/"+name)
 	build.Dir = dir
 	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off", "GOFLAGS=", "GOGC=400", "GOOS=linux", "GOARCH="+runtime.GOARCH)
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out[max(0, len(out)-2000):])
 	}
-	return os.Rename(program+".part", program)
+	return os.Rename(outputPath+".part", outputPath)
 }
 
 func waitForLock(ctx context.Context, path string) (*os.File, error) {

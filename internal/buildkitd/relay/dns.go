@@ -20,15 +20,15 @@ const (
 	maxDNSMessage   = 4096
 )
 
-// NamespaceResolvConf returns the resolv.conf for attached namespaces: the machine's search domains and
-// options, with the relay as the name server.
+// NamespaceResolvConf returns the resolv.conf content for network namespaces that use the relay. It names the
+// relay as the name server, and keeps the machine's search domains and options.
 func (r *Relay) NamespaceResolvConf() string {
 	_, options := r.readResolvConf()
 	return "nameserver " + Address + "\n" + options
 }
 
 func (r *Relay) readResolvConf() (servers []netip.AddrPort, options string) {
-	text, _ := os.ReadFile(r.ResolvConf) // a missing file means the defaults
+	text, _ := os.ReadFile(r.ResolvConf) // ignore errors: without the file, the name server defaults to localhost
 	for line := range strings.Lines(string(text)) {
 		words := strings.Fields(line)
 		if len(words) < 2 {
@@ -79,7 +79,8 @@ func (r *Relay) forwardQueries(ctx context.Context, socket *net.UDPConn) {
 	}
 }
 
-// resolve returns the first response of a name server, or SERVFAIL if none responds.
+// resolve forwards a DNS query to the machine's name servers and returns the first response, or SERVFAIL if
+// none responds.
 func (r *Relay) resolve(ctx context.Context, query []byte) []byte {
 	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()

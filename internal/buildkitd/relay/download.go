@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// forwardDownload relays one HTTP GET or HEAD request if its path is below one of paths.
-func forwardDownload(ctx context.Context, client io.ReadWriter, to netip.AddrPort, paths []string) {
+// forwardDownload relays one HTTP GET or HEAD request if its URL path is under one of allowedPaths.
+func forwardDownload(ctx context.Context, client io.ReadWriter, to netip.AddrPort, allowedPaths []string) {
 	fail := func(status int) {
 		_ = (&http.Response{StatusCode: status, ProtoMajor: 1, ProtoMinor: 1, Close: true}).Write(client)
 	}
@@ -23,7 +23,7 @@ func forwardDownload(ctx context.Context, client io.ReadWriter, to netip.AddrPor
 		return
 	}
 	name := path.Clean(request.URL.Path)
-	below := slices.ContainsFunc(paths, func(dir string) bool { return strings.HasPrefix(name, dir+"/") })
+	below := slices.ContainsFunc(allowedPaths, func(dir string) bool { return strings.HasPrefix(name, dir+"/") })
 	if !below || request.Method != http.MethodGet && request.Method != http.MethodHead {
 		fail(http.StatusForbidden)
 		return

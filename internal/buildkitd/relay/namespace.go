@@ -76,7 +76,7 @@ func redirectTCP(port uint16) error {
 		&expr.Redir{RegisterProtoMin: 1},
 	}})
 	if err := conn.Flush(); err != nil {
-		return fmt.Errorf("add redirect rule (the kernel needs nf_tables and nft_redir): %w", err)
+		return fmt.Errorf("add the nftables rule that redirects build traffic to the relay (the kernel needs nf_tables and nft_redir): %w", err)
 	}
 	return nil
 }

@@ -1,8 +1,8 @@
-// Package relay gives an unconnected network namespace filtered access to the outside.
+// Package relay gives an isolated network namespace filtered access to the outside network.
 //
-// The namespace has only a loopback interface. Its TCP connections and DNS queries arrive at sockets that
-// this process opened inside it, and this process repeats them from the machine's own network if the
-// [Policy] allows. The machine's routes and firewall are not changed, and without the relay nothing gets out.
+// The namespace has only a loopback interface. This process listens inside it for TCP connections and DNS
+// queries, and forwards them over the machine's own network if the [Policy] allows. The machine's routes and
+// firewall are not changed, and no traffic can leave the namespace except through the relay.
 package relay
 
 import (
@@ -90,7 +90,7 @@ func (r *Relay) forwardConnection(ctx context.Context, client *net.TCPConn) {
 		paths, err = r.Policy.checkDestination(ctx, to)
 	}
 	if err != nil {
-		r.Log.Warn("refused a build's connection; the builder setting network-allow permits it", "to", to, "reason", err)
+		r.Log.Warn("refused a build's connection; to allow it, add the destination to the builder setting network-allow", "to", to, "reason", err)
 		resetConnection(client)
 		return
 	}
@@ -107,8 +107,8 @@ func (r *Relay) forwardConnection(ctx context.Context, client *net.TCPConn) {
 	splice(ctx, client, server)
 }
 
-// splice copies in both directions until both are finished, then closes server. It passes on half-closes
-// and resets, so that a truncated download does not look complete.
+// splice copies data in both directions until both are finished, then closes the server connection. It
+// propagates TCP half-closes and resets, so that a truncated download does not look complete.
 func splice(ctx context.Context, client, server *net.TCPConn) {
 	defer server.Close()
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()

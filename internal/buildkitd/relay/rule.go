@@ -34,7 +34,7 @@ func ParseRules(list string) ([]Rule, error) {
 	for i, entry := range splitList(list) {
 		rule, ok := parseRule(entry)
 		if !ok {
-			// A URL may contain a password.
+			// Omit everything up to the "@" from the error message, because a URL may contain a password.
 			shown := entry[strings.LastIndex(entry, "@")+1:]
 			return nil, fmt.Errorf("entry %d (%q) is invalid: use a network (10.0.0.0/24), a host, host:port or a URL", i+1, shown)
 		}
@@ -55,8 +55,9 @@ func MirrorRules(list string) []Rule {
 	return rules
 }
 
-// GoProxyRules is [MirrorRules], with each plain HTTP proxy limited to its path. The catalogue serves Go
-// modules and git repositories on one port, and builds must not read the repositories.
+// GoProxyRules is like [MirrorRules], but for a plain HTTP proxy it allows only URLs under the proxy's path.
+// The catalogue serves Go modules and git repositories on one port, and builds must not read the
+// repositories.
 func GoProxyRules(list string) []Rule {
 	var rules []Rule
 	for _, entry := range splitList(list) {

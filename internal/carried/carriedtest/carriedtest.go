@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-// Import stores the image in the test registry as the copy of the upstream image.Reference. The registry's
-// blobs are symbolic links into image.Dir, so the test must not modify them.
+// Import stores an assembled image in the test registry, as a substitute for the public image named by
+// image.Reference. The registry's blobs are symbolic links into image.Dir, so the test must not modify them.
 func Import(t testing.TB, store *registrytest.Registry, image carried.Image) registry.Image {
 	t.Helper()
 	if err := linkBlobs(store, image); err != nil {
