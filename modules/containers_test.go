@@ -24,8 +24,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// node is a stand-in for a host. It runs module containers from a test registry, with declared paths under
-// root.
+// node is a stand-in for mesh-host. It runs module containers from a test registry, and places their declared
+// paths under a temporary root directory.
 type node struct {
 	t       *testing.T
 	engine  string

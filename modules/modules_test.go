@@ -130,8 +130,8 @@ func TestUpstreamImagesAreBundled(t *testing.T) {
 	}
 }
 
-// During an upgrade, the previous Mesh release builds and deploys the core modules, and it rejects unknown
-// module.json fields.
+// Core modules must not use new module.json fields: during an upgrade, the previous Mesh release builds and
+// deploys them, and it rejects unknown fields.
 func TestCoreModulesUseNoNewFields(t *testing.T) {
 	t.Parallel()
 	for name, module := range parseModules(t, ".") {

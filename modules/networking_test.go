@@ -118,8 +118,8 @@ func (n *privateNode) healthOutputChecker(want string) func() error {
 	}
 }
 
-// capturePackets records all traffic on the interface with the given address. The returned function stops the
-// capture and returns it.
+// capturePackets records all traffic on the interface with the given address. The returned function stops
+// recording and returns the captured bytes.
 func capturePackets(t *testing.T, address string) func() []byte {
 	t.Helper()
 	interfaces, err := net.Interfaces()

@@ -112,8 +112,8 @@ type registryNode struct {
 	tokens  ed25519.PrivateKey
 }
 
-// registryNodes numbers the nodes. Each needs a unique name because they share an engine, and a unique
-// address because the module's port is fixed.
+// registryNodes is a counter that gives each test node a unique name and address. Names must differ because
+// the nodes share a container engine, and addresses because the registry module's port is fixed.
 var registryNodes atomic.Int32
 
 func startRegistry(t *testing.T) *registryNode {

@@ -30,8 +30,9 @@ const (
 type benchQueue interface {
 	// Enqueue adds n jobs to the queue and commits them.
 	Enqueue(ctx context.Context, n int) error
-	// Work processes jobs until stop is called. If writes is set, each run inserts a row in a transaction.
-	Work(ctx context.Context, writes bool) (stop func(), err error)
+	// Work processes jobs until stop is called. If insertRows is set, each job inserts a row in a
+	// transaction.
+	Work(ctx context.Context, insertRows bool) (stop func(), err error)
 	// Left reports whether the database has any queued or running jobs.
 	Left(ctx context.Context) (bool, error)
 	// Size returns the size of the table and its indexes after a vacuum.
@@ -42,7 +43,7 @@ type benchQueue interface {
 // runCounter counts job executions, in the same way for Mesh's queue and River.
 type runCounter struct {
 	count   atomic.Int64
-	started chan time.Time // start times; dropped unless a receiver is waiting
+	started chan time.Time // receives each job's start time; the time is dropped if no receiver is waiting
 }
 
 func (r *runCounter) recordRun() {
@@ -61,7 +62,7 @@ type result struct {
 }
 
 func main() {
-	total := flag.Int("runs", 1_000_000, "number of jobs in the steady-state benchmark")
+	total := flag.Int("runs", 1_000_000, "number of jobs for the benchmark that enqueues and processes jobs at the same time")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -94,7 +95,7 @@ func measureQueue(
 ) (r result, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("measure %s: %w", name, err)
+			err = fmt.Errorf("benchmark queue %s: %w", name, err)
 		}
 	}()
 	url, err := server.createDatabase(ctx, name)
@@ -124,14 +125,14 @@ func measureQueue(
 }
 
 // measureDrainRate returns the jobs processed per second while draining a backlog.
-func measureDrainRate(ctx context.Context, s benchQueue, counter *runCounter, writes bool) (float64, error) {
+func measureDrainRate(ctx context.Context, s benchQueue, counter *runCounter, insertRows bool) (float64, error) {
 	for range nodes / batch {
 		if err := s.Enqueue(ctx, batch); err != nil {
 			return 0, err
 		}
 	}
 	start, before := time.Now(), counter.count.Load()
-	stop, err := s.Work(ctx, writes)
+	stop, err := s.Work(ctx, insertRows)
 	if err != nil {
 		return 0, err
 	}
@@ -162,7 +163,7 @@ func measureSteadyRate(ctx context.Context, s benchQueue, counter *runCounter, n
 	return float64(n) / time.Since(start).Seconds(), err
 }
 
-// waitUntilDrained waits until count runs have started and the database has no pending jobs. It queries the
+// waitUntilDrained waits until the counter reaches count and the database has no pending jobs. It queries the
 // database only at the end, so as not to disturb the measurement.
 func waitUntilDrained(ctx context.Context, s benchQueue, counter *runCounter, count int64) error {
 	for {

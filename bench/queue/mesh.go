@@ -66,12 +66,12 @@ func (m *meshQueue) Enqueue(ctx context.Context, n int) error {
 	})
 }
 
-func (m *meshQueue) Work(ctx context.Context, writes bool) (func(), error) {
+func (m *meshQueue) Work(ctx context.Context, insertRows bool) (func(), error) {
 	return startRunner(ctx, work.Config{
 		Store: m.worker, Queue: work.NewQueue("worker"), ID: "worker", Concurrency: concurrent,
 		Reconcilers: []work.Reconciler{{Name: "bench", ShardBy: work.ShardNode, Run: func(ctx context.Context, run *work.Run, key string) (string, error) {
 			m.counter.recordRun()
-			if !writes {
+			if !insertRows {
 				return work.Done, nil
 			}
 			return work.Done, run.Tx(ctx, func(tx pgx.Tx) error { return insertRow(ctx, tx) })

@@ -52,11 +52,11 @@ func (r *riverQueue) Enqueue(ctx context.Context, n int) error {
 	return err
 }
 
-func (r *riverQueue) Work(ctx context.Context, writes bool) (func(), error) {
+func (r *riverQueue) Work(ctx context.Context, insertRows bool) (func(), error) {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(ctx context.Context, j *river.Job[job]) error {
 		r.counter.recordRun()
-		if !writes {
+		if !insertRows {
 			return nil
 		}
 		return r.worker.Tx(ctx, func(tx pgx.Tx) error {

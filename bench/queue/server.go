@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// server is a temporary PostgreSQL server, configured as in a mesh with synchronous commits.
+// server is a temporary PostgreSQL server with Mesh's usual settings, including synchronous commits.
 type server struct {
 	dir    string
 	recipe foundation.Postgres
@@ -93,7 +93,7 @@ func (s *server) stop() {
 	_ = os.RemoveAll(s.dir)
 }
 
-// insertRow is the work done by each run in the write benchmark.
+// insertRow is the work that each job does in the benchmark of jobs that write to the database.
 func insertRow(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `INSERT INTO effects DEFAULT VALUES`)
 	return err

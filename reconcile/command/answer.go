@@ -10,7 +10,7 @@ const (
 	StateHeld      = "held"      // waiting for its batch to be approved
 	StatePending   = "pending"   // stored but not yet sent
 	StateSent      = "sent"      // published while the node's host was connected
-	StateAccepted  = "accepted"  // persisted by the host
+	StateAccepted  = "accepted"  // received by the host and saved to its disk
 	StateSucceeded = "succeeded" // completed without error
 	StateFailed    = "failed"    // failed or refused; see the reason code
 	StateExpired   = "expired"   // not accepted before its deadline; it will never start

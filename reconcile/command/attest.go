@@ -19,7 +19,8 @@ func Attested(identity ed25519.PublicKey, node string, answer, signature []byte)
 	return len(identity) == ed25519.PublicKeySize && ed25519.Verify(identity, answerSigningPayload(node, answer), signature)
 }
 
-// answerSigningPayload adds a domain separation prefix, because the identity key also signs other messages.
+// answerSigningPayload returns the bytes to sign. They start with a domain separation prefix, because the
+// identity key also signs other messages.
 func answerSigningPayload(node string, answer []byte) []byte {
 	return bytes.Join([][]byte{[]byte("mesh-answer/1"), []byte(node), answer}, []byte{0})
 }

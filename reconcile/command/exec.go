@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Exec runs one command inside a container.
+// Exec is the kind of command that runs a program inside a container.
 var Exec = Kind{Name: "resource.exec", Lane: LaneProvision, Attested: true, Timeout: 15 * time.Minute, Payload: ExecIn{}}
 
 // MaxInput is the maximum size of a command's standard input, in bytes.
@@ -27,7 +27,7 @@ type ExecOut struct {
 	Cut      bool   `json:"cut,omitempty"` // earlier output was dropped to fit [MaxOutput]
 }
 
-// Truncation describes the lost output, or returns "" if the output is complete.
+// Truncation returns a warning for the user if the output was truncated, and "" otherwise.
 func (o ExecOut) Truncation() string {
 	if !o.Cut {
 		return ""

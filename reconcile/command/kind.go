@@ -34,7 +34,7 @@ type Kind struct {
 	RetrySafe bool
 	// SelfTerminating commands stop the host process, and complete when it has restarted.
 	SelfTerminating bool
-	// Attested commands require the node to sign its responses.
+	// Attested is set if the node must sign its responses to this kind of command.
 	Attested bool
 	// Destructive commands delete data from the machine. Like all commands, they run only if signed.
 	Destructive bool

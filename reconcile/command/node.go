@@ -11,12 +11,12 @@ var Collect = Kind{Name: "node.collect", Lane: LaneBulk, RetrySafe: true, Timeou
 // NodeIn is the empty payload of commands that apply to the whole node.
 type NodeIn struct{}
 
-// PruneOut lists the removed items.
+// PruneOut lists the items that a [Prune] command removed.
 type PruneOut struct {
 	Images   []string `json:"images"`   // references of the removed container images
 	Versions []string `json:"versions"` // directories with earlier versions of archives
 	Networks []string `json:"networks,omitempty"`
-	Freed    int64    `json:"freed"` // approximate bytes
+	Freed    int64    `json:"freed"` // approximate disk space freed, in bytes
 }
 
 // CollectOut is a support bundle, a tar.gz without secrets.

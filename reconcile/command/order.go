@@ -34,7 +34,8 @@ func (o *Order) Sign(key ed25519.PrivateKey) error {
 	return nil
 }
 
-// signingPayload adds a domain separation prefix, because the same key also signs declarations.
+// signingPayload returns the bytes to sign. They start with a domain separation prefix, because the same key
+// also signs declarations.
 func (o *Order) signingPayload() ([]byte, error) {
 	unsigned := *o
 	unsigned.Signature = nil
@@ -88,14 +89,14 @@ func (v Verifier) Verify(data []byte) (Order, error) {
 	case o.Node != v.Node:
 		return o, Refuse(OtherNode, "the command is for node %q, but this node is %q", o.Node, v.Node)
 	case o.Schema > schema.Version:
-		return o, Refuse(Malformed, "the command uses schema %d, but this host supports only schema %d", o.Schema, schema.Version)
+		return o, Refuse(Malformed, "the command uses format version %d, but this host supports only version %d", o.Schema, schema.Version)
 	case o.Epoch < v.Epoch:
 		return o, Refuse(OldEpoch, "the command is from epoch %d, but this node is at epoch %d", o.Epoch, v.Epoch)
 	}
 	return o, nil
 }
 
-// Due returns an error if the order has expired.
+// Due checks that the command may still start. It returns an error if the order has expired.
 func (o Order) Due(now time.Time) error {
 	if now.After(o.Expires) {
 		return Refuse(Expired, "the command expired at %s; this machine's clock reads %s",

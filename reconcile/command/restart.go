@@ -24,7 +24,7 @@ type Restarted struct {
 	Millis   int64  `json:"millis,omitempty"`
 }
 
-// States of a [Restarted], in addition to [StateFailed].
+// Values of [Restarted.State], in addition to [StateFailed].
 const (
 	Healthy   = "healthy"
 	Running   = "running"

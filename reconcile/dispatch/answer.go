@@ -14,7 +14,7 @@ import (
 )
 
 // HandleResponse records a host's response to a command. It is an [inventory.Topic] handler, so the sender is
-// already authenticated as node. It ignores responses to other nodes' commands.
+// already authenticated as the given node. It ignores responses to other nodes' commands.
 func HandleResponse(ctx context.Context, c *extension.Context, node string, d bus.Delivery) error {
 	var answer command.Answer
 	if err := command.Decode(d.Body, &answer); err != nil {
@@ -35,7 +35,7 @@ func HandleResponse(ctx context.Context, c *extension.Context, node string, d bu
 UPDATE mesh.commands SET state = $3, accepted_at = mesh.mesh_now(), note = '' WHERE node = $1 AND id = $2 AND state IN ($4, $5)`,
 				node, answer.ID, command.StateAccepted, command.StatePending, command.StateSent)
 			if err != nil {
-				return fmt.Errorf("record command %s: %w", answer.ID, err)
+				return fmt.Errorf("mark command %s as accepted: %w", answer.ID, err)
 			}
 			return nil
 		case command.StateSucceeded, command.StateFailed:

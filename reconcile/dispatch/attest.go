@@ -25,7 +25,7 @@ WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs
 		return true, nil // unknown command, so recording the response has no effect
 	}
 	if err != nil {
-		return false, fmt.Errorf("read command %s: %w", answer.ID, err)
+		return false, fmt.Errorf("look up command %s to verify the host's response: %w", answer.ID, err)
 	}
 	if kind, _ := c.Registry.CommandKind(name); !kind.Attested {
 		return true, nil

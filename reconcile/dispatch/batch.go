@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// CreateBatch implements [extension.BatchCommands].
+// CreateBatch creates a batch, whose commands wait for another operator's approval. It accepts only
+// destructive commands. It implements [extension.BatchCommands].
 func (d *Dispatch) CreateBatch(ctx context.Context, tx pgx.Tx, b extension.Batch) (api.BatchOut, error) {
 	for _, leaf := range b.Scope {
 		kind, known := d.host.Registry.CommandKind(leaf.Kind)
@@ -30,11 +31,11 @@ func (d *Dispatch) ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error
 	rows, err := tx.Query(ctx, `UPDATE mesh.commands SET state = $2, note = '' WHERE batch = $1 AND state = $3 RETURNING node`,
 		id, command.StatePending, command.StateHeld)
 	if err != nil {
-		return fmt.Errorf("release batch %s: %w", id, err)
+		return fmt.Errorf("queue the commands in approved batch %s: %w", id, err)
 	}
 	nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("release batch %s: %w", id, err)
+		return fmt.Errorf("queue the commands in approved batch %s: %w", id, err)
 	}
 	return d.host.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
 }

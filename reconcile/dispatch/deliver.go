@@ -27,7 +27,7 @@ func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	queue, err := d.config.Bus.Inspect(ctx, bus.CommandQueue(node))
-	if errors.Is(err, bus.ErrNotFound) { // the broker lost its data
+	if errors.Is(err, bus.ErrNotFound) { // the broker lost its data, so recreate the node's queues
 		err = bus.DeclareNode(ctx, d.config.Bus, node)
 	}
 	if err != nil {
@@ -49,7 +49,7 @@ func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node
 			return err
 		})
 		if err != nil {
-			return "", fmt.Errorf("record command %s: %w", order.ID, err)
+			return "", fmt.Errorf("mark command %s as sent: %w", order.ID, err)
 		}
 	}
 	return extension.Done, nil
@@ -60,7 +60,7 @@ func readPendingCommands(ctx context.Context, c *extension.Context, node string)
 SELECT id, kind, payload, asked_by, not_after FROM mesh.commands
 WHERE node = $1 AND state = $2 AND not_after > mesh.mesh_now() ORDER BY asked_at, id`, node, command.StatePending)
 	if err != nil {
-		return nil, fmt.Errorf("read commands of %s: %w", node, err)
+		return nil, fmt.Errorf("list pending commands for node %s: %w", node, err)
 	}
 	orders, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (command.Order, error) {
 		o := command.Order{Schema: schema.Version, Node: node}
@@ -69,7 +69,7 @@ WHERE node = $1 AND state = $2 AND not_after > mesh.mesh_now() ORDER BY asked_at
 		return o, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read commands of %s: %w", node, err)
+		return nil, fmt.Errorf("list pending commands for node %s: %w", node, err)
 	}
 	return orders, nil
 }

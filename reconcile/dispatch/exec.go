@@ -43,28 +43,29 @@ func handleExec(ctx context.Context, c *extension.MethodContext, in api.Resource
 	return out, publishCommandEvent(ctx, c, "resource.exec", target, in.Command[0][:min(len(in.Command[0]), 200)])
 }
 
-// selectSingleContainer returns the only container in found, or an error if there are none or several.
-func selectSingleContainer(found []api.NodeResources) (node, resource string, err error) {
-	first := found[0].Resources[0].ID
+// selectSingleContainer returns the only container among the matched resources, or an error if there are none
+// or several.
+func selectSingleContainer(matches []api.NodeResources) (node, resource string, err error) {
+	first := matches[0].Resources[0].ID
 	module, _, _ := strings.Cut(first, "/")
-	containers := slices.DeleteFunc(slices.Clone(found[0].Resources), func(r api.RunningResource) bool { return r.Type != schema.TypeContainer })
+	containers := slices.DeleteFunc(slices.Clone(matches[0].Resources), func(r api.RunningResource) bool { return r.Type != schema.TypeContainer })
 	switch {
 	case len(containers) == 0:
 		return "", "", &api.Error{
 			Code:    api.CodeUnsupported,
 			Message: first + " is a service: exec works only in containers",
-			Remedy:  "log in to " + found[0].Node,
+			Remedy:  "log in to " + matches[0].Node,
 		}
-	case len(found) > 1:
+	case len(matches) > 1:
 		var nodes []string
-		for _, n := range found {
+		for _, n := range matches {
 			nodes = append(nodes, n.Node)
 		}
 		return "", "", &api.Error{
 			Code: api.CodeInvalidInput, Message: module + " runs on " + strings.Join(nodes, ", "), Remedy: "choose one: --node " + nodes[0],
 		}
 	case len(containers) == 1:
-		return found[0].Node, containers[0].ID, nil
+		return matches[0].Node, containers[0].ID, nil
 	}
 	return "", "", &api.Error{
 		Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s has %d containers", module, len(containers)),

@@ -29,7 +29,7 @@ func (d *Dispatch) Enqueue(ctx context.Context, tx pgx.Tx, in extension.Command)
 		err = kind.Check(payload)
 	}
 	if err != nil {
-		return "", &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("command %s: %v", in.Kind, err)}
+		return "", &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("invalid payload for command %s: %v", in.Kind, err)}
 	}
 	state, note := command.StatePending, ""
 	if in.Batch != "" {
@@ -48,7 +48,7 @@ INSERT INTO mesh.commands (id, node, kind, key, payload, asked_by, not_after, ti
 ON CONFLICT (node, key) WHERE key <> '' DO UPDATE SET key = excluded.key RETURNING id`,
 		id, in.Node, in.Kind, in.Key, payload, in.By, in.NotAfter, kind.Timeout, in.Batch, state, note).Scan(&id)
 	if err != nil {
-		return "", fmt.Errorf("enqueue %s for %s: %w", in.Kind, in.Node, err)
+		return "", fmt.Errorf("enqueue command %s for node %s: %w", in.Kind, in.Node, err)
 	}
 	return id, d.host.Work.Enqueue(ctx, tx, workDeliver, in.Node, time.Time{})
 }
@@ -57,17 +57,18 @@ func unknownKindError(name string) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: "no extension registers the command kind " + name}
 }
 
-// Cancel cancels a command. If the host has already accepted it, it still runs, but its result is discarded.
+// Cancel cancels a command. A command that the host has already accepted still runs, but its result is
+// discarded.
 func (d *Dispatch) Cancel(ctx context.Context, tx pgx.Tx, id string) error {
 	return cancelCommands(ctx, tx, []string{id}, "")
 }
 
-// cancelCommands cancels the unfinished commands in ids. If by is set, only that requester's commands are
-// affected.
-func cancelCommands(ctx context.Context, tx pgx.Tx, ids []string, by string) error {
+// cancelCommands cancels the unfinished commands with the given IDs. If requester is not empty, it cancels
+// only that operator's commands.
+func cancelCommands(ctx context.Context, tx pgx.Tx, ids []string, requester string) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.commands SET state = $3, ended_at = mesh.mesh_now(), payload = NULL
-WHERE id = ANY($1) AND ended_at IS NULL AND ($2 = '' OR asked_by = $2)`, ids, by, command.StateCancelled)
+WHERE id = ANY($1) AND ended_at IS NULL AND ($2 = '' OR asked_by = $2)`, ids, requester, command.StateCancelled)
 	if err != nil {
 		return fmt.Errorf("cancel commands: %w", err)
 	}

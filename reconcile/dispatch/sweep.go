@@ -13,9 +13,9 @@ import (
 
 // Timeouts and retention periods used by sweepCommands.
 const (
-	responseGrace    = 10 * time.Second    // allowance for a host's response in transit
-	resultRetention  = 10 * time.Minute    // long enough for the requester to read the result
-	unkeyedRetention = time.Hour           // for commands without an idempotency key
+	responseGrace    = 10 * time.Second    // extra time to wait for a host's response that may be in transit
+	resultRetention  = 10 * time.Minute    // how long a command's result is stored for the requester to read
+	unkeyedRetention = time.Hour           // how long commands without an idempotency key are stored
 	keyedRetention   = 30 * 24 * time.Hour // how long commands with an idempotency key are stored, and so deduplicated
 )
 
@@ -30,11 +30,11 @@ func (d *Dispatch) sweepCommands(ctx context.Context, run *extension.Run, _ stri
 UPDATE mesh.commands SET state = $1 WHERE state = $2 AND sent_at < mesh.mesh_now() - $3::interval RETURNING node`,
 			command.StatePending, command.StateSent, responseGrace)
 		if err != nil {
-			return fmt.Errorf("read lost commands: %w", err)
+			return fmt.Errorf("requeue commands that no host accepted: %w", err)
 		}
 		nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil {
-			return fmt.Errorf("read lost commands: %w", err)
+			return fmt.Errorf("requeue commands that no host accepted: %w", err)
 		}
 		if err := run.Work.EnqueueMany(ctx, tx, workDeliver, nodes); err != nil {
 			return err

@@ -22,7 +22,7 @@ FROM (SELECT DISTINCT ON (node) node, body FROM mesh.declarations WHERE $1 = '' 
   jsonb_array_elements(d.body->'resources') WITH ORDINALITY AS e(r, place)
 WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Module)
 	if err != nil {
-		return nil, fmt.Errorf("read declarations: %w", err)
+		return nil, fmt.Errorf("find the module's resources in pushed declarations: %w", err)
 	}
 	var node, id, kind string
 	found, others := []api.NodeResources{}, map[string]string{}
@@ -41,7 +41,7 @@ WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Modul
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read declarations: %w", err)
+		return nil, fmt.Errorf("find the module's resources in pushed declarations: %w", err)
 	}
 	if len(found) == 0 {
 		pushed := len(others) > 0
@@ -50,7 +50,7 @@ WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Modul
 SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declarations WHERE $1 = '' OR node = $1 ORDER BY node, epoch DESC, generation DESC) d
   WHERE d.body->'modules' ? $2)`, t.Node, t.Module).Scan(&pushed)
 			if err != nil {
-				return nil, fmt.Errorf("read declarations: %w", err)
+				return nil, fmt.Errorf("check whether the module was pushed: %w", err)
 			}
 		}
 		return nil, targetNotFoundError(t, pushed, others)
@@ -58,24 +58,25 @@ SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declaration
 	return found, nil
 }
 
-// targetNotFoundError explains why t matches no container or service. pushed reports whether the module was
-// pushed to a matching node, and others maps the names of the module's non-matching resources to their types.
-func targetNotFoundError(t api.Target, pushed bool, others map[string]string) error {
+// targetNotFoundError explains why t matches no container or service. modulePushed reports whether the module
+// was pushed to a matching node. otherResources maps the names of the module's non-matching resources to
+// their types.
+func targetNotFoundError(t api.Target, modulePushed bool, otherResources map[string]string) error {
 	problem := &api.Error{Code: api.CodeNotFound, Remedy: "mesh status lists modules and the nodes that have them"}
-	kind, exists := others[t.Resource]
+	kind, exists := otherResources[t.Resource]
 	switch {
-	case !pushed && t.Node != "":
+	case !modulePushed && t.Node != "":
 		problem.Message = "module " + t.Module + " is not deployed on node " + t.Node
-	case !pushed:
+	case !modulePushed:
 		problem.Message = "module " + t.Module + " is not deployed on any node"
-	case t.Resource == "" || len(others) == 0:
+	case t.Resource == "" || len(otherResources) == 0:
 		problem.Message = "module " + t.Module + " has neither containers nor services"
 		problem.Remedy = "mesh graph shows the modules that it requires"
 	case exists && kind != schema.TypeContainer && kind != schema.TypeService:
 		problem.Message = fmt.Sprintf("%s/%s is not a container or service: its type is %s", t.Module, t.Resource, kind)
 	default:
 		problem.Message = fmt.Sprintf("module %s has no resource %q", t.Module, t.Resource)
-		problem.Remedy = "available resources: " + strings.Join(slices.Sorted(maps.Keys(others)), ", ")
+		problem.Remedy = "available resources: " + strings.Join(slices.Sorted(maps.Keys(otherResources)), ", ")
 	}
 	return problem
 }

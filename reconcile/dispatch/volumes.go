@@ -23,7 +23,7 @@ func listVolumes(ctx context.Context, c *extension.MethodContext, in api.VolumeL
 SELECT ARRAY(SELECT n.name FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name
   WHERE $1 IN ('', n.name) AND (r.body->'inventory' ? $2) IS NOT TRUE ORDER BY n.name)`, in.Node, schema.InventoryVolumes).Scan(&out.Unknown)
 	if err != nil {
-		return out, fmt.Errorf("list volumes: %w", err)
+		return out, fmt.Errorf("list nodes that do not report their volumes: %w", err)
 	}
 	out.Volumes, err = inventory.Volumes(ctx, c.Tx, in)
 	return out, err

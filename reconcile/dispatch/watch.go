@@ -20,8 +20,8 @@ const (
 	watchPollInterval = 50 * time.Millisecond
 )
 
-// watchCommands waits until the commands' state differs from in.Known or watchTimeout expires. Callers see
-// only their own commands.
+// watchCommands waits until the commands' state differs from the state that the caller last saw (in.Known),
+// or until watchTimeout expires. Callers see only their own commands.
 func watchCommands(ctx context.Context, c *extension.MethodContext, in api.CommandWatchIn) (api.CommandsOut, error) {
 	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
@@ -38,13 +38,13 @@ func watchCommands(ctx context.Context, c *extension.MethodContext, in api.Comma
 	}
 }
 
-func readCommands(ctx context.Context, q inventory.Queryer, ids []string, by string) (api.CommandsOut, error) {
+func readCommands(ctx context.Context, q inventory.Queryer, ids []string, requester string) (api.CommandsOut, error) {
 	out := api.CommandsOut{Commands: []api.Command{}}
 	rows, err := q.Query(ctx, `
 SELECT id, node, kind, state, ended_at IS NOT NULL, note, reason, message, result FROM mesh.commands
-WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, by)
+WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, requester)
 	if err != nil {
-		return out, fmt.Errorf("read commands: %w", err)
+		return out, fmt.Errorf("read command states: %w", err)
 	}
 	var known strings.Builder
 	out.Commands, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (cmd api.Command, err error) {
@@ -56,7 +56,7 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, by)
 		return cmd, err
 	})
 	if err != nil {
-		return out, fmt.Errorf("read commands: %w", err)
+		return out, fmt.Errorf("read command states: %w", err)
 	}
 	out.Known = known.String()
 	return out, nil

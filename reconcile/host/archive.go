@@ -31,14 +31,15 @@ import (
 // for a rollback.
 var versionPattern = regexp.MustCompile(`^[0-9a-f]{32}-\d+$`)
 
-func archiveVersionDirName(name string, r schema.Resource) string {
+func archiveVersionDirName(archivePath string, r schema.Resource) string {
 	digest := strings.TrimPrefix(r.Digest, "sha256:")
-	return fmt.Sprintf(".%s.%.32s-%d", filepath.Base(name), digest, r.Strip)
+	return fmt.Sprintf(".%s.%.32s-%d", filepath.Base(archivePath), digest, r.Strip)
 }
 
-// isArchiveVersionDir reports whether name is a version directory of the archive named base.
-func isArchiveVersionDir(name, base string) bool {
-	rest, found := strings.CutPrefix(name, "."+base+".")
+// isArchiveVersionDir reports whether dirName is the name of a directory that holds an unpacked version of
+// the given archive.
+func isArchiveVersionDir(dirName, archiveName string) bool {
+	rest, found := strings.CutPrefix(dirName, "."+archiveName+".")
 	return found && versionPattern.MatchString(rest)
 }
 
@@ -104,8 +105,8 @@ func syncFilesystem(dir string) error {
 	return unix.Syncfs(int(d.Fd())) //nolint:gosec // file descriptors are small integers
 }
 
-// stagingDirectory holds downloads in progress. It is emptied at startup, in case the host was killed during
-// one.
+// stagingDirectory holds downloads in progress. It is emptied at startup, because a host that was killed
+// leaves partial downloads behind.
 const stagingDirectory = "staging"
 
 // downloadArchive downloads an archive into the staging directory and verifies its digest.
@@ -129,10 +130,10 @@ func (h *Host) downloadArchive(ctx context.Context, r schema.Resource) (name str
 	sum := sha256.New()
 	size, err = copyBounded(io.MultiWriter(f, sum), body, contentLength, dir)
 	if err = errors.Join(err, f.Close()); err != nil {
-		return "", 0, errors.Join(fmt.Errorf("fetch %s: %w", r.Source, err), os.Remove(f.Name()))
+		return "", 0, errors.Join(fmt.Errorf("download archive %s: %w", r.Source, err), os.Remove(f.Name()))
 	}
 	if got := "sha256:" + hex.EncodeToString(sum.Sum(nil)); got != r.Digest {
-		err := fmt.Errorf("fetch %s: content has digest %s, expected %s", r.Source, got, r.Digest)
+		err := fmt.Errorf("download archive %s: content has digest %s, expected %s", r.Source, got, r.Digest)
 		return "", 0, errors.Join(err, os.Remove(f.Name()))
 	}
 	return f.Name(), size, nil
@@ -157,12 +158,12 @@ func copyBounded(to io.Writer, from io.Reader, contentLength int64, dir string) 
 func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.ReadCloser, int64, error) {
 	source, err := url.Parse(r.Source)
 	if err != nil {
-		return nil, 0, fmt.Errorf("parse source URL of %s: %w", r.ID, err)
+		return nil, 0, fmt.Errorf("parse source URL for archive %s: %w", r.ID, err)
 	}
 	if source.Host == schema.RegistryName {
 		repository, digest, found := strings.Cut(strings.TrimPrefix(source.Path, "/v2/"), "/blobs/")
 		if !found || digest != r.Digest {
-			return nil, 0, fmt.Errorf("source %s does not refer to blob %s", r.Source, r.Digest)
+			return nil, 0, fmt.Errorf("archive source URL %s does not refer to the declared digest %s", r.Source, r.Digest)
 		}
 		return h.store.openBlob(ctx, repository, digest)
 	}
@@ -172,11 +173,11 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 	}
 	response, err := h.httpClient.Do(request)
 	if err != nil {
-		return nil, 0, fmt.Errorf("fetch %s: %w", r.Source, err)
+		return nil, 0, fmt.Errorf("download archive %s: %w", r.Source, err)
 	}
 	if response.StatusCode != http.StatusOK {
 		response.Body.Close()
-		return nil, 0, fmt.Errorf("fetch %s: %s", r.Source, response.Status)
+		return nil, 0, fmt.Errorf("download archive %s: HTTP status %s", r.Source, response.Status)
 	}
 	return response.Body, max(0, response.ContentLength), nil
 }
@@ -211,9 +212,10 @@ func (h *Host) syncWritableArchiveCopy(w Wanted, version string) error {
 	return dirsync.Sync(version, h.layout.Path(w.SyncTo))
 }
 
-// removeArchiveVersionsExcept removes the version directories of an archive that are not in keep.
-func removeArchiveVersionsExcept(name string, keep ...string) error {
-	old, err := listArchiveVersionsExcept(name, keep...)
+// removeArchiveVersionsExcept removes an archive's unpacked versions, except the directories named in
+// keepVersions.
+func removeArchiveVersionsExcept(archivePath string, keepVersions ...string) error {
+	old, err := listArchiveVersionsExcept(archivePath, keepVersions...)
 	if err != nil {
 		return err
 	}
@@ -225,36 +227,37 @@ func removeArchiveVersionsExcept(name string, keep ...string) error {
 	return nil
 }
 
-// listArchiveVersionsExcept returns the version directories of an archive that are not in keep.
-func listArchiveVersionsExcept(name string, keep ...string) ([]string, error) {
-	entries, err := os.ReadDir(filepath.Dir(name))
+// listArchiveVersionsExcept returns the paths of an archive's unpacked versions, except the directories named
+// in keepVersions.
+func listArchiveVersionsExcept(archivePath string, keepVersions ...string) ([]string, error) {
+	entries, err := os.ReadDir(filepath.Dir(archivePath))
 	if err != nil {
 		return nil, err
 	}
 	var others []string
 	for _, entry := range entries {
-		if !slices.Contains(keep, entry.Name()) && isArchiveVersionDir(strings.TrimSuffix(entry.Name(), ".unfinished"), filepath.Base(name)) {
-			others = append(others, filepath.Join(filepath.Dir(name), entry.Name()))
+		if !slices.Contains(keepVersions, entry.Name()) && isArchiveVersionDir(strings.TrimSuffix(entry.Name(), ".unfinished"), filepath.Base(archivePath)) {
+			others = append(others, filepath.Join(filepath.Dir(archivePath), entry.Name()))
 		}
 	}
 	return others, nil
 }
 
 // hasUnpackedVersions reports whether any version directory of an archive exists, current or not.
-func hasUnpackedVersions(name string) bool {
-	versions, _ := listArchiveVersionsExcept(name)
+func hasUnpackedVersions(archivePath string) bool {
+	versions, _ := listArchiveVersionsExcept(archivePath)
 	return len(versions) > 0
 }
 
 // removeArchive removes an archive's symlink and all its version directories.
-func removeArchive(name string) error {
-	target, err := os.Readlink(name)
-	if err == nil && isArchiveVersionDir(target, filepath.Base(name)) {
-		if err := os.Remove(name); err != nil {
+func removeArchive(archivePath string) error {
+	target, err := os.Readlink(archivePath)
+	if err == nil && isArchiveVersionDir(target, filepath.Base(archivePath)) {
+		if err := os.Remove(archivePath); err != nil {
 			return err
 		}
 	}
-	if err := removeArchiveVersionsExcept(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := removeArchiveVersionsExcept(archivePath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -24,13 +24,14 @@ type artifactStore struct {
 
 	mu        sync.Mutex
 	client    *registry.Client
-	rawConfig string // the JSON from which client was configured
+	rawConfig string // the registry settings as JSON, kept to detect changes
 }
 
-var errNoStore = errors.New("this node's declaration does not configure an artifact-store")
+var errNoStore = errors.New("this node's declaration does not configure a registry (host.config.artifact-store)")
 
-// openArtifactStore opens the proxy's listener. The proxy can serve images once configure has set the
-// registry's address.
+// openArtifactStore creates an artifactStore and, if the node has a container engine, opens the registry
+// proxy's listener. The proxy can serve images only after [artifactStore.configure] has set the registry's
+// address.
 func openArtifactStore(proxy string, withEngine bool, sealingKey []byte, log *slog.Logger) (*artifactStore, error) {
 	s := &artifactStore{sealingKey: sealingKey, log: log}
 	if !withEngine {
@@ -54,13 +55,13 @@ func (s *artifactStore) configure(d schema.Declaration) error {
 	}
 	var settings schema.ArtifactStore
 	if err := json.Unmarshal(raw, &settings); err != nil {
-		return fmt.Errorf("read host.config.%s: %w", schema.ConfigArtifactStore, err)
+		return fmt.Errorf("parse the declaration's registry settings (host.config.%s): %w", schema.ConfigArtifactStore, err)
 	}
 	config := registry.Config{URL: settings.URL, CA: settings.CA, Fingerprint: settings.Fingerprint, Log: s.log, Attempts: 4}
 	if settings.Token != nil {
 		token, err := pki.Open(s.sealingKey, *settings.Token)
 		if err != nil {
-			return fmt.Errorf("unseal artifact-store token: %w", err)
+			return fmt.Errorf("decrypt the registry token in the declaration: %w", err)
 		}
 		config.Token = string(token)
 	}

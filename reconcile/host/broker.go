@@ -63,8 +63,9 @@ func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
 	return schema.BrokerStatus{Problem: "the broker is unreachable, retrying automatically: " + s.LastError}
 }
 
-// handleDeclaration acknowledges a declaration that was accepted, outdated or refused. It requeues one only
-// if it could not be saved to disk.
+// handleDeclaration processes a declaration from the broker. The message is requeued only if the declaration
+// could not be saved to disk. Outdated and refused declarations are acknowledged, because a redelivery would
+// not help.
 func (h *Host) handleDeclaration(d bus.Delivery) error {
 	err := h.Accept("declaration", d.Body)
 	if err == nil || errors.Is(err, ErrOld) || errors.Is(err, ErrRefused) {
@@ -81,7 +82,7 @@ func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
 	defer ticker.Stop()
 	for {
 		report := h.Report(ctx)
-		h.addMachineIdentity(&report, conn.State())
+		h.addMachineDetailsToReport(&report, conn.State())
 		if err := h.sendReport(ctx, conn, report); err != nil && ctx.Err() == nil {
 			h.log.Debug("failed to publish report", "error", err)
 		} else if err == nil {
@@ -99,8 +100,8 @@ func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
 	}
 }
 
-// sendReport publishes a report and waits for the broker's confirmation. It times out after one report
-// interval, when the report is stale.
+// sendReport publishes a report and waits for the broker's confirmation. It gives up after one report
+// interval, because the next report is then due.
 func (h *Host) sendReport(ctx context.Context, conn *bus.Conn, r schema.Report) error {
 	body, err := json.Marshal(r)
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// fakeController is a fake controller that sends declarations and collects reports through the broker.
+// fakeController sends declarations to a host and collects its reports through the broker.
 type fakeController struct {
 	n    *node
 	conn *bus.Conn

@@ -16,7 +16,8 @@ import (
 // availableMemory returns the kernel's estimate of available memory in bytes.
 func availableMemory() int64 { return readMeminfo("", "MemAvailable:") }
 
-// readMeminfo returns a field of root/proc/meminfo in bytes, or 0 if it cannot be read.
+// readMeminfo returns a field of /proc/meminfo in bytes, or 0 if it cannot be read. Tests set root to a
+// directory with a fake /proc.
 func readMeminfo(root, field string) int64 {
 	data, err := os.ReadFile(root + "/proc/meminfo")
 	if err != nil {
@@ -61,7 +62,8 @@ func applyCgroupLimits(c *schema.Capacity, hierarchy, group string) {
 			text, _ := os.ReadFile(filepath.Join(hierarchy, group, name))
 			return string(text)
 		}
-		// Only the v2 file or the v1 files exist. "max" (which fails to parse) and -1 mean unlimited.
+		// A cgroup has either the v2 files or the v1 files, so concatenating both reads whichever exist.
+		// "max" (which fails to parse) and -1 mean unlimited.
 		var memory, quota, period int64
 		_, _ = fmt.Sscan(read("memory.max")+read("memory.limit_in_bytes"), &memory)
 		_, _ = fmt.Sscan(read("cpu.max")+read("cpu.cfs_quota_us")+read("cpu.cfs_period_us"), &quota, &period)

@@ -62,7 +62,7 @@ const (
 func LoadConfig(name string) (Config, error) {
 	var c Config
 	if err := files.ReadJSON(name, &c); err != nil {
-		return c, fmt.Errorf("load configuration: %w", err)
+		return c, fmt.Errorf("load host configuration: %w", err)
 	}
 	return c, c.validate()
 }
@@ -77,16 +77,16 @@ func SaveConfig(name string, c Config) error {
 
 func (c Config) validate() error {
 	if c.Node == "" {
-		return errors.New("configuration: node name is missing")
+		return errors.New("invalid host configuration: node name is missing")
 	}
 	if len(c.DeclarationKey) != ed25519.PublicKeySize {
-		return errors.New("configuration: declarationKey is not an ed25519 public key")
+		return errors.New("invalid host configuration: declarationKey is not an ed25519 public key")
 	}
 	return nil
 }
 
-// ProxyAddress returns the address of the local registry proxy. In the engine, the name of every image from
-// the mesh's registry starts with it.
+// ProxyAddress returns the address of the local registry proxy. The container engine pulls the mesh's images
+// through the proxy, so their names start with this address.
 func (c Config) ProxyAddress() string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(cmp.Or(c.ProxyPort, defaultProxyPort)))
 }

@@ -45,14 +45,15 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w Wanted, 
 		return err
 	}
 	if u.release.containsUnchanged(w) || c.Labels[engine.LabelHealthcheck] == "" {
-		c.Healthcheck = nil // wait for the image's HEALTHCHECK only if the container's definition or mounted archives changed
+		c.Healthcheck = nil // do not wait for the image's HEALTHCHECK: this version has worked before, or an older host created the container
 	}
 	inspect := func() (runState, error) { return u.inspectContainerState(ctx, id) }
 	u.startHealthCheck(u.active, w, func() error { return u.awaitHealth(w, u.paths.healthCheckFor(w, c), id, inspect) }, tail)
 	return nil
 }
 
-// startOrRecreateContainer starts an existing container. It recreates one that cannot start, as after a crash of the engine.
+// startOrRecreateContainer starts an existing container. If the start fails, as it can after an engine crash,
+// the container is recreated.
 func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w Wanted, c engine.Container) (string, error) {
 	// A one-shot container may have finished since it was inspected, and must not run twice.
 	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" {
@@ -179,9 +180,9 @@ func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, 
 	return u.engine.List(ctx, labels)
 }
 
-// cleanUpContainers removes the module's never-activated containers and, if removeOtherVersions is set, the
-// containers of its other versions. It then removes the files and secret permissions that only those
-// containers needed.
+// cleanUpContainers removes the module's containers that were created but never started under their final
+// name. If removeOtherVersions is set, it also removes the containers that belong to other versions of the
+// module. It then removes the files and secret permissions that only those containers needed.
 func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersions bool) (err error) {
 	all := u.snapshot.allContainers()
 	if len(u.steps) > 0 {

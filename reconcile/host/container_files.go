@@ -21,6 +21,7 @@ import (
 // host. Only root can enter the directory.
 const containerFilesPath = "/var/lib/mesh/host.files"
 
+// containerFileSourcePath returns where the node stores the entry of a container's "files" field with the given index.
 func (h *Host) containerFileSourcePath(w Wanted, index int) string {
 	version := fmt.Sprintf("%s.%.16s", w.ID, strings.TrimPrefix(w.Spec, "sha256:"))
 	return filepath.Join(h.layout.Path(containerFilesPath), version, strconv.Itoa(index))
@@ -70,9 +71,9 @@ func containsSecret(w Wanted, f schema.ContainerFile) bool {
 	return len(references) > 0
 }
 
-// chownContainerFiles sets the owner of each entry in a container's "files". A file that declares no owner
-// and is not world-readable goes to the container's user. The container must already exist, because user
-// names are looked up in its /etc/passwd.
+// chownContainerFiles sets the owner of each entry in a container's "files". If a file declares no owner and
+// is not world-readable, the container's user becomes its owner. The container must already exist, because
+// user names are looked up in its /etc/passwd.
 func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) error {
 	if len(w.Files) == 0 {
 		return nil
@@ -95,7 +96,7 @@ func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) err
 		}
 		owner, err := h.lookupUser(ctx, c, user)
 		if err == nil {
-			err = errors.Join(os.Chown(name, owner.UID, owner.GID), os.Chmod(name, info.Mode())) // chown clears setuid and setgid
+			err = errors.Join(os.Chown(name, owner.UID, owner.GID), os.Chmod(name, info.Mode())) // chmod again, because chown clears setuid and setgid
 		}
 		if err != nil {
 			return fmt.Errorf("set owner of container file %s: %w", f.Target, err)

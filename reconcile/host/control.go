@@ -113,8 +113,8 @@ func (h *Host) writeMetrics(ctx context.Context, w io.Writer) {
 	}
 }
 
-// CallControlSocket sends a request to the control socket of the host for layout and decodes the JSON response. If no host
-// is running, the error wraps [ErrNotRunning].
+// CallControlSocket sends an HTTP request to the control socket in the layout's state directory, and decodes
+// the host's JSON response. If no host is running, the error wraps [ErrNotRunning].
 func CallControlSocket(ctx context.Context, layout Layout, method, path string, body io.Reader, into any) error {
 	address, release, err := controlSocketAddress(layout)
 	if err != nil {

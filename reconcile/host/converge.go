@@ -22,6 +22,7 @@ func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) 
 	}
 }
 
+// convergeOnce runs one reconcile pass and records its outcome. It returns errSuperseded if a newer declaration interrupted the pass.
 func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err error) {
 	done, err := h.lockMachine(ctx)
 	if err != nil {
@@ -64,8 +65,8 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	return outcome, cause, nil
 }
 
-// recordOutcome stores the result of a reconcile pass. A report's outcome is always that of the newest
-// generation.
+// recordOutcome stores the result of applying declaration d. If a newer declaration has arrived, it updates
+// only the last applied generation, because the reported outcome must always describe the newest declaration.
 func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
 	s := h.snapshotState()
 	if (!s.isCurrent(d) || s.Outcome == outcome && s.Cause == cause) && (outcome != OutcomeApplied || s.Epoch != d.Epoch || s.Applied == d.Generation) {

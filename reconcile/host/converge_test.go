@@ -145,8 +145,8 @@ func TestFailureIsNotAttributedToNewerDeclaration(t *testing.T) {
 	}
 }
 
-// Each attempt recreates a container that cannot start. The resulting engine events must not trigger the next
-// attempt.
+// The host recreates a container each time it fails to start. The engine events that this causes must not
+// trigger an immediate retry and bypass the backoff.
 func TestFailedStartIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

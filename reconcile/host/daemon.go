@@ -16,7 +16,7 @@ import (
 // pidFile identifies the process of the running host.
 const pidFile = "host.pid"
 
-// Running returns the pid of the host for layout, or 0 if none is running.
+// Running returns the pid of the host that uses the layout's state directory, or 0 if none is running.
 func Running(layout Layout) int {
 	var r services.ProcessID
 	if files.ReadJSON(layout.statePath(pidFile), &r) != nil || !r.Alive() {
@@ -39,8 +39,8 @@ func (h *Host) RecordProcess() (remove func(), err error) {
 	return func() { _ = os.Remove(name) }, nil
 }
 
-// StopRunning stops the host for layout and leaves its containers and services running. It returns the host's
-// pid, or 0 if none was running.
+// StopRunning stops the host that uses the layout's state directory, and leaves its containers and services
+// running. It returns the host's pid, or 0 if none was running.
 func StopRunning(ctx context.Context, layout Layout) (int, error) {
 	var r services.ProcessID
 	err := files.ReadJSON(layout.statePath(pidFile), &r)
@@ -54,13 +54,13 @@ func StopRunning(ctx context.Context, layout Layout) (int, error) {
 		return 0, os.Remove(layout.statePath(pidFile))
 	}
 	if err := syscall.Kill(r.Pid, syscall.SIGTERM); err != nil {
-		return 0, fmt.Errorf("stop host %d: %w", r.Pid, err)
+		return 0, fmt.Errorf("send SIGTERM to mesh-host (pid %d): %w", r.Pid, err)
 	}
 	for r.Alive() {
 		select {
 		case <-ctx.Done():
 			if err := syscall.Kill(r.Pid, syscall.SIGKILL); err != nil && r.Alive() {
-				return 0, fmt.Errorf("stop host %d: %w", r.Pid, err)
+				return 0, fmt.Errorf("send SIGKILL to mesh-host (pid %d): %w", r.Pid, err)
 			}
 			return r.Pid, nil
 		case <-time.After(20 * time.Millisecond):
@@ -69,7 +69,7 @@ func StopRunning(ctx context.Context, layout Layout) (int, error) {
 	return r.Pid, nil
 }
 
-// WaitRunning waits until the host for layout responds on its control socket.
+// WaitRunning waits until a host responds on the control socket in the layout's state directory.
 func WaitRunning(ctx context.Context, layout Layout) error {
 	for {
 		var report map[string]any
@@ -83,7 +83,7 @@ func WaitRunning(ctx context.Context, layout Layout) error {
 	}
 }
 
-// LogFile returns the path of a detached host's log.
+// LogFile returns the path of the log that the host writes when it runs in the background.
 func (l Layout) LogFile() string { return l.statePath("host.log") }
 
 // ConfigFile returns the default path of the host's configuration.

@@ -46,7 +46,8 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, e
 	return id, u.grantContainersSecretAccess(ctx, containers)
 }
 
-// containerDefinition translates a declared container for this machine's engine.
+// containerDefinition converts a declared container into an [engine.Definition], with the image name,
+// networks, environment and mounts resolved for this machine.
 func (p *reconcilePass) containerDefinition(ctx context.Context, w Wanted) (engine.Definition, error) {
 	d := engine.Definition{
 		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: w.Resource,

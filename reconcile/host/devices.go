@@ -31,7 +31,8 @@ var deviceClasses = []struct{ class, pattern string }{
 	{"video", "/dev/video*"},
 }
 
-// discoverDevices returns the devices under root/dev. root is "" except in tests.
+// discoverDevices returns the devices in /dev that match deviceClasses. Tests set root to a directory with a
+// fake /dev.
 func discoverDevices(root string) []schema.Device {
 	found, nvidia := []schema.Device{}, readNVIDIAAddresses(root)
 	for _, kind := range deviceClasses {
@@ -106,8 +107,8 @@ func (h *Host) listDevices() []schema.Device {
 	return found
 }
 
-// mergeDevicesFile merges the entries of a devices file into the discovered devices. An entry for any other
-// device is added if its path exists under root.
+// mergeDevicesFile merges the entries of devicesFile into the discovered devices. An entry for a device that
+// was not discovered is added only if its device file exists.
 func mergeDevicesFile(root string, found []schema.Device, text []byte) ([]schema.Device, error) {
 	var entries []schema.Device
 	if err := json.Unmarshal(text, &entries, json.RejectUnknownMembers(true)); err != nil {

@@ -36,21 +36,21 @@ func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error)
 	}
 	created, err := makeDirectoryIn(u.layout.Path(outer), "."+path.Clean(declared)[len(outer):], mode, owner)
 	if err != nil {
-		err = fmt.Errorf("directory %s: %w (a container can write to %s, so no link may lead out of it)", declared, err, outer)
+		err = fmt.Errorf("set up directory %s: %w (a container can write to %s, so symlinks must not point outside that directory)", declared, err, outer)
 	}
 	return created, err
 }
 
-// containerWritableAncestor returns the outermost directory above name that belongs to the module and that one of
-// its containers can write to, or "".
-func (u *moduleUpdate) containerWritableAncestor(name string) (outer string) {
+// containerWritableAncestor returns the outermost ancestor of dir that the module declares and that one of
+// its containers can write to. It returns "" if there is none.
+func (u *moduleUpdate) containerWritableAncestor(dir string) (outer string) {
 	for _, container := range u.resources {
 		for _, m := range container.Mounts {
 			source := path.Clean(m.Source)
 			declared := slices.ContainsFunc(u.resources, func(w Wanted) bool {
 				return w.Type == schema.TypeDirectory && isWithinDir(source, path.Clean(w.Path))
 			})
-			if declared && !m.ReadOnly && isWithinDir(path.Dir(cmp.Or(outer, name)), source) {
+			if declared && !m.ReadOnly && isWithinDir(path.Dir(cmp.Or(outer, dir)), source) {
 				outer = source
 			}
 		}
@@ -58,27 +58,27 @@ func (u *moduleUpdate) containerWritableAncestor(name string) (outer string) {
 	return outer
 }
 
-// makeDirectoryIn is like [files.MakeDirectory], but name is relative to the directory outer. It refuses to
-// follow a symlink that leads outside outer.
-func makeDirectoryIn(outer, name, mode, owner string) (created bool, err error) {
+// makeDirectoryIn is like [files.MakeDirectory] for a path inside baseDir. It refuses to follow a symlink
+// that leads outside baseDir.
+func makeDirectoryIn(baseDir, relativePath, mode, owner string) (created bool, err error) {
 	ids, ownerErr := files.ParseOwner(owner)
 	bits, modeErr := files.ParseMode(mode, 0o755)
-	if err := errors.Join(ownerErr, modeErr, os.MkdirAll(outer, 0o755)); err != nil {
+	if err := errors.Join(ownerErr, modeErr, os.MkdirAll(baseDir, 0o755)); err != nil {
 		return false, err
 	}
-	root, err := os.OpenRoot(outer)
+	root, err := os.OpenRoot(baseDir)
 	if err != nil {
 		return false, err
 	}
 	defer root.Close()
-	if err := root.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+	if err := root.MkdirAll(filepath.Dir(relativePath), 0o755); err != nil {
 		return false, err
 	}
-	if err = root.Mkdir(name, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err = root.Mkdir(relativePath, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return false, err
 	}
 	created = err == nil
-	dir, err := root.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	dir, err := root.OpenFile(relativePath, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return created, err
 	}
@@ -89,8 +89,9 @@ func makeDirectoryIn(outer, name, mode, owner string) (created bool, err error) 
 	return created, errors.Join(err, dir.Sync())
 }
 
-// chownedByContainer reports whether a directory that a container writes to has changed its owner since the host
-// applied w. Database images do that when they start, and resetting the owner would lock the server out.
+// chownedByContainer reports whether the owner of directory w has changed since the host applied it, and a
+// container can write to it. Database images chown their data directory at startup. The host must not undo
+// that, or the database would lose access.
 func (h *Host) chownedByContainer(w Wanted, info fs.FileInfo, s machineSnapshot) bool {
 	owner, err := files.ParseOwner(w.Owner)
 	if err != nil || owner.Owns(info) || cmp.Or(h.owned.get(w.ID).Spec, h.releases.findResource(w.ID).Spec) != w.Spec {

@@ -47,10 +47,10 @@ func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
 
 	tree := n.archiveResource("m/tree", "/srv/tree", map[string]string{"v": "1"})
 	tree.SyncTo = nested.Path
-	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, tree, container)
+	n.applyExpecting(host.OutcomeFailed, "symlinks must not point outside", dir, tree, container)
 	assertEqual(t, "files outside", listDirectory(t, outside), "")
 	nested.Owner = "1001"
-	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, nested, container)
+	n.applyExpecting(host.OutcomeFailed, "symlinks must not point outside", dir, nested, container)
 	assertEqual(t, "owner outside", ownerOf(t, outside), os.Geteuid())
 }
 

@@ -65,8 +65,8 @@ func TestArchiveOnFullDiskIsCleanedUpAndRetried(t *testing.T) {
 	}
 }
 
-// The host saves a declaration before applying it. If that fails, the declaration must be redelivered, not
-// refused.
+// The host saves a declaration to disk before applying it. If saving fails, the broker must redeliver the
+// declaration, so the host must not treat it as refused.
 func TestUnwritableStateChangesNothing(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
@@ -140,7 +140,8 @@ func TestReadOnlyPathFailsOnlyAffectedResources(t *testing.T) {
 	}
 }
 
-// Leftover temporary files can contain secrets or be very large.
+// The host must delete the temporary files that a killed host left behind, because they can contain secrets
+// or be very large.
 func TestTempFilesOfKilledHostAreRemoved(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")

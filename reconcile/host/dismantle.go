@@ -16,17 +16,17 @@ import (
 // the first step of uninstalling a node.
 func (h *Host) Dismantle(ctx context.Context) error { return h.removeWorkloads(ctx, false) }
 
-// Destroy is [Host.Dismantle] and also deletes all volumes with their data.
+// Destroy is like [Host.Dismantle], but also deletes this host's volumes with their data.
 func (h *Host) Destroy(ctx context.Context) error { return h.removeWorkloads(ctx, true) }
 
-func (h *Host) removeWorkloads(ctx context.Context, volumes bool) error {
+func (h *Host) removeWorkloads(ctx context.Context, deleteVolumes bool) error {
 	var problems []error
 	status := h.supervisor.Status()
 	for _, id := range slices.Sorted(maps.Keys(status)) {
 		problems = append(problems, h.supervisor.Remove(id))
 	}
 	if h.engine != nil {
-		problems = append(problems, h.removeAllContainers(ctx, volumes))
+		problems = append(problems, h.removeAllContainers(ctx, deleteVolumes))
 	}
 	for id, o := range h.owned.all() {
 		if o.Type == schema.TypeContainer || o.Type == schema.TypeService {
@@ -36,8 +36,8 @@ func (h *Host) removeWorkloads(ctx context.Context, volumes bool) error {
 	return errors.Join(problems...)
 }
 
-// RemoveImages removes the images pulled from the mesh's registry from the engine. Images that a container
-// still uses are kept and reported in the error.
+// RemoveImages deletes the container engine's copies of images from the mesh's registry. Images that a
+// container still uses are kept and reported in the error.
 func (h *Host) RemoveImages(ctx context.Context) error {
 	if h.engine == nil {
 		return nil
@@ -45,10 +45,10 @@ func (h *Host) RemoveImages(ctx context.Context) error {
 	return h.engine.RemoveImages(ctx, h.cfg.ProxyAddress())
 }
 
-func (h *Host) removeAllContainers(ctx context.Context, volumes bool) error {
+func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) error {
 	found, err := h.engine.List(ctx, h.ownerLabels())
 	if err != nil {
-		return fmt.Errorf("remove all containers: %w", err)
+		return fmt.Errorf("list containers to remove: %w", err)
 	}
 	observed := machineSnapshot{containers: map[string]engine.Container{}}
 	for _, c := range found {
@@ -58,14 +58,14 @@ func (h *Host) removeAllContainers(ctx context.Context, volumes bool) error {
 	}
 	problems := []error{h.adopted.adoptAnonymousVolumes(observed)}
 	remove := h.engine.Remove
-	if volumes {
+	if deleteVolumes {
 		remove = h.engine.RemoveWithVolumes
 	}
 	for _, c := range found {
-		_ = h.engine.Stop(ctx, c.ID) // if this fails, remove kills the container
+		_ = h.engine.Stop(ctx, c.ID) // if the graceful stop fails, the forced removal below kills the container
 		problems = append(problems, remove(ctx, c.ID))
 	}
-	if volumes {
+	if deleteVolumes {
 		problems = append(problems, h.deleteAllVolumes(ctx))
 	}
 	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)))

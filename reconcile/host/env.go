@@ -16,13 +16,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// containerEnv returns a container's variables: those of its env-files in order, overridden by its env.
+// containerEnv returns a container's environment variables. It reads the env-files in order, then applies the
+// "env" field, which takes precedence.
 func containerEnv(w Wanted, p pathResolver) ([]string, error) {
 	declared := map[string]string{}
 	for name, template := range w.Env {
 		value, err := w.expandSecrets(template)
 		if err != nil {
-			return nil, fmt.Errorf("expand secrets in env %s: %w", name, err)
+			return nil, fmt.Errorf("expand secrets in environment variable %s: %w", name, err)
 		}
 		if strings.ContainsRune(value, 0) || !utf8.ValidString(value) {
 			return nil, fmt.Errorf(`env %s: the value is binary; pass it in "files" instead`, name)
@@ -61,14 +62,14 @@ func parseLiteralEnvFile(text []byte) []string {
 
 var lineNumber = regexp.MustCompile(`line \d+: `)
 
-// parseComposeEnv parses an env-file in Docker Compose format and adds its variables to the map into. A
-// ${NAME} reference is looked up in declared first, then among the variables parsed so far.
-func parseComposeEnv(text []byte, declared, into map[string]string) error {
-	err := dotenv.ParseWithFormat(bytes.NewReader(text), "", into, func(name string) (string, bool) {
-		value, ok := declared[name]
+// parseComposeEnv parses an env-file in Docker Compose format and adds its variables to parsedEnv. A ${NAME}
+// reference is looked up in declaredEnv first, then in parsedEnv.
+func parseComposeEnv(text []byte, declaredEnv, parsedEnv map[string]string) error {
+	err := dotenv.ParseWithFormat(bytes.NewReader(text), "", parsedEnv, func(name string) (string, bool) {
+		value, ok := declaredEnv[name]
 		return value, ok
 	}, dotenv.DotEnv)
-	if err != nil { // the parser's error quotes the file, which is often a secret
+	if err != nil { // keep only the line number, because the parser's error quotes the file, which often contains secrets
 		return errors.New(lineNumber.FindString(err.Error()) + "not valid in Compose's format; check the names, quotes and ${…} references")
 	}
 	return nil

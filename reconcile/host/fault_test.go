@@ -75,9 +75,9 @@ func (n *node) killAt(point host.Point, d schema.Declaration) {
 	n.openHost()
 }
 
-// twoModuleVersions returns two versions of a module, chosen so that updating from one to two reaches the
-// host's fault injection points. If secondCommand is not empty, the second version's container runs that
-// command instead of serving HTTP.
+// twoModuleVersions returns two versions of a module, chosen so that updating from the first to the second
+// reaches the host's fault injection points. If secondCommand is not empty, the second version's container
+// runs that command instead of serving HTTP.
 func (n *node) twoModuleVersions(secondCommand string) (one, two []schema.Resource) {
 	web, service := testenv.FreePort(n.t), testenv.FreePort(n.t)
 	program := appBinary(n.t)
@@ -110,7 +110,7 @@ func (n *node) twoModuleVersions(secondCommand string) (one, two []schema.Resour
 	return one, two
 }
 
-// countProcesses returns the number of processes whose command line contains part.
+// countProcesses returns the number of processes whose command line contains the given substring.
 func countProcesses(part string) int {
 	found := 0
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")

@@ -145,7 +145,8 @@ func cpuLimitMillicores(in container.InspectResponse) int64 {
 	return in.HostConfig.CPUQuota * 1000 / max(1, in.HostConfig.CPUPeriod)
 }
 
-// An env-file in the same declaration does not exist yet when its container is planned.
+// A declared env-file is not on disk yet when its container is first planned. Writing the file must not count
+// as a change that recreates the container.
 func TestDeclaredEnvFileRecreatesContainerOnlyOnChange(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

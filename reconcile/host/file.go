@@ -43,7 +43,7 @@ func (p *reconcilePass) writeDeclaredFile(w Wanted) error {
 func (p *reconcilePass) recordOwnedPath(w Wanted, readers ...int) error {
 	name, before := p.layout.Path(w.Path), p.owned.get(w.ID)
 	if before.Path != "" && before.Path != name && before.Type == w.Type && !p.isPathStillDeclared(before) {
-		if err := removePath(before); err != nil {
+		if err := removeOwnedPath(before); err != nil {
 			return err
 		}
 	}
@@ -56,8 +56,8 @@ func (p *reconcilePass) isPathStillDeclared(o ownedResource) bool {
 	return slices.ContainsFunc(p.wanted, func(w Wanted) bool { return w.Type == o.Type && p.layout.Path(w.Path) == o.Path })
 }
 
-// removePath removes a file or archive that this host created. Directories are never removed.
-func removePath(o ownedResource) error {
+// removeOwnedPath removes a file or archive that this host created. Directories are never removed.
+func removeOwnedPath(o ownedResource) error {
 	switch o.Type {
 	case schema.TypeFile:
 		if err := os.Remove(o.Path); err != nil && !errors.Is(err, os.ErrNotExist) {

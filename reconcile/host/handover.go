@@ -12,14 +12,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Declared paths of the archive with the host binary and of its version file. If the declaration has no such
-// archive, the node runs its installed binary.
+// Paths at which a declaration installs the mesh-host archive and its version file. If the declaration has no
+// archive at programPath, the node runs the binary that is installed on the machine.
 const (
 	programPath    = "/var/lib/mesh/programs/host"
 	programVersion = "/var/lib/mesh/programs/host.version"
 )
 
-// ErrSucceeded is returned by [Host.Run] when a successor binary should take over. See package succession.
+// ErrSucceeded is returned by [Host.Run] when this process must exit so that a new host process can take
+// over, as in a self-upgrade. See package succession.
 var ErrSucceeded = errors.New("handing over to a new host process")
 
 // handoverBrokerTimeout is how long a self-upgrade waits for a broker connection, which the new host binary

@@ -24,7 +24,8 @@ import (
 
 const (
 	probeTimeout = 3 * time.Second
-	// requiredSamples is the number of consecutive polls at which a new container or service must be running.
+	// requiredSamples is how many consecutive polls must find a new container or service running before it
+	// counts as started.
 	requiredSamples = 5
 	sampleInterval  = 300 * time.Millisecond
 
@@ -75,23 +76,23 @@ func (p *prober) probe(ctx context.Context, health schema.Health, container stri
 // proxyCloseWait is how long an engine's port proxy may take to close a connection that it cannot forward.
 const proxyCloseWait = 250 * time.Millisecond
 
-// probeTCP checks that address accepts connections. An engine's port proxy accepts them even before the
-// container listens, and then closes them. So if proxied is true, the peer must also keep the connection open
-// or send data.
-func probeTCP(ctx context.Context, address string, proxied bool) error {
+// probeTCP checks that address accepts connections. A container engine's port proxy accepts connections even
+// before the container listens, and then closes them. So if viaPortProxy is true, the peer must also keep the
+// connection open or send data.
+func probeTCP(ctx context.Context, address string, viaPortProxy bool) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
-	if errors.Is(err, syscall.ECONNRESET) && !proxied {
+	if errors.Is(err, syscall.ECONNRESET) && !viaPortProxy {
 		return nil // the connection was accepted and then reset; a closed port would return ECONNREFUSED
 	}
 	if err != nil {
-		return fmt.Errorf("health check: %w", err)
+		return fmt.Errorf("TCP health check: %w", err)
 	}
 	defer conn.Close()
-	if !proxied {
+	if !viaPortProxy {
 		return nil
 	}
 	if err := conn.SetReadDeadline(time.Now().Add(proxyCloseWait)); err != nil {
-		return fmt.Errorf("health check: %w", err)
+		return fmt.Errorf("TCP health check: set read deadline: %w", err)
 	}
 	if _, err := conn.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("health check: %s accepted the connection and closed it immediately: %w", address, err)
@@ -134,7 +135,7 @@ func (f *prefixWriter) Write(p []byte) (int, error) {
 func (p *prober) probeURL(ctx context.Context, health schema.Health) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, health.HTTP, nil)
 	if err != nil {
-		return fmt.Errorf("health check: %w", err)
+		return fmt.Errorf("health check: build HTTP request: %w", err)
 	}
 	response, err := p.httpClient.Do(request)
 	if err != nil {
@@ -166,7 +167,7 @@ func (p *prober) probeContainerHTTPPath(ctx context.Context, health schema.Healt
 	port := strconv.Itoa(health.Port)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(c.Address, port)+health.Path, nil)
 	if err != nil {
-		return fmt.Errorf("health check: %w", err)
+		return fmt.Errorf("health check: build HTTP request: %w", err)
 	}
 	request.Host = "localhost:" + port // web frameworks that validate the Host header accept localhost
 	response, err := p.httpClient.Transport.RoundTrip(request)
@@ -197,10 +198,10 @@ type startupTiming struct {
 }
 
 // waitHealthy waits until a newly started container or service has been running for requiredSamples polls
-// without a restart, and has passed its health check, if any, within the window. It calls ready as soon as
-// the check passes, so that dependents can start, although the process may still exit afterwards.
+// without a restart, and has passed its health check, if any, within the startup timeout. It calls onHealthy
+// as soon as the check passes, so that dependents can start, although the process may still exit afterwards.
 func (p *prober) waitHealthy(
-	ctx context.Context, health *healthCheck, start startupTiming, container string, inspect func() (runState, error), ready func(),
+	ctx context.Context, health *healthCheck, start startupTiming, container string, inspect func() (runState, error), onHealthy func(),
 ) error {
 	first, err := inspect()
 	if err != nil {
@@ -229,7 +230,7 @@ func (p *prober) waitHealthy(
 		if health != nil && now.running && !healthy {
 			if probeErr = p.probe(ctx, health.Health, container); probeErr == nil {
 				healthy = true
-				ready()
+				onHealthy()
 			}
 		}
 		if up >= requiredSamples && (healthy || health == nil) {
@@ -247,8 +248,9 @@ func (p *prober) waitHealthy(
 	}
 }
 
-// evaluateRunState returns an error if the process has failed, and done if it has finished successfully. If
-// allowRestarts is true, restarts count as a failure only once they form a crash loop.
+// evaluateRunState compares a process's current state with its first observed state. It returns true if the
+// process has exited successfully, and an error if it has failed. If allowRestarts is true, restarts count as
+// a failure only once they form a crash loop.
 func evaluateRunState(now, first runState, allowRestarts bool) (done bool, err error) {
 	restarts := now.restarts - first.restarts
 	switch {

@@ -19,7 +19,8 @@ const (
 	imageCheckRetries  = 3
 )
 
-// healthCheck is the effective check of a container or service, with paths resolved for this machine.
+// healthCheck is the check that the host runs for a container or service: either the declared check or the
+// image's HEALTHCHECK. Its paths are resolved for this machine.
 type healthCheck struct {
 	schema.Health
 	// retries is how many failures in a row make the image's HEALTHCHECK unhealthy. It is 0 for a declared check.
@@ -102,8 +103,9 @@ func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Imag
 	return document.Config.Healthcheck
 }
 
-// awaitHealth waits until a started container or service passes its check. A wait that a newer declaration
-// interrupted resumes with its original deadline, so that frequent pushes cannot postpone a rollback.
+// awaitHealth waits until a started container or service passes its health check. If a newer declaration
+// interrupts the wait, the next call keeps the original deadline, so that frequent pushes cannot postpone a
+// rollback.
 func (u *moduleUpdate) awaitHealth(w Wanted, check *healthCheck, container string, inspect func() (runState, error)) error {
 	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
 	start := startupTiming{since: since.(time.Time), grace: u.startupGrace(w)}

@@ -53,7 +53,7 @@ type Host struct {
 
 	prefetcher   imagePrefetcher
 	secrets      redactor
-	users        sync.Map // cache of lookupUser
+	users        sync.Map // caches the results of lookupUser
 	waitingSince sync.Map // maps a resource id to the time at which the host began waiting for it to become healthy
 
 	mu          sync.Mutex
@@ -80,14 +80,14 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(layout.State, 0o700); err != nil {
-		return nil, fmt.Errorf("open state: %w", err)
+		return nil, fmt.Errorf("create host state directory: %w", err)
 	}
 	lockFile, err := lock.Exclusive(layout.statePath("lock"))
 	if errors.Is(err, lock.ErrHeld) {
-		err = fmt.Errorf("lock %s: %w", layout.State, ErrRunning)
+		err = fmt.Errorf("directory %s: %w", layout.State, ErrRunning)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open state: %w", err)
+		return nil, fmt.Errorf("lock host state: %w", err)
 	}
 	h := &Host{
 		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnedResourceStore(layout), adopted: openAdoptedVolumes(layout),
@@ -170,6 +170,7 @@ func (h *Host) notifyChanged() {
 	trySignal(h.reportDue)
 }
 
+// trySignal sends on c without blocking. It does nothing if a signal is already pending.
 func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -184,13 +185,13 @@ func (h *Host) snapshotState() state {
 	return h.state.clone()
 }
 
-// updateState applies change to the state and saves it to disk.
-func (h *Host) updateState(change func(*state)) {
+// updateState calls modify on the host's state while holding the lock, then saves the state to disk.
+func (h *Host) updateState(modify func(*state)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	change(&h.state)
+	modify(&h.state)
 	if err := files.WriteJSON(h.layout.statePath(stateFile), h.state); err != nil {
-		h.log.Error("failed to save state", "error", err)
+		h.log.Error("failed to save the host's state file", "error", err)
 	}
 }
 
@@ -217,7 +218,7 @@ func (h *Host) Accept(name string, data []byte) error {
 		return err
 	}
 	if err := saveDeclaration(h.layout, d); err != nil {
-		return fmt.Errorf("save declaration: %w", err)
+		return fmt.Errorf("save declaration to disk: %w", err)
 	}
 	h.callFaultHook(PointAccepted)
 	h.updateState(func(s *state) {
@@ -272,8 +273,8 @@ func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, e
 	return p.steps, err
 }
 
-// Run consumes from the broker and converges whenever something changes, until ctx is done. Containers and
-// services keep running after it returns.
+// Run receives declarations and commands from the broker, and reconciles the machine whenever something
+// changes, until ctx is done. Containers and services keep running after it returns.
 func (h *Host) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -323,7 +324,7 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			h.log.Warn("pass aborted", "error", err)
+			h.log.Warn("reconcile pass aborted", "error", err)
 		}
 		h.supervisor.TrimLogs()
 		pruner.pruneIfDue(ctx, h, outcome)
@@ -340,11 +341,11 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 	return nil
 }
 
-// waitForNextReconcile waits for at most pause, and reports whether a reconcile pass was explicitly
-// requested. A container or service event also ends the wait, unless lastFailed is set. In that case the
+// waitForNextReconcile waits for at most maxWait, and reports whether a reconcile pass was explicitly
+// requested. A container or service event also ends the wait, unless the last pass failed. In that case the
 // event only triggers a report, because a failed start produces events itself and would cause a busy loop.
-func (h *Host) waitForNextReconcile(ctx context.Context, pause time.Duration, lastFailed bool) (due bool) {
-	timeout := time.After(pause)
+func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, lastFailed bool) (requested bool) {
+	timeout := time.After(maxWait)
 	for {
 		select {
 		case <-ctx.Done():

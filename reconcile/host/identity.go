@@ -69,14 +69,14 @@ func LoadIdentity(layout Layout) (Identity, error) {
 	}
 	key, err := ecdh.X25519().NewPrivateKey(sealing)
 	if err != nil {
-		return Identity{}, fmt.Errorf("read sealing key: %w", err)
+		return Identity{}, fmt.Errorf("parse this node's sealing key: %w", err)
 	}
 	return Identity{Signing: ed25519.NewKeyFromSeed(seed), Sealing: sealing, public: key.PublicKey().Bytes()}, nil
 }
 
-// checkIdentityNotLost returns an error if the node has a declaration but a key file is missing. A new key
-// could not unseal existing secrets, and would hide the loss. Rejoining generates the keys before this check
-// runs.
+// checkIdentityNotLost returns an error if the node has a stored declaration but a key file is missing.
+// Silently generating a new key would hide the loss, and that key could not unseal existing secrets. A node
+// that rejoins passes this check, because joining generates the missing keys first.
 func checkIdentityNotLost(layout Layout) error {
 	if _, err := os.Stat(layout.statePath(declarationFile)); err != nil {
 		return nil //nolint:nilerr // without a declaration, nothing is sealed to this node
@@ -100,13 +100,13 @@ func loadOrGenerateKey(name string, generate func() ([]byte, error)) ([]byte, er
 	if errors.Is(err, fs.ErrNotExist) {
 		key, err := generate()
 		if err != nil {
-			return nil, fmt.Errorf("generate key %s: %w", name, err)
+			return nil, fmt.Errorf("generate node key file %s: %w", name, err)
 		}
 		text = pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: key})
 		return key, files.Write(name, text, 0o600, files.KeepOwner)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read key: %w", err)
+		return nil, fmt.Errorf("read node key file: %w", err)
 	}
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != pemType || len(block.Bytes) != 32 {

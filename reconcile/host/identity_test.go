@@ -100,7 +100,8 @@ func TestIdentityIsNeverOverwritten(t *testing.T) {
 	}
 }
 
-// Replacement keys could not unseal the node's existing secrets.
+// The host must not generate new keys in place of lost ones, because they could not unseal the node's
+// existing secrets.
 func TestOpenFailsIfKeysAreLost(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

@@ -8,8 +8,8 @@ import (
 // tailLines is the number of log lines reported when a container fails.
 const tailLines = 20
 
-// withLogTail appends the end of a log to err. The last log line usually has the cause, and tables show only
-// the first line of a message, so that line is repeated at the start.
+// withLogTail appends the end of a log to err. It also copies the last log line, which usually states the
+// cause, into the message's first line, because CLI tables show only the first line.
 func withLogTail(err error, tail string) error {
 	tail = strings.TrimSpace(tail)
 	if tail == "" {

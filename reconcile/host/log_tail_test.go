@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Tables show only the first line of a message, and the cause is usually at the end of the log.
+// The last log line usually states the cause. It must appear in the error's first line, which is all that CLI
+// tables show.
 func TestWithLogTailPutsCauseOnFirstLine(t *testing.T) {
 	t.Parallel()
 	cause := errors.New("exited")

@@ -62,9 +62,9 @@ func canCreateWireGuardTunnel() bool {
 // hardwareIDFile identifies the machine regardless of the disk it booted from.
 const hardwareIDFile = "/sys/class/dmi/id/product_uuid"
 
-// addMachineIdentity records which machine sent a report. Machines cloned from one disk share keys,
-// credentials and node name, so nothing else distinguishes them.
-func (h *Host) addMachineIdentity(r *schema.Report, broker bus.State) {
+// addMachineIdentity adds the hardware ID, hostname and broker session to a report. They let the controller
+// tell apart machines that were cloned from one disk, which share keys, credentials and node name.
+func (h *Host) addMachineDetailsToReport(r *schema.Report, broker bus.State) {
 	machine := schema.Machine{Session: broker.Session, Address: broker.Address}
 	machine.Hostname, _ = os.Hostname()
 	for _, name := range []string{hardwareIDFile, "/etc/machine-id"} {

@@ -173,7 +173,7 @@ func (h *Host) observeResource(ctx context.Context, w Wanted, s machineSnapshot)
 			return Item{}, nil
 		}
 		if s.engineErr != nil {
-			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // fails this resource, not the whole reconcile pass
+			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // the engine error fails only this resource, not the whole reconcile pass
 		}
 		return h.findConflictingContainer(ctx, w)
 	}
@@ -189,7 +189,7 @@ func (h *Host) findConflictingContainer(ctx context.Context, w Wanted) (Item, er
 	if err != nil {
 		return Item{}, err
 	}
-	if c.Carries(h.ownerLabels()) { // this host created it after the containers were listed
+	if c.Carries(h.ownerLabels()) { // no conflict: this host created the container after the snapshot was taken
 		return Item{}, nil
 	}
 	if c.Labels[engine.LabelNode] == h.cfg.Node {
@@ -214,7 +214,8 @@ func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
 	}
 	record := h.owned.get(w.ID)
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: record.Path == name}
-	// A directory may inherit setgid from its parent, so extra special bits count only when its definition changes.
+	// A directory may inherit setgid from its parent, so ignore undeclared setuid, setgid and sticky bits
+	// unless the directory's definition has changed.
 	comparedBits := fs.ModePerm
 	if applied := cmp.Or(record.Spec, h.releases.findResource(w.ID).Spec); applied != "" && applied != w.Spec {
 		comparedBits = chmodBits
@@ -292,9 +293,10 @@ func describeFileDrift(name string, info fs.FileInfo, w Wanted) string {
 	return ""
 }
 
-// describeFirstDifference describes the first line of found that differs from declared.
-func describeFirstDifference(declared, found []byte) string {
-	want, got := strings.Split(string(declared), "\n"), strings.Split(string(found), "\n")
+// describeFirstDifference describes the first line at which a file's actual content differs from its declared
+// content.
+func describeFirstDifference(declaredContent, actualContent []byte) string {
+	want, got := strings.Split(string(declaredContent), "\n"), strings.Split(string(actualContent), "\n")
 	for i := range max(len(want), len(got)) {
 		line := func(lines []string) string {
 			if i >= len(lines) {

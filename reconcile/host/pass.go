@@ -54,7 +54,7 @@ type resourceFailure struct {
 // runReconcilePass applies as much of a declaration as possible. The returned pass holds the failures.
 func (h *Host) runReconcilePass(ctx, untilSuperseded context.Context, d schema.Declaration) (*reconcilePass, error) {
 	if err := h.store.configure(d); err != nil {
-		h.log.Warn("failed to configure the artifact-store client", "error", err)
+		h.log.Warn("failed to configure the registry client", "error", err)
 	}
 	p, err := h.planReconcilePass(ctx, d)
 	if err != nil {
@@ -131,6 +131,7 @@ func (h *Host) planReconcilePass(ctx context.Context, d schema.Declaration) (*re
 	return h.planPassWithRollbacks(ctx, d, h.rolledBackModules(d))
 }
 
+// planPassWithRollbacks is like planReconcilePass, but plans the modules in rollbacks at their last working version.
 func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, rollbacks map[string]rollbackReason) (*reconcilePass, error) {
 	p := &reconcilePass{Host: h, declaration: d, rollbacks: rollbacks, failures: map[string]resourceFailure{}}
 	p.wanted, p.paths = h.desiredResources(d, rollbacks)
@@ -194,8 +195,8 @@ func (p *reconcilePass) stageArtifacts(ctx context.Context) {
 	_ = group.Wait()
 }
 
-// adoptUnrecordedResources restores the host's records of the volumes, paths and services that it evidently
-// created but has no record of.
+// adoptUnrecordedResources rebuilds missing ownership records, as after a crash, for the volumes, paths and
+// services that this host created.
 func (p *reconcilePass) adoptUnrecordedResources() {
 	p.logSaveError(p.adopted.adoptAnonymousVolumes(p.snapshot))
 	for _, w := range p.wanted {
@@ -249,8 +250,9 @@ func (p *reconcilePass) hasWorkingVersion(id string) bool {
 	return item.Spec != "" && !item.Unproven && (item.Running || !isContainerOrService(item.Type))
 }
 
-// markHealthPending records, before a resource is started, that it has not passed its health check. Every
-// reconcile pass, even after a host restart, checks it again until it passes or its definition is replaced.
+// markHealthPending records, before a resource is started, that it has not passed its health check. Each
+// later reconcile pass, even after a host restart, repeats the check until it succeeds or the resource's
+// definition is replaced.
 func (h *Host) markHealthPending(w Wanted, step Step) {
 	if step.Action != Start {
 		h.waitingSince.Delete(w.ID)

@@ -44,7 +44,7 @@ func (s Step) String() string {
 // Item is the observed state of one resource.
 type Item struct {
 	Type    string
-	Spec    string // hash of the definition it was created from; "" if it does not exist
+	Spec    string // hash of the definition that the resource was created from; "" if the resource does not exist
 	Trigger string // hash of the resources that trigger its restart, as of its last start; "" if unknown
 	Made    bool   // created by this host
 	Running bool   // whether the process is running; set only for containers and services
@@ -62,7 +62,7 @@ type Observed struct {
 
 // Rules are the options of [Plan].
 type Rules struct {
-	// Repair reverts manual changes.
+	// Repair makes the plan revert manual changes to files and directories.
 	Repair bool
 	// Held maps a resource id to the hash of a definition that failed and must not be retried.
 	Held map[string]string

@@ -22,8 +22,8 @@ func (h *Host) startContainer(ctx context.Context, id string) error {
 	return err
 }
 
-// describePortOwner names the container or process that listens on a port. Containers are checked first,
-// because the process would only be the engine's proxy.
+// describePortOwner names the container or process that listens on a port. It checks containers first,
+// because for a published port the listening process is just the engine's port proxy.
 func (h *Host) describePortOwner(ctx context.Context, port int) string {
 	if c, found := h.engine.Publishing(ctx, port); found {
 		return fmt.Sprintf("container %s (%.12s)", c.Name, c.ID)
@@ -34,8 +34,8 @@ func (h *Host) describePortOwner(ctx context.Context, port int) string {
 	return "an unknown process: run ss -lntup on the node to find it"
 }
 
-// listenerLookupAttempts is more than one because the kernel's socket tables can omit an entry while sockets
-// open and close.
+// listenerLookupAttempts is how many times [Listener] searches for a port's owner. It retries because the
+// kernel's socket tables can omit an entry while sockets open and close.
 const listenerLookupAttempts = 3
 
 // Listener returns the pid and program name of the process that listens on a local port. The pid is 0 if

@@ -39,7 +39,8 @@ func (p *imagePrefetcher) start(ctx context.Context, h *Host, d *schema.Declarat
 	p.declaration, p.cancelAndWait = d, func() { cancel(); <-ended }
 }
 
-// stopUnlessStartedFor stops the prefetcher unless it was started for d. A nil d always stops it.
+// stopUnlessStartedFor stops the prefetcher unless it is pulling the images for declaration d. Pass nil to
+// stop it unconditionally.
 func (p *imagePrefetcher) stopUnlessStartedFor(d *schema.Declaration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -30,7 +30,7 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	defer done()
 	current, previous, err := h.lastTwoDeclarations()
 	if current == nil || err != nil {
-		return out, err // without the declarations, it is unknown which artifacts are still needed
+		return out, err // prune nothing: without the declarations, the host cannot tell which artifacts are still needed
 	}
 	previous.Resources = append(previous.Resources, h.releases.allResources()...) // keep the artifacts that a rollback would need
 	images, versions := map[string]bool{}, map[string][]string{}

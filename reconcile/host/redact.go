@@ -22,8 +22,9 @@ const (
 	minToken = 20
 )
 
-// redactor removes from a module's output the secrets that this process has unsealed for that module.
-// It retains rotated values, because logs still contain them. The zero value is ready for use.
+// redactor removes a module's secrets from that module's logs and error messages. It knows every secret that
+// this process has unsealed, including values that were since rotated, because old log lines still contain
+// them. The zero value is ready for use.
 type redactor struct {
 	mu       sync.Mutex
 	byModule map[string]*moduleSecrets

@@ -65,8 +65,9 @@ type lastGoodStore struct {
 	byModule map[string]*lastGoodRelease
 }
 
-// openLastGoodStore loads each module's last working version from disk. If upToDate is false, it deletes the
-// files instead. A missing or damaged entry is later reconstructed from the machine's state.
+// openLastGoodStore loads each module's last working version from disk. If upToDate is false, the stored
+// versions may be stale, so it deletes them instead. A missing or damaged entry is later reconstructed from
+// the machine's state.
 func openLastGoodStore(layout Layout, upToDate bool) (*lastGoodStore, error) {
 	s := &lastGoodStore{dir: layout.statePath("releases"), byModule: map[string]*lastGoodRelease{}}
 	if !upToDate {
@@ -136,16 +137,16 @@ func (s *lastGoodStore) remove(module string) error {
 }
 
 // manifestDigests maps each module to the manifest digest of its last working version, if known. It omits
-// modules with a resource in blocked: that resource was rolled back alone, so the module runs a mix of two
-// versions.
-func (s *lastGoodStore) manifestDigests(blocked map[string]blockedDefinition) map[string]string {
+// modules that have an entry in blockedResources: only that one resource was rolled back, so the module runs
+// a mix of two versions.
+func (s *lastGoodStore) manifestDigests(blockedResources map[string]blockedDefinition) map[string]string {
 	digests := map[string]string{}
 	for module, r := range s.all() {
 		if r.Manifest != "" {
 			digests[module] = r.Manifest
 		}
 	}
-	for id := range blocked {
+	for id := range blockedResources {
 		delete(digests, schema.ModuleOf(id))
 	}
 	return digests

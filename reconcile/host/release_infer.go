@@ -50,10 +50,10 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 	return inferred
 }
 
-// inferResourceDefinition returns the definition of an existing, working resource: a matching entry of known,
-// or else one reconstructed from the machine. A reconstructed container has no image reference, so it can be
-// restarted but not recreated.
-func (u *moduleUpdate) inferResourceDefinition(id string, known []Wanted) (Wanted, bool) {
+// inferResourceDefinition returns the definition of an existing, working resource. It uses one of the
+// candidates if it matches, and otherwise reconstructs the definition from the machine. A reconstructed
+// container has no image reference, so it can be restarted but not recreated.
+func (u *moduleUpdate) inferResourceDefinition(id string, candidates []Wanted) (Wanted, bool) {
 	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
 	if c, ok := u.snapshot.previous[id]; ok {
 		item.Spec, item.Unproven = c.Labels[engine.LabelSpec], false
@@ -63,7 +63,7 @@ func (u *moduleUpdate) inferResourceDefinition(id string, known []Wanted) (Wante
 	}
 	w := Wanted{Resource: schema.Resource{ID: id, Type: item.Type}, Spec: item.Spec, Trigger: item.Trigger}
 	version, _ := os.Readlink(record.Path)
-	for _, k := range known {
+	for _, k := range candidates {
 		if k.ID == id && (k.Spec == item.Spec || k.Type == schema.TypeArchive && archiveVersionDirName(record.Path, k.Resource) == version) {
 			k.Trigger = item.Trigger
 			return k, true
@@ -73,18 +73,19 @@ func (u *moduleUpdate) inferResourceDefinition(id string, known []Wanted) (Wante
 	ok := item.Type == schema.TypeContainer
 	switch item.Type {
 	case schema.TypeService:
-		ok = fillResourceFromProgram(&w.Resource, u.snapshot.services[id].Program)
+		ok = fillResourceFromServiceProgram(&w.Resource, u.snapshot.services[id].Program)
 	case schema.TypeArchive:
 		ok = fillResourceFromVersionDir(&w.Resource, version)
 	case schema.TypeFile:
-		declared, _ := findResourceByID(known, id)
-		// Never store a secret's plaintext; only secret files have a dot in their id.
+		declared, _ := findResourceByID(candidates, id)
+		// Skip secret files, so that their plaintext is never stored. A dot in the resource id identifies a
+		// secret file.
 		ok = declared.Sealed == nil && !strings.Contains(id, ".") && fillResourceFromFile(&w.Resource, record.Path)
 	}
 	return w, ok
 }
 
-func fillResourceFromProgram(r *schema.Resource, p services.Program) bool {
+func fillResourceFromServiceProgram(r *schema.Resource, p services.Program) bool {
 	r.Exec, r.Args, r.User, r.Directory = p.Exec, p.Args, p.User, p.Directory
 	r.Restart, r.StopSignal, r.StopTimeout = p.Restart, p.StopSignal, p.StopTimeout
 	r.Env = map[string]string{}

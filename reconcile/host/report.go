@@ -43,7 +43,7 @@ type restartHistory struct {
 	times     []time.Time
 }
 
-// refreshStatuses observes the machine once and updates the statuses and volumes of the next report.
+// refreshStatuses observes the machine once and stores the resource statuses and volumes for the next report.
 func (h *Host) refreshStatuses(ctx context.Context) {
 	d := h.currentDeclaration()
 	if d == nil {

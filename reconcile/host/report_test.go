@@ -57,7 +57,8 @@ func TestOnlyChangesTriggerReports(t *testing.T) {
 	}
 }
 
-// After the controller is restored from a backup, generation numbers repeat in a new epoch.
+// After the controller is restored from a backup, generation numbers repeat in a new epoch. The host must not
+// report a repeated number as already applied.
 func TestNewEpochResetsAppliedGeneration(t *testing.T) {
 	t.Parallel()
 	public, key, err := ed25519.GenerateKey(nil)

@@ -44,8 +44,8 @@ func (n *node) assertRefused(data []byte, words ...string) {
 	}
 }
 
-// editDeclarationJSON returns d's JSON after applying change, to test strict decoding. It does not sign
-// again, because decoding precedes the signature check.
+// editDeclarationJSON returns d's JSON as edited by the callback, to test strict decoding. It does not sign
+// the result, because the host decodes before it checks the signature.
 func editDeclarationJSON(t testing.TB, d schema.Declaration, change func(map[string]any)) []byte {
 	t.Helper()
 	var raw map[string]any
@@ -308,7 +308,7 @@ func TestMountedFileChangeDoesNotRestartContainer(t *testing.T) {
 	}
 }
 
-// blobServer serves bytes at any path.
+// blobServer starts an HTTP server that returns data for every path.
 func blobServer(t testing.TB, data []byte) string {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(data) }))
 	t.Cleanup(server.Close)

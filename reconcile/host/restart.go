@@ -36,7 +36,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 	defer unlock()
 	d := h.currentDeclaration()
 	if d == nil {
-		return nil, command.Refuse(command.NotRunning, "%s has not received a declaration yet", h.cfg.Node)
+		return nil, command.Refuse(command.NotRunning, "node %s has not received a declaration yet", h.cfg.Node)
 	}
 	p, err := h.planReconcilePass(ctx, *d)
 	if err != nil {
@@ -65,7 +65,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 	}
 	h.notifyChanged()
 	if len(out.Resources) == 0 {
-		return nil, command.Refuse(command.NotRunning, "the declaration of %s no longer contains %v", h.cfg.Node, in.Resources)
+		return nil, command.Refuse(command.NotRunning, "the declaration for node %s no longer contains the resources %v", h.cfg.Node, in.Resources)
 	}
 	return out, failed
 }

@@ -38,26 +38,26 @@ func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollb
 	return wanted, newPathResolver(h.layout, resources)
 }
 
-// replaceModuleResources returns declared with one module's resources replaced by those of its last working
-// version r. Secret files keep their declared values, because the server that checks them may no longer
-// accept the old ones.
-func replaceModuleResources(declared []schema.Resource, module string, r *lastGoodRelease) []schema.Resource {
-	if r == nil {
-		return declared
+// replaceModuleResources returns the declared resources, with one module's resources taken from its last
+// working version instead. Secret files keep their newly declared values, because a provider such as a
+// database may no longer accept the old passwords.
+func replaceModuleResources(declaredResources []schema.Resource, module string, lastGood *lastGoodRelease) []schema.Resource {
+	if lastGood == nil {
+		return declaredResources
 	}
 	var resources []schema.Resource
 	taken := map[string]bool{}
-	for _, resource := range declared {
+	for _, resource := range declaredResources {
 		if schema.ModuleOf(resource.ID) == module && !isSecretFile(resource) {
 			continue
 		}
-		if before := r.findResource(resource.ID).Resource; before.Type == schema.TypeFile {
+		if before := lastGood.findResource(resource.ID).Resource; before.Type == schema.TypeFile {
 			resource.Path, resource.Mode, resource.Owner = before.Path, before.Mode, before.Owner
 		}
 		resources = append(resources, resource)
 		taken[resource.ID], taken[resource.Path] = true, resource.Path != ""
 	}
-	for _, released := range r.Resources {
+	for _, released := range lastGood.Resources {
 		if !isSecretFile(released.Resource) && !taken[released.Resource.ID] && !taken[released.Resource.Path] {
 			resources = append(resources, released.Resource)
 		}

@@ -53,7 +53,7 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w Wanted, id string
 			u.updateState(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
 			return fmt.Errorf("exited with code %d", c.ExitCode)
 		case time.Since(c.Finished) >= delay:
-			u.log.Info("repeating a failed run, because its login may not exist yet", "resource", w.ID, "code", c.ExitCode)
+			u.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
 			delay = min(2*delay, 15*time.Second)
 			if err := u.startContainer(ctx, id); err != nil {
 				return err
@@ -110,7 +110,7 @@ func (p *reconcilePass) reconcileFinishedModules(ctx context.Context) {
 	})
 	repair, err := p.planReconcilePass(ctx, p.declaration)
 	if err != nil {
-		p.log.Warn("failed to plan repairs", "error", err)
+		p.log.Warn("failed to plan drift repairs while waiting for a run-once container", "error", err)
 		return
 	}
 	repair.updateSelectedModules(ctx, p.current, modules...)

@@ -68,8 +68,8 @@ func (h *Host) uidsMountingFile(ctx context.Context, file string, containers []e
 	return uids, nil
 }
 
-// lookupUser resolves a user in a container. Every reconcile pass calls it, so the result is cached per
-// definition.
+// lookupUser resolves a user name in a container to a uid and gid. Every reconcile pass calls it, so the
+// result is cached per container definition.
 func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) (files.Owner, error) {
 	key := c.Labels[engine.LabelSpec] + " " + user
 	if cached, ok := h.users.Load(key); ok {
@@ -121,12 +121,13 @@ func setFileReaders(name string, readers []int) error {
 		readers, err = readers[len(readers)-1:], nil // without ACL support, make the non-root reader the owner; root can read the file anyway
 	}
 	if err != nil {
-		return fmt.Errorf(`let users %v read %s: %w; set "owner" and "mode" on the secret, or use the container's "files"`, readers, name, err)
+		return fmt.Errorf(`give uids %v read access to secret file %s: %w; set "owner" and "mode" on the secret, or use the container's "files"`, readers, name, err)
 	}
 	return f.Chown(readers[0], -1)
 }
 
-// encodeACL returns the kernel's form of an ACL that keeps the owner's permissions and lets uids read.
+// encodeACL returns a POSIX ACL in the kernel's binary format. The ACL keeps the owner's permissions and
+// gives the listed users read access.
 func encodeACL(mode fs.FileMode, uids []int) []byte {
 	const version, read, noID = 2, 4, math.MaxUint32
 	const owner, user, group, mask, other = 0x01, 0x02, 0x04, 0x10, 0x20

@@ -22,8 +22,8 @@ func isSecretFile(r schema.Resource) bool {
 	return r.Sealed != nil || strings.Contains(r.ID, credentialInfix)
 }
 
-// unseal decrypts a sealed value of a resource. The value is bound to one mesh, node and module, so it is
-// rejected if it was sealed for a different one.
+// unseal decrypts one of a resource's secrets and registers it for log redaction. It rejects a secret that
+// was sealed for a different mesh, node or module.
 func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
 	fields := strings.Split(sealed.Info, "\n")
 	if len(fields) != 7 || fields[2] != h.cfg.Node || h.cfg.Mesh != "" && fields[1] != h.cfg.Mesh {
@@ -50,13 +50,13 @@ func (h *Host) fileContent(r schema.Resource) ([]byte, error) {
 	return []byte(*r.Content), nil
 }
 
-// unsealContainerSecrets opens the secrets that a container's env and files refer to.
+// unsealContainerSecrets decrypts the secrets that a container's "env" and "files" fields refer to.
 func (h *Host) unsealContainerSecrets(r schema.Resource) (map[string][]byte, error) {
 	values := make(map[string][]byte, len(r.Secrets))
 	for key, sealed := range r.Secrets {
 		value, err := h.unseal(r.ID, sealed)
 		if err != nil {
-			return nil, fmt.Errorf("unseal %s: %w", key, err)
+			return nil, fmt.Errorf("unseal container secret %s: %w", key, err)
 		}
 		values[key] = value
 	}

@@ -10,10 +10,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// applyServiceStep starts a service, replacing any that has the same id, then starts its health check.
+// applyServiceStep starts a service, replacing any running service with the same id, then starts its health
+// check.
 func (u *moduleUpdate) applyServiceStep(step Step, w Wanted) error {
 	u.markHealthPending(w, step)
-	// The supervisor may have restarted a service that was down when it was observed.
+	// Check the status again to avoid a needless restart: the supervisor may have restarted the service since
+	// the snapshot was taken.
 	before, now := u.snapshot.services[w.ID], u.supervisor.Status()[w.ID]
 	if step.Action != Start || !before.Running && !before.Ended && !now.Running {
 		if err := u.supervisor.Start(w.ID, w.Spec, w.Trigger, u.serviceProgram(w.Resource), nil); err != nil {
@@ -34,6 +36,7 @@ func (u *moduleUpdate) applyServiceStep(step Step, w Wanted) error {
 // servicePath gives services the same PATH as a login shell.
 const servicePath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
+// serviceProgram converts a declared service into the program that the supervisor runs, with paths resolved for this machine.
 func (p *reconcilePass) serviceProgram(r schema.Resource) services.Program {
 	program := services.Program{
 		Exec: p.paths.resolvePath(r.Exec), User: r.User, Restart: r.Restart, Directory: p.paths.resolvePath(r.Directory),

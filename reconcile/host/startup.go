@@ -15,8 +15,8 @@ import (
 // a newly issued credential.
 const loginWindow = time.Minute
 
-// startupGrace returns for how long a program's crashes do not count as a failure. Many applications
-// exit when their database is not ready, and rely on being restarted.
+// startupGrace returns how long after its start a container or service may crash without counting as failed.
+// Many applications exit when their database is not ready, and rely on being restarted.
 func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
 	var declared time.Duration
 	if w.Health != nil {

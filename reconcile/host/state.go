@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// state is the host's persistent progress. It is only a cache, and can be rebuilt from the declaration,
-// container labels, service records and owned paths. If it is lost, Sequence restarts from the clock, so that
-// it still increases.
+// state records the host's progress in applying declarations, and is saved to disk. It is only a cache, and
+// can be rebuilt from the declaration, container labels, service records and owned paths. If it is lost, the
+// report counter Sequence is initialised from the current time, so that it still increases.
 type state struct {
 	Epoch       int64                        `json:"epoch"`
 	Seen        int64                        `json:"seen"`
@@ -35,16 +35,17 @@ type state struct {
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
 	// RolledBack are the modules whose update failed in this generation.
 	RolledBack map[string]rollbackReason `json:"rolledBack,omitempty"`
-	// Suspended lists the containers that the host stopped and kept for rollback. Without it, they would
-	// appear to have finished by themselves, and a rollback would not restart them.
+	// Suspended lists the containers that the host stopped and kept for rollback. Without this list, they
+	// would appear to have finished by themselves, and a rollback would not restart them.
 	Suspended map[string]bool `json:"suspended,omitempty"`
 	// Completed lists the run-once containers that exited with code 0 during a module update that has not
 	// succeeded yet. It maps resource id to definition hash.
 	Completed map[string]string `json:"completed,omitempty"`
 	// FailedRuns are run-once containers that failed in this generation.
 	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
-	// TracksReleases is always saved as true. An older mesh-host drops the field and does not record each
-	// module's last working version, so false means that those records may be out of date.
+	// TracksReleases detects a temporary downgrade. This host always saves it as true, whereas an older
+	// mesh-host drops the field. The older host also does not update each module's last working version, so
+	// false means that the stored versions may be stale.
 	TracksReleases bool `json:"tracksReleases,omitempty"`
 }
 
@@ -68,8 +69,9 @@ func (s *state) isCurrent(d schema.Declaration) bool {
 	return s.Epoch == d.Epoch && s.Seen == d.Generation
 }
 
-// startGeneration records a new generation and clears the results of the previous one. Generations restart in
-// each epoch.
+// startGeneration records that a new declaration has arrived, and clears the results of the previous
+// declaration. Generation numbers start again in each epoch, so a new epoch also resets the applied
+// generation.
 func (s *state) startGeneration(epoch, generation int64) {
 	if epoch != s.Epoch {
 		s.Applied, s.AppliedHash = 0, ""

@@ -69,7 +69,7 @@ func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machi
 	for _, name := range names {
 		text, err := encodeBundleFile(parts[name])
 		if err != nil {
-			return command.CollectOut{}, fmt.Errorf("collect %s: %w", name, err)
+			return command.CollectOut{}, fmt.Errorf("encode support bundle file %s: %w", name, err)
 		}
 		text = redactor.Replace(text)
 		header := tar.Header{Name: h.cfg.Node + "/" + name, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now(), Typeflag: tar.TypeReg}

@@ -80,8 +80,8 @@ func (u *moduleUpdate) canRollBack() bool {
 }
 
 // failResource records a resource's failure. It aborts the module's update only if the resource differs from
-// the last working version, because an unchanged resource that fails must not block an update that may repair
-// it.
+// the last working version. An unchanged resource that fails must not block the update, which may contain the
+// fix.
 func (u *moduleUpdate) failResource(id string, err error) {
 	cause := u.secrets.redact(id, err.Error())
 	u.recordFailure(id, resourceFailure{cause: cause, secondary: errors.As(err, new(dependencyError))})
@@ -210,7 +210,7 @@ func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id str
 	if dependencyUpdate.position > u.position {
 		u.yielded.fire()
 	}
-	if u.hasRunOnceStep() { // the dependency may be a slow run-once container, or may be waiting for one
+	if u.hasRunOnceStep() { // do not hold up later modules for long: the dependency may be a slow run-once container, or may be waiting for one
 		defer time.AfterFunc(yieldAfter, u.yielded.fire).Stop()
 	}
 	select {
@@ -319,7 +319,7 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 	case step.Type == schema.TypeService:
 		err = u.supervisor.Remove(step.ID)
 	case !u.isPathStillDeclared(item):
-		err = removePath(item)
+		err = removeOwnedPath(item)
 	}
 	if err != nil {
 		return err

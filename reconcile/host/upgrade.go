@@ -14,7 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/succession"
 )
 
-// prepareUpgrade returns the running version of the host and the version that a restart would run.
+// prepareUpgrade is the first step of the upgrade command. It changes nothing, and returns the running host
+// version and the version that a restart would run.
 func (h *Host) prepareUpgrade(ctx context.Context, _ command.Order) (any, error) {
 	if !h.canUpgrade.Load() {
 		return nil, errors.New("this host was started without self-upgrade support")
@@ -80,7 +81,8 @@ func (h *Host) verifyUpgrade(ctx context.Context, prepared json.RawMessage) (any
 }
 
 // waitUntilBinaryHealthy waits until markBinaryHealthy has confirmed the running binary. A new upgrade must
-// not start before that: it may be for the same binary, and this process would then confirm it by mistake.
+// not start earlier: if it targets the same binary, the pending confirmation would mark that upgrade as
+// successful before the restart.
 func (h *Host) waitUntilBinaryHealthy(ctx context.Context) (succession.Record, error) {
 	for {
 		if record := succession.Read(h.layout.State); record.Trial == nil && h.reported.Load() {

@@ -24,7 +24,7 @@ type Verifier struct {
 	Hash              string
 }
 
-// Verify decodes strictly and checks signature, node, epoch and generation, in that order.
+// Verify strictly decodes a declaration and checks its signature, node, epoch and generation, in that order.
 func (v Verifier) Verify(name string, data []byte) (schema.Declaration, error) {
 	parsed, err := schema.ParseDeclaration(name, data)
 	if err != nil {

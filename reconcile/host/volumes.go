@@ -163,7 +163,7 @@ func (h *Host) volumesForReport(ctx context.Context, s machineSnapshot) []schema
 // RemoveVolume deletes a module's volume and its data. It refuses while a container mounts the volume.
 func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 	if h.engine == nil {
-		return command.Refuse(command.NotRunning, "%s has no container engine", h.cfg.Node)
+		return command.Refuse(command.NotRunning, "node %s has no container engine", h.cfg.Node)
 	}
 	done, err := h.lockMachine(ctx)
 	if err != nil {
@@ -184,13 +184,13 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 		}
 		if v.InUse {
 			return command.Refuse(command.Refused,
-				"volume %s of %s is in use on %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
+				"volume %s of module %s is in use on node %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
 		}
 		err := h.deleteVolume(ctx, engineName, v)
 		h.refreshStatuses(ctx)
 		return err
 	}
-	return command.Refuse(command.NotRunning, "%s has no volume %s on %s; mesh volume ls lists them", module, name, h.cfg.Node)
+	return command.Refuse(command.NotRunning, `module %s has no volume %s on node %s; run "mesh volume ls" to list volumes`, module, name, h.cfg.Node)
 }
 
 func (h *Host) handleRemoveVolume(ctx context.Context, order command.Order) (any, error) {

@@ -94,9 +94,9 @@ func hashArchiveSpec(r schema.Resource) string {
 	return hashOf(r.Path, r.Digest, fmt.Sprint(r.Strip))
 }
 
-// hashDefinition hashes a container or service. It omits the fields that can change without recreating it:
-// ordering, health check and restart-on. It includes the content of env-files, using the declared content for
-// those that are also resources.
+// hashDefinition hashes a container's or service's definition. It omits the fields that can change without
+// recreating the resource: ordering, health check and restart-on. It includes the content of env-files, taken
+// from the declaration if the file is declared there and from disk otherwise.
 func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) (string, error) {
 	r.After, r.Health, r.RestartOn = nil, nil, nil
 	data, err := schema.Canonical(r)
@@ -128,7 +128,8 @@ func hashRestartTriggers(w Wanted, all []Wanted) string {
 				specs[other.ID] = other.Spec
 			}
 		case schema.TypeContainer:
-			// A bind mount resolves the archive's symlink only when the container starts.
+			// Restart the container when a mounted archive changes, because a bind mount follows the
+			// archive's symlink only when the container starts.
 			if archive && slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool {
 				source := path.Clean(m.Source)
 				return isWithinDir(source, path.Clean(other.Path)) || other.SyncTo != "" && isWithinDir(source, path.Clean(other.SyncTo))

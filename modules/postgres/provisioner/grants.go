@@ -12,7 +12,8 @@ import (
 	"strings"
 )
 
-// grant describes the role and database of one consumer. It mirrors version 1 of Mesh's Grant document.
+// grant describes the PostgreSQL role and database to create for one consuming module. It is the JSON content
+// of a grant file, in format version 1.
 type grant struct {
 	Schema    int               `json:"schema"`
 	Consumer  string            `json:"consumer"`
@@ -49,10 +50,10 @@ func readGrants(directory string) (grants []grant, unreadable []string, err erro
 		}
 		g, err := readGrant(filepath.Join(directory, name))
 		if err == nil && byUser[g.User] != "" {
-			err = fmt.Errorf("role %s is already used by %s", g.User, byUser[g.User])
+			err = fmt.Errorf("role %s is already used by grant file %s", g.User, byUser[g.User])
 		}
 		if err != nil {
-			problems = append(problems, fmt.Errorf("grant %s: %w", name, err))
+			problems = append(problems, fmt.Errorf("read grant file %s: %w", name, err))
 			unreadable = append(unreadable, strings.TrimSuffix(name, ".json"))
 			continue
 		}
@@ -71,17 +72,17 @@ func readGrant(path string) (grant, error) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&g); err != nil {
-		return g, errors.New("not a valid grant of schema 1") // the decoder's error could quote a password
+		return g, errors.New("invalid grant file: expected JSON in format version 1") // omit the decoder's error, which could quote a password
 	}
 	if _, err := decoder.Token(); err != io.EOF {
-		return g, errors.New("unexpected data after the grant")
+		return g, errors.New("unexpected data after the grant's JSON object")
 	}
 	if g.Database == "" {
 		g.Database = g.User
 	}
 	switch {
 	case g.Schema != 1:
-		return g, fmt.Errorf("unsupported schema %d, expected 1", g.Schema)
+		return g, fmt.Errorf("unsupported schema %d in grant file, expected 1", g.Schema)
 	case g.Consumer == "" || g.Node == "" || g.Password == "":
 		return g, errors.New("consumer, node and password are required")
 	case strings.ContainsFunc(g.Password, func(r rune) bool { return r < ' ' || r > '~' }):
@@ -91,7 +92,7 @@ func readGrant(path string) (grant, error) {
 	case strings.HasPrefix(g.User, "pg_") || strings.HasPrefix(g.Database, "template") || g.Database == "postgres":
 		return g, fmt.Errorf("user %q or database %q is reserved by PostgreSQL", g.User, g.Database)
 	case filepath.Base(path) != g.Consumer+"."+g.Node+".json":
-		return g, fmt.Errorf("file name does not match consumer %s and node %s", g.Consumer, g.Node)
+		return g, fmt.Errorf("file name does not match the grant's consumer %s and node %s: expected CONSUMER.NODE.json", g.Consumer, g.Node)
 	}
 	return g, nil
 }

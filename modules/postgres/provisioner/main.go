@@ -43,8 +43,8 @@ func main() {
 	flag.StringVar(&o.user, "user", "postgres", "name of the superuser")
 	flag.StringVar(&o.passwordFile, "password-file", "", "file with the superuser's password")
 	flag.StringVar(&o.socket, "socket", "", "path of the server's Unix socket, used to reset the superuser's password to match --password-file")
-	flag.StringVar(&o.grants, "grants", "", "directory with one grant file per consumer")
-	flag.DurationVar(&o.interval, "interval", 2*time.Second, "interval between reconciliations")
+	flag.StringVar(&o.grants, "grants", "", "directory in which Mesh writes a grant file (role, password and database) for each consuming module")
+	flag.DurationVar(&o.interval, "interval", 2*time.Second, "how often to reconcile PostgreSQL's roles and databases with the grant files")
 	flag.Parse()
 	if o.passwordFile == "" || o.grants == "" || flag.NArg() > 0 {
 		fmt.Fprintln(os.Stderr, "provisioner: --password-file and --grants are required, and positional arguments are not allowed")

@@ -31,7 +31,7 @@ const resyncIntervals = 30
 // block the others. It does not connect if the same inputs were applied recently.
 func reconcileGrants(ctx context.Context, o options, last *appliedState, log *slog.Logger) error {
 	grants, unreadable, readErr := readGrants(o.grants)
-	password, err := superuserPassword(o)
+	password, err := readSuperuserPassword(o)
 	if err != nil {
 		return errors.Join(readErr, err)
 	}
@@ -46,7 +46,8 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 		return errors.Join(readErr, err)
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
-	// An old and a new provisioner container may overlap, and would race to create the same roles.
+	// Take a lock, because an old and a new provisioner container may run at the same time and would race to
+	// create the same roles.
 	var locked bool
 	if err := conn.QueryRow(ctx, "SELECT pg_try_advisory_lock(hashtext('mesh provisioner'))").Scan(&locked); err != nil {
 		return errors.Join(readErr, err)
@@ -89,7 +90,7 @@ func listManagedRoles(ctx context.Context, conn *pgx.Conn) (map[string]role, err
 		SELECT rolname, rolcanlogin, shobj_description(oid, 'pg_authid')
 		FROM pg_roles WHERE starts_with(shobj_description(oid, 'pg_authid'), $1)`, labelPrefix)
 	if err != nil {
-		return nil, fmt.Errorf("read roles: %w", err)
+		return nil, fmt.Errorf("list PostgreSQL roles managed by Mesh: %w", err)
 	}
 	roles := map[string]role{}
 	var name, comment string
@@ -100,7 +101,7 @@ func listManagedRoles(ctx context.Context, conn *pgx.Conn) (map[string]role, err
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read roles: %w", err)
+		return nil, fmt.Errorf("list PostgreSQL roles managed by Mesh: %w", err)
 	}
 	return roles, nil
 }
@@ -110,20 +111,20 @@ func applyGrant(ctx context.Context, conn *pgx.Conn, g grant, roles map[string]r
 	if !managed {
 		var taken bool
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = $1)", g.User).Scan(&taken); err != nil {
-			return fmt.Errorf("apply grant of %s: %w", g.Consumer, err)
+			return fmt.Errorf("check whether the role for module %s exists: %w", g.Consumer, err)
 		}
 		if taken {
-			return fmt.Errorf("grant of %s: role %s already exists and is not managed by Mesh", g.Consumer, g.User)
+			return fmt.Errorf("apply grant for module %s: role %s already exists and is not managed by Mesh", g.Consumer, g.User)
 		}
 	}
-	if existing.label != g.roleLabel() || !existing.login || !samePassword(existing.digest, g.Password) {
+	if existing.label != g.roleLabel() || !existing.login || !digestMatchesPassword(existing.digest, g.Password) {
 		if err := createOrUpdateRole(ctx, conn, g, managed); err != nil {
-			return fmt.Errorf("apply grant of %s: configure role %s: %w", g.Consumer, g.User, err)
+			return fmt.Errorf("apply grant for module %s: configure role %s: %w", g.Consumer, g.User, err)
 		}
 		log.Info("role login enabled", "role", g.User, "consumer", g.Consumer, "node", g.Node)
 	}
 	if err := ensureDatabase(ctx, conn, g, log); err != nil {
-		return fmt.Errorf("apply grant of %s: set up database %s: %w", g.Consumer, g.Database, err)
+		return fmt.Errorf("apply grant for module %s: set up database %s: %w", g.Consumer, g.Database, err)
 	}
 	return nil
 }
@@ -160,7 +161,7 @@ func ensureDatabase(ctx context.Context, conn *pgx.Conn, g grant, log *slog.Logg
 	case err != nil && !missing:
 		return err
 	case !missing && owner != g.User:
-		return fmt.Errorf("the database is already owned by %s", owner)
+		return fmt.Errorf("the database is already owned by role %s", owner)
 	case !missing && open:
 		return nil
 	}
@@ -206,7 +207,7 @@ func passwordDigest(salt, password string) string {
 	return salt + ":" + hex.EncodeToString(sum[:])
 }
 
-func samePassword(digest, password string) bool {
+func digestMatchesPassword(digest, password string) bool {
 	salt, _, found := strings.Cut(digest, ":")
 	return found && passwordDigest(salt, password) == digest
 }

@@ -19,7 +19,7 @@ import (
 // wrongPassword is PostgreSQL's invalid_password error code.
 const wrongPassword = "28P01"
 
-func superuserPassword(o options) (string, error) {
+func readSuperuserPassword(o options) (string, error) {
 	password, err := os.ReadFile(o.passwordFile)
 	return strings.TrimSpace(string(password)), err
 }
@@ -33,7 +33,7 @@ func connectAsSuperuser(ctx context.Context, o options, password string, log *sl
 		return conn, err
 	}
 	if err := setSuperuserPassword(ctx, o, password); err != nil {
-		return nil, fmt.Errorf("the server rejects the password in %s, and resetting it failed: %w", o.passwordFile, err)
+		return nil, fmt.Errorf("PostgreSQL rejects the superuser password in file %s, and resetting the password failed: %w", o.passwordFile, err)
 	}
 	log.Info("superuser password updated", "role", o.user)
 	return dial(ctx, o, o.host, strconv.Itoa(o.port), password)

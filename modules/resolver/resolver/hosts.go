@@ -47,9 +47,9 @@ func replaceNodeEntries(text string, nodes map[string]net.IP) string {
 	return out.String()
 }
 
-// writeHosts updates the hosts file in place with a single write. A rename would fail if the file is
+// updateHostsFile updates the hosts file in place with a single write. A rename would fail if the file is
 // bind-mounted, and would change its owner and mode.
-func writeHosts(name string, nodes map[string]net.IP) error {
+func updateHostsFile(name string, nodes map[string]net.IP) error {
 	current, err := os.ReadFile(name)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func writeHosts(name string, nodes map[string]net.IP) error {
 	defer file.Close()
 	if _, err := file.WriteAt(next, 0); err != nil { // restore the old content, which fits even on a full disk
 		_, restoreErr := file.WriteAt(current, 0)
-		return errors.Join(fmt.Errorf("write %s: %w", name, err), restoreErr, file.Truncate(int64(len(current))))
+		return errors.Join(fmt.Errorf("write hosts file %s: %w", name, err), restoreErr, file.Truncate(int64(len(current))))
 	}
 	return file.Truncate(int64(len(next)))
 }

@@ -34,7 +34,7 @@ func main() {
 	defer stop()
 	var o options
 	flag.StringVar(&o.node, "node", "", "this node's name")
-	flag.StringVar(&o.nodes, "nodes", "", "file with the list of nodes")
+	flag.StringVar(&o.nodes, "nodes", "", "JSON file that lists the mesh's nodes and their addresses")
 	flag.StringVar(&o.address, "address", "", "IP address on which to serve DNS (port 53); it is added to the loopback interface")
 	flag.StringVar(&o.hosts, "hosts", "", "hosts file to add the node names to; empty to disable")
 	flag.StringVar(&o.upstream, "resolv-conf", "/etc/resolv.conf", "file that lists the upstream name servers")
@@ -77,7 +77,7 @@ func serve(ctx context.Context, o options, log *slog.Logger) error {
 		return err
 	}
 	if o.hosts != "" {
-		if err := writeHosts(o.hosts, nil); err != nil {
+		if err := updateHostsFile(o.hosts, nil); err != nil {
 			log.Error("failed to remove node names from the hosts file", "error", err)
 		}
 	}
@@ -99,7 +99,7 @@ func watchNodeList(ctx context.Context, o options, z *zone, failed <-chan error,
 			}
 		}
 		if names := z.nodeAddresses(); len(names) > 0 && o.hosts != "" {
-			err = errors.Join(err, writeHosts(o.hosts, names))
+			err = errors.Join(err, updateHostsFile(o.hosts, names))
 		}
 		if now := fmt.Sprint(err); now != lastLogged {
 			if lastLogged = now; err != nil {
@@ -127,14 +127,14 @@ func addLoopbackAddress(address string) (remove func(), err error) {
 	}
 	loopback, err := netlink.LinkByName("lo")
 	if err != nil {
-		return nil, fmt.Errorf("add %s to lo: %w", address, err)
+		return nil, fmt.Errorf("add address %s to the loopback interface: %w", address, err)
 	}
 	addr := &netlink.Addr{IPNet: netlink.NewIPNet(ip), Scope: int(netlink.SCOPE_HOST)}
 	if err = netlink.AddrAdd(loopback, addr); errors.Is(err, os.ErrExist) {
 		err = nil // a previous run already added the address
 	}
 	if err != nil {
-		return nil, fmt.Errorf("add %s to lo: %w", address, err)
+		return nil, fmt.Errorf("add address %s to the loopback interface: %w", address, err)
 	}
 	return func() { _ = netlink.AddrDel(loopback, addr) }, nil
 }

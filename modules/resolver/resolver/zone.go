@@ -29,16 +29,16 @@ type zone struct {
 }
 
 // loadNodes parses the node list, which is the value of ${module.nodes}. A node resolves to its private
-// address only if both it and self have one. A node without a valid IP address is skipped and reported in the
-// error; the others are still loaded.
-func (z *zone) loadNodes(text []byte, self string) error {
+// address only if the local node has a private address too. A node without a valid IP address is skipped and
+// reported in the error; the others are still loaded.
+func (z *zone) loadNodes(text []byte, localNode string) error {
 	var list []struct{ Node, Address, Private string }
 	if err := json.Unmarshal(text, &list); err != nil {
 		return fmt.Errorf("parse node list: %w", err)
 	}
 	private := false
 	for _, n := range list {
-		private = private || n.Node == self && n.Private != ""
+		private = private || n.Node == localNode && n.Private != ""
 	}
 	nodes, problems := map[string]net.IP{}, []error{}
 	for _, n := range list {
@@ -86,7 +86,7 @@ func (z *zone) resolveMeshName(query *dns.Msg) *dns.Msg {
 	question := query.Question[0]
 	labels := dns.SplitDomainName(strings.ToLower(question.Name))
 	if len(labels) < 2 {
-		return response // the domain itself has no address
+		return response // the bare domain "mesh." has no address
 	}
 	ip, known := z.nodeAddresses()[labels[len(labels)-2]]
 	if !known {
@@ -104,9 +104,9 @@ func (z *zone) resolveMeshName(query *dns.Msg) *dns.Msg {
 	return response
 }
 
-// newForwarder returns a function that tries the name servers in a resolv.conf file in order, skipping self.
-// It rereads the file for each query.
-func newForwarder(file, self string) func(*dns.Msg, string) (*dns.Msg, error) {
+// newForwarder returns a function that forwards a query to the name servers in a resolv.conf file, trying
+// them in order and skipping ownAddress. It rereads the file for each query.
+func newForwarder(file, ownAddress string) func(*dns.Msg, string) (*dns.Msg, error) {
 	return func(query *dns.Msg, network string) (*dns.Msg, error) {
 		config, err := dns.ClientConfigFromFile(file)
 		if err != nil {
@@ -115,7 +115,7 @@ func newForwarder(file, self string) func(*dns.Msg, string) (*dns.Msg, error) {
 		client := &dns.Client{Net: network, UDPSize: dns.MaxMsgSize}
 		err = fmt.Errorf("%s lists no upstream name server", file)
 		for _, server := range config.Servers {
-			if server == self {
+			if server == ownAddress {
 				continue
 			}
 			var response *dns.Msg

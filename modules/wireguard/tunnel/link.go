@@ -40,7 +40,7 @@ func createLink(name string, log *slog.Logger) (*link, error) {
 	attributes.Name, attributes.MTU = name, mtu
 	err := netlink.LinkAdd(&netlink.Wireguard{LinkAttrs: attributes})
 	if errors.Is(err, unix.EOPNOTSUPP) {
-		created.fallback, err = openUserspace(name, log)
+		created.fallback, err = startUserspaceDevice(name, log)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create interface %s: %w", name, err)
@@ -97,7 +97,7 @@ func (l *link) configure(wanted network, port int) error {
 	for key, p := range wanted.peers {
 		endpoint, err := net.ResolveUDPAddr("udp", net.JoinHostPort(p.endpoint, strconv.Itoa(port)))
 		if err != nil { // continue: this peer can still connect to us, and the others are unaffected
-			resolveErrs = append(resolveErrs, fmt.Errorf("configure %s: %w", name, err))
+			resolveErrs = append(resolveErrs, fmt.Errorf("resolve peer address for WireGuard interface %s: %w", name, err))
 		}
 		keepalive := time.Duration(0)
 		if p.keepalive {
@@ -121,7 +121,9 @@ func singleAddressNet(address netip.Addr) *net.IPNet {
 
 // setAddressAndRoutes brings the interface up with the wanted address and routes, and removes all others.
 func (l *link) setAddressAndRoutes(wanted network) error {
-	failed := func(err error) error { return fmt.Errorf("set the addresses of %s: %w", l.Attrs().Name, err) }
+	failed := func(err error) error {
+		return fmt.Errorf("set address and routes on interface %s: %w", l.Attrs().Name, err)
+	}
 	addresses, err := netlink.AddrList(l.Link, netlink.FAMILY_V4)
 	if err != nil {
 		return failed(err)
@@ -161,7 +163,8 @@ func (l *link) setAddressAndRoutes(wanted network) error {
 	return nil
 }
 
-// checkHealth returns the status of the interface that another tunnel process manages.
+// checkHealth implements --check: it describes the WireGuard interface, which a separately running tunnel
+// process manages.
 func checkHealth(o options) (string, error) {
 	wanted, err := readNetworkConfig(o)
 	if err != nil {
@@ -183,7 +186,7 @@ func checkHealth(o options) (string, error) {
 		return "", err
 	}
 	if !isLocalAddress(wanted.address.String()) {
-		return "", fmt.Errorf("%s does not have its address %s yet", o.name, wanted.address)
+		return "", fmt.Errorf("interface %s does not have its address %s yet", o.name, wanted.address)
 	}
 	active := 0
 	for _, p := range current.Peers {

@@ -29,8 +29,8 @@ func main() {
 	defer stop()
 	var o options
 	flag.StringVar(&o.node, "node", "", "this node's name")
-	flag.StringVar(&o.nodes, "nodes", "", "file with the list of nodes")
-	flag.StringVar(&o.key, "key", "", "file with this node's private key")
+	flag.StringVar(&o.nodes, "nodes", "", "JSON file that lists the mesh's nodes with their addresses and public keys")
+	flag.StringVar(&o.key, "key", "", "file with this node's WireGuard private key")
 	flag.StringVar(&o.name, "interface", "mesh-private", "name of the WireGuard interface")
 	flag.IntVar(&o.port, "port", 51820, "WireGuard UDP port, the same on every node")
 	check := flag.Bool("check", false, "print the interface's status and exit")
@@ -90,7 +90,7 @@ func reconcileLoop(ctx context.Context, o options, log *slog.Logger) error {
 	}
 }
 
-// reconcileLink creates, configures or removes the interface to match wanted.
+// reconcileLink creates, configures or removes the WireGuard interface to match the desired configuration.
 func reconcileLink(o options, iface *link, wanted network, log *slog.Logger) (*link, error) {
 	if !wanted.address.IsValid() {
 		iface.close()

@@ -30,7 +30,7 @@ type network struct {
 
 type peer struct {
 	private  netip.Addr
-	endpoint string // IP address
+	endpoint string // the peer's IP address outside the tunnel
 	// keepalive is set if this machine is behind NAT, where peers can reach it only while it keeps the tunnel
 	// open.
 	keepalive bool
@@ -66,7 +66,7 @@ func readNetworkConfig(o options) (network, error) {
 			continue
 		}
 		if wanted.address, err = netip.ParseAddr(n.Private); err != nil {
-			return wanted, fmt.Errorf("read node list %s: %w", o.nodes, err)
+			return wanted, fmt.Errorf("parse this node's private address in node list %s: %w", o.nodes, err)
 		}
 		behindNAT = !isLocalAddress(n.Address)
 	}
@@ -79,11 +79,11 @@ func readNetworkConfig(o options) (network, error) {
 		}
 		key, err := wgtypes.ParseKey(n.Keys[keyName])
 		if err != nil {
-			return wanted, fmt.Errorf("parse public key of %s: %w", n.Node, err)
+			return wanted, fmt.Errorf("parse WireGuard public key for node %s: %w", n.Node, err)
 		}
 		private, err := netip.ParseAddr(n.Private)
 		if err != nil {
-			return wanted, fmt.Errorf("parse private address of %s: %w", n.Node, err)
+			return wanted, fmt.Errorf("parse private address for node %s: %w", n.Node, err)
 		}
 		wanted.peers[key] = peer{private: private, endpoint: n.Address, keepalive: behindNAT}
 	}
@@ -104,6 +104,6 @@ func isLocalAddress(address string) bool {
 	return false
 }
 
-// maxHandshakeAge is the age up to which a handshake shows an active peer. WireGuard renews handshakes every
-// two minutes while there is traffic.
+// maxHandshakeAge is how recent a peer's last handshake must be for the peer to count as active. WireGuard
+// renews handshakes every two minutes while there is traffic.
 const maxHandshakeAge = 3 * time.Minute

@@ -19,7 +19,7 @@ type userspace struct {
 	control net.Listener
 }
 
-func openUserspace(name string, log *slog.Logger) (*userspace, error) {
+func startUserspaceDevice(name string, log *slog.Logger) (*userspace, error) {
 	packets, err := tun.CreateTUN(name, mtu)
 	if err != nil {
 		return nil, err

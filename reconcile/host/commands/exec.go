@@ -41,7 +41,7 @@ func (m *Machine) handleExec(ctx context.Context, order command.Order) (any, err
 	return out, nil
 }
 
-// tailBuffer stores the last limit bytes written to it.
+// tailBuffer is a writer that retains only the end of its input, up to a size limit in bytes.
 type tailBuffer struct {
 	limit     int
 	data      []byte

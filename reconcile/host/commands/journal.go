@@ -28,7 +28,8 @@ type Entry struct {
 // that.
 const journalRetention = time.Hour
 
-// journal is a directory with a file for each command.
+// journal records accepted commands and their results on disk, in one file per command, so that they survive
+// a restart of the host.
 type journal struct {
 	dir string
 

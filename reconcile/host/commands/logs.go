@@ -76,7 +76,7 @@ func (m *Machine) readContainerLog(ctx context.Context, id string, in command.Lo
 		stamp, count, _ := strings.Cut(cursor, "/")
 		var err error
 		if last, err = time.Parse(time.RFC3339Nano, stamp); err != nil {
-			return command.Log{}, command.Refuse(command.Malformed, "cursor: %v", err)
+			return command.Log{}, command.Refuse(command.Malformed, "invalid container log cursor: %v", err)
 		}
 		seen, _ = strconv.Atoi(count)
 		since, tail, buffer.maxLines = last, 0, 0
@@ -115,7 +115,7 @@ func readServiceLog(name string, in command.LogsIn, cursor string, buffer *lineB
 	if cursor != "" {
 		at, err := strconv.ParseInt(cursor, 10, 64)
 		if err != nil {
-			return command.Log{}, command.Refuse(command.Malformed, "cursor: %v", err)
+			return command.Log{}, command.Refuse(command.Malformed, "invalid service log cursor: %v", err)
 		}
 		if at > info.Size() {
 			at = 0
@@ -147,13 +147,14 @@ func readServiceLog(name string, in command.LogsIn, cursor string, buffer *lineB
 	return log, nil
 }
 
-// lineBuffer stores the last lines added to it, up to maxBytes and, unless it is 0, maxLines.
+// lineBuffer stores the most recently added lines, up to maxBytes and maxLines. A maxLines of 0 means no line
+// limit.
 type lineBuffer struct {
 	maxLines, maxBytes int
 	entries            []string
 	size               int
 	truncated          bool                // output was dropped to fit maxBytes
-	redact             func(string) string // may be nil
+	redact             func(string) string // removes secrets from log text; may be nil
 }
 
 func (l *lineBuffer) add(line string) {

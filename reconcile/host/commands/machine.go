@@ -28,7 +28,7 @@ func (m *Machine) Handlers() []Handler {
 // lacks this host's labels.
 func (m *Machine) findContainer(ctx context.Context, resource string) (engine.Container, error) {
 	if m.Engine == nil {
-		return engine.Container{}, command.Refuse(command.NotRunning, "%s has no container engine", m.Node)
+		return engine.Container{}, command.Refuse(command.NotRunning, "node %s has no container engine", m.Node)
 	}
 	c, err := m.Engine.Inspect(ctx, engine.Name(m.Node, resource))
 	if errors.Is(err, engine.ErrNotFound) || err == nil && !c.Carries(m.Labels) {

@@ -29,9 +29,9 @@ const acceptedResponseDelay = time.Second
 type Handler struct {
 	Kind command.Kind
 	Do   func(ctx context.Context, order command.Order) (any, error)
-	// Leave and Back implement self-terminating commands, which restart the host. For those, Do changes
-	// nothing and returns state for the next host process. Once that state is on disk, Leave stops this
-	// process. The next one passes the state to Back and responds with its result.
+	// Leave and Back implement commands that restart the host. For such a command, Do changes nothing and
+	// only returns state for the next host process. Once that state is on disk, Leave stops the current
+	// process. The next process passes the state to Back, and sends Back's result as the response.
 	Leave func(ctx context.Context) error
 	Back  func(ctx context.Context, begun json.RawMessage) (any, error)
 }
@@ -119,7 +119,7 @@ func (r *Runner) Take(ctx context.Context, id string, body []byte) error {
 	order, refusal := command.Verifier{Node: r.config.Node, Key: r.config.Key, Epoch: r.config.Epoch()}.Verify(body)
 	if refusal == nil {
 		if known, ok := r.journal.get(order.ID); ok {
-			if known.Told { // the redelivery suggests that the response was lost
+			if known.Told { // the response was already sent, but the redelivery suggests that it was lost, so send it again
 				r.running.Go(func() { r.deliverResult(ctx, known) })
 			}
 			return nil
@@ -136,7 +136,8 @@ func (r *Runner) Take(ctx context.Context, id string, body []byte) error {
 		if !r.handlers[order.Kind].Kind.RetrySafe {
 			return err
 		}
-		// Logs and support bundles must work on a full disk, when they are needed most.
+		// Run the command anyway: logs and support bundles must work on a full disk, when they are needed
+		// most.
 		r.config.Log.Warn("failed to journal command; running it anyway", "command", order.ID, "error", err)
 	}
 	r.config.Log.Info("command accepted", "command", order.ID, "kind", order.Kind, "by", order.By)
@@ -153,12 +154,12 @@ func (r *Runner) validateCommand(order command.Order) error {
 		return command.Refuse(command.UnknownKind, "this host does not support command %s; a newer version may", order.Kind)
 	case !handler.Kind.For(command.RoleNode):
 		return command.Refuse(command.OtherRole,
-			"%s requires an agent with role %s, but this is a node's host", order.Kind, strings.Join(handler.Kind.Roles, " or "))
+			"command %s requires an agent with role %s, but this agent is mesh-host", order.Kind, strings.Join(handler.Kind.Roles, " or "))
 	case slices.Contains(r.config.Refuse, order.Kind):
 		return command.Refuse(command.Refused, `%s refuses %s: it is listed under "refuse" in %s on that node`, r.config.Node, order.Kind, r.config.Settings)
 	}
 	if err := handler.Kind.Check(order.Payload); err != nil {
-		return command.Refuse(command.Malformed, "%s: %v", order.Kind, err)
+		return command.Refuse(command.Malformed, "invalid payload for command %s: %v", order.Kind, err)
 	}
 	return order.Due(clock.Now())
 }
@@ -179,7 +180,7 @@ func (r *Runner) startCommand(ctx context.Context, e Entry) {
 		result, err := r.runWithLimits(ctx, handler, e)
 		close(done)
 		if err == nil && handler.Kind.SelfTerminating && e.Begun == nil {
-			if err = r.saveAndStopHost(ctx, handler, e, result); err == nil {
+			if err = r.saveCommandStateAndStopHost(ctx, handler, e, result); err == nil {
 				return
 			}
 			result = nil
@@ -191,10 +192,10 @@ func (r *Runner) startCommand(ctx context.Context, e Entry) {
 	})
 }
 
-// saveAndStopHost journals the state of a command that restarts the host, then stops the host. The next host
+// saveCommandStateAndStopHost journals the state of a command that restarts the host, then stops the host. The next host
 // process completes the command.
-func (r *Runner) saveAndStopHost(ctx context.Context, handler Handler, e Entry, next any) (err error) {
-	if e.Begun, err = json.Marshal(next); err != nil {
+func (r *Runner) saveCommandStateAndStopHost(ctx context.Context, handler Handler, e Entry, resumeState any) (err error) {
+	if e.Begun, err = json.Marshal(resumeState); err != nil {
 		return err
 	}
 	if err := r.journal.put(e); err != nil {
@@ -208,6 +209,7 @@ func (r *Runner) saveAndStopHost(ctx context.Context, handler Handler, e Entry, 
 	return handler.Leave(ctx)
 }
 
+// runWithLimits runs a command's handler within the timeout and the concurrency limit for its kind.
 func (r *Runner) runWithLimits(ctx context.Context, handler Handler, e Entry) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, handler.Kind.Timeout)
 	defer cancel()
@@ -253,7 +255,7 @@ func (r *Runner) finishCommand(ctx context.Context, e Entry, result any, err err
 	}
 	e.Answer, e.Ended, e.Order.Payload = &answer, clock.Now().UTC(), json.RawMessage("null")
 	if err := r.journal.put(e); err != nil {
-		r.config.Log.Error("failed to journal command", "command", e.Order.ID, "error", err)
+		r.config.Log.Error("failed to save the command's result to the journal", "command", e.Order.ID, "error", err)
 	}
 	r.deliverResult(ctx, e)
 }
@@ -272,7 +274,7 @@ func (r *Runner) deliverResult(ctx context.Context, e Entry) {
 	bare.Result = nil
 	e.Answer, e.Told = &bare, true
 	if err := r.journal.put(e); err != nil {
-		r.config.Log.Error("failed to journal command", "command", e.Order.ID, "error", err)
+		r.config.Log.Error("failed to mark the command's response as sent in the journal", "command", e.Order.ID, "error", err)
 	}
 }
 

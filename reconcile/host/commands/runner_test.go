@@ -62,12 +62,11 @@ func openRunner(dir string, do func(context.Context, command.Order) (any, error)
 		commands.Handler{Kind: controlKind("refused", nil), Do: do})
 }
 
-// controlKind returns a test command kind that shares the concurrency limit of control commands. change
-// customises the kind.
-func controlKind(name string, change func(*command.Kind)) command.Kind {
+// controlKind returns a test command kind in [command.LaneControl], customised by the modify callback.
+func controlKind(name string, modify func(*command.Kind)) command.Kind {
 	kind := command.Kind{Name: name, Lane: command.LaneControl, Timeout: time.Minute, Payload: payload{}}
-	if change != nil {
-		change(&kind)
+	if modify != nil {
+		modify(&kind)
 	}
 	return kind
 }
@@ -80,14 +79,15 @@ func openRunnerWithHandlers(dir string, onResponse func(command.Answer), handler
 	})
 }
 
-// signedCommand returns a valid command for n1. If change is not nil, it modifies the command before signing.
-func signedCommand(id, kind string, change func(*command.Order)) []byte {
+// signedCommand returns a signed command for node n1. The optional modify callback edits the command before
+// it is signed.
+func signedCommand(id, kind string, modify func(*command.Order)) []byte {
 	o := command.Order{
 		Schema: schema.Version, ID: id, Node: "n1", Epoch: 2, Kind: kind, By: "anna",
 		Expires: time.Now().Add(time.Hour).UTC(), Payload: json.RawMessage(`{"word":"w"}`),
 	}
-	if change != nil {
-		change(&o)
+	if modify != nil {
+		modify(&o)
 	}
 	if err := o.Sign(key); err != nil {
 		panic(err)

@@ -25,7 +25,7 @@ type Definition struct {
 	Env      []string // variables from env-files, then from env
 	Labels   map[string]string
 	Maker    map[string]string // the subset of Labels that identifies the host; also set on networks
-	Networks map[string]string // maps declared names to engine names
+	Networks map[string]string // maps each declared network name to the network's name in the engine
 	// NoModuleAlias prevents the module's name from being added as a network alias of the container.
 	NoModuleAlias bool
 }
@@ -132,7 +132,7 @@ func (d Definition) hostConfig() (*container.HostConfig, error) {
 		}
 		if p.Address != "" {
 			if binding.HostIP, err = netip.ParseAddr(p.Address); err != nil {
-				return nil, fmt.Errorf("port %d: %w", p.Container, err)
+				return nil, fmt.Errorf("parse bind address for container port %d: %w", p.Container, err)
 			}
 		}
 		host.PortBindings[port] = append(host.PortBindings[port], binding)
@@ -146,7 +146,7 @@ func (d Definition) hostConfig() (*container.HostConfig, error) {
 	}
 	for i, device := range r.Devices {
 		if slices.Contains(r.Devices[:i], device) {
-			continue // the device is both listed in the manifest and allocated to the module
+			continue // skip the duplicate: a device can be both listed in the manifest and allocated to the module
 		}
 		hostPath, containerPath, found := strings.Cut(device, ":")
 		if !found {
@@ -228,8 +228,8 @@ func (e *Engine) ensureNetwork(ctx context.Context, name string, ownerLabels map
 	return wrapError("create network", name, err)
 }
 
-// removeDuplicateNetworks removes all but one of the networks with a name. Docker creates a duplicate if the
-// host restarts while the first creation is still in progress.
+// removeDuplicateNetworks removes all but one of the networks that share the given name. Docker ends up with
+// duplicates if the host restarts and creates a network again while the first request is still in progress.
 func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, ownerLabels map[string]string) error {
 	found, err := e.cli.NetworkList(ctx, client.NetworkListOptions{Filters: labelFilters(ownerLabels)})
 	if err != nil {
@@ -241,7 +241,7 @@ func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, owner
 		if left <= 1 {
 			break
 		}
-		if _, err = e.cli.NetworkRemove(ctx, duplicate.ID, client.NetworkRemoveOptions{}); err == nil { // fails if a container uses it
+		if _, err = e.cli.NetworkRemove(ctx, duplicate.ID, client.NetworkRemoveOptions{}); err == nil { // the engine refuses to remove a network that a container uses, so that network remains
 			left--
 		}
 	}
@@ -251,15 +251,15 @@ func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, owner
 	return nil
 }
 
-// RemoveNetworks removes the networks that have all of the labels and are not in keep, and returns their
-// names.
-func (e *Engine) RemoveNetworks(ctx context.Context, labels map[string]string, keep map[string]bool) (removed []string, err error) {
+// RemoveNetworks removes the networks that have all of the given labels, except those in keepNames. It
+// returns the removed networks' names.
+func (e *Engine) RemoveNetworks(ctx context.Context, labels map[string]string, keepNames map[string]bool) (removed []string, err error) {
 	found, err := e.cli.NetworkList(ctx, client.NetworkListOptions{Filters: labelFilters(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list networks: %w", err)
 	}
 	for _, item := range found.Items {
-		if keep[item.Name] || !matchesLabels(item.Labels, labels) {
+		if keepNames[item.Name] || !matchesLabels(item.Labels, labels) {
 			continue
 		}
 		if _, err := e.cli.NetworkRemove(ctx, item.ID, client.NetworkRemoveOptions{}); err != nil {

@@ -63,7 +63,8 @@ var ErrNotFound = errors.New("not found")
 // Engine is a connection to one engine. Safe for concurrent use.
 type Engine struct {
 	cli *client.Client
-	// networking serialises network creation, because Docker allows two networks of one name.
+	// networking serialises network creation, because concurrent requests could make Docker create two
+	// networks with the same name.
 	networking sync.Mutex
 	podman     atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
 }
@@ -77,13 +78,13 @@ type Container struct {
 	Labels    map[string]string
 	Status    string // created, running, restarting, exited, paused, dead
 	ExitCode  int
-	Error     string // why the engine could not start it
+	Error     string // why the engine could not start the container
 	Restarts  int
 	Started   time.Time
-	Finished  time.Time // when it last exited
+	Finished  time.Time // when the container last exited
 	Policy    string    // current restart policy in the engine; "no" while the container is stopped and kept for rollback
 	Previous  bool      // set aside for rollback until its replacement is healthy
-	Networks  []string  // attached networks, even if it is stopped
+	Networks  []string  // attached networks, listed even if the container is stopped
 	Next      bool      // created under a temporary name, and has not yet replaced the current container
 
 	User        string // as configured or taken from the image; "" is root
@@ -123,7 +124,7 @@ func NextName(node, resource string) string { return Name(node, resource) + next
 func Open(address string) (*Engine, error) {
 	cli, err := client.New(client.WithHost(address))
 	if err != nil {
-		return nil, fmt.Errorf("open engine %s: %w", address, err)
+		return nil, fmt.Errorf("create client for container engine %s: %w", address, err)
 	}
 	return &Engine{cli: cli}, nil
 }
@@ -212,7 +213,7 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	}
 	if in.State != nil {
 		c.Status, c.ExitCode, c.Error = string(in.State.Status), in.State.ExitCode, in.State.Error
-		if c.Status == "stopped" { // Podman's state between the exit and its cleanup
+		if c.Status == "stopped" { // Podman reports "stopped" between a container's exit and its cleanup; Docker calls that "exited"
 			c.Status = "exited"
 		}
 		c.Started, _ = time.Parse(time.RFC3339Nano, in.State.StartedAt)
@@ -233,7 +234,8 @@ type PortTaken struct{ Port int }
 
 func (e *PortTaken) Error() string { return fmt.Sprintf("port %d is already in use", e.Port) }
 
-// Publishing returns the running container that publishes a port.
+// Publishing returns the ID and name of the running container that publishes the given port on this machine,
+// if there is one.
 func (e *Engine) Publishing(ctx context.Context, port int) (Container, bool) {
 	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{})
 	if err != nil {
@@ -271,7 +273,8 @@ func (e *Engine) Stop(ctx context.Context, id string) error {
 	return wrapError("stop container", id, err)
 }
 
-// Restart stops and starts a container, which resolves its bind mount sources again.
+// Restart stops and starts a container. The engine recreates the bind mounts, so the container sees files
+// that were replaced in the meantime.
 func (e *Engine) Restart(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerRestart(ctx, id, client.ContainerRestartOptions{})
 	return wrapError("restart container", id, err)
@@ -288,14 +291,15 @@ func (e *Engine) RemoveWithVolumes(ctx context.Context, id string) error {
 	return e.removeContainer(ctx, id, true)
 }
 
-// removeTimeout bounds the retries of a removal.
+// removeTimeout is how long removeContainer keeps retrying.
 const removeTimeout = 20 * time.Second
 
-// removeContainer retries while the container is between two states. Docker refuses a container whose removal is
-// already in progress, and Podman one that exits or restarts during the call.
-func (e *Engine) removeContainer(ctx context.Context, id string, volumes bool) error {
+// removeContainer force-removes a container, and retries if the engine reports a state conflict. Docker
+// reports a conflict if a removal is already in progress, and Podman if the container exits or restarts
+// during the call.
+func (e *Engine) removeContainer(ctx context.Context, id string, removeVolumes bool) error {
 	for deadline := time.Now().Add(removeTimeout); ; {
-		_, err := e.cli.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: volumes})
+		_, err := e.cli.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: removeVolumes})
 		if err == nil || cerrdefs.IsNotFound(err) {
 			return nil
 		}
@@ -320,8 +324,9 @@ func (e *Engine) Rename(ctx context.Context, id, name string) error {
 	return wrapError("rename container", id, err)
 }
 
-// SetRestart changes the restart policy without affecting the process. Podman 4.3 does not support this. That
-// error is ignored, because Podman restarts stopped containers only at boot.
+// SetRestart changes a container's restart policy without restarting it. On Podman 4.3, which cannot change
+// the policy, it does nothing and returns nil. That is acceptable because Podman restarts stopped containers
+// only at boot.
 func (e *Engine) SetRestart(ctx context.Context, id, policy string) error {
 	_, err := e.cli.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{
 		RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)},
@@ -340,44 +345,48 @@ func (e *Engine) HasImage(ctx context.Context, reference string) (string, bool) 
 	return image.ID, err == nil
 }
 
-// RemoveImage drops a reference, and the image's data when nothing else uses it.
+// RemoveImage removes an image's tag or digest reference. The engine deletes the image's data once nothing
+// else uses it.
 func (e *Engine) RemoveImage(ctx context.Context, reference string) error {
 	_, err := e.cli.ImageRemove(ctx, reference, client.ImageRemoveOptions{PruneChildren: true})
 	return wrapError("remove image", reference, err)
 }
 
-// RemoveImages removes all image references of a registry (host:port). Images that a container uses are kept
-// and reported in the error.
+// RemoveImages removes all local images that were pulled from the given registry (host:port). Images that a
+// container uses are kept and reported in the error.
 func (e *Engine) RemoveImages(ctx context.Context, registry string) error {
 	_, _, err := e.PruneImages(ctx, registry, nil)
 	return err
 }
 
-// PruneImages removes the image references of a registry that are not in keep. It returns them and the
-// approximate bytes freed. Images that a container uses are kept, which is an error only if keep is nil.
-func (e *Engine) PruneImages(ctx context.Context, registry string, keep map[string]bool) (removed []string, freed int64, err error) {
-	found, err := e.cli.ImageList(ctx, client.ImageListOptions{SharedSize: keep != nil})
+// PruneImages removes the local images that were pulled from the given registry, except those in
+// keepReferences. It returns the removed references and the approximate bytes freed. An image that a
+// container uses is never removed; it is reported as an error only if keepReferences is nil.
+func (e *Engine) PruneImages(ctx context.Context, registry string, keepReferences map[string]bool) (removed []string, freed int64, err error) {
+	found, err := e.cli.ImageList(ctx, client.ImageListOptions{SharedSize: keepReferences != nil})
 	if err != nil {
 		return nil, 0, fmt.Errorf("list images: %w", err)
 	}
 	var problems []error
 	for _, image := range found.Items {
-		// The engine removes a digest reference together with the last tag of its repository.
+		// Skip digest references whose repository also has a tag: the engine removes them together with the
+		// last tag.
 		untagged := slices.DeleteFunc(image.RepoDigests, func(digest string) bool {
 			name, _, _ := strings.Cut(digest, "@")
 			return slices.ContainsFunc(image.RepoTags, func(tag string) bool { return strings.HasPrefix(tag, name+":") })
 		})
-		// The containerd image store lists name@digest among both the tags and the digests.
+		// Remove duplicates, because the containerd image store lists name@digest among both the tags and the
+		// digests.
 		references, gone := slices.Compact(slices.Sorted(slices.Values(slices.Concat(image.RepoTags, untagged)))), 0
 		for _, reference := range references {
-			if !strings.HasPrefix(reference, registry+"/") || keep[reference] {
+			if !strings.HasPrefix(reference, registry+"/") || keepReferences[reference] {
 				continue
 			}
 			err := e.RemoveImage(ctx, reference)
 			if err == nil || errors.Is(err, ErrNotFound) {
 				removed = append(removed, reference)
 				gone++
-			} else if keep == nil || !cerrdefs.IsConflict(err) {
+			} else if keepReferences == nil || !cerrdefs.IsConflict(err) {
 				problems = append(problems, err)
 			}
 		}
@@ -415,9 +424,9 @@ func LastLines(text string, limit int) string {
 	return text // the text is a single line, so there is no line boundary to cut at
 }
 
-// Events calls changed whenever a container with the labels starts, exits or is removed. It returns when ctx
-// is done or the engine disconnects.
-func (e *Engine) Events(ctx context.Context, labels map[string]string, changed func()) error {
+// Events calls onChange whenever a container with the given labels starts, exits or is removed. It returns
+// when ctx is done or the engine disconnects.
+func (e *Engine) Events(ctx context.Context, labels map[string]string, onChange func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream := e.cli.Events(ctx, client.EventsListOptions{
@@ -426,9 +435,9 @@ func (e *Engine) Events(ctx context.Context, labels map[string]string, changed f
 	for {
 		select {
 		case <-stream.Messages:
-			changed()
+			onChange()
 		case err := <-stream.Err:
-			return fmt.Errorf("follow engine events: %w", err)
+			return fmt.Errorf("watch container engine events: %w", err)
 		}
 	}
 }

@@ -60,8 +60,9 @@ func (e *Engine) Run(ctx context.Context, id string, command []string, stdin io.
 	return result.ExitCode, nil
 }
 
-// killExec kills the process of an exec, for which engines have no API, and reports success. It first checks
-// that the pid is in the container's cgroup, because the engine may be in another pid namespace.
+// killExec kills a process that [Engine.Run] started, and reports whether it succeeded. Engines have no API
+// for this, so it sends SIGKILL directly. It first checks that the pid is in the container's cgroup, because
+// the engine may be in another pid namespace.
 func (e *Engine) killExec(exec, container string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

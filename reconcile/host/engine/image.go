@@ -40,7 +40,8 @@ func (h *Healthcheck) Command() []string {
 	return nil
 }
 
-// InspectImage returns an image that the engine has. Podman omits the Healthcheck of OCI images.
+// InspectImage returns the configuration of a locally stored image. On Podman, Healthcheck is nil for an
+// image in OCI format, even if the image defines a check.
 func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, error) {
 	found, err := e.cli.ImageInspect(ctx, reference)
 	if err != nil || found.Config == nil {

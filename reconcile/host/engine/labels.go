@@ -5,11 +5,11 @@ import "github.com/moby/moby/client"
 // Carries reports whether the container has all of the labels.
 func (c Container) Carries(labels map[string]string) bool { return matchesLabels(c.Labels, labels) }
 
-// matchesLabels reports whether actual contains all wanted labels. A missing [LabelKey] matches, because
-// older mesh-host versions did not set it.
-func matchesLabels(actual, wanted map[string]string) bool {
-	for key, value := range wanted {
-		if found, labelled := actual[key]; found != value && (labelled || key != LabelKey) {
+// matchesLabels reports whether labels includes every required label. [LabelKey] may be absent, because older
+// mesh-host versions did not set it.
+func matchesLabels(labels, required map[string]string) bool {
+	for key, value := range required {
+		if found, labelled := labels[key]; found != value && (labelled || key != LabelKey) {
 			return false
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Logs calls onLine for each line of a container's log, in order, with the engine's timestamp. It skips lines
-// older than since. If tail is positive, it reads only the last tail lines.
+// Logs calls onLine for each line of a container's log, in order, with the engine's timestamp. The since and
+// tail parameters work like the flags of "docker logs"; zero values mean no limit.
 func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int, onLine func(at time.Time, line string)) error {
 	options := client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Tail: "all"}
 	if tail > 0 {
@@ -60,7 +60,7 @@ func copyLog(stdout, stderr io.Writer, log io.Reader) error {
 	}
 }
 
-// maxLineBytes is how much of the end of an overlong line is kept.
+// maxLineBytes is the length to which a very long log line is cut. The end of the line is kept.
 const maxLineBytes = 1 << 20
 
 // lineAssembler reassembles long log lines, which engines split into separately timestamped parts. Each Write
@@ -98,7 +98,8 @@ func (f *lineAssembler) flushLine() {
 	f.line, f.open = f.line[:0], false
 }
 
-// About returns the engine's version and a list of the containers with the labels, as text.
+// About returns text for a support bundle: the engine's version and the containers that have the given
+// labels.
 func (e *Engine) About(ctx context.Context, labels map[string]string) (string, error) {
 	version, err := e.cli.ServerVersion(ctx, client.ServerVersionOptions{})
 	if err != nil {

@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-// containerNameservers returns the declared name servers followed by the machine's, so that other names still
-// resolve if the mesh's resolver is down. The machine's come from the first file that lists a non-loopback
-// server, since containers cannot reach loopback.
+// containerNameservers returns the declared name servers followed by the machine's own, so that external
+// names still resolve if the mesh's resolver is down. It reads the machine's servers from the first of the
+// given resolv.conf files that lists a non-loopback server, since containers cannot reach the machine's
+// loopback interface.
 func containerNameservers(declared []string, files ...string) ([]netip.Addr, error) {
 	var servers []netip.Addr
 	for _, text := range declared {

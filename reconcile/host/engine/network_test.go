@@ -11,7 +11,8 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// Older Docker versions allow several networks with the same name.
+// Older Docker versions allow several networks with the same name. The name is then ambiguous, so the host
+// must remove the duplicates.
 func TestEnsureNetworkRemovesDuplicates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a container engine")

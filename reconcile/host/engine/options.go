@@ -69,7 +69,7 @@ func (e *Engine) adaptToPodman(ctx context.Context, config *container.Config, ho
 	if !e.IsPodman(ctx) {
 		return nil
 	}
-	if slices.Equal(config.Entrypoint, []string{""}) { // clears the image's entrypoint
+	if slices.Equal(config.Entrypoint, []string{""}) { // to Docker, [""] means "ignore the image's entrypoint"; get the same effect by making the command the entrypoint
 		config.Entrypoint, config.Cmd = config.Cmd, nil
 	}
 	for i, option := range host.SecurityOpt {
@@ -81,7 +81,7 @@ func (e *Engine) adaptToPodman(ctx context.Context, config *container.Config, ho
 		if name, found := strings.CutSuffix(entry, ":host-gateway"); found {
 			gateway, err := e.gatewayAddress(ctx, cmp.Or(network, "bridge"))
 			if err != nil {
-				return fmt.Errorf("extra-hosts: %s: %w", entry, err)
+				return fmt.Errorf("resolve extra-hosts entry %s: %w", entry, err)
 			}
 			host.ExtraHosts[i] = name + ":" + gateway
 		}
@@ -89,7 +89,7 @@ func (e *Engine) adaptToPodman(ctx context.Context, config *container.Config, ho
 	return nil
 }
 
-// gatewayAddress returns the node's address on a network.
+// gatewayAddress returns the IP address at which containers on the given network reach the node.
 func (e *Engine) gatewayAddress(ctx context.Context, network string) (string, error) {
 	if network == "host" {
 		return loopback, nil
@@ -103,5 +103,5 @@ func (e *Engine) gatewayAddress(ctx context.Context, network string) (string, er
 			return subnet.Gateway.String(), nil
 		}
 	}
-	return "", fmt.Errorf("network %s has no gateway; use an address", network)
+	return "", fmt.Errorf("network %s has no gateway; use an IP address instead of host-gateway", network)
 }

@@ -21,8 +21,8 @@ func (e *Engine) Pull(ctx context.Context, reference string) error {
 		err = response.Wait(ctx)
 		response.Close()
 	}
-	// The host's registry proxy serves plain HTTP on loopback. Docker allows that by default. Podman needs an
-	// option that only its native API has.
+	// The host's registry proxy serves plain HTTP on loopback, which Docker allows by default. Podman allows
+	// it only through an option of its native API, so retry with that API.
 	if err != nil && strings.Contains(err.Error(), "server gave HTTP response to HTTPS client") && isLoopbackRegistry(reference) {
 		err = e.pullWithPodmanOverHTTP(ctx, reference)
 	}
@@ -53,7 +53,7 @@ func (e *Engine) pullWithPodmanOverHTTP(ctx context.Context, reference string) e
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(response.Body, 4<<10))
-		return fmt.Errorf("%s: %s", response.Status, text)
+		return fmt.Errorf("HTTP status %s from Podman: %s", response.Status, text)
 	}
 	for decoder := json.NewDecoder(response.Body); ; {
 		var progress struct {

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// mockEngine returns an Engine whose requests, other than pings, go to handle.
+// mockEngine returns an Engine backed by a fake server, which passes every request except pings to the given
+// handler.
 func mockEngine(t *testing.T, handle http.HandlerFunc) *Engine {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -31,7 +31,8 @@ func (e *Engine) Volumes(ctx context.Context) ([]Volume, error) {
 	return volumes, nil
 }
 
-// EnsureVolume creates a volume unless it exists. It refuses an existing one that lacks the labels.
+// EnsureVolume creates a volume with the given labels. If the volume already exists without those labels, it
+// returns an error.
 func (e *Engine) EnsureVolume(ctx context.Context, name string, labels map[string]string) error {
 	found, err := e.cli.VolumeInspect(ctx, name, client.VolumeInspectOptions{})
 	if err == nil && !matchesLabels(found.Volume.Labels, labels) {

@@ -170,7 +170,7 @@ func (j *Joined) registerAndSaveConfig(ctx context.Context, token api.JoinToken,
 		return nil
 	}
 	if err := host.SaveConfig(m.Config, j.Config); err != nil {
-		return fmt.Errorf("write configuration: %w", err)
+		return fmt.Errorf("write host configuration: %w", err)
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func verifyController(ctx context.Context, token api.JoinToken) (localAddress st
 			"%s is not the controller that issued the token; no data was sent: %v", u.Host, err)
 	}
 	if err != nil {
-		return "", fmt.Errorf("handshake with %s failed; no data was sent: %w", u.Host, err)
+		return "", fmt.Errorf("TLS handshake with the controller at %s failed; no data was sent: %w", u.Host, err)
 	}
 	localAddress, _, err = net.SplitHostPort(conn.LocalAddr().String())
 	return localAddress, err
@@ -236,7 +236,8 @@ func (j *Joined) sendJoinRequest(ctx context.Context) (api.NodeJoinOut, error) {
 	return response, err
 }
 
-// applyJoinResponse returns config updated from the controller's response. Other settings are preserved.
+// applyJoinResponse returns config with the names, address, broker credential, declaration key and epoch from
+// the join. Other settings are preserved.
 func applyJoinResponse(config host.Config, response api.NodeJoinOut, in api.NodeJoinIn, sealingKey []byte) (host.Config, error) {
 	if len(response.DeclarationKey) != ed25519.PublicKeySize {
 		return config, errors.New("the controller's response has no valid declaration signing key")
@@ -247,7 +248,7 @@ func applyJoinResponse(config host.Config, response api.NodeJoinOut, in api.Node
 	}
 	config.Broker = &schema.Credential{}
 	if err := json.Unmarshal(account, config.Broker); err != nil {
-		return config, fmt.Errorf("read the broker account: %w", err)
+		return config, fmt.Errorf("parse the broker credential in the join response: %w", err)
 	}
 	config.Mesh, config.Node, config.Address = response.Mesh, in.Node, in.Address
 	config.DeclarationKey, config.Epoch = response.DeclarationKey, response.Epoch

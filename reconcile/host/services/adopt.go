@@ -18,9 +18,10 @@ func formatServiceLabel(id, spec, stateDir string) string {
 	return serviceLabel + id + " " + spec + " " + stateDir
 }
 
-// findLabelledProcesses returns the running services of a state directory, by id. If several session leaders
-// share a label, the oldest is the service and the others are its descendants. Processes in other pid
-// namespaces are skipped: they may belong to a simulated machine with the same state directory path.
+// findLabelledProcesses finds the running services whose MESH_SERVICE variable names stateDir, and returns
+// them by id. If several session leaders have the same id, the oldest is the service and the others are its
+// descendants. Processes in other pid namespaces are skipped: they may belong to a simulated machine with the
+// same state directory path.
 func findLabelledProcesses(stateDir string) map[string]serviceRecord {
 	found := map[string]serviceRecord{}
 	ownNamespace, _ := os.Readlink("/proc/self/ns/pid")
@@ -60,7 +61,7 @@ func readServiceLabel(environPath, stateDir string) (id, spec string, matches bo
 }
 
 // isLauncher reports whether a process is still a launcher, the helper that waits before executing a
-// service's program. A launcher left by a previous host process is about to exit.
+// service's program. A launcher left by a previous host process is about to exit, so it must not be adopted.
 func isLauncher(pid int) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && strings.HasPrefix(string(line), launcherName+"\x00")
@@ -81,8 +82,8 @@ func (s *Supervisor) adoptUnrecordedServices() {
 	}
 }
 
-// Describe sets the program and the restart trigger hash of a running service that was adopted without its
-// record on disk.
+// Describe fills in the program and restart trigger hash of a running service whose record on disk was lost.
+// It does nothing if the program is already known.
 func (s *Supervisor) Describe(id, trigger string, p Program) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

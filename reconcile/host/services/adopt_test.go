@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// The machines that mesh-lab simulates share the real machine's kernel, and may use the same state directory
-// path.
+// A host must not adopt services from the machines that mesh-lab simulates. Their processes are visible on
+// the real machine, and may name the same state directory path.
 func TestFindLabelledProcessesSkipsOtherPIDNamespaces(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()

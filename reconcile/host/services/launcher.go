@@ -33,8 +33,8 @@ func init() {
 	}
 }
 
-// runLauncher waits until the host has recorded this process, then executes program. If the host dies first,
-// it exits without doing anything.
+// runLauncher waits until the host has saved this process's pid, then executes the service's program. If the
+// host dies first, the launcher exits without running the program.
 func runLauncher(program string, args []string) {
 	gate, errorPipe := os.NewFile(gateFD, "gate"), os.NewFile(errorFD, "error")
 	var options launchOptions
@@ -63,7 +63,7 @@ func (o launchOptions) setUserAndDirectory() error {
 			groups = append(groups, int(group))
 		}
 		if err := errors.Join(syscall.Setgroups(groups), syscall.Setgid(int(c.Gid)), syscall.Setuid(int(c.Uid))); err != nil {
-			return fmt.Errorf("switch to user %d:%d: %w", c.Uid, c.Gid, err)
+			return fmt.Errorf("switch the service process to uid %d and gid %d: %w", c.Uid, c.Gid, err)
 		}
 	}
 	if o.Directory == "" {

@@ -40,7 +40,8 @@ func findServiceProcess(state string) string {
 	return ""
 }
 
-// The launcher is the host binary, which the service's user may not be allowed to execute.
+// A service must start even if its user may not execute the host binary, which acts as the service's
+// launcher.
 func TestServiceRunsAsUserWithCleanEnvironment(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("switching users requires root")

@@ -33,7 +33,8 @@ type Program struct {
 	StopTimeout int `json:"stopTimeout,omitempty"`
 }
 
-// process is a running service: a child of this host process, or one adopted from an earlier one.
+// process is a running service. It is either a child of this host process or was adopted from an earlier host
+// process.
 type process struct {
 	ProcessID
 	exit     chan int
@@ -61,29 +62,29 @@ func (id ProcessID) Alive() bool {
 // unknownExitCode is reported for an adopted process, because only its parent can read the exit status.
 const unknownExitCode = -1
 
-// startPausedProcess starts a launcher for p, so that the process can be recorded before the program runs.
-// The process has its own session, so that it survives the host. label is added to its environment, and its
-// output is appended to log.
-func startPausedProcess(p Program, label, log string) (*process, error) {
+// startPausedProcess starts a launcher that waits before executing p, so that the caller can save the pid
+// first. The process has its own session, so that it survives the host. labelEnv is added to its environment,
+// and its output is appended to the file at logPath.
+func startPausedProcess(p Program, labelEnv, logPath string) (*process, error) {
 	if err := p.checkExecutable(); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(filepath.Dir(log), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(logPath), 0o700); err != nil {
 		return nil, err
 	}
-	out, err := os.OpenFile(log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	out, err := os.OpenFile(logPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer out.Close()
 	options := launchOptions{Directory: p.Directory}
 	if p.User != "" {
-		if options.Credential, err = lookupCredential(p.User); err != nil {
+		if options.Credential, err = lookupUserAndGroups(p.User); err != nil {
 			return nil, err
 		}
 	}
 	cmd := exec.Command(p.Exec, p.Args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(slices.Clone(p.Env), label), out, out
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(slices.Clone(p.Env), labelEnv), out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	paused, err := startLauncher(cmd, options)
 	if err != nil {
@@ -121,7 +122,7 @@ func exitCode(state *os.ProcessState) int {
 	return state.ExitCode()
 }
 
-func lookupCredential(name string) (*syscall.Credential, error) {
+func lookupUserAndGroups(name string) (*syscall.Credential, error) {
 	owner, err := files.ParseOwner(name)
 	if err != nil {
 		return nil, err
@@ -145,7 +146,8 @@ func adoptProcess(ctx context.Context, id ProcessID) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Check after opening the pidfd, to be sure that it refers to the same process.
+	// Check the start time only after opening the pidfd, so that the pidfd cannot refer to another process
+	// that reused the pid.
 	if !id.Alive() {
 		unix.Close(fd)
 		return nil, errors.New("process has exited")
@@ -176,11 +178,11 @@ func readStartTicks(pid int) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// The command name, in parentheses, may contain any character.
+	// Parse from the last ")", because the command name before it may contain spaces and parentheses.
 	_, rest, _ := strings.Cut(string(data[max(0, strings.LastIndexByte(string(data), ')')):]), " ")
 	fields := strings.Fields(rest)
 	if len(fields) < 20 {
-		return 0, fmt.Errorf("read /proc/%d/stat: too short", pid)
+		return 0, fmt.Errorf("parse /proc/%d/stat: too few fields", pid)
 	}
 	if fields[0] == "Z" || fields[0] == "X" {
 		return 0, fmt.Errorf("process %d has exited", pid)

@@ -45,8 +45,8 @@ type Config struct {
 	Log   *slog.Logger
 	// Changed is called after the status of a service changes.
 	Changed func()
-	// Held and Recorded are optional fault injection hooks. They are called just before and just after a new
-	// process is recorded, while it has not yet executed its program.
+	// Held and Recorded are optional fault injection hooks. Held is called just before a new process's pid is
+	// saved to disk, and Recorded just after. Both run before the process executes the service's program.
 	Held, Recorded func()
 }
 
@@ -96,7 +96,7 @@ type Fallback struct {
 type supervisedService struct {
 	record       serviceRecord
 	proc         *process // nil if not running
-	err          error    // why it could not be started
+	err          error    // why the service could not be started
 	restartTimes []time.Time
 	stop         context.CancelFunc
 	stopped      chan struct{}
@@ -196,8 +196,8 @@ func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallba
 	return nil
 }
 
-// launchService creates the process, records it, and only then lets it execute the program. If the host is
-// killed in between, no unrecorded service is left running. The caller holds s.mu.
+// launchService creates the process, saves its pid to disk, and only then lets it execute the program. A host
+// that is killed midway therefore never leaves an untracked service running. The caller holds s.mu.
 func (s *Supervisor) launchService(u *supervisedService) error {
 	proc, err := startPausedProcess(u.record.Program, formatServiceLabel(u.record.ID, u.record.Spec, s.config.State), s.logFile(u.record.ID))
 	if err != nil {
@@ -210,7 +210,7 @@ func (s *Supervisor) launchService(u *supervisedService) error {
 		proc.launcher.close()
 		<-proc.exit
 		u.record.Pid = 0
-		return fmt.Errorf("save service record: %w", err)
+		return fmt.Errorf("save the service's state file: %w", err)
 	}
 	callHook(s.config.Recorded)
 	s.registerWithSystemd(u.record)
@@ -390,7 +390,7 @@ func (s *Supervisor) Remove(id string) error {
 	s.mu.Unlock()
 	err := os.Remove(filepath.Join(s.records, serviceFileName(id)+".json"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove record of service %s: %w", id, err)
+		return fmt.Errorf("remove state file for service %s: %w", id, err)
 	}
 	return nil
 }
@@ -464,8 +464,8 @@ func copyLogTail(from, to string, size int64) error {
 	return errors.Join(err, out.Close())
 }
 
-// TrimLogs rotates oversized logs. It copies their end and truncates them in place, because the services keep
-// them open. Output written between the two steps is lost.
+// TrimLogs rotates oversized service logs. It copies the end of each to a ".1" file and truncates the
+// original in place, because the service keeps it open. Output written between the two steps is lost.
 func (s *Supervisor) TrimLogs() {
 	names, _ := filepath.Glob(filepath.Join(s.logs, "*.log"))
 	for _, name := range names {

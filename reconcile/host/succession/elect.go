@@ -15,13 +15,13 @@ import (
 // value includes the pid, so that child processes that inherit the variable ignore it.
 const electedEnv = "MESH_HOST_ELECTED"
 
-// maxStarts is how many times the current binary may start without sending a report before the installed
-// binary runs instead.
+// maxStarts is how many times an upgraded host binary may start without sending a report. After that, the
+// host falls back to the binary installed on the machine.
 const maxStarts = 5
 
-// Elect selects the host binary that should run and, if it is a different one, replaces this process with it.
-// In the selected binary, it returns that binary's Program. An error means that the selected binary could not
-// be run.
+// Elect selects the host binary that should run. If that is not the running binary, Elect replaces this
+// process with it. Otherwise it returns the running binary's Program. An error means that the selected binary
+// could not be run.
 func Elect(state string) (Program, error) {
 	if program, ok := electedProgramFromEnv(); ok {
 		return program, nil
@@ -39,7 +39,7 @@ func Elect(state string) (Program, error) {
 		return program, err
 	}
 	err = execBinary(program)
-	return Program{}, fmt.Errorf("run %s: %w", program.Path, err) // the upgrade watchdog or the next host start rolls back to the previous binary
+	return Program{}, fmt.Errorf("execute host binary %s: %w", program.Path, err) // the upgrade watchdog or the next host start rolls back to the previous binary
 }
 
 // chooseBinary returns the host binary to run, and saves the start attempt in the upgrade record.
@@ -64,7 +64,7 @@ func (r *Record) chooseBinary(self string) (Program, error) {
 		return Program{}, nil
 	}
 	if r.Starts++; r.Starts > maxStarts {
-		return Program{}, fmt.Errorf("%s started %d times without sending a report; falling back to the installed binary", r.Current.Path, maxStarts)
+		return Program{}, fmt.Errorf("host binary %s started %d times without sending a report; falling back to the installed binary", r.Current.Path, maxStarts)
 	}
 	return r.Current, r.save()
 }

@@ -15,7 +15,7 @@ type Watch struct {
 	State string
 	// Within is how long the new binary may take to send its first report.
 	Within time.Duration
-	// Runs reports whether a host is running. Start starts one from the installed binary.
+	// Runs reports whether a host is running. Start starts a host from the installed binary.
 	Runs  func() bool
 	Start func() error
 	// Served is true if a service manager restarts the host when it exits.
@@ -26,8 +26,8 @@ type Watch struct {
 // restartGrace is how long the guard waits for a service manager to restart the host.
 const restartGrace = 5 * time.Second
 
-// Guard keeps a host running until the new binary has sent its first report or has been rolled back. It runs
-// in the old binary.
+// Guard supervises an upgrade: it restarts the host as needed until the new binary has sent its first report
+// or has been rolled back. Guard itself runs from the old binary, which is known to work.
 func (w Watch) Guard(ctx context.Context) error {
 	deadline := time.Now().Add(w.Within)
 	lastAlive := time.Now()

@@ -18,8 +18,8 @@ import (
 // Program identifies a host binary. The zero value is the binary installed on the machine.
 type Program struct {
 	Path    string `json:"path,omitempty"`
-	Digest  string `json:"digest,omitempty"`  // digest of the archive that delivered it
-	Version string `json:"version,omitempty"` // the commit it was built from
+	Digest  string `json:"digest,omitempty"`  // digest of the archive that contained the binary
+	Version string `json:"version,omitempty"` // Git commit that the binary was built from
 }
 
 // Trial is an upgrade in progress: a new host binary that has not sent its first report yet, and the
@@ -106,10 +106,10 @@ func Version(ctx context.Context, path string) (string, error) {
 	return output[strings.LastIndexByte(output, ' ')+1:], nil // the version is the last word of output such as "mesh-host version 1"
 }
 
-// PrepareRestart records a restart as an upgrade to the current binary, so that the upgrade watchdog
-// supervises it. installed is the path of the binary to start.
-func (r *Record) PrepareRestart(installed string) error {
-	r.Installed, r.Trial, r.Failed = installed, &Trial{Program: r.Current}, nil
+// PrepareRestart records a restart as if it were an upgrade to the same binary, so that the upgrade watchdog
+// supervises the restart. installedPath is the binary to start.
+func (r *Record) PrepareRestart(installedPath string) error {
+	r.Installed, r.Trial, r.Failed = installedPath, &Trial{Program: r.Current}, nil
 	return r.save()
 }
 

@@ -18,8 +18,8 @@ import (
 
 const unitDirectory = "/etc/systemd/system"
 
-// packagedUnit is the unit file from the Debian package. It is only ever started manually; the unit that
-// Start writes takes precedence.
+// packagedUnit is the unit file from the Debian package. It runs only if an operator starts it manually,
+// because [Service.Start] writes its own unit file, which takes precedence.
 const packagedUnit = "/usr/lib/systemd/system/mesh-host.service"
 
 // Packaged returns the content of the Debian package's unit file. It matches the unit that [Service.Start]
@@ -51,12 +51,12 @@ func Unit(root string) string {
 
 func (s Service) unitFilePath() string { return filepath.Join(unitDirectory, Unit(s.Root)) }
 
-// renderUnit returns the content of the unit file.
+// renderUnit returns the content of the host's unit file.
 //
-// Restarts are unlimited, so that the host recovers from a full disk. Stopping the unit kills only the host
-// process. Services normally have their own scopes, but stay in the host's cgroup if creating one fails, so
-// the unit has no task limit and survives OOM kills. Services inherit the limit on open files, whose default
-// of 1024 is too low for a server.
+// systemd restarts the host without limit, so that the host recovers once a full disk has space again.
+// Stopping the unit kills only the host process. A service stays in the host's cgroup if its own scope unit
+// cannot be created, so the host's unit has no task limit and survives OOM kills. The open files limit is
+// raised because services inherit it, and the default of 1024 is too low for a server.
 func (s Service) renderUnit() string {
 	words := make([]string, len(s.Command))
 	for i, word := range s.Command {
@@ -106,8 +106,8 @@ func (s Service) Start(ctx context.Context) error {
 	})
 }
 
-// hasPackagedUnit reports whether the Debian package's unit exists for this host. An operator may have
-// started it.
+// hasPackagedUnit reports whether the Debian package's unit file exists for this host. Stop must stop that
+// unit too, because an operator may have started it.
 func (s Service) hasPackagedUnit() bool {
 	_, err := os.Stat(packagedUnit)
 	return s.Root == "" && err == nil
