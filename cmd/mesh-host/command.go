@@ -159,7 +159,7 @@ func (o *options) runHost(cmd *cobra.Command, _ []string) error {
 		return o.startDetached(cmd)
 	}
 	err := o.serveNode(cmd.Context())
-	if errors.Is(err, host.ErrSucceeded) {
+	if errors.Is(err, host.ErrHandover) {
 		return o.startUpgradeGuard()
 	}
 	return err

@@ -45,7 +45,7 @@ func isArchiveVersionDir(dirName, archiveName string) bool {
 
 // stageArchive downloads, verifies and unpacks an archive into its version directory. The directory is
 // renamed into place last, so an existing one is always complete.
-func (h *Host) stageArchive(ctx context.Context, w Wanted) error {
+func (h *Host) stageArchive(ctx context.Context, w DesiredResource) error {
 	name := h.layout.Path(w.Path)
 	version := filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource))
 	if _, err := os.Stat(version); err == nil {
@@ -184,7 +184,7 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 
 // activateArchiveVersion atomically points the archive's symlink at the newly unpacked version. It removes
 // all other versions except the previous one and the one that a rollback of the module would need.
-func (h *Host) activateArchiveVersion(w Wanted) error {
+func (h *Host) activateArchiveVersion(w DesiredResource) error {
 	name := h.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
 	current := archiveVersionDirName(name, w.Resource)
@@ -202,7 +202,7 @@ func (h *Host) activateArchiveVersion(w Wanted) error {
 
 // syncWritableArchiveCopy updates the writable copy of an archive at w.SyncTo. It first invalidates the
 // host's record of the archive, so that the next reconcile pass completes or reverses an interrupted update.
-func (h *Host) syncWritableArchiveCopy(w Wanted, version string) error {
+func (h *Host) syncWritableArchiveCopy(w DesiredResource, version string) error {
 	if record := h.owned.get(w.ID); record.Type != "" {
 		record.Spec = unknownSpec
 		if err := h.owned.set(w.ID, record); err != nil {

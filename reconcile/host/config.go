@@ -42,7 +42,7 @@ type Config struct {
 
 	Version string `json:"-"`
 	// Program identifies the running binary, as returned by [succession.Elect]. Succession enables
-	// self-upgrade: the caller of [Host.Run] must then start the next binary when Run returns [ErrSucceeded].
+	// self-upgrade: the caller of [Host.Run] must then start the next binary when Run returns [ErrHandover].
 	Program    succession.Program `json:"-"`
 	Succession bool               `json:"-"`
 	// Fault, if set, is called at every fault injection [Point]. Tests use it to kill the process at that

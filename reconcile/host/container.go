@@ -10,7 +10,7 @@ import (
 
 // applyContainerStep creates, replaces, restores, restarts or starts a container, then starts its health
 // check.
-func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w Wanted) error {
+func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w DesiredResource) error {
 	current, previous := u.snapshot.containers[w.ID], u.snapshot.previous[w.ID]
 	id := current.ID
 	u.markHealthPending(w, step)
@@ -34,7 +34,7 @@ func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w Want
 	return u.startContainerHealthCheck(ctx, w, id)
 }
 
-func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w Wanted, id string) error {
+func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredResource, id string) error {
 	tail := func() string { return u.engine.Tail(ctx, id, tailLines) }
 	if w.RunOnce { // keep waiting even if the update fails, so that a rollback cannot interrupt a database migration
 		u.startHealthCheck(u.current, w, func() error { return u.awaitRunOnceExit(u.current, w, id) }, tail)
@@ -54,7 +54,7 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w Wanted, 
 
 // startOrRecreateContainer starts an existing container. If the start fails, as it can after an engine crash,
 // the container is recreated.
-func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w Wanted, c engine.Container) (string, error) {
+func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredResource, c engine.Container) (string, error) {
 	// A one-shot container may have finished since it was inspected, and must not run twice.
 	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" {
 		return c.ID, nil
@@ -72,7 +72,7 @@ func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w Wanted, c
 
 // replaceContainer creates a container under a temporary name and calls freeName to move the old container
 // out of the way. It then renames and starts the new container, and returns its id.
-func (u *moduleUpdate) replaceContainer(ctx context.Context, w Wanted, freeName func() error) (string, error) {
+func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, freeName func() error) (string, error) {
 	id, err := u.createContainer(ctx, w)
 	if err != nil {
 		return "", err

@@ -22,13 +22,13 @@ import (
 const containerFilesPath = "/var/lib/mesh/host.files"
 
 // containerFileSourcePath returns where the node stores the entry of a container's "files" field with the given index.
-func (h *Host) containerFileSourcePath(w Wanted, index int) string {
+func (h *Host) containerFileSourcePath(w DesiredResource, index int) string {
 	version := fmt.Sprintf("%s.%.16s", w.ID, strings.TrimPrefix(w.Spec, "sha256:"))
 	return filepath.Join(h.layout.Path(containerFilesPath), version, strconv.Itoa(index))
 }
 
 // writeContainerFiles writes a container's files and returns the mounts that put them in place.
-func (h *Host) writeContainerFiles(w Wanted) ([]schema.Mount, error) {
+func (h *Host) writeContainerFiles(w DesiredResource) ([]schema.Mount, error) {
 	var mounts []schema.Mount
 	for i, f := range w.Files {
 		name := h.containerFileSourcePath(w, i)
@@ -41,7 +41,7 @@ func (h *Host) writeContainerFiles(w Wanted) ([]schema.Mount, error) {
 	return mounts, nil
 }
 
-func (h *Host) writeContainerFile(name string, w Wanted, f schema.ContainerFile) (fs.FileMode, error) {
+func (h *Host) writeContainerFile(name string, w DesiredResource, f schema.ContainerFile) (fs.FileMode, error) {
 	data, defaultMode := f.Data, fs.FileMode(0o644)
 	if f.Content != nil {
 		text, err := w.expandSecrets(*f.Content)
@@ -63,7 +63,7 @@ func (h *Host) writeContainerFile(name string, w Wanted, f schema.ContainerFile)
 	return mode, files.Write(name, data, mode, files.KeepOwner)
 }
 
-func containsSecret(w Wanted, f schema.ContainerFile) bool {
+func containsSecret(w DesiredResource, f schema.ContainerFile) bool {
 	if len(w.Secrets) == 0 || f.Content == nil {
 		return false
 	}
@@ -74,7 +74,7 @@ func containsSecret(w Wanted, f schema.ContainerFile) bool {
 // chownContainerFiles sets the owner of each entry in a container's "files". If a file declares no owner and
 // is not world-readable, the container's user becomes its owner. The container must already exist, because
 // user names are looked up in its /etc/passwd.
-func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) error {
+func (h *Host) chownContainerFiles(ctx context.Context, w DesiredResource, id string) error {
 	if len(w.Files) == 0 {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (h *Host) pruneContainerFiles(module string, containers []engine.Container)
 	for _, version := range versions {
 		name := filepath.Join(dir, version.Name())
 		if !slices.ContainsFunc(containers, func(c engine.Container) bool {
-			w := Wanted{Resource: schema.Resource{ID: c.Resource()}, Spec: c.Labels[engine.LabelSpec]}
+			w := DesiredResource{Resource: schema.Resource{ID: c.Resource()}, Spec: c.Labels[engine.LabelSpec]}
 			return isWithinDir(h.containerFileSourcePath(w, 0), name)
 		}) {
 			problems = append(problems, os.RemoveAll(name))

@@ -17,7 +17,7 @@ import (
 )
 
 // createContainer creates a container with its volumes and files, and does not start it.
-func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, error) {
+func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (string, error) {
 	// The image was pulled earlier, but it may have been pruned while the host waited for other resources.
 	if err := u.pullImageIfMissing(ctx, w); err != nil {
 		return "", err
@@ -48,7 +48,7 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, e
 
 // containerDefinition converts a declared container into an [engine.Definition], with the image name,
 // networks, environment and mounts resolved for this machine.
-func (p *reconcilePass) containerDefinition(ctx context.Context, w Wanted) (engine.Definition, error) {
+func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResource) (engine.Definition, error) {
 	d := engine.Definition{
 		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: w.Resource,
 		Maker: p.ownerLabels(), Networks: map[string]string{},
@@ -71,7 +71,7 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w Wanted) (engi
 	}
 	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
-	d.NoModuleAlias = slices.ContainsFunc(filterByModule(p.wanted, module), func(other Wanted) bool {
+	d.NoModuleAlias = slices.ContainsFunc(filterByModule(p.wanted, module), func(other DesiredResource) bool {
 		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
 	})
 	if w.Hostname == module {
@@ -92,7 +92,7 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w Wanted) (engi
 
 // prepareMounts creates the sources of a container's mounts, and returns the mounts with local paths and
 // engine volume names.
-func (p *reconcilePass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) ([]schema.Mount, error) {
+func (p *reconcilePass) prepareMounts(ctx context.Context, w DesiredResource, image engine.Image) ([]schema.Mount, error) {
 	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
 	for i, m := range mounts {
 		var err error

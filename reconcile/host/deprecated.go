@@ -20,3 +20,13 @@ func Ask(ctx context.Context, layout Layout, method, path string, body io.Reader
 func (h *Host) Look(ctx context.Context) schema.Report {
 	return h.Observe(ctx)
 }
+
+// Wanted is the former name of [DesiredResource].
+//
+// Deprecated: use DesiredResource.
+type Wanted = DesiredResource
+
+// ErrSucceeded is the former name of [ErrHandover].
+//
+// Deprecated: use ErrHandover.
+var ErrSucceeded = ErrHandover

@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (u *moduleUpdate) applyDirectory(w Wanted) error {
+func (u *moduleUpdate) applyDirectory(w DesiredResource) error {
 	created, err := u.makeDirectory(w.Path, w.Mode, w.Owner)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (u *moduleUpdate) containerWritableAncestor(dir string) (outer string) {
 	for _, container := range u.resources {
 		for _, m := range container.Mounts {
 			source := path.Clean(m.Source)
-			declared := slices.ContainsFunc(u.resources, func(w Wanted) bool {
+			declared := slices.ContainsFunc(u.resources, func(w DesiredResource) bool {
 				return w.Type == schema.TypeDirectory && isWithinDir(source, path.Clean(w.Path))
 			})
 			if declared && !m.ReadOnly && isWithinDir(path.Dir(cmp.Or(outer, dir)), source) {
@@ -92,7 +92,7 @@ func makeDirectoryIn(baseDir, relativePath, mode, owner string) (created bool, e
 // chownedByContainer reports whether the owner of directory w has changed since the host applied it, and a
 // container can write to it. Database images chown their data directory at startup. The host must not undo
 // that, or the database would lose access.
-func (h *Host) chownedByContainer(w Wanted, info fs.FileInfo, s machineSnapshot) bool {
+func (h *Host) chownedByContainer(w DesiredResource, info fs.FileInfo, s machineSnapshot) bool {
 	owner, err := files.ParseOwner(w.Owner)
 	if err != nil || owner.Owns(info) || cmp.Or(h.owned.get(w.ID).Spec, h.releases.findResource(w.ID).Spec) != w.Spec {
 		return false

@@ -26,7 +26,7 @@
 //	host.go, state.go         lifecycle, main loop and persistent state
 //	broker.go, control.go     input from the broker and the local control socket
 //	converge.go, pass.go      a pass and its outcome
-//	wanted.go, observe.go     the inputs of a plan: declared and observed state
+//	desired.go, observe.go    the inputs of a plan: declared and observed state
 //	update.go                 one module's steps and commit
 //	release.go, rollback.go   a module's last working version, and rolling back to it
 //	container.go, service.go  replacing containers and services; see also runonce.go

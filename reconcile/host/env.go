@@ -18,7 +18,7 @@ import (
 
 // containerEnv returns a container's environment variables. It reads the env-files in order, then applies the
 // "env" field, which takes precedence.
-func containerEnv(w Wanted, p pathResolver) ([]string, error) {
+func containerEnv(w DesiredResource, p pathResolver) ([]string, error) {
 	declared := map[string]string{}
 	for name, template := range w.Env {
 		value, err := w.expandSecrets(template)

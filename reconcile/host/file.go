@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (p *reconcilePass) writeDeclaredFile(w Wanted) error {
+func (p *reconcilePass) writeDeclaredFile(w DesiredResource) error {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (p *reconcilePass) writeDeclaredFile(w Wanted) error {
 
 // recordOwnedPath records that this host created the path of resource w. If the resource had a different path
 // before, the old one is removed.
-func (p *reconcilePass) recordOwnedPath(w Wanted, readers ...int) error {
+func (p *reconcilePass) recordOwnedPath(w DesiredResource, readers ...int) error {
 	name, before := p.layout.Path(w.Path), p.owned.get(w.ID)
 	if before.Path != "" && before.Path != name && before.Type == w.Type && !p.isPathStillDeclared(before) {
 		if err := removeOwnedPath(before); err != nil {
@@ -53,7 +53,7 @@ func (p *reconcilePass) recordOwnedPath(w Wanted, readers ...int) error {
 // isPathStillDeclared reports whether any desired resource has o's type and path. That happens when a
 // resource's id changes but its path does not.
 func (p *reconcilePass) isPathStillDeclared(o ownedResource) bool {
-	return slices.ContainsFunc(p.wanted, func(w Wanted) bool { return w.Type == o.Type && p.layout.Path(w.Path) == o.Path })
+	return slices.ContainsFunc(p.wanted, func(w DesiredResource) bool { return w.Type == o.Type && p.layout.Path(w.Path) == o.Path })
 }
 
 // removeOwnedPath removes a file or archive that this host created. Directories are never removed.

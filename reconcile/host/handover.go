@@ -19,16 +19,16 @@ const (
 	programVersion = "/var/lib/mesh/programs/host.version"
 )
 
-// ErrSucceeded is returned by [Host.Run] when this process must exit so that a new host process can take
+// ErrHandover is returned by [Host.Run] when this process must exit so that a new host process can take
 // over, as in a self-upgrade. See package succession.
-var ErrSucceeded = errors.New("handing over to a new host process")
+var ErrHandover = errors.New("handing over to a new host process")
 
 // handoverBrokerTimeout is how long a self-upgrade waits for a broker connection, which the new host binary
 // needs to send its first report.
 const handoverBrokerTimeout = 30 * time.Second
 
 // handOverToDeclaredBinary upgrades the host at the end of a reconcile pass. If the declared host binary
-// differs from the running one, it prepares the new binary and returns [ErrSucceeded]. The declaration's
+// differs from the running one, it prepares the new binary and returns [ErrHandover]. The declaration's
 // outcome is then reported by the new binary, or by the old one if the upgrade is rolled back.
 func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) error {
 	if !h.canUpgrade.Load() {
@@ -56,11 +56,11 @@ func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) e
 		return nil
 	}
 	h.log.Info("handing over to new host binary", "node", h.cfg.Node, "version", next.Version, "digest", next.Digest)
-	return ErrSucceeded
+	return ErrHandover
 }
 
 // recordFailedUpgrade records why the host keeps running its current binary.
-func (h *Host) recordFailedUpgrade(p *reconcilePass, w Wanted, cause string) {
+func (h *Host) recordFailedUpgrade(p *reconcilePass, w DesiredResource, cause string) {
 	if w.ID == "" { // the host tried to return to the binary installed on the machine, so there is no resource to mark as failed
 		h.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
 		return
@@ -69,7 +69,7 @@ func (h *Host) recordFailedUpgrade(p *reconcilePass, w Wanted, cause string) {
 }
 
 // declaredHostBinary returns the declared host binary and the archive resource that delivers it.
-func (h *Host) declaredHostBinary(p *reconcilePass) (program succession.Program, from Wanted) {
+func (h *Host) declaredHostBinary(p *reconcilePass) (program succession.Program, from DesiredResource) {
 	for _, w := range p.wanted {
 		switch {
 		case w.Type == schema.TypeArchive && w.Path == programPath:

@@ -35,7 +35,7 @@ func ceilSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.
 
 // healthCheckFor returns the health check of resource w, or nil if it has none. c is the resource's
 // container, or the zero value for a service.
-func (p pathResolver) healthCheckFor(w Wanted, c engine.Container) *healthCheck {
+func (p pathResolver) healthCheckFor(w DesiredResource, c engine.Container) *healthCheck {
 	var check healthCheck
 	if w.Health != nil {
 		check.Health = *w.Health
@@ -81,7 +81,7 @@ func defaultHealthPort(published []schema.Port, exposed []int) int {
 
 // imageHealthcheck returns an image's HEALTHCHECK. Podman omits it for OCI images, so the host then fetches
 // the image's config blob from the registry, using Podman's image id as the blob's digest.
-func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Image) *engine.Healthcheck {
+func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image engine.Image) *engine.Healthcheck {
 	reference, inMeshRegistry := strings.CutPrefix(w.Image, schema.RegistryName+"/")
 	if image.Healthcheck != nil || !inMeshRegistry || !h.engine.IsPodman(ctx) {
 		return image.Healthcheck
@@ -106,7 +106,7 @@ func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Imag
 // awaitHealth waits until a started container or service passes its health check. If a newer declaration
 // interrupts the wait, the next call keeps the original deadline, so that frequent pushes cannot postpone a
 // rollback.
-func (u *moduleUpdate) awaitHealth(w Wanted, check *healthCheck, container string, inspect func() (runState, error)) error {
+func (u *moduleUpdate) awaitHealth(w DesiredResource, check *healthCheck, container string, inspect func() (runState, error)) error {
 	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
 	start := startupTiming{since: since.(time.Time), grace: u.startupGrace(w)}
 	err := u.prober.waitHealthy(u.active, check, start, container, inspect, u.ready[w.ID].fire)

@@ -308,12 +308,12 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 	defer h.prefetcher.stopUnlessStartedFor(nil)
 	for ctx.Err() == nil {
 		if h.restarting.Load() {
-			return ErrSucceeded
+			return ErrHandover
 		}
 		d := h.currentDeclaration()
 		h.prefetcher.stopUnlessStartedFor(d)
 		outcome, _, err := h.Converge(ctx)
-		if errors.Is(err, ErrSucceeded) {
+		if errors.Is(err, ErrHandover) {
 			return err
 		}
 		if err == nil {

@@ -62,7 +62,7 @@ func canCreateWireGuardTunnel() bool {
 // hardwareIDFile identifies the machine regardless of the disk it booted from.
 const hardwareIDFile = "/sys/class/dmi/id/product_uuid"
 
-// addMachineIdentity adds the hardware ID, hostname and broker session to a report. They let the controller
+// addMachineDetailsToReport adds the hardware ID, hostname and broker session to a report. They let the controller
 // tell apart machines that were cloned from one disk, which share keys, credentials and node name.
 func (h *Host) addMachineDetailsToReport(r *schema.Report, broker bus.State) {
 	machine := schema.Machine{Session: broker.Session, Address: broker.Address}

@@ -45,7 +45,7 @@ const unknownSpec = "unknown"
 
 // observeMachine inspects every resource that this host created, and whatever occupies the path or container
 // name of each desired resource.
-func (h *Host) observeMachine(ctx context.Context, wanted []Wanted) (machineSnapshot, error) {
+func (h *Host) observeMachine(ctx context.Context, wanted []DesiredResource) (machineSnapshot, error) {
 	s := machineSnapshot{
 		observed:   Observed{Items: map[string]Item{}},
 		containers: map[string]engine.Container{},
@@ -153,7 +153,7 @@ func manualStopMessage(when time.Time) string {
 
 // observeResource returns the observed state of the desired resource w, or the zero Item if there is nothing
 // to add to the snapshot s.
-func (h *Host) observeResource(ctx context.Context, w Wanted, s machineSnapshot) (Item, error) {
+func (h *Host) observeResource(ctx context.Context, w DesiredResource, s machineSnapshot) (Item, error) {
 	if known := s.observed.Items[w.ID]; known.Type != "" && known.Type != w.Type {
 		return Item{}, nil
 	}
@@ -180,7 +180,7 @@ func (h *Host) observeResource(ctx context.Context, w Wanted, s machineSnapshot)
 	return Item{}, nil
 }
 
-func (h *Host) findConflictingContainer(ctx context.Context, w Wanted) (Item, error) {
+func (h *Host) findConflictingContainer(ctx context.Context, w DesiredResource) (Item, error) {
 	name := engine.Name(h.cfg.Node, w.ID)
 	c, err := h.engine.Inspect(ctx, name)
 	if errors.Is(err, engine.ErrNotFound) {
@@ -200,7 +200,7 @@ func (h *Host) findConflictingContainer(ctx context.Context, w Wanted) (Item, er
 		"container %s (%.12s) exists and was not created by this mesh's host; remove or rename it", name, c.ID)}, nil
 }
 
-func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
+func (h *Host) observeDirectory(w DesiredResource, s machineSnapshot) (Item, error) {
 	name := h.layout.Path(w.Path)
 	info, err := os.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -237,7 +237,7 @@ const chmodBits = fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
 
 // describeModeOrOwnerDrift describes how a file's mode or owner differs from the declaration, or returns "" if both
 // match. A mode bit is ignored unless it is declared or in comparedBits.
-func describeModeOrOwnerDrift(info fs.FileInfo, w Wanted, defaultMode, comparedBits fs.FileMode) string {
+func describeModeOrOwnerDrift(info fs.FileInfo, w DesiredResource, defaultMode, comparedBits fs.FileMode) string {
 	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode()&(comparedBits|mode) != mode {
 		return fmt.Sprintf("mode is %s, declared %s", files.FormatMode(info.Mode()), files.FormatMode(mode))
 	}
@@ -247,7 +247,7 @@ func describeModeOrOwnerDrift(info fs.FileInfo, w Wanted, defaultMode, comparedB
 	return ""
 }
 
-func (h *Host) observeFile(w Wanted) (Item, error) {
+func (h *Host) observeFile(w DesiredResource) (Item, error) {
 	name := h.layout.Path(w.Path)
 	info, err := os.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -274,7 +274,7 @@ func (h *Host) observeFile(w Wanted) (Item, error) {
 	return Item{Type: w.Type, Foreign: name + " exists and was not created by this mesh's host; move it away"}, nil
 }
 
-func describeFileDrift(name string, info fs.FileInfo, w Wanted) string {
+func describeFileDrift(name string, info fs.FileInfo, w DesiredResource) string {
 	if !info.Mode().IsRegular() {
 		return "no longer a regular file"
 	}
@@ -318,7 +318,7 @@ func defaultFileMode(r schema.Resource) fs.FileMode {
 	return 0o644
 }
 
-func (h *Host) observeArchive(w Wanted) (Item, error) {
+func (h *Host) observeArchive(w DesiredResource) (Item, error) {
 	name := h.layout.Path(w.Path)
 	info, err := os.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {

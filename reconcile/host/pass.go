@@ -29,7 +29,7 @@ type reconcilePass struct {
 	*Host
 	declaration schema.Declaration
 	rollbacks   map[string]rollbackReason // rolled-back modules by name; their desired resources are those of their last working version
-	wanted      []Wanted
+	wanted      []DesiredResource
 	paths       pathResolver
 	snapshot    machineSnapshot
 	steps       []Step
@@ -216,7 +216,7 @@ func (p *reconcilePass) logSaveError(err error) {
 	}
 }
 
-func (p *reconcilePass) pullImageIfMissing(ctx context.Context, w Wanted) error {
+func (p *reconcilePass) pullImageIfMissing(ctx context.Context, w DesiredResource) error {
 	if w.Image == "" { // a definition that was reconstructed from an existing container has no image reference
 		return errors.New("the container is gone and its definition is unknown; push a working version")
 	}
@@ -253,7 +253,7 @@ func (p *reconcilePass) hasWorkingVersion(id string) bool {
 // markHealthPending records, before a resource is started, that it has not passed its health check. Each
 // later reconcile pass, even after a host restart, repeats the check until it succeeds or the resource's
 // definition is replaced.
-func (h *Host) markHealthPending(w Wanted, step Step) {
+func (h *Host) markHealthPending(w DesiredResource, step Step) {
 	if step.Action != Start {
 		h.waitingSince.Delete(w.ID)
 	}
@@ -265,7 +265,7 @@ func (h *Host) markHealthPending(w Wanted, step Step) {
 
 // blockRetryOfDefinition records that this version of resource w failed and was rolled back, so that it is
 // not retried until the next push.
-func (p *reconcilePass) blockRetryOfDefinition(w Wanted, f resourceFailure) {
+func (p *reconcilePass) blockRetryOfDefinition(w DesiredResource, f resourceFailure) {
 	f.rolledBack = true
 	p.recordFailure(w.ID, f)
 	p.updateState(func(s *state) {

@@ -71,7 +71,7 @@ type Rules struct {
 // Plan returns the steps that turn the observed state into the declared one, in execution order: removals
 // that free ports, names or paths, then the declared resources in dependency order, then the other removals.
 // The plan is empty if the machine matches the declaration.
-func Plan(declared []Wanted, observed Observed, rules Rules) []Step {
+func Plan(declared []DesiredResource, observed Observed, rules Rules) []Step {
 	var steps []Step
 	for _, w := range inDependencyOrder(declared) {
 		if step, needed := planResource(w, observed.Items[w.ID], rules); needed {
@@ -81,7 +81,7 @@ func Plan(declared []Wanted, observed Observed, rules Rules) []Step {
 	var early, late []Step
 	for _, id := range slices.Sorted(maps.Keys(observed.Items)) {
 		item := observed.Items[id]
-		at := slices.IndexFunc(declared, func(w Wanted) bool { return w.ID == id })
+		at := slices.IndexFunc(declared, func(w DesiredResource) bool { return w.ID == id })
 		switch {
 		case at < 0 && item.Made && item.Type == schema.TypeDirectory:
 			late = append(late, Step{Action: Forget, ID: id, Type: item.Type, Reason: "no longer declared; the directory is kept"})
@@ -96,7 +96,7 @@ func Plan(declared []Wanted, observed Observed, rules Rules) []Step {
 	return slices.Concat(early, steps, late)
 }
 
-func planResource(w Wanted, item Item, rules Rules) (Step, bool) {
+func planResource(w DesiredResource, item Item, rules Rules) (Step, bool) {
 	step := Step{ID: w.ID, Type: w.Type}
 	runs := w.Type == schema.TypeContainer || w.Type == schema.TypeService
 	switch {
@@ -139,15 +139,15 @@ func planStartIfNeeded(step Step, item Item) (Step, bool) {
 
 // inDependencyOrder sorts resources after their dependencies and otherwise keeps the declared order. It
 // tolerates cycles.
-func inDependencyOrder(declared []Wanted) []Wanted {
-	byID := map[string]Wanted{}
+func inDependencyOrder(declared []DesiredResource) []DesiredResource {
+	byID := map[string]DesiredResource{}
 	for _, w := range declared {
 		byID[w.ID] = w
 	}
-	ordered := make([]Wanted, 0, len(declared))
+	ordered := make([]DesiredResource, 0, len(declared))
 	visited := map[string]bool{}
-	var visit func(w Wanted)
-	visit = func(w Wanted) {
+	var visit func(w DesiredResource)
+	visit = func(w DesiredResource) {
 		if visited[w.ID] {
 			return
 		}
@@ -166,7 +166,7 @@ func inDependencyOrder(declared []Wanted) []Wanted {
 }
 
 // dependencyIDs returns w.After as fully qualified "<module>/<id>" ids.
-func dependencyIDs(w Wanted) []string {
+func dependencyIDs(w DesiredResource) []string {
 	module := schema.ModuleOf(w.ID)
 	ids := make([]string, 0, len(w.After))
 	for _, id := range w.After {

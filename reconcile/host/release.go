@@ -30,7 +30,7 @@ type lastGoodResource struct {
 	Trigger  string          `json:"trigger,omitempty"`
 }
 
-func newLastGoodRelease(manifest string, wanted []Wanted) *lastGoodRelease {
+func newLastGoodRelease(manifest string, wanted []DesiredResource) *lastGoodRelease {
 	r := &lastGoodRelease{Manifest: manifest}
 	for _, w := range wanted {
 		r.Resources = append(r.Resources, lastGoodResource{Resource: w.Resource, Spec: w.Spec, Trigger: w.Trigger})
@@ -51,7 +51,7 @@ func (r *lastGoodRelease) findResource(id string) lastGoodResource {
 }
 
 // containsUnchanged reports whether r has resource w with the same definition and restart triggers.
-func (r *lastGoodRelease) containsUnchanged(w Wanted) bool {
+func (r *lastGoodRelease) containsUnchanged(w DesiredResource) bool {
 	released := r.findResource(w.ID)
 	return released.Spec != "" && released.Spec == w.Spec && released.Trigger == w.Trigger
 }
@@ -153,8 +153,8 @@ func (s *lastGoodStore) manifestDigests(blockedResources map[string]blockedDefin
 }
 
 // filterByModule returns the resources of one module.
-func filterByModule(wanted []Wanted, module string) []Wanted {
-	var matching []Wanted
+func filterByModule(wanted []DesiredResource, module string) []DesiredResource {
+	var matching []DesiredResource
 	for _, w := range wanted {
 		if schema.ModuleOf(w.ID) == module {
 			matching = append(matching, w)
@@ -163,10 +163,10 @@ func filterByModule(wanted []Wanted, module string) []Wanted {
 	return matching
 }
 
-func findResourceByID(wanted []Wanted, id string) (Wanted, bool) {
-	at := slices.IndexFunc(wanted, func(w Wanted) bool { return w.ID == id })
+func findResourceByID(wanted []DesiredResource, id string) (DesiredResource, bool) {
+	at := slices.IndexFunc(wanted, func(w DesiredResource) bool { return w.ID == id })
 	if at < 0 {
-		return Wanted{}, false
+		return DesiredResource{}, false
 	}
 	return wanted[at], true
 }

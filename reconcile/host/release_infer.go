@@ -32,7 +32,7 @@ func (u *moduleUpdate) mustInferRollbackTarget() bool {
 func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 	_, earlier, _ := u.lastTwoDeclarations()
 	before := filterByModule(u.resolveResources(earlier.Resources), u.module)
-	var found []Wanted
+	var found []DesiredResource
 	for _, id := range slices.Sorted(maps.Keys(u.snapshot.observed.Items)) {
 		if schema.ModuleOf(id) != u.module {
 			continue
@@ -44,7 +44,7 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 		}
 	}
 	inferred := newLastGoodRelease("", found)
-	if !slices.ContainsFunc(before, func(w Wanted) bool { return w.Type != schema.TypeDirectory && !inferred.containsUnchanged(w) }) {
+	if !slices.ContainsFunc(before, func(w DesiredResource) bool { return w.Type != schema.TypeDirectory && !inferred.containsUnchanged(w) }) {
 		inferred.Manifest = earlier.Modules[u.module]
 	}
 	return inferred
@@ -53,15 +53,15 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 // inferResourceDefinition returns the definition of an existing, working resource. It uses one of the
 // candidates if it matches, and otherwise reconstructs the definition from the machine. A reconstructed
 // container has no image reference, so it can be restarted but not recreated.
-func (u *moduleUpdate) inferResourceDefinition(id string, candidates []Wanted) (Wanted, bool) {
+func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredResource) (DesiredResource, bool) {
 	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
 	if c, ok := u.snapshot.previous[id]; ok {
 		item.Spec, item.Unproven = c.Labels[engine.LabelSpec], false
 	}
 	if !item.Made || item.Spec == "" || item.Unproven {
-		return Wanted{}, false
+		return DesiredResource{}, false
 	}
-	w := Wanted{Resource: schema.Resource{ID: id, Type: item.Type}, Spec: item.Spec, Trigger: item.Trigger}
+	w := DesiredResource{Resource: schema.Resource{ID: id, Type: item.Type}, Spec: item.Spec, Trigger: item.Trigger}
 	version, _ := os.Readlink(record.Path)
 	for _, k := range candidates {
 		if k.ID == id && (k.Spec == item.Spec || k.Type == schema.TypeArchive && archiveVersionDirName(record.Path, k.Resource) == version) {

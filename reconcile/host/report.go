@@ -62,7 +62,7 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	for _, r := range d.Resources {
 		if _, ok := findResourceByID(wanted, r.ID); !ok { // the resource is declared only by a module version that was rolled back
 			missing := schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}
-			statuses = append(statuses, h.withReconcileResult(missing, Wanted{Resource: r}, Item{}))
+			statuses = append(statuses, h.withReconcileResult(missing, DesiredResource{Resource: r}, Item{}))
 		}
 	}
 	volumes := h.volumesForReport(ctx, s)
@@ -78,7 +78,7 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 }
 
 // runDueHealthChecks runs the health checks that are due, concurrently, and returns the check of each running resource.
-func (h *Host) runDueHealthChecks(ctx context.Context, wanted []Wanted, s machineSnapshot, p pathResolver) map[string]*healthCheck {
+func (h *Host) runDueHealthChecks(ctx context.Context, wanted []DesiredResource, s machineSnapshot, p pathResolver) map[string]*healthCheck {
 	checks := map[string]*healthCheck{}
 	var probing sync.WaitGroup
 	for _, w := range wanted {
@@ -121,7 +121,7 @@ func (h *Host) recordProbe(id string, err error) {
 	h.health[id] = result
 }
 
-func (h *Host) resourceStatus(ctx context.Context, w Wanted, s machineSnapshot, check *healthCheck) schema.ResourceStatus {
+func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineSnapshot, check *healthCheck) schema.ResourceStatus {
 	status := schema.ResourceStatus{ID: w.ID, Type: w.Type}
 	item := s.observed.Items[w.ID]
 	switch w.Type {
@@ -143,7 +143,7 @@ func (h *Host) resourceStatus(ctx context.Context, w Wanted, s machineSnapshot, 
 }
 
 // withReconcileResult adds the result of the last reconcile pass to an observed status.
-func (h *Host) withReconcileResult(status schema.ResourceStatus, w Wanted, item Item) schema.ResourceStatus {
+func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResource, item Item) schema.ResourceStatus {
 	h.mu.Lock()
 	f, failed := h.failures[w.ID]
 	if blocked, isHeld := h.state.Held[w.ID]; isHeld && blocked.Spec == w.Spec {
@@ -169,7 +169,7 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w Wanted, item 
 	return status
 }
 
-func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceStatus, w Wanted, s machineSnapshot, check *healthCheck) {
+func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
 	c, ok := s.containers[w.ID]
 	if c.Labels[engine.LabelSpec] != w.Spec && h.hasRunOnceSucceeded(w) {
 		status.Phase = PhaseStopped
@@ -197,7 +197,7 @@ func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceS
 	}
 }
 
-func (h *Host) fillServiceStatus(status *schema.ResourceStatus, w Wanted, s machineSnapshot, check *healthCheck) {
+func (h *Host) fillServiceStatus(status *schema.ResourceStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
 	service, ok := s.services[w.ID]
 	if !ok {
 		status.Phase = PhaseFailed

@@ -70,7 +70,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 	return out, failed
 }
 
-func (p *reconcilePass) restartResource(ctx context.Context, w Wanted) error {
+func (p *reconcilePass) restartResource(ctx context.Context, w DesiredResource) error {
 	container := p.snapshot.containers[w.ID].ID
 	inspect := func() (runState, error) { return p.inspectContainerState(ctx, container) }
 	switch w.Type {
@@ -101,6 +101,6 @@ func (p *reconcilePass) restartResource(ctx context.Context, w Wanted) error {
 	return withLogTail(err, p.secrets.redact(w.ID, p.supervisor.Tail(w.ID)))
 }
 
-func nothingToRestartError(w Wanted) error {
+func nothingToRestartError(w DesiredResource) error {
 	return command.Refuse(command.NotRunning, "there is no %s to restart; run mesh node show to see why", w.Type)
 }

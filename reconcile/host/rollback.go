@@ -24,7 +24,7 @@ func (h *Host) rolledBackModules(d schema.Declaration) map[string]rollbackReason
 
 // desiredResources returns the declared resources, except that each rolled-back module gets the resources of
 // its last working version.
-func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollbackReason) ([]Wanted, pathResolver) {
+func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollbackReason) ([]DesiredResource, pathResolver) {
 	resources := d.Resources
 	for _, module := range slices.Sorted(maps.Keys(rollbacks)) {
 		resources = replaceModuleResources(resources, module, h.releases.get(module))

@@ -14,13 +14,13 @@ import (
 
 // hasRunOnceSucceeded reports whether this definition of a run-once container has exited with code 0. The
 // result is stored on disk, because a rollback or `docker container prune` may remove the container.
-func (h *Host) hasRunOnceSucceeded(w Wanted) bool {
+func (h *Host) hasRunOnceSucceeded(w DesiredResource) bool {
 	return w.RunOnce && w.Spec != "" && (h.releases.findResource(w.ID).Spec == w.Spec || h.snapshotState().Completed[w.ID] == w.Spec)
 }
 
 // observeRunOnceContainer returns the observed state of a run-once container, adjusted so that the plan never
 // repeats a successful run and repeats a failed one once per push.
-func (h *Host) observeRunOnceContainer(w Wanted, s machineSnapshot) Item {
+func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Item {
 	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
 		c.Labels[engine.LabelEpoch] == strconv.FormatInt(state.Epoch, 10)
@@ -38,7 +38,7 @@ func (h *Host) observeRunOnceContainer(w Wanted, s machineSnapshot) Item {
 
 // awaitRunOnceExit waits until a run-once container exits, and records the result. During the startup grace
 // period, a failed run is retried with exponential backoff.
-func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w Wanted, id string) error {
+func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, id string) error {
 	retryUntil, delay := time.Now().Add(u.startupGrace(w)), 2*time.Second
 	for {
 		c, err := u.engine.Inspect(ctx, id)

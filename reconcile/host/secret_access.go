@@ -19,7 +19,7 @@ import (
 
 // hasHostManagedReaders reports whether w is a private secret file without a declared owner, so that the host
 // decides who may read it.
-func hasHostManagedReaders(w Wanted) bool {
+func hasHostManagedReaders(w DesiredResource) bool {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	return isSecretFile(w.Resource) && w.Owner == "" && err == nil && mode&0o077 == 0
 }
@@ -121,7 +121,8 @@ func setFileReaders(name string, readers []int) error {
 		readers, err = readers[len(readers)-1:], nil // without ACL support, make the non-root reader the owner; root can read the file anyway
 	}
 	if err != nil {
-		return fmt.Errorf(`give uids %v read access to secret file %s: %w; set "owner" and "mode" on the secret, or use the container's "files"`, readers, name, err)
+		return fmt.Errorf(`give uids %v read access to secret file %s: %w; set "owner" and "mode" on the secret, or use the container's "files"`,
+			readers, name, err)
 	}
 	return f.Chown(readers[0], -1)
 }

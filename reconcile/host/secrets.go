@@ -64,7 +64,7 @@ func (h *Host) unsealContainerSecrets(r schema.Resource) (map[string][]byte, err
 }
 
 // expandSecrets resolves the secret references in an env value or a file's content.
-func (w Wanted) expandSecrets(template string) (string, error) {
+func (w DesiredResource) expandSecrets(template string) (string, error) {
 	if len(w.Secrets) == 0 {
 		return template, nil
 	}

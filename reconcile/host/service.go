@@ -12,7 +12,7 @@ import (
 
 // applyServiceStep starts a service, replacing any running service with the same id, then starts its health
 // check.
-func (u *moduleUpdate) applyServiceStep(step Step, w Wanted) error {
+func (u *moduleUpdate) applyServiceStep(step Step, w DesiredResource) error {
 	u.markHealthPending(w, step)
 	// Check the status again to avoid a needless restart: the supervisor may have restarted the service since
 	// the snapshot was taken.

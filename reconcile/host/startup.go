@@ -17,7 +17,7 @@ const loginWindow = time.Minute
 
 // startupGrace returns how long after its start a container or service may crash without counting as failed.
 // Many applications exit when their database is not ready, and rely on being restarted.
-func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
+func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 	var declared time.Duration
 	if w.Health != nil {
 		declared = seconds(w.Health.Window)
@@ -26,7 +26,7 @@ func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
 	case u.snapshotState().Outcome != "": // only the first reconcile pass of a generation gets a grace period
 	case !u.restoring && u.usesNewCredential(w):
 		return cmp.Or(declared, loginWindow)
-	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer Wanted) bool { return u.mayStartBeforePeer(w, peer) }):
+	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer DesiredResource) bool { return u.mayStartBeforePeer(w, peer) }):
 		return cmp.Or(declared, defaultWindow)
 	}
 	return 0
@@ -34,7 +34,7 @@ func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
 
 // usesNewCredential reports whether resource w can read a provider credential that the module's last working
 // version did not have.
-func (u *moduleUpdate) usesNewCredential(w Wanted) bool {
+func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 	released := func(sealed schema.Sealed, key string) bool {
 		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry lastGoodResource) bool {
 			return bytes.Equal(entry.Resource.Secrets[key].Data, sealed.Data)
@@ -45,14 +45,14 @@ func (u *moduleUpdate) usesNewCredential(w Wanted) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(u.resources, func(file Wanted) bool {
+	return slices.ContainsFunc(u.resources, func(file DesiredResource) bool {
 		return strings.Contains(file.ID, credentialInfix) && !u.release.containsUnchanged(file)
 	})
 }
 
 // mayStartBeforePeer reports whether w probably depends on peer, another container of its module, and may be
 // started before peer is ready.
-func (u *moduleUpdate) mayStartBeforePeer(w, peer Wanted) bool {
+func (u *moduleUpdate) mayStartBeforePeer(w, peer DesiredResource) bool {
 	if peer.ID == w.ID || peer.Type != schema.TypeContainer || peer.RunOnce || u.ready[peer.ID] == nil {
 		return false
 	}

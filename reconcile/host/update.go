@@ -19,7 +19,7 @@ type moduleUpdate struct {
 	*reconcilePass
 	module    string
 	position  int // index of this module in the order in which module updates start
-	resources []Wanted
+	resources []DesiredResource
 	steps     []Step
 	release   *lastGoodRelease // the module's last working version; nil if there is nothing to roll back to
 	restoring bool             // this update is a rollback to the module's last working version
@@ -190,7 +190,7 @@ func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
 
 // awaitDependencies waits for the resources listed in w.After, and returns an error if one of them is
 // unusable.
-func (u *moduleUpdate) awaitDependencies(w Wanted) error {
+func (u *moduleUpdate) awaitDependencies(w DesiredResource) error {
 	for _, id := range dependencyIDs(w) {
 		if owner := u.updates[schema.ModuleOf(id)]; owner != nil && owner.ready[id] != nil {
 			u.awaitResourceReady(owner, id)
@@ -226,7 +226,7 @@ func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id str
 	}
 }
 
-func (u *moduleUpdate) applyStep(ctx context.Context, step Step, w Wanted) error {
+func (u *moduleUpdate) applyStep(ctx context.Context, step Step, w DesiredResource) error {
 	switch w.Type {
 	case schema.TypeDirectory:
 		return u.applyDirectory(w)
@@ -252,7 +252,7 @@ func (u *moduleUpdate) applyStep(ctx context.Context, step Step, w Wanted) error
 
 // startHealthCheck runs check in the background and records its result. An interrupted check records nothing,
 // so the resource is checked again in the next reconcile pass.
-func (u *moduleUpdate) startHealthCheck(ctx context.Context, w Wanted, check func() error, logTail func() string) {
+func (u *moduleUpdate) startHealthCheck(ctx context.Context, w DesiredResource, check func() error, logTail func() string) {
 	u.healthChecks.Go(func() {
 		defer u.ready[w.ID].fire()
 		switch err := check(); {
@@ -274,7 +274,7 @@ func (u *moduleUpdate) anyStepFailed() bool {
 
 func (u *moduleUpdate) anyResourceBlockedFromRetry() bool {
 	held := u.snapshotState().Held
-	return slices.ContainsFunc(u.resources, func(w Wanted) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
+	return slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
 }
 
 // saveLastGoodRelease records the module's declared resources as the version to roll back to. For an

@@ -41,7 +41,7 @@ func installedBinaryPath(record succession.Record) (string, error) {
 	return os.Executable()
 }
 
-// requestRestart makes [Host.Run] return [ErrSucceeded], so that the host restarts.
+// requestRestart makes [Host.Run] return [ErrHandover], so that the host restarts.
 func (h *Host) requestRestart(context.Context) error {
 	record := succession.Read(h.layout.State)
 	if record.Trial != nil {

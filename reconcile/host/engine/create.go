@@ -241,7 +241,8 @@ func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, owner
 		if left <= 1 {
 			break
 		}
-		if _, err = e.cli.NetworkRemove(ctx, duplicate.ID, client.NetworkRemoveOptions{}); err == nil { // the engine refuses to remove a network that a container uses, so that network remains
+		// The engine refuses to remove a network that a container uses, so that network remains.
+		if _, err = e.cli.NetworkRemove(ctx, duplicate.ID, client.NetworkRemoveOptions{}); err == nil {
 			left--
 		}
 	}

@@ -69,7 +69,8 @@ func (e *Engine) adaptToPodman(ctx context.Context, config *container.Config, ho
 	if !e.IsPodman(ctx) {
 		return nil
 	}
-	if slices.Equal(config.Entrypoint, []string{""}) { // to Docker, [""] means "ignore the image's entrypoint"; get the same effect by making the command the entrypoint
+	// To Docker, [""] means "ignore the image's entrypoint"; get the same effect by making the command the entrypoint.
+	if slices.Equal(config.Entrypoint, []string{""}) {
 		config.Entrypoint, config.Cmd = config.Cmd, nil
 	}
 	for i, option := range host.SecurityOpt {

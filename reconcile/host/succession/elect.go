@@ -39,7 +39,8 @@ func Elect(state string) (Program, error) {
 		return program, err
 	}
 	err = execBinary(program)
-	return Program{}, fmt.Errorf("execute host binary %s: %w", program.Path, err) // the upgrade watchdog or the next host start rolls back to the previous binary
+	// The upgrade watchdog or the next host start rolls back to the previous binary.
+	return Program{}, fmt.Errorf("execute host binary %s: %w", program.Path, err)
 }
 
 // chooseBinary returns the host binary to run, and saves the start attempt in the upgrade record.

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Wanted is a declared resource with the hashes used to compare it with the observed state.
-type Wanted struct {
+// DesiredResource is a declared resource with the hashes used to compare it with the observed state.
+type DesiredResource struct {
 	schema.Resource
 	// Spec is a hash of the definition as declared, before paths are resolved. For a file it covers path,
 	// content, mode and owner.
@@ -32,12 +32,12 @@ type Wanted struct {
 }
 
 // resolveResources unseals the secrets of declared resources and hashes their definitions.
-func (h *Host) resolveResources(resources []schema.Resource) []Wanted {
+func (h *Host) resolveResources(resources []schema.Resource) []DesiredResource {
 	p := newPathResolver(h.layout, resources)
-	all := make([]Wanted, len(resources))
+	all := make([]DesiredResource, len(resources))
 	files := map[string][]byte{} // declared content, by declared path
 	for i, r := range resources {
-		all[i] = Wanted{Resource: r}
+		all[i] = DesiredResource{Resource: r}
 		if r.Type == schema.TypeFile {
 			if all[i].Content, all[i].Err = h.fileContent(r); all[i].Err == nil {
 				all[i].Content = withConnectionURL(r, all[i].Content, resources)
@@ -61,7 +61,7 @@ func (h *Host) resolveResources(resources []schema.Resource) []Wanted {
 	return all
 }
 
-func (h *Host) computeSpecHash(w *Wanted, p pathResolver, files map[string][]byte) (string, error) {
+func (h *Host) computeSpecHash(w *DesiredResource, p pathResolver, files map[string][]byte) (string, error) {
 	switch w.Type {
 	case schema.TypeDirectory:
 		return hashOf(w.Path, w.Mode, w.Owner), nil
@@ -82,7 +82,7 @@ func (h *Host) computeSpecHash(w *Wanted, p pathResolver, files map[string][]byt
 	return "", fmt.Errorf("unknown resource type %q", w.Type)
 }
 
-func hashFileSpec(w Wanted) string {
+func hashFileSpec(w DesiredResource) string {
 	sum := sha256.Sum256(w.Content)
 	return hashOf(w.Path, w.Mode, w.Owner, hex.EncodeToString(sum[:]))
 }
@@ -117,8 +117,8 @@ func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) 
 	return hashOf(parts...), nil
 }
 
-// hashRestartTriggers returns a hash of the resources whose change must restart w. See [Wanted.Trigger].
-func hashRestartTriggers(w Wanted, all []Wanted) string {
+// hashRestartTriggers returns a hash of the resources whose change must restart w. See [DesiredResource.Trigger].
+func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 	specs := map[string]string{}
 	for _, other := range all {
 		archive := other.Type == schema.TypeArchive
