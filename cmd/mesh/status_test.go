@@ -125,7 +125,7 @@ func TestWrongTokenOrCertificateIsRejected(t *testing.T) {
 	file := m.file
 	file.Token = "another"
 	m.saveContext(file)
-	m.run("status").wantExit(exitFailed).wantStderr("mesh: status: unknown or expired token", "hint: use the token of your operator context")
+	m.run("status").wantExit(exitFailed).wantStderr("mesh: status: unknown or expired token", "hint: use the operator token from your context file")
 	file = m.file
 	file.Fingerprint = "sha256:" + strings.Repeat("0", 64)
 	m.saveContext(file)

@@ -57,7 +57,7 @@ func New(key ed25519.PrivateKey) extension.Extension {
 			Name: "audit.checkpoint", ShardBy: extension.ShardNone, Run: a.createCheckpoint, Periodic: []extension.Periodic{{Key: "checkpoint", Every: time.Hour}},
 		}},
 		Catalog:   extension.Catalog{Actions: []string{api.AuditList.Action}},
-		SelfCheck: checkUnchainedRecords,
+		SelfCheck: checkRecordsMissingFromHashChain,
 	}
 }
 
@@ -104,7 +104,7 @@ func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ stri
 		last := hashChainLink{}
 		err := tx.QueryRow(ctx, `SELECT position, hash FROM mesh.audit_chain ORDER BY position DESC LIMIT 1`).Scan(&last.position, &last.hash)
 		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-			return fmt.Errorf("read audit chain: %w", err)
+			return fmt.Errorf("read the last entry in the audit log's hash chain: %w", err)
 		}
 		cursor, err := extension.LoadCursor(ctx, tx, cursorName)
 		if err != nil {
@@ -120,7 +120,7 @@ func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ stri
 		before := last.position
 		for _, record := range records {
 			next := last.nextLink(record.Digest)
-			// Restoring a backup resets the read cursor, so the record may already be in the hash chain.
+			// Restoring a backup resets the read cursor, so skip records that are already in the hash chain.
 			added, err := tx.Exec(ctx, `INSERT INTO mesh.audit_chain (position, record, hash) VALUES ($1, $2, $3) ON CONFLICT (record) DO NOTHING`,
 				next.position, record.Number, next.hash)
 			if err != nil {
@@ -136,7 +136,7 @@ func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ stri
 		if last.position > before {
 			_, err := tx.Exec(ctx, `INSERT INTO mesh.audit_checkpoints (position, seal) VALUES ($1, $2)`, last.position, ed25519.Sign(a.key, last.signingPayload()))
 			if err != nil {
-				return fmt.Errorf("store audit checkpoint: %w", err)
+				return fmt.Errorf("store the signed checkpoint for the audit log: %w", err)
 			}
 			err = run.Events.Publish(ctx, tx, extension.Event{
 				Type: "audit.sealed", Subject: extension.Resource{Type: "audit", ID: strconv.FormatInt(last.position, 10)},
@@ -160,7 +160,7 @@ func (a *audit) verifyChainHead(ctx context.Context, tx pgx.Tx, last hashChainLi
 	var signature []byte
 	err := tx.QueryRow(ctx, `SELECT seal FROM mesh.audit_checkpoints WHERE position = $1`, last.position).Scan(&signature)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("read audit checkpoint: %w", err)
+		return fmt.Errorf("read the audit log's last signed checkpoint: %w", err)
 	}
 	if !a.isValidSignature(last, signature) {
 		return fmt.Errorf("the audit chain was modified: it ends at position %d without a valid checkpoint", last.position)
@@ -172,7 +172,8 @@ func (a *audit) isValidSignature(l hashChainLink, signature []byte) bool {
 	return ed25519.Verify(a.key.Public().(ed25519.PublicKey), l.signingPayload(), signature)
 }
 
-// verifyLogPage checks one page of records against their digests, the chain and the checkpoints.
+// verifyLogPage checks one page of audit records against their digests, the hash chain and the signed
+// checkpoints.
 func (a *audit) verifyLogPage(ctx context.Context, c *extension.MethodContext, in api.AuditVerifyIn) (api.AuditVerifyOut, error) {
 	out := api.AuditVerifyOut{Problems: []api.AuditProblem{}}
 	records, err := extension.AuditPage(ctx, c.Tx, in.After, batchSize)
@@ -219,7 +220,7 @@ func (a *audit) verifyLogPage(ctx context.Context, c *extension.MethodContext, i
 		return out, nil
 	}
 	if err != nil {
-		return out, fmt.Errorf("read audit chain: %w", err)
+		return out, fmt.Errorf("read the last entry in the audit log's hash chain: %w", err)
 	}
 	if problem := a.verifyChainHead(ctx, c.Tx, last); problem != nil {
 		addProblem(record, "is the last in the chain, but has no valid checkpoint")
@@ -227,7 +228,7 @@ func (a *audit) verifyLogPage(ctx context.Context, c *extension.MethodContext, i
 	return out, nil
 }
 
-// chainEntry is a link and its predecessor.
+// chainEntry is a link of the audit hash chain together with the previous link, which is needed to verify it.
 type chainEntry struct {
 	hashChainLink
 	before hashChainLink
@@ -241,7 +242,7 @@ SELECT l.record, l.position, l.hash, coalesce(b.position, 0), b.hash, s.seal, b.
 FROM mesh.audit_chain l LEFT JOIN mesh.audit_chain b ON b.position = l.position - 1 LEFT JOIN mesh.audit_checkpoints s ON s.position = l.position
 WHERE l.record > $1 AND l.record <= $2 ORDER BY l.position`, after, through)
 	if err != nil {
-		return nil, fmt.Errorf("read audit chain: %w", err)
+		return nil, fmt.Errorf("read the audit log's hash chain: %w", err)
 	}
 	links := map[int64]chainEntry{}
 	var record int64
@@ -263,22 +264,22 @@ WHERE l.record > $1 AND l.record <= $2 ORDER BY l.position`, after, through)
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read audit chain: %w", err)
+		return nil, fmt.Errorf("read the audit log's hash chain: %w", err)
 	}
 	out.Chained = len(links)
 	return links, nil
 }
 
-// checkUnchainedRecords warns about audit records that are older than maxUnchainedAge but not yet in the hash
+// checkRecordsMissingFromHashChain warns about audit records that are older than maxUnchainedAge but not yet in the hash
 // chain.
-func checkUnchainedRecords(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
+func checkRecordsMissingFromHashChain(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		var unchained int
 		err := tx.QueryRow(ctx, `
 SELECT count(*) FROM mesh.audit_records r WHERE at < mesh.mesh_now() - $1::interval
   AND NOT EXISTS (SELECT FROM mesh.audit_chain l WHERE l.record = r.number)`, maxUnchainedAge).Scan(&unchained)
 		if err != nil {
-			return fmt.Errorf("count unchained audit records: %w", err)
+			return fmt.Errorf("count audit records that are not yet in the hash chain: %w", err)
 		}
 		if unchained > 0 {
 			findings = append(findings, api.Finding{

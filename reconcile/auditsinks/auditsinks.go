@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Extension returns the extension that feeds the given sinks.
+// Extension returns the extension that forwards audit records to the given sinks.
 func Extension(sinks map[string]extension.AuditSinkFunc) extension.Extension {
 	return extension.Extension{
 		Name: "audit-sinks",

@@ -29,12 +29,13 @@ LEFT JOIN mesh.allocations l ON l.id = b.allocation LEFT JOIN mesh.reservations 
 WHERE b.node = $1 AND d.class <> '' AND (b.module IS NOT NULL OR r.state = 'bound' OR b.starts_at <= mesh.mesh_now())
 ORDER BY r.id, b.module, d.id`, node)
 	if err != nil {
-		return nil, fmt.Errorf("read device bookings of node %s: %w", node, err)
+		return nil, fmt.Errorf("list booked devices on node %s: %w", node, err)
 	}
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[deviceBooking])
 }
 
-// Booked implements [extension.Devices].
+// Booked returns the devices that modules and reservations currently hold on node, as a section of the node's
+// declaration.
 func (c *Capacity) Booked(ctx context.Context, tx pgx.Tx, node string) (schema.DeviceSection, error) {
 	var section schema.DeviceSection
 	bookings, err := readDeviceBookings(ctx, tx, node)
@@ -73,19 +74,20 @@ INSERT INTO mesh.bookings (allocation, module, atom, node, holder, starts_at, en
 SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
 		allocation, module, bookIDs, m.node, m.module, m.period.From, nilIfZero(m.period.To))
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("book devices for %s on node %s: %w", m.module, m.node, err)
+		return fmt.Errorf("book devices for module %s on node %s: %w", m.module, m.node, err)
 	}
 	return nil
 }
 
-// transferDevicesToAssignment gives a reservation's claimed devices to the manual assignment that replaces it, so that a pending
-// reservation cannot take them from the running module. An assignment has no end, so it cannot keep a device with a later booking.
+// transferDevicesToAssignment moves a reservation's device bookings to the manual assignment that replaces
+// it, so that a pending reservation cannot take the devices from the running module. Devices that are also
+// booked for a later time are skipped, because an assignment would hold them indefinitely.
 func transferDevicesToAssignment(ctx context.Context, tx pgx.Tx, r *reservation) error {
 	if !r.demandsDevices() {
 		return nil
 	}
 	if _, err := tx.Exec(ctx, lockNodesSQL, r.nodeNames()); err != nil {
-		return fmt.Errorf("lock the nodes of reservation %s: %w", r.ID, err)
+		return fmt.Errorf("lock the nodes booked by reservation %s: %w", r.ID, err)
 	}
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.bookings b SET allocation = NULL, module = a.module, ends_at = NULL
@@ -96,13 +98,13 @@ WHERE l.reservation = $1 AND b.allocation = l.id AND d.id = b.atom AND b.starts_
   AND doc.document -> 'claims' @> jsonb_build_array(jsonb_build_object('device', d.class))
   AND NOT EXISTS (SELECT FROM mesh.bookings later WHERE later.atom = b.atom AND later.starts_at > b.starts_at)`, r.ID, r.Module)
 	if err != nil {
-		return fmt.Errorf("transfer the devices of reservation %s: %w", r.ID, err)
+		return fmt.Errorf("transfer devices from reservation %s to the module's manual assignment: %w", r.ID, err)
 	}
 	return nil
 }
 
-// recomposeNodesWithDeviceClaims schedules node's declaration to be recomputed if one of its modules claims
-// devices, which retries booking them. If node is empty, it does so for all such nodes.
+// recomposeNodesWithDeviceClaims retries device bookings by recomputing the declaration of every node that
+// has a module with a device claim. A non-empty node argument limits this to that node.
 func recomposeNodesWithDeviceClaims(ctx context.Context, ext *extension.Context, tx pgx.Tx, node string) error {
 	nodes, err := queryStrings(ctx, tx, `
 SELECT DISTINCT a.node FROM mesh.assignments a JOIN mesh.manifests m ON m.module = a.module

@@ -31,7 +31,8 @@ var migrations embed.FS
 
 // Values of Config.Placer.
 const (
-	// PlacerInline places a reservation in the caller's transaction.
+	// PlacerInline chooses a reservation's nodes immediately, in the transaction that creates the
+	// reservation.
 	PlacerInline = "inline"
 	// PlacerPoolLease queues new reservations instead of placing them immediately. A scheduler process then
 	// places each pool's reservations one at a time.
@@ -46,7 +47,8 @@ type Config struct {
 	Seed    func() uint64 // seeds the random choice among the best nodes; nil uses random seeds
 }
 
-// Capacity implements [extension.Capacity] and [extension.Devices].
+// Capacity manages reservations, placements and device bookings. It implements [extension.Capacity] and
+// [extension.Devices].
 type Capacity struct {
 	config  Config
 	ext     *extension.Context
@@ -104,7 +106,7 @@ func (c *Capacity) Extension() extension.Extension {
 		Gives:          extension.Ports{Capacity: c, Devices: c, Reservations: c},
 		TenantDeleted:  c.releaseDeletedTenantCapacity,
 		SelfCheck:      checkPendingReservations,
-		Start: func(ctx context.Context, ext *extension.Context) error { // catch up on changes since the last shutdown
+		Start: func(ctx context.Context, ext *extension.Context) error { // recheck device bookings and reservations after downtime
 			return ext.Transact(ctx, func(tx pgx.Tx) error {
 				return errors.Join(recomposeNodesWithDeviceClaims(ctx, ext, tx, ""), scheduleReconcile(ctx, ext, tx, time.Time{}))
 			})
@@ -184,12 +186,13 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 		extension.Handle(api.CapacityUsage, extension.Options{Resources: extension.On("tenant", func(in api.UsageIn) string { return in.Tenant })}, showUsage),
 		extension.Handle(api.QuotaList, extension.Options{}, listQuotas),
 		extension.Handle(api.QuotaSet, extension.Options{
-			Resources: extension.On("tenant", func(in api.Quota) string { return in.Tenant }), Validate: extension.Valid(checkQuota),
+			Resources: extension.On("tenant", func(in api.Quota) string { return in.Tenant }), Validate: extension.Valid(validateQuotaLimits),
 		}, setQuota),
 	}
 }
 
-// authzResources returns the resources that a reservation is authorised against.
+// authzResources returns the pool, module and tenant on which a caller needs permission to make a
+// reservation.
 func authzResources(pool, module, tenant string) []extension.Resource {
 	resources := []extension.Resource{{Type: "pool", ID: cmp.Or(pool, defaultPool)}}
 	if module != "" {
@@ -201,7 +204,8 @@ func authzResources(pool, module, tenant string) []extension.Resource {
 	return resources
 }
 
-// Reserve implements [extension.Capacity].
+// Reserve validates and creates a reservation for another extension. If no node fits, the reservation stays
+// pending.
 func (c *Capacity) Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission) (api.Reservation, error) {
 	if err := checkReservation(in); err != nil {
 		return api.Reservation{}, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}

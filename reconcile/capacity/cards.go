@@ -9,9 +9,10 @@ import (
 
 const nvidiaVendorID = "0x10de"
 
-// shareCardBookings makes a booking of either device file of an NVIDIA card hold the other one too. The database
-// constraint covers single files, so only the node lock keeps two holders off one card.
-func shareCardBookings(devices []placement.Atom, bookings map[int64][]placement.Held) {
+// copyBookingsWithinGPUCards copies bookings between the two device files of each NVIDIA card (/dev/nvidiaN and
+// /dev/dri/renderDN), so that booking either file makes both unavailable. The database constraint treats the
+// files as separate devices, so only the node lock prevents a card from being booked twice.
+func copyBookingsWithinGPUCards(devices []placement.Atom, bookings map[int64][]placement.Held) {
 	for i, a := range devices {
 		if len(bookings[a.ID]) == 0 {
 			continue
@@ -24,8 +25,9 @@ func shareCardBookings(devices []placement.Atom, bookings map[int64][]placement.
 	}
 }
 
-// mayBeSameCard reports whether a render node and a /dev/nvidiaN file may belong to one card. Older hosts report no PCI
-// addresses, so any such pair may.
+// mayBeSameCard reports whether a /dev/dri/renderDN file and a /dev/nvidiaN file may belong to the same GPU
+// card. Older hosts report no PCI addresses to compare; in that case any NVIDIA render device is assumed to
+// match.
 func mayBeSameCard(render, nvidia *placement.Atom) bool {
 	number, ok := strings.CutPrefix(nvidia.Name, "/dev/nvidia")
 	if !ok || strings.Trim(number, "0123456789") != "" || !strings.HasPrefix(render.Name, "/dev/dri/renderD") {

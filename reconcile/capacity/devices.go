@@ -24,11 +24,12 @@ type deviceClaimant struct {
 	manifest     schema.Manifest
 	requests     []placement.DeviceRequest
 	period       placement.During
-	held         []int64      // as read before locking the node
+	held         []int64      // IDs of the module's booked devices; read before the node was locked, so possibly stale
 	reservation  *reservation // nil unless the scheduler placed the module
 }
 
-// Book implements [extension.Devices].
+// Book updates the device bookings on node to match the modules' manifests. It returns the modules whose
+// device claims cannot be met.
 func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]api.Blocked, error) {
 	claimants, err := c.findDeviceClaimants(ctx, tx, node, manifests)
 	if err != nil || len(claimants) == 0 {
@@ -39,7 +40,7 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 	}
 	var overQuota []api.Blocked
 	var admitted []deviceClaimant
-	for _, m := range claimants { // check quotas first: the lock order is quota rows, then nodes
+	for _, m := range claimants { // check quotas before locking the node, because taking the locks in the other order could deadlock
 		var refusal *api.Error
 		switch err := m.checkQuota(ctx, tx); {
 		case errors.As(err, &refusal):
@@ -51,14 +52,15 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 		}
 	}
 	if _, err := tx.Exec(ctx, lockNodesSQL, []string{node}); err != nil {
-		return nil, fmt.Errorf("lock node %s: %w", node, err)
+		return nil, fmt.Errorf("lock node %s to book its devices: %w", node, err)
 	}
 	unmet, err := c.bookClaimedDevices(ctx, tx, admitted)
 	return append(overQuota, unmet...), err
 }
 
-// bookingsAreCurrent reports whether every claimant holds the devices that it requests. It takes no lock: composition has
-// already locked the node's rows, which a holder of the booking lock may be waiting for.
+// bookingsAreCurrent reports whether every module already holds exactly the devices that it requests. It
+// avoids the node's booking lock, which could deadlock: the caller has locked the node's database rows, and
+// the holder of the booking lock may be waiting for them.
 func bookingsAreCurrent(ctx context.Context, tx pgx.Tx, node string, claimants []deviceClaimant) (bool, error) {
 	nodes, err := readNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
@@ -128,7 +130,8 @@ func (m deviceClaimant) allocationOnNode() api.Allocation {
 	return api.Allocation{}
 }
 
-// checkQuota fails if a placed module needs more devices than it holds and its tenant's quota does not cover them.
+// checkQuota returns an error if the additional devices that the module needs would exceed its tenant's
+// quota. Modules without a reservation are exempt.
 func (m deviceClaimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
 	r := m.reservation
 	if r == nil {
@@ -150,9 +153,9 @@ func (m deviceClaimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
 	return checkDemandWithinQuota(ctx, tx, r.Wanted.Tenant, increase)
 }
 
-// bookClaimedDevices updates the device bookings of modules on one node, which the caller has locked. It
-// retries modules that lack devices as long as others succeed, because a module whose claim shrank releases
-// devices.
+// bookClaimedDevices updates the device bookings of modules on one node, which the caller has locked.
+// Updating one module can free devices for another, so modules that lack devices are retried until a round
+// makes no progress.
 func (c *Capacity) bookClaimedDevices(ctx context.Context, tx pgx.Tx, claimants []deviceClaimant) ([]api.Blocked, error) {
 	const remedy = "free a device (mesh capacity lists the holders), use another node, or lower the claim in module.json"
 	for {
@@ -204,8 +207,9 @@ func (m deviceClaimant) computeBookingChanges(devices []placement.Atom, held []i
 	return release, difference(picked, held), shortage
 }
 
-// pickDevices chooses among a node's devices. It prefers those that the module holds, because a change recreates its
-// containers, and then those that its containers list by path.
+// pickDevices chooses the devices to book for the module. It prefers devices that the module already holds,
+// because switching devices recreates its containers. Next it prefers devices whose paths appear in the
+// module's manifest.
 func (m deviceClaimant) pickDevices(devices []placement.Atom, held []int64) (picked []int64, shortage string) {
 	rank := func(a placement.Atom) int {
 		switch {
@@ -223,7 +227,7 @@ func (m deviceClaimant) pickDevices(devices []placement.Atom, held []int64) (pic
 			a.Held = nil
 		}
 		a.Held = slices.DeleteFunc(slices.Clone(a.Held), func(h placement.Held) bool {
-			return h.By == m.module && !h.During.From.After(m.period.From) // it holds the card through its other device file
+			return h.By == m.module && !h.During.From.After(m.period.From) // ignore the module's own booking, copied from the GPU card's other device file
 		})
 		a.ID = int64(i) // renumber by preference, because placement.Plan picks the lowest IDs first
 		node.Atoms = append(node.Atoms, a)
@@ -261,6 +265,6 @@ func (m deviceClaimant) deviceUnavailableReason(cause, remedy string) api.Blocke
 	}
 	return api.Blocked{
 		Module: m.module, Reason: compose.DeviceUnavailable, Remedy: remedy,
-		Message: fmt.Sprintf("cannot book %s for %s on node %s: %s", strings.Join(counts, " and "), m.module, m.node, cause),
+		Message: fmt.Sprintf("cannot book %s for module %s on node %s: %s", strings.Join(counts, " and "), m.module, m.node, cause),
 	}
 }

@@ -53,7 +53,7 @@ func TestAssignmentHoldsDevicesUntilRemoved(t *testing.T) {
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "train", Node: "n1"}, api.CodeConflict,
-		"cannot book 2 gpu for train on node n1: gpu held by video")
+		"cannot book 2 gpu for module train on node n1: gpu held by video")
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
 	expectEqual(t, "holders", m.deviceHolders(), "video,")
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"video"}})
@@ -97,7 +97,7 @@ func TestDependenciesBookDevices(t *testing.T) {
 			return err
 		})
 	}
-	const refusal = "cannot book 1 gpu for model on node n1: no gpu"
+	const refusal = "cannot book 1 gpu for module model on node n1: no gpu"
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "chat", Node: "n1"}, api.CodeConflict, refusal)
 	if err := apply("n1"); err == nil || !strings.Contains(err.Error(), refusal) {
 		t.Errorf("apply on n1: error = %v, want %q", err, refusal)
@@ -130,7 +130,8 @@ func TestConcurrentAssignmentsNeverShareDevice(t *testing.T) {
 	expectEqual(t, "booked devices", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 2)
 }
 
-// addNVIDIANode adds n1 with two cards at the given PCI addresses. The two classes list them in opposite order.
+// addNVIDIANode adds node n1 with two NVIDIA cards at the given PCI addresses. Their /dev/nvidiaN and render
+// device files are numbered in opposite order.
 func (m *mesh) addNVIDIANode(first, second string) {
 	m.t.Helper()
 	m.addNode("n1", 0, func(*schema.Report) {
@@ -143,8 +144,9 @@ func (m *mesh) addNVIDIANode(first, second string) {
 	})
 }
 
-// book books claims for a module on n1, as composition does. It fails instead of waiting for a lock.
-func (m *mesh) book(module string, claims ...schema.Claim) {
+// bookClaimedDevices books a module's claimed devices on node n1, as computing the node's declaration would.
+// It fails instead of waiting for a lock.
+func (m *mesh) bookClaimedDevices(module string, claims ...schema.Claim) {
 	m.t.Helper()
 	m.inTx(func(tx pgx.Tx) error {
 		if _, err := tx.Exec(m.t.Context(), `SET LOCAL lock_timeout = '5s'`); err != nil {
@@ -173,7 +175,7 @@ func TestNVIDIACardHasOneHolderAcrossClasses(t *testing.T) {
 			mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
 			expectEqual(t, "holders", m.deviceHolders(), c.want)
 			expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "infer", Node: "n1"}, api.CodeConflict, "nvidia held by")
-			m.book("video", schema.Claim{Device: "gpu"}, schema.Claim{Device: "nvidia"})
+			m.bookClaimedDevices("video", schema.Claim{Device: "gpu"}, schema.Claim{Device: "nvidia"})
 		})
 	}
 }
@@ -186,7 +188,7 @@ func TestUnchangedClaimsNeedNoNodeLock(t *testing.T) {
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
 	m.inTx(func(tx pgx.Tx) error {
 		err := m.Context().Capacity.Admit(t.Context(), tx, "video", "n1", nil) // locks the node
-		m.book("video", schema.Claim{Device: "gpu"})
+		m.bookClaimedDevices("video", schema.Claim{Device: "gpu"})
 		return err
 	})
 }

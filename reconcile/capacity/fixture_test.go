@@ -29,8 +29,8 @@ func TestMain(m *testing.M) { simulator.Main(m) }
 
 const gib = 1 << 30
 
-// mesh is a simulated control plane with the capacity extension. Its nodes report only when the test makes
-// them.
+// mesh is a simulated control plane with the capacity extension. Its nodes report only when the test calls
+// sendReports.
 type mesh struct {
 	*simulator.Simulation
 	t        testing.TB
@@ -62,7 +62,7 @@ func newMesh(t testing.TB, change func(*setup)) *mesh {
 		t.Fatal(err)
 	}
 	inventoryExt := inventory.New(inventory.Config{}).Extension()
-	inventoryExt.Start, inventoryExt.Stop, inventoryExt.Reconcilers, inventoryExt.SelfCheck = nil, nil, nil, nil // there is no broker
+	inventoryExt.Start, inventoryExt.Stop, inventoryExt.Reconcilers, inventoryExt.SelfCheck = nil, nil, nil, nil // disable the parts that need a broker
 	m.Simulation = simulator.New(t, extension.Config{
 		Parts: options.parts, Extensions: slices.Concat([]extension.Extension{
 			{Name: "others", Catalog: extension.Catalog{Actions: []string{api.NodeList.Action}, ResourceTypes: []string{"module"}}},
@@ -72,9 +72,9 @@ func newMesh(t testing.TB, change func(*setup)) *mesh {
 	return m
 }
 
-// addNode adds a node with 8 cores, 16 GiB and the given number of GPUs, and sends its first report. change
-// may be nil.
-func (m *mesh) addNode(name string, gpus int, change func(*schema.Report)) {
+// addNode adds a node with 8 cores, 16 GiB and the given number of GPUs, and sends its first report.
+// editReport may be nil.
+func (m *mesh) addNode(name string, gpus int, editReport func(*schema.Report)) {
 	m.t.Helper()
 	m.inTx(func(tx pgx.Tx) error {
 		return inventory.PutNode(m.t.Context(), tx, api.NodeAddIn{
@@ -90,8 +90,8 @@ func (m *mesh) addNode(name string, gpus int, change func(*schema.Report)) {
 	}
 	m.setInventory(name, schema.InventoryCapacity, schema.Capacity{CPU: 8000, Memory: 16 * gib})
 	m.setInventory(name, schema.InventoryDevices, devices)
-	if change != nil {
-		change(r)
+	if editReport != nil {
+		editReport(r)
 	}
 	m.sendReports(name)
 }

@@ -138,7 +138,8 @@ func (c *Capacity) showCapacity(ctx context.Context, m *extension.MethodContext,
 	return out, err
 }
 
-// Admit implements [extension.Capacity].
+// Admit checks whether an operator may assign module to node directly. It fails if a scheduler plugin
+// objects, or if the whole node or one of the module's ports or roles is reserved for someone else.
 func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, admission *placement.Admission) error {
 	needs, _, err := loadRequirements(ctx, tx, module, "")
 	if err != nil {
@@ -157,7 +158,7 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 	}
 	nodes, err := lockNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
-		return err // nil if the node does not exist; the caller reports that
+		return err // an unknown node is not an error here, because the caller reports it
 	}
 	reservedError := func(resource, by string) error {
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is reserved for %s", resource, by), Remedy: "mesh reservation ls --node " + node}

@@ -17,7 +17,7 @@ import (
 type nodeCache struct {
 	mu           sync.Mutex
 	nodes        []*placement.Node // sorted by ID
-	readers      int               // number of callers using a returned slice; updates copy it while this is positive
+	readers      int               // number of callers still reading the nodes slice; while positive, updates must copy the slice first
 	loadedAt     time.Time         // start of the last load
 	loadDuration time.Duration
 
@@ -33,18 +33,18 @@ const (
 	cacheTTLFactor = 20
 )
 
-// getNodes returns all nodes. It first reloads the cache if it has expired or holds few nodes. The caller
-// must call releaseNodes after using the slice.
+// getNodes returns all nodes. It first reloads the cache if the cache has expired or is small enough to
+// reload cheaply. The caller must call doneReading when it has finished with the slice.
 func (c *nodeCache) getNodes(ctx context.Context, tx pgx.Tx) (nodes []*placement.Node, reloaded bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock() // held while loading, so that concurrent callers share one load
 	if len(c.nodes) > alwaysReloadLimit && time.Since(c.loadedAt) < cacheTTLFactor*c.loadDuration {
-		return c.borrowNodesLocked(), false, nil
+		return c.startReadingLocked(), false, nil
 	}
 	if err = c.loadLocked(ctx, tx); err != nil {
 		return nil, false, err
 	}
-	return c.borrowNodesLocked(), true, nil
+	return c.startReadingLocked(), true, nil
 }
 
 // getNodesLoadedSince is like getNodes, but reloads only if the last load started before notBefore.
@@ -56,7 +56,7 @@ func (c *nodeCache) getNodesLoadedSince(ctx context.Context, tx pgx.Tx, notBefor
 			return nil, err
 		}
 	}
-	return c.borrowNodesLocked(), nil
+	return c.startReadingLocked(), nil
 }
 
 // reloadNodes is like getNodes, but always reads the nodes in tx.
@@ -66,15 +66,16 @@ func (c *nodeCache) reloadNodes(ctx context.Context, tx pgx.Tx) ([]*placement.No
 	if err := c.loadLocked(ctx, tx); err != nil {
 		return nil, err
 	}
-	return c.borrowNodesLocked(), nil
+	return c.startReadingLocked(), nil
 }
 
-func (c *nodeCache) borrowNodesLocked() []*placement.Node {
+func (c *nodeCache) startReadingLocked() []*placement.Node {
 	c.readers++
 	return c.nodes
 }
 
-func (c *nodeCache) releaseNodes() {
+// doneReading tells the cache that the caller no longer uses the node slice it was given.
+func (c *nodeCache) doneReading() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.readers--
@@ -91,8 +92,9 @@ func (c *nodeCache) loadLocked(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// updateNodes replaces the named nodes in the cache. A name that is missing from nodes is removed.
-func (c *nodeCache) updateNodes(names []string, nodes []*placement.Node) {
+// updateNodes replaces the cache entries listed in names with their versions in freshNodes. An entry with no
+// fresh version is removed.
+func (c *nodeCache) updateNodes(names []string, freshNodes []*placement.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := c.nodes
@@ -105,8 +107,8 @@ func (c *nodeCache) updateNodes(names []string, nodes []*placement.Node) {
 		if !known {
 			continue
 		}
-		if j := slices.IndexFunc(nodes, func(n *placement.Node) bool { return n.ID == name }); j >= 0 {
-			all[i] = nodes[j]
+		if j := slices.IndexFunc(freshNodes, func(n *placement.Node) bool { return n.ID == name }); j >= 0 {
+			all[i] = freshNodes[j]
 		} else {
 			all = slices.Delete(all, i, i+1)
 		}

@@ -39,7 +39,7 @@ func TestNodeCacheRemovesDeletedNodes(t *testing.T) {
 	if len(s.nodes) != 0 || seen[0].ID != "b" || seen[1].ID != "c" {
 		t.Errorf("cache = %+v, reader's slice = %+v; want empty and [b c]", s.nodes, seen)
 	}
-	s.releaseNodes()
+	s.doneReading()
 	if s.readers != 0 {
 		t.Errorf("readers = %d, want 0", s.readers)
 	}

@@ -116,12 +116,12 @@ func queryStrings(ctx context.Context, tx pgx.Tx, sql string, args ...any) ([]st
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// placeReservation books nodes for r, or marks it pending with a reason. avoid maps excluded nodes to the
-// reason for excluding them. If r has a module, the caller must hold the assignments lock.
-func (c *Capacity) placeReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, avoid map[string]string) error {
+// placeReservation books nodes for r, or marks it pending with a reason. excludedNodes maps each node that
+// must not be chosen to an explanation. If r has a module, the caller must hold the assignments lock.
+func (c *Capacity) placeReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, excludedNodes map[string]string) error {
 	s, pendingReason, err := c.newPlacementAttempt(ctx, tx, r)
 	if err == nil && pendingReason == "" {
-		maps.Copy(s.refused, avoid)
+		maps.Copy(s.refused, excludedNodes)
 		if pendingReason, err = s.describeQuotaExcess(ctx, tx); err == nil && pendingReason == "" {
 			pendingReason, err = c.bookBestNodes(ctx, ext, tx, &s)
 		}
@@ -163,7 +163,7 @@ func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx
 		}
 		result := s.chooseNodesInPool(nodes)
 		if len(result.Chosen) > 0 {
-			c.cache.releaseNodes()
+			c.cache.doneReading()
 			if placed, err := c.tryBookNodes(ctx, ext, tx, s, nodeIDs(result.Chosen)); err != nil || placed {
 				return "", err
 			}
@@ -171,12 +171,12 @@ func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx
 			continue
 		}
 		if !exact {
-			c.cache.releaseNodes()
+			c.cache.doneReading()
 			exact = true
 			continue
 		}
 		placed, err := c.preemptSpotReservations(ctx, ext, tx, s, nodes)
-		c.cache.releaseNodes()
+		c.cache.doneReading()
 		if err != nil || placed {
 			return "", err
 		}
@@ -184,8 +184,8 @@ func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx
 	}
 }
 
-// tryBookNodes locks and re-reads the chosen nodes. If they still fit, it books them and assigns the module if its
-// start time has passed. It reports whether it succeeded.
+// tryBookNodes locks and re-reads the chosen nodes, and books them if the reservation still fits. If the
+// reservation has already started, it also assigns the module. It reports whether the nodes were booked.
 func (c *Capacity) tryBookNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, chosen []string) (bool, error) {
 	nodes, err := lockNodes(ctx, tx, chosen)
 	if err != nil {
@@ -251,8 +251,8 @@ func asNodeRejection(err error) *nodeRejection {
 	return found
 }
 
-// writeAllocations stores the reservation's allocations and bookings. It uses one batch, because other
-// transactions may be waiting for the node locks.
+// writeAllocations stores the capacity, devices and claims that the reservation takes on each chosen node. It
+// uses a single round trip, because other transactions may be waiting for the node locks.
 func (c *Capacity) writeAllocations(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, chosen []placement.Ranked) error {
 	batch := &pgx.Batch{}
 	if !s.shouldAssignModuleNow(ext) {
@@ -287,7 +287,7 @@ SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5
 		batch.Queue(`UPDATE mesh.reservations SET manifest = $2, demand = $3 WHERE id = $1`, s.ID, s.needs.manifest, s.demand)
 	}
 	operation := "book reservation " + s.ID
-	if len(s.request.Devices)+len(s.request.Claims) == 0 { // without devices or claims no constraint can fail, so send the writes with the next statement
+	if len(s.request.Devices)+len(s.request.Claims) == 0 { // only device and claim bookings can conflict, so these writes need no immediate result
 		for _, q := range batch.QueuedQueries {
 			if err := work.QueueExec(ctx, tx, operation, q.SQL, q.Arguments...); err != nil {
 				return err
@@ -356,8 +356,8 @@ func recomposeNodesWithReservedDevices(ctx context.Context, ext *extension.Conte
 	return ext.Work.EnqueueMany(ctx, tx, extension.ComposeKind, nodes)
 }
 
-// vacateNodes unassigns the reservation's module and frees its allocations. It saves the assignment's
-// settings for the next node.
+// vacateNodes unassigns the reservation's module and frees the reserved capacity. It stores the assignment's
+// settings in the reservation, so that they are reused if the module is placed again.
 func (c *Capacity) vacateNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if r.Module == "" {
 		return c.freeAllocations(ctx, ext, tx, r)
@@ -372,7 +372,7 @@ func (c *Capacity) vacateNodes(ctx context.Context, ext *extension.Context, tx p
 		}
 	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.reservations SET assignment = $2 WHERE id = $1`, r.ID, r.assignment); err != nil {
-		return fmt.Errorf("save assignment of %s: %w", r.Module, err)
+		return fmt.Errorf("save the settings for module %s in its reservation: %w", r.Module, err)
 	}
 	return c.freeAllocations(ctx, ext, tx, r)
 }
@@ -387,20 +387,20 @@ func (c *Capacity) freeAllocations(ctx context.Context, ext *extension.Context, 
 		allocationIDs[i] = a.ID
 	}
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.allocations WHERE id = ANY($1)`, allocationIDs); err != nil {
-		return fmt.Errorf("free allocations of reservation %s: %w", r.ID, err)
+		return fmt.Errorf("free the capacity held by reservation %s: %w", r.ID, err)
 	}
 	err := recomposeNodesWithReservedDevices(ctx, ext, tx, r)
 	r.Allocations = nil
 	return err
 }
 
-// demandIncrease returns how much each reserved amount, such as CPU, grew from before to after. It omits
-// amounts that did not grow.
-func demandIncrease(after, before map[string]int64) map[string]int64 {
+// demandIncrease returns newDemand minus oldDemand for each resource, such as CPU. It omits resources whose
+// demand did not grow.
+func demandIncrease(newDemand, oldDemand map[string]int64) map[string]int64 {
 	more := map[string]int64{}
-	for resource, amount := range after {
-		if amount > before[resource] {
-			more[resource] = amount - before[resource]
+	for resource, amount := range newDemand {
+		if amount > oldDemand[resource] {
+			more[resource] = amount - oldDemand[resource]
 		}
 	}
 	return more

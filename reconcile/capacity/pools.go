@@ -28,11 +28,10 @@ type pool struct {
 
 const poolColumns = `name, tenant, labels, class, sharing, policy, archived_at`
 
-// scanPool scans a row that starts with poolColumns. Any further columns are scanned into the destinations in
-// extra.
-func scanPool(row pgx.CollectableRow, extra ...any) (p pool, err error) {
+// scanPool scans a row that starts with poolColumns. Any further columns are scanned into extraDest.
+func scanPool(row pgx.CollectableRow, extraDest ...any) (p pool, err error) {
 	var archived *time.Time
-	err = row.Scan(append([]any{&p.Name, &p.Tenant, &p.Where, &p.Class, &p.Sharing, &p.Policy, &archived}, extra...)...)
+	err = row.Scan(append([]any{&p.Name, &p.Tenant, &p.Where, &p.Class, &p.Sharing, &p.Policy, &archived}, extraDest...)...)
 	p.Archived = zeroIfNil(archived)
 	return p, err
 }
@@ -131,7 +130,7 @@ func checkPool(in api.Pool) error {
 		return fmt.Errorf("pool name %q must match %s", in.Name, namePattern)
 	}
 	if in.Class == "" && in.Sharing != "" {
-		return errors.New("sharing: requires a device class")
+		return errors.New("sharing: a sharing mode requires a device class")
 	}
 	var images []string
 	if list, ok := in.Policy[api.PolicyPrewarmImages]; ok && json.Unmarshal(list, &images) != nil {
@@ -171,7 +170,7 @@ INSERT INTO mesh.pools (name, tenant, labels, class, sharing, policy) VALUES ($1
 ON CONFLICT (name) DO UPDATE SET tenant = excluded.tenant, labels = excluded.labels, class = excluded.class, sharing = excluded.sharing,
   policy = excluded.policy, archived_at = NULL`, in.Name, in.Tenant, in.Where, in.Class, in.Sharing, in.Policy)
 	if err != nil {
-		return in, fmt.Errorf("record pool %s: %w", in.Name, err)
+		return in, fmt.Errorf("save pool %s: %w", in.Name, err)
 	}
 	return c.propagatePoolChange(ctx, m, in.Name)
 }
@@ -186,8 +185,8 @@ func samePolicy(a, b map[string]json.RawMessage) bool {
 	return reflect.DeepEqual(normalise(a), normalise(b))
 }
 
-// propagatePoolChange updates what depends on a changed pool: its tenant and labels for permission checks,
-// node declarations and pending reservations.
+// propagatePoolChange runs after a pool has changed. It updates the pool's authorisation data, recomputes
+// node declarations and retries pending reservations.
 func (c *Capacity) propagatePoolChange(ctx context.Context, m *extension.MethodContext, name string) (api.Pool, error) {
 	updated, err := readPool(ctx, m.Tx, name)
 	if err != nil {

@@ -15,8 +15,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// preemptSpotReservations places a reservation by evicting spot reservations of lower priority, which become pending and
-// are placed again later. Stateful modules are never evicted.
+// preemptSpotReservations makes room for a reservation by evicting spot (preemptible) reservations of lower
+// priority. The evicted reservations become pending and are placed again later. Stateful modules are never
+// evicted.
 func (c *Capacity) preemptSpotReservations(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, nodes []*placement.Node) (bool, error) {
 	spots, err := readReservations(ctx, tx, `
 WHERE r.ended_at IS NULL AND r.spot AND r.priority < $1 AND r.state IN ('booked', 'bound') ORDER BY r.priority, r.created_at DESC, r.id`,
@@ -42,14 +43,14 @@ WHERE r.ended_at IS NULL AND r.spot AND r.priority < $1 AND r.state IN ('booked'
 	}
 }
 
-// evictAndBook preempts the reservations in victims and books the chosen nodes. If booking fails, the
-// evictions are rolled back.
+// evictAndBook evicts the given reservations and books the chosen nodes. If booking fails, the evictions are
+// rolled back.
 func (c *Capacity) evictAndBook(
 	ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, victims []reservation, chosen []string,
 ) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
-		return false, fmt.Errorf("place reservation %s: %w", s.ID, err)
+		return false, fmt.Errorf("create savepoint before making room for reservation %s: %w", s.ID, err)
 	}
 	for _, spot := range victims {
 		r, err := lockReservation(ctx, savepoint, api.ReservationRef{ID: spot.ID})
@@ -69,9 +70,9 @@ func (c *Capacity) evictAndBook(
 	return true, errors.Join(scheduleReconcile(ctx, ext, savepoint, time.Time{}), savepoint.Commit(ctx))
 }
 
-// chooseReservationsToEvict chooses nodes and a minimal set of reservations to evict from them. spots must be sorted in
-// eviction order, lowest priority first.
-func (s *placementAttempt) chooseReservationsToEvict(spots []reservation, nodes []*placement.Node) (victims []reservation, chosen []string) {
+// chooseReservationsToEvict chooses nodes and a minimal set of reservations to evict from them. The candidate
+// reservations must be sorted by priority, lowest first.
+func (s *placementAttempt) chooseReservationsToEvict(candidates []reservation, nodes []*placement.Node) (victims []reservation, chosen []string) {
 	planWithout := func(victims []reservation) []string {
 		byNode := map[string][]reservation{}
 		for _, spot := range victims {
@@ -87,17 +88,17 @@ func (s *placementAttempt) chooseReservationsToEvict(spots []reservation, nodes 
 		}
 		return nodeIDs(s.chooseNodesInPool(left).Chosen)
 	}
-	count := sort.Search(len(spots), func(n int) bool { return len(planWithout(spots[:n+1])) > 0 }) + 1
-	if count > len(spots) {
+	count := sort.Search(len(candidates), func(n int) bool { return len(planWithout(candidates[:n+1])) > 0 }) + 1
+	if count > len(candidates) {
 		return nil, nil
 	}
-	chosen = planWithout(spots[:count])
-	for _, spot := range spots[:count] {
+	chosen = planWithout(candidates[:count])
+	for _, spot := range candidates[:count] {
 		if slices.ContainsFunc(spot.nodeNames(), func(node string) bool { return slices.Contains(chosen, node) }) {
 			victims = append(victims, spot)
 		}
 	}
-	for i := len(victims) - 1; i >= 0; i-- { // spare unnecessary victims, highest priority first
+	for i := len(victims) - 1; i >= 0; i-- { // drop evictions that turn out to be unnecessary, highest priority first
 		if fewer := slices.Delete(slices.Clone(victims), i, i+1); len(fewer) > 0 && slices.Equal(planWithout(fewer), chosen) {
 			victims = fewer
 		}

@@ -22,7 +22,7 @@ SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.re
   WHERE tenant = $1 AND ended_at IS NULL GROUP BY key`,
 		tenant)
 	if err != nil {
-		return nil, fmt.Errorf("sum reservations of tenant %s: %w", tenant, err)
+		return nil, fmt.Errorf("sum the capacity reserved by tenant %s: %w", tenant, err)
 	}
 	sums := map[string]int64{}
 	var resource string
@@ -40,7 +40,7 @@ func checkDemandWithinQuota(ctx context.Context, tx pgx.Tx, tenant string, deman
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read the quota of %s: %w", tenant, err)
+		return fmt.Errorf("read the quota for tenant %s: %w", tenant, err)
 	}
 	sums, err := reservedTotals(ctx, tx, tenant)
 	if err != nil {
@@ -52,7 +52,7 @@ func checkDemandWithinQuota(ctx context.Context, tx pgx.Tx, tenant string, deman
 				Code: api.CodeConflict,
 				Message: fmt.Sprintf("the quota of %s is %d %s: %d already reserved, %d more requested",
 					describeTenant(tenant), limit, resource, sums[resource], demand[resource]),
-				Remedy: "release a reservation, or raise the limit with mesh quota set",
+				Remedy: "release a reservation, or raise the limit with `mesh quota set`",
 			}
 		}
 	}
@@ -92,7 +92,7 @@ var resourceCorrections = map[string]string{
 	"reservation": "reservations",
 }
 
-func checkQuota(in api.Quota) error {
+func validateQuotaLimits(in api.Quota) error {
 	for resource, limit := range in.Limits {
 		if correct := resourceCorrections[resource]; correct != "" { // reject only known mistakes: any other name could be a device class
 			return fmt.Errorf("limits: unknown resource %s; use %s", resource, correct)
@@ -120,8 +120,8 @@ func listQuotas(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	return out, err
 }
 
-// setQuota replaces a tenant's limits, or removes the quota if there are none. Existing reservations are not
-// affected.
+// setQuota replaces a tenant's quota, or removes it if the request has no limits. Existing reservations are
+// not affected.
 func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (api.Quota, error) {
 	sql, args := `DELETE FROM mesh.quotas WHERE tenant = $1`, []any{in.Tenant}
 	if len(in.Limits) > 0 {
@@ -139,8 +139,8 @@ func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (ap
 }
 
 // recordUsageSQL adds each reservation's usage since counted_at to the current hour's total. The %s is a
-// condition that selects reservations. Locked rows are skipped; they are counted by the lock holder or by the
-// next run.
+// condition that selects reservations. Locked rows are skipped: the transaction that locked them, or the next
+// periodic run, records their usage.
 const recordUsageSQL = `
 WITH counted AS (
   UPDATE mesh.reservations r SET counted_at = least(mesh.mesh_now(), r.ends_at)
@@ -156,7 +156,7 @@ ON CONFLICT (tenant, at, what) DO UPDATE SET amount = u.amount + excluded.amount
 // recordUsage records a reservation's usage up to now, before its allocations change.
 func recordUsage(ctx context.Context, tx pgx.Tx, id string) error {
 	if _, err := tx.Exec(ctx, fmt.Sprintf(recordUsageSQL, `id = $1`), id); err != nil {
-		return fmt.Errorf("record usage of reservation %s: %w", id, err)
+		return fmt.Errorf("record capacity usage for reservation %s: %w", id, err)
 	}
 	return nil
 }
@@ -170,8 +170,8 @@ func recordAllUsage(ctx context.Context, run *extension.Run, _ string) (string, 
 	})
 }
 
-// rollUpUsage implements the capacity.rollup reconciler. It retains hourly usage for a week, daily usage for
-// two years and ended reservations for 30 days.
+// rollUpUsage merges hourly usage records older than a week into daily totals. It deletes daily totals after
+// two years, and ended reservations after 30 days.
 func rollUpUsage(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		for _, sql := range []string{`
@@ -182,7 +182,7 @@ ON CONFLICT (tenant, at, what) DO UPDATE SET amount = u.amount + excluded.amount
 			`DELETE FROM mesh.reservations WHERE ended_at < mesh.mesh_now() - interval '30 days'`,
 		} {
 			if _, err := tx.Exec(ctx, sql); err != nil {
-				return fmt.Errorf("roll up usage records: %w", err)
+				return fmt.Errorf("merge and prune old capacity usage records: %w", err)
 			}
 		}
 		return nil
@@ -201,7 +201,7 @@ func showUsage(ctx context.Context, c *extension.MethodContext, in api.UsageIn) 
 SELECT what, (sum(amount) / 3600)::float8 FROM mesh.capacity_usage WHERE tenant = $1 AND at >= date_trunc('hour', $2::timestamptz) AND at < $3 GROUP BY what`,
 		out.Tenant, out.From, out.To)
 	if err != nil {
-		return out, fmt.Errorf("read usage records: %w", err)
+		return out, fmt.Errorf("read capacity usage records: %w", err)
 	}
 	var resource string
 	var amount float64

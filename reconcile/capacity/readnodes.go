@@ -47,13 +47,13 @@ func readNodesInBatch(ctx context.Context, tx pgx.Tx, batch *pgx.Batch, names []
 		return nil, fmt.Errorf("read node capacity: %w", err)
 	}
 	for _, n := range r.nodes {
-		shareCardBookings(n.Atoms, r.bookings)
+		copyBookingsWithinGPUCards(n.Atoms, r.bookings)
 	}
 	return r.nodes, r.addAssignedModules(ctx, tx)
 }
 
-// nodeReader assembles nodes from a batch of queries. Later queries use the results of earlier ones, and skip
-// nodes that were added in between.
+// nodeReader builds [placement.Node] values from a batch of queries. The first query lists the nodes, and the
+// later queries add their bookings. Rows for a node that joined after the first query are ignored.
 type nodeReader struct {
 	batch *pgx.Batch
 	names []string
@@ -202,10 +202,10 @@ func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 			continue
 		}
 		needs := byDigest[m.digest]             // zero if the module has not been built
-		if m.origin != inventory.OriginPlacer { // placed modules are already counted through their reservations
+		if m.origin != inventory.OriginPlacer { // modules placed by the scheduler are already counted through their reservations
 			n.Used = n.Used.Plus(needs.amounts)
 		}
-		for _, claim := range append([]string{""}, needs.claims...) { // the extra "" claim marks the node as occupied, for whole-node requests
+		for _, claim := range append([]string{""}, needs.claims...) { // the unnamed claim marks the node as occupied, so it cannot be reserved as a whole
 			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: m.module}})
 		}
 	}

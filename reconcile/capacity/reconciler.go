@@ -37,9 +37,9 @@ SELECT r.id FROM mesh.reservations r WHERE r.ended_at IS NULL AND r.state IN ('b
 const pinnedDigestSQL = `(
   SELECT max(a.pinned) FROM mesh.allocations l JOIN mesh.assignments a ON a.node = l.node WHERE l.reservation = r.id AND a.module = r.module)`
 
-// reconcileReservations is the [extension.PlaceKind] reconciler. It ends expired reservations, assigns the
-// modules of those that have started, moves those that lost a node, updates requirements after a build, and
-// retries pending ones.
+// reconcileReservations brings all reservations up to date. It ends expired reservations, assigns modules
+// whose start time has come, moves reservations that lost a node, updates requirements after a new build, and
+// retries pending reservations.
 func (c *Capacity) reconcileReservations(ctx context.Context, run *extension.Run, key string) (string, error) {
 	waiting := `('pending')`
 	if c.config.Placer == PlacerInline {
@@ -65,7 +65,7 @@ WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pi
 		{`SELECT id FROM mesh.reservations WHERE state IN ` + waiting + ` ORDER BY priority DESC, created_at, id`, nil, c.retryPlacement},
 	}
 	if strings.Contains(key, timerKeyMarker) {
-		steps = steps[:3] // timers only start and end reservations; ending one schedules a run of all steps anyway
+		steps = steps[:3] // a timer needs only the steps that start and end reservations; if any ends, a full run is scheduled
 	}
 	for _, step := range steps {
 		failed = append(failed, c.forEachReservation(ctx, run, began, step.do, step.query, step.args...))
@@ -74,15 +74,15 @@ WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pi
 	return extension.Done, errors.Join(failed...)
 }
 
-// forEachReservation calls do for each reservation whose ID the query returns.
-func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, began time.Time, do reservationStep, query string, args ...any) error {
+// forEachReservation calls fn for each reservation whose ID the query returns.
+func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, began time.Time, fn reservationStep, query string, args ...any) error {
 	var ids []string
 	failed := []error{run.Tx(ctx, func(tx pgx.Tx) (err error) {
 		ids, err = queryStrings(ctx, tx, query, args...)
 		return err
 	})}
 	for _, id := range ids {
-		failed = append(failed, c.runStepOnLockedReservation(ctx, run, id, began, do))
+		failed = append(failed, c.runStepOnLockedReservation(ctx, run, id, began, fn))
 	}
 	return errors.Join(failed...)
 }
@@ -90,16 +90,17 @@ func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, b
 // reservationStep is an operation on one locked reservation.
 type reservationStep func(context.Context, *extension.Context, pgx.Tx, *reservation) error
 
-// runStepOnLockedReservation locks a reservation and calls do in a separate transaction, so that a failure does not affect other
-// reservations. An api.Error is stored as the reservation's reason instead of being returned.
-func (c *Capacity) runStepOnLockedReservation(ctx context.Context, run *extension.Run, id string, began time.Time, do reservationStep) error {
+// runStepOnLockedReservation locks a reservation and calls fn in a separate transaction, so that a failure
+// does not affect other reservations. If fn fails with an api.Error, the message is stored in the
+// reservation's Reason field instead of being returned.
+func (c *Capacity) runStepOnLockedReservation(ctx context.Context, run *extension.Run, id string, began time.Time, fn reservationStep) error {
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
 		r, err := lockReservation(ctx, tx, api.ReservationRef{ID: id})
 		if err != nil || r.State == api.ReservationEnded {
 			return err
 		}
 		r.searchStarted, r.background = began, true
-		return do(ctx, run.Context, tx, &r)
+		return fn(ctx, run.Context, tx, &r)
 	})
 	apiErr := (*api.Error)(nil)
 	if !errors.As(err, &apiErr) {
@@ -169,7 +170,7 @@ func (c *Capacity) startReservation(ctx context.Context, ext *extension.Context,
 func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
 	var at string
 	if err := tx.QueryRow(ctx, `SELECT coalesce(`+pinnedDigestSQL+`, '') FROM mesh.reservations r WHERE r.id = $1`, r.ID).Scan(&at); err != nil {
-		return fmt.Errorf("read pinned manifest of %s: %w", r.Module, err)
+		return fmt.Errorf("look up the pinned manifest for module %s: %w", r.Module, err)
 	}
 	needs, _, err := loadRequirements(ctx, tx, r.Module, at)
 	if err != nil {
@@ -183,7 +184,7 @@ func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r
 DELETE FROM mesh.bookings b USING mesh.allocations l, mesh.atoms d
 WHERE l.id = b.allocation AND d.id = b.atom AND l.reservation = $1 AND d.class = '' AND d.name <> ALL($2)`, r.ID, append([]string{}, needs.claims...))
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("update requirements of reservation %s: %w", r.ID, err)
+		return fmt.Errorf("update reservation %s to match its module's new manifest: %w", r.ID, err)
 	}
 	return nil
 }
@@ -204,7 +205,7 @@ FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id LEFT JO
 LEFT JOIN mesh.node_health h ON h.node = l.node LEFT JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module
 WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', problem, node LIMIT 1`, r.ID).Scan(&node, &problem)
 	if err != nil {
-		return fmt.Errorf("check nodes of reservation %s: %w", r.ID, err)
+		return fmt.Errorf("check the health of the nodes booked by reservation %s: %w", r.ID, err)
 	}
 	stateful, err := r.isStateful(ctx, tx)
 	if err != nil {
@@ -216,7 +217,7 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 	before := *r
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
-		return fmt.Errorf("repair reservation %s: %w", r.ID, err)
+		return fmt.Errorf("create savepoint before moving reservation %s to another node: %w", r.ID, err)
 	}
 	if err := c.vacateNodes(ctx, ext, savepoint, r); err != nil {
 		return err
@@ -233,8 +234,9 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 	return savepoint.Commit(ctx)
 }
 
-// keepStatefulModuleOnNode leaves a stateful module on its node. If only its assignment is missing, as after a rollback, it is
-// assigned there again.
+// keepStatefulModuleOnNode handles a broken reservation whose module cannot move because its data is on the
+// node. If only the assignment is missing, as after a rollback, it assigns the module to the same node again.
+// Otherwise it records the problem in the reservation's Reason field.
 func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
 	if problem == "" {
 		if stayed, err := c.rebookInPlace(ctx, ext, tx, r); err != nil || stayed {
@@ -246,14 +248,14 @@ func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.
 	return r.transitionTo(ctx, ext, tx, r.State, reason)
 }
 
-// scheduleNextReconcile schedules reconcileReservations for the next start or end of a reservation, or within
-// a minute while a reservation is waiting, a node is silent or a device is missing. It also clears the
-// problem message of running reservations that have recovered.
+// scheduleNextReconcile schedules reconcileReservations for the next time a reservation starts or ends. If a
+// reservation is waiting, a node is silent or a device is missing, the run is at most a minute away. The
+// function also clears the problem message on reservations that have recovered.
 func scheduleNextReconcile(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
 	if err != nil {
-		return fmt.Errorf("clear reasons of recovered reservations: %w", err)
+		return fmt.Errorf("clear the problem message on recovered reservations: %w", err)
 	}
 	var next *time.Time
 	err = tx.QueryRow(ctx, `
@@ -266,7 +268,7 @@ SELECT least(
     OR EXISTS (SELECT FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom WHERE d.gone_at IS NOT NULL)
   THEN date_trunc('minute', mesh.mesh_now()) + interval '1 minute' END)`).Scan(&next)
 	if err != nil {
-		return fmt.Errorf("find next reservation start or end: %w", err)
+		return fmt.Errorf("find when the next reservation starts or ends: %w", err)
 	}
 	if next == nil {
 		return nil
@@ -281,8 +283,8 @@ func (c *Capacity) placeQueuedReservations(ctx context.Context, run *extension.R
 		`SELECT id FROM mesh.reservations WHERE state = 'queued' AND pool = $1 ORDER BY priority DESC, created_at, id`, pool)
 }
 
-// PendingReason explains why some of a module's reservations have not yet led to an assignment on a node. It
-// returns "" if all have.
+// PendingReason explains why some of a module's reservations are still waiting to run on a node. It returns
+// "" if none is waiting.
 func PendingReason(ctx context.Context, q extension.Queryer, module string) (string, error) {
 	var unbound, all int
 	var reason string
@@ -293,7 +295,7 @@ SELECT count(*) FILTER (WHERE state <> 'bound'), count(*), coalesce(max(reason) 
 FROM mesh.reservations WHERE module = $1 AND ended_at IS NULL`, module).Scan(&unbound, &all, &reason, &later)
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("read reservations of %s: %w", module, err)
+		return "", fmt.Errorf("list reservations for module %s: %w", module, err)
 	case unbound == 0:
 		return "", nil
 	case reason != "":
@@ -336,7 +338,8 @@ ORDER BY r.priority DESC, r.created_at, r.id`, node)
 // reasonLeaving is the rejection reason for the node that a module is being moved off.
 const reasonLeaving = "the module is leaving this node"
 
-// Elsewhere implements [extension.Capacity].
+// Elsewhere reports where each scheduler-placed module on node would move if the node were drained, or why it
+// would have to wait. It changes nothing.
 func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[string]api.Instead, error) {
 	bound, err := reservationsBoundTo(ctx, tx, node)
 	if err != nil || len(bound) == 0 {
@@ -369,7 +372,8 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 	return destinations, nil
 }
 
-// Leave implements [extension.Capacity].
+// Leave moves the given scheduler-placed modules off node, or all of them if modules is nil. It returns each
+// module's new node, or why it has to wait.
 func (c *Capacity) Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error) {
 	bound, err := reservationsBoundTo(ctx, tx, node)
 	if err != nil {

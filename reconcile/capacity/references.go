@@ -21,17 +21,18 @@ SELECT 'modules/' || module, digest, 'declared', 'pinned by a reservation' FROM 
 UNION ALL SELECT '', document::text, 'declared', '' FROM pinned
 UNION ALL SELECT '', assignment ->> 'settings', 'declared', '' FROM mesh.reservations WHERE ended_at IS NULL`
 
-// listRegistryReferences implements [extension.Extension.References].
+// listRegistryReferences lists the registry content that reservations depend on, so that registry cleanup
+// keeps it.
 func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL)
 }
 
-// UnplacedModules implements [extension.Reservations].
+// UnplacedModules returns the modules that have a reservation but are not assigned to any node.
 func (*Capacity) UnplacedModules(ctx context.Context, q extension.Queryer) ([]string, error) {
 	rows, err := q.Query(ctx, `
 SELECT module FROM mesh.reservations WHERE ended_at IS NULL EXCEPT SELECT module FROM mesh.assignments`)
 	if err != nil {
-		return nil, fmt.Errorf("list unplaced modules: %w", err)
+		return nil, fmt.Errorf("list modules that have a reservation but no assignment: %w", err)
 	}
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

@@ -81,7 +81,8 @@ func TestReplicasMoveOffUnreachableAndDrainedNodes(t *testing.T) {
 	expectEqual(t, "stateful replicas after the node is removed", len(m.assignedNodes("store")), 1)
 }
 
-// If all nodes go silent, the likely cause is an outage of the broker or the database.
+// If all nodes go silent, the likely cause is an outage of the broker or the database, so no module should be
+// moved.
 func TestMeshWideOutageMovesNothing(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -384,8 +385,8 @@ func TestReconcilersDependOnPlacer(t *testing.T) {
 	}
 }
 
-// Capacity.Place, which applies mesh.json, replaces a placement. The PlacementPut method merges changes into
-// it.
+// Capacity.Place, which applies mesh.json, replaces a whole placement, whereas the PlacementPut API method
+// merges changes into the existing placement.
 func TestPlaceReplacesAndPutMerges(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)

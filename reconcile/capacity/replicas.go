@@ -26,13 +26,13 @@ func validatePlacement(in api.PlaceIn) error {
 		return fmt.Errorf("replicas: %d is not between 0 and %d", *in.Replicas, maxCount)
 	}
 	if in.At != "" && in.Latest {
-		return errors.New("at and latest are mutually exclusive")
+		return errors.New("the options \"at\" and \"latest\" are mutually exclusive")
 	}
 	if in.Wanted == nil {
 		return nil
 	}
 	if in.Wanted.Gang > 0 {
-		return errors.New("gang: not supported for replicas; use mesh reservation create to book several nodes together")
+		return errors.New("gang: not supported for replicas; use `mesh reservation create` to book several nodes together")
 	}
 	return validateRequirements(*in.Wanted)
 }
@@ -66,28 +66,30 @@ func requireModuleAndNodes(ctx context.Context, tx pgx.Tx, in api.PlaceIn) error
 	return requireNodes(ctx, tx, in.Wanted.Exclude...)
 }
 
-// readReplicas returns a module's replicas in a pool, placed ones first. suffix is appended to the query.
-func readReplicas(ctx context.Context, tx pgx.Tx, in api.PlaceIn, suffix string) ([]reservation, error) {
+// readReplicas returns a module's replicas in a pool, starting with those that have a node. sqlSuffix is
+// appended to the query.
+func readReplicas(ctx context.Context, tx pgx.Tx, in api.PlaceIn, sqlSuffix string) ([]reservation, error) {
 	return readReservations(ctx, tx, `
-WHERE r.module = $1 AND r.replica AND r.pool = $2 AND r.ended_at IS NULL ORDER BY r.state IN ('booked', 'bound') DESC, r.created_at, r.id`+suffix,
+WHERE r.module = $1 AND r.replica AND r.pool = $2 AND r.ended_at IS NULL ORDER BY r.state IN ('booked', 'bound') DESC, r.created_at, r.id`+sqlSuffix,
 		in.Module, poolNameOrDefault(api.Wanted{Pool: in.Pool}))
 }
 
-// newReplica returns a replica modelled on the first existing one, with the changes from in applied.
-func newReplica(existing []reservation, in replicaSpec) reservation {
-	r := reservation{Reservation: api.Reservation{Module: in.Module}, replica: true}
+// newReplica returns a new replica that copies the requirements and settings of the first existing replica,
+// if any, with spec applied on top.
+func newReplica(existing []reservation, spec replicaSpec) reservation {
+	r := reservation{Reservation: api.Reservation{Module: spec.Module}, replica: true}
 	if len(existing) > 0 {
 		r.Wanted, r.assignment = existing[0].Wanted, existing[0].assignment
 	}
-	if in.Wanted != nil {
-		r.Wanted = *in.Wanted
+	if spec.Wanted != nil {
+		r.Wanted = *spec.Wanted
 	}
-	r.Wanted.Pool, r.Wanted.Tenant = poolNameOrDefault(api.Wanted{Pool: in.Pool}), in.Tenant
-	r.assignment = in.applyTo(r.assignment)
+	r.Wanted.Pool, r.Wanted.Tenant = poolNameOrDefault(api.Wanted{Pool: spec.Pool}), spec.Tenant
+	r.assignment = spec.applyTo(r.assignment)
 	return r
 }
 
-// putPlacement handles [api.PlacementPut].
+// putPlacement is the API handler that creates, changes or scales a module's replicas in a pool.
 func (c *Capacity) putPlacement(ctx context.Context, m *extension.MethodContext, in api.PlaceIn) (api.PlaceOut, error) {
 	if err := errors.Join(inventory.LockAssignments(ctx, m.Tx), requireModuleAndNodes(ctx, m.Tx, in)); err != nil {
 		return api.PlaceOut{}, err
@@ -95,7 +97,8 @@ func (c *Capacity) putPlacement(ctx context.Context, m *extension.MethodContext,
 	return c.syncReplicas(ctx, m, replicaSpec{PlaceIn: in})
 }
 
-// Place implements [extension.Capacity].
+// Place creates or replaces a module's placement in a pool. Unlike putPlacement, it replaces the settings,
+// bindings and pin instead of merging them.
 func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in api.PlaceIn) (api.PlaceOut, error) {
 	if err := validatePlacement(in); err != nil {
 		return api.PlaceOut{}, &api.Error{Code: api.CodeInvalidInput, Message: in.Module + ": " + err.Error()}
@@ -106,7 +109,7 @@ func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in
 	return c.syncReplicas(ctx, &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{in, true})
 }
 
-// Placements implements [extension.Capacity].
+// Placements lists the modules whose nodes the scheduler chooses, with one entry per module and pool.
 func (c *Capacity) Placements(ctx context.Context, q extension.Queryer) ([]api.PlaceIn, error) {
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT ON (r.module, r.pool) r.module, r.pool, r.tenant, r.wanted, r.starts_at > mesh.mesh_now(), count(*) OVER (PARTITION BY r.module, r.pool),
@@ -123,7 +126,7 @@ WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL
 		var later bool
 		var as api.Assignment
 		err = row.Scan(&in.Module, &in.Pool, &in.Tenant, in.Wanted, &later, in.Replicas, &as)
-		if in.Settings, in.Bindings = as.Settings, as.Bindings; as.RolledBack == "" { // a pin set by a rollback is not part of the desired state
+		if in.Settings, in.Bindings = as.Settings, as.Bindings; as.RolledBack == "" { // omit a pin that a rollback set, because it was not requested in the placement
 			in.At = as.At
 		}
 		in.Wanted.Pool, in.Wanted.Tenant = "", ""
@@ -144,39 +147,39 @@ type replicaSpec struct {
 	replace bool // replace the settings, bindings and pin instead of merging them
 }
 
-// syncReplicas creates, updates and removes a module's replicas in a pool to match in. The caller must hold
+// syncReplicas creates, updates and removes a module's replicas in a pool to match spec. The caller must hold
 // the assignments lock.
-func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext, in replicaSpec) (api.PlaceOut, error) {
+func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext, spec replicaSpec) (api.PlaceOut, error) {
 	out := api.PlaceOut{Reservations: []api.Reservation{}}
-	if in.At != "" {
-		manifest, err := inventory.FindManifest(ctx, m.Tx, in.Module, in.At)
+	if spec.At != "" {
+		manifest, err := inventory.FindManifest(ctx, m.Tx, spec.Module, spec.At)
 		if err != nil {
 			return out, err
 		}
-		in.At = manifest.Digest
+		spec.At = manifest.Digest
 	}
-	existing, err := readReplicas(ctx, m.Tx, in.PlaceIn, ` FOR UPDATE`)
+	existing, err := readReplicas(ctx, m.Tx, spec.PlaceIn, ` FOR UPDATE`)
 	if err != nil {
 		return out, err
 	}
-	if out.ByHand, err = refreshAssignments(ctx, m.Tx, in.Module, existing); err != nil {
+	if out.ByHand, err = refreshAssignments(ctx, m.Tx, spec.Module, existing); err != nil {
 		return out, err
 	}
-	next := newReplica(existing, in)
+	next := newReplica(existing, spec)
 	if existing, err = c.endReplicasOnManualNodes(ctx, m, existing, out.ByHand); err != nil {
 		return out, err
 	}
-	if err := checkReplicaTenant(existing, in); err != nil {
+	if err := checkReplicaTenant(existing, spec); err != nil {
 		return out, err
 	}
 	wanted := max(1, len(existing))
 	next.By = m.Caller.Name
 	next.setStartTime(m.Clock.Now())
-	if in.Replicas != nil {
-		wanted = *in.Replicas
+	if spec.Replicas != nil {
+		wanted = *spec.Replicas
 	}
-	if wanted > len(existing) || in.Wanted != nil {
-		admission := m.Admission(in.Tenant, api.PlacementPut.Action, extension.Resource{Type: "module", ID: in.Module})
+	if wanted > len(existing) || spec.Wanted != nil {
+		admission := m.Admission(spec.Tenant, api.PlacementPut.Action, extension.Resource{Type: "module", ID: spec.Module})
 		if err := c.admitReservation(ctx, m.Tx, &next, &admission); err != nil {
 			return out, err
 		}
@@ -187,7 +190,7 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	}
 	for i := range existing {
 		r := &existing[i]
-		if err := c.updateReplica(ctx, m, r, next.Wanted, in); err != nil {
+		if err := c.updateReplica(ctx, m, r, next.Wanted, spec); err != nil {
 			return out, err
 		}
 		out.Reservations = append(out.Reservations, r.Reservation)
@@ -230,8 +233,8 @@ func checkReplicaTenant(existing []reservation, in replicaSpec) error {
 	return nil
 }
 
-// scaleDown removes replicas until at most replicaCount remain. It first removes those on nodes that the new
-// requirements, next.Wanted, exclude.
+// scaleDown removes replicas until at most replicaCount remain. It starts with the replicas on nodes that the
+// new requirements exclude.
 func (c *Capacity) scaleDown(
 	ctx context.Context, m *extension.MethodContext, existing []reservation, next reservation, replicaCount int,
 ) ([]reservation, error) {
@@ -259,8 +262,8 @@ func countExcludedNodes(r reservation, wanted api.Wanted) (n int) {
 	return n
 }
 
-// refreshAssignments reloads the assignment of each replica in existing, because an operator may have edited
-// it. It returns the nodes on which the module has an assignment that the scheduler did not create.
+// refreshAssignments reloads each replica's assignment, because an operator may have edited it. It returns
+// the nodes on which the module has an assignment that the scheduler did not create.
 func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing []reservation) (unscheduledNodes []string, err error) {
 	all, err := inventory.AssignmentsTo(ctx, tx, module)
 	for _, a := range all {
@@ -277,7 +280,7 @@ func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing 
 	return unscheduledNodes, err
 }
 
-// applyTo returns a with the spec's settings, bindings and pin applied.
+// applyTo returns the assignment with the spec's settings, bindings and pin applied.
 func (in replicaSpec) applyTo(a api.Assignment) api.Assignment {
 	merge := func(before, now map[string]string) map[string]string {
 		values := map[string]string{}
@@ -315,7 +318,7 @@ func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext
 		return nil
 	}
 	if !wanted.To.IsZero() && !wanted.To.After(starts) {
-		return &api.Error{Code: api.CodeInvalidInput, Message: "to: must be after the start time of " + r.Module}
+		return &api.Error{Code: api.CodeInvalidInput, Message: "to: the end time must be after the start time of module " + r.Module}
 	}
 	if _, err := poolForReservation(ctx, m.Tx, wanted); err != nil {
 		return err
@@ -337,7 +340,7 @@ func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext
 UPDATE mesh.reservations SET wanted = $2, demand = $3, priority = $4, spot = $5, assignment = $6, starts_at = $7, ends_at = $8 WHERE id = $1`,
 		r.ID, wanted, r.demand, wanted.Priority, wanted.Spot, assignment, starts, nilIfZero(wanted.To))
 	if err != nil {
-		return fmt.Errorf("change reservation %s: %w", r.ID, err)
+		return fmt.Errorf("update reservation %s: %w", r.ID, err)
 	}
 	if len(r.Allocations) == 0 {
 		return c.placeReservation(ctx, m.Context, m.Tx, r, nil)
@@ -348,7 +351,7 @@ UPDATE mesh.reservations SET wanted = $2, demand = $3, priority = $4, spot = $5,
 	return c.moveReplica(ctx, m, r, in)
 }
 
-// moveReplica places a replica that no longer fits its node on another one, or fails.
+// moveReplica moves a replica that no longer fits on its node. It fails if no other node fits.
 func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, r *reservation, in replicaSpec) error {
 	if r.State == api.ReservationBound && !in.RelocateStateful {
 		if err := inventory.RefuseRelocation(ctx, m.Tx, r.Module, r.nodeNames()...); err != nil {
@@ -374,7 +377,7 @@ func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, 
 func (c *Capacity) rebookInPlace(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
-		return false, fmt.Errorf("change reservation %s: %w", r.ID, err)
+		return false, fmt.Errorf("create savepoint before rebooking reservation %s: %w", r.ID, err)
 	}
 	s, pendingReason, err := c.newPlacementAttempt(ctx, savepoint, r)
 	if err != nil || pendingReason != "" {

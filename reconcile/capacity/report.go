@@ -32,7 +32,7 @@ func storeReportedCapacity(ctx context.Context, ext *extension.Context, tx pgx.T
 	var before []byte
 	err := tx.QueryRow(ctx, `SELECT reported FROM mesh.node_capacity WHERE node = $1`, report.Node).Scan(&before)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("read capacity of node %s: %w", report.Node, err)
+		return fmt.Errorf("read the stored capacity for node %s: %w", report.Node, err)
 	}
 	if bytes.Equal(before, sum.Sum(nil)) {
 		return nil
@@ -45,7 +45,7 @@ func storeReportedCapacity(ctx context.Context, ext *extension.Context, tx pgx.T
 			continue
 		}
 		if err := json.Unmarshal(reported[key], into); err != nil {
-			return fmt.Errorf("decode report of node %s: inventory entry %s: %w", report.Node, key, err)
+			return fmt.Errorf("decode the report from node %s: inventory entry %s: %w", report.Node, key, err)
 		}
 	}
 	batch := &pgx.Batch{}
@@ -55,7 +55,7 @@ ON CONFLICT (node) DO UPDATE SET cpu = excluded.cpu, memory = excluded.memory, d
 		report.Node, total.CPU, total.Memory, total.Disk, sum.Sum(nil))
 	queueDeviceUpdates(batch, report.Node, devices)
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("store capacity of node %s: %w", report.Node, err)
+		return fmt.Errorf("store the capacity reported by node %s: %w", report.Node, err)
 	}
 	if err := storeCachedImages(ctx, tx, report.Node, images); err != nil {
 		return err
@@ -63,7 +63,8 @@ ON CONFLICT (node) DO UPDATE SET cpu = excluded.cpu, memory = excluded.memory, d
 	return errors.Join(recomposeNodesWithDeviceClaims(ctx, ext, tx, report.Node), scheduleReconcile(ctx, ext, tx, time.Time{}))
 }
 
-// queueDeviceUpdates adds statements that store a node's devices and mark those that it no longer reports.
+// queueDeviceUpdates adds statements to batch that store a node's reported devices and mark its other devices
+// as missing.
 func queueDeviceUpdates(batch *pgx.Batch, node string, devices []schema.Device) {
 	classes, paths := []string{}, []string{}
 	for _, d := range devices {
@@ -102,7 +103,7 @@ INSERT INTO mesh.node_image_cache (node, image, ready) SELECT $1, image, true FR
 ON CONFLICT (image, node) DO UPDATE SET ready = true`, node, images)
 	}
 	if err != nil {
-		return fmt.Errorf("record the images of %s: %w", node, err)
+		return fmt.Errorf("record the container images cached on node %s: %w", node, err)
 	}
 	return nil
 }
@@ -121,8 +122,8 @@ func prewarmImagesSection(ctx context.Context, ext *extension.Context, node exte
 	return s, err
 }
 
-// imagesToPrewarm returns the images listed in the policies of a node's pools. A module name stands for that
-// module's images.
+// imagesToPrewarm returns the images that a node should pull in advance, according to the policies of its
+// pools. A module name in a policy expands to that module's images.
 func imagesToPrewarm(ctx context.Context, tx pgx.Tx, node extension.Node) ([]string, error) {
 	pools, err := readPools(ctx, tx, `WHERE archived_at IS NULL AND policy ? $1 ORDER BY name`, api.PolicyPrewarmImages)
 	if err != nil || len(pools) == 0 {

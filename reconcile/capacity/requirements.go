@@ -73,13 +73,14 @@ func claimedDevices(document schema.Manifest) (requests []placement.DeviceReques
 	return requests
 }
 
-// commonPlatforms returns the os/arch pairs that every platform-specific artifact is built for. disjoint is set if
-// there are such artifacts and they share none.
+// commonPlatforms returns the os/arch pairs that all the artifacts are built for, ignoring
+// platform-independent artifacts. The second result is true if the remaining artifacts have no platform in
+// common.
 func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoint bool) {
 	for _, artifact := range artifacts {
 		var built []string
 		for _, platform := range artifact.Platforms {
-			parts := strings.Split(platform, "/") // nodes report no variant, such as the v8 of linux/arm64/v8
+			parts := strings.Split(platform, "/") // drop the variant (v8 in linux/arm64/v8), because nodes do not report it
 			built = append(built, strings.Join(parts[:min(2, len(parts))], "/"))
 		}
 		if len(built) == 0 {
@@ -95,9 +96,9 @@ func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoi
 	return slices.Compact(common), false
 }
 
-// loadRequirements returns the requirements of the module's pinned manifest, or of its newest if pinnedDigest
-// is empty. If the module has not been built or can run nowhere, the string result explains why it cannot be
-// placed.
+// loadRequirements returns what a module needs from a node, according to its pinned manifest or, if
+// pinnedDigest is empty, its newest manifest. If the module has not been built or can run on no platform, the
+// string result says so.
 func loadRequirements(ctx context.Context, tx pgx.Tx, module, pinnedDigest string) (requirements, string, error) {
 	if module == "" {
 		return requirements{}, "", nil
@@ -110,7 +111,7 @@ SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AN
 		return requirements{}, module + " is not built yet: mesh build --behind", nil
 	}
 	if err != nil {
-		return requirements{}, "", fmt.Errorf("read the manifest of %s: %w", module, err)
+		return requirements{}, "", fmt.Errorf("look up the manifest for module %s: %w", module, err)
 	}
 	documents, err := inventory.Documents(ctx, tx, []string{digest})
 	needs := manifestRequirements(digest, documents[digest])
@@ -159,8 +160,7 @@ func (r *reservation) effectiveAmounts(n requirements) placement.Amounts {
 }
 
 // effectiveDevices merges the reservation's device requests with the device claims in its module's manifest.
-// For a class that appears in both, the reservation can add constraints or ask for more devices, but never
-// gets fewer than the manifest claims.
+// If both name the same device class, the larger count applies, along with the reservation's constraints.
 func (r *reservation) effectiveDevices(claims []placement.DeviceRequest) []placement.DeviceRequest {
 	requests := slices.Clone(r.Wanted.Devices)
 	for _, claim := range claims {

@@ -171,13 +171,14 @@ func (c *Capacity) runAdmissionPlugins(ctx context.Context, request placement.Re
 
 func newID() string { return strings.ToLower(rand.Text()[:10]) }
 
-// createReservation stores an admitted reservation and places it, or queues it for the scheduler.
+// createReservation stores a new reservation and either chooses its nodes or queues it for the scheduler. The
+// caller must have run the admission plugins.
 func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	now := ext.Clock.Now()
 	r.ID, r.Created, r.searchStarted, r.seed = newID(), now, time.Now(), int64(c.config.Seed()>>1)
 	r.Wanted.Pool = poolNameOrDefault(r.Wanted)
 	r.setStartTime(now)
-	r.starts, r.Wanted.To = r.starts.Truncate(time.Microsecond), r.Wanted.To.Truncate(time.Microsecond) // PostgreSQL's precision
+	r.starts, r.Wanted.To = r.starts.Truncate(time.Microsecond), r.Wanted.To.Truncate(time.Microsecond) // truncate to the precision that PostgreSQL stores
 	if !r.Wanted.To.IsZero() && !r.Wanted.To.After(r.starts) {
 		return &api.Error{Code: api.CodeInvalidInput, Message: "to: end time must be after the start time"}
 	}
@@ -305,7 +306,8 @@ func (c *Capacity) endReservation(ctx context.Context, ext *extension.Context, t
 	return scheduleReconcile(ctx, ext, tx, time.Time{}) // a pending reservation may fit now
 }
 
-// Release implements [extension.Capacity].
+// Release frees a reservation's capacity on one node, identified by its allocation ID. Releasing the last
+// allocation ends the reservation.
 func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) error {
 	var id string
 	err := tx.QueryRow(ctx, `SELECT reservation FROM mesh.allocations WHERE id = $1`, allocation).Scan(&id)
@@ -313,7 +315,7 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 		return &api.Error{Code: api.CodeNotFound, Message: "allocation " + allocation + " not found"}
 	}
 	if err != nil {
-		return fmt.Errorf("release allocation %s: %w", allocation, err)
+		return fmt.Errorf("find the reservation that owns allocation %s: %w", allocation, err)
 	}
 	r, err := lockReservation(ctx, tx, api.ReservationRef{ID: id})
 	if err != nil {
@@ -335,7 +337,7 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 	}
 	r.Wanted.Gang--
 	if _, err := tx.Exec(ctx, `UPDATE mesh.reservations SET wanted = $2, demand = $3 WHERE id = $1`, r.ID, r.Wanted, r.demand); err != nil {
-		return fmt.Errorf("release allocation %s: %w", allocation, err)
+		return fmt.Errorf("update the reservation after releasing allocation %s: %w", allocation, err)
 	}
 	return scheduleReconcile(ctx, c.ext, tx, time.Time{})
 }

@@ -42,7 +42,7 @@ SELECT l.reservation, l.id, l.node, l.cpu, l.memory, l.disk, coalesce(d.class, '
 FROM mesh.allocations l LEFT JOIN (mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom AND d.class <> '') ON b.allocation = l.id
 WHERE l.reservation = ANY($1) ORDER BY l.reservation, l.node, d.id`, ids)
 	if err != nil {
-		return nil, fmt.Errorf("read allocations: %w", err)
+		return nil, fmt.Errorf("read the nodes and devices allocated to reservations: %w", err)
 	}
 	var id string
 	var a api.Allocation
@@ -59,7 +59,7 @@ WHERE l.reservation = ANY($1) ORDER BY l.reservation, l.node, d.id`, ids)
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read allocations: %w", err)
+		return nil, fmt.Errorf("read the nodes and devices allocated to reservations: %w", err)
 	}
 	return all, nil
 }
@@ -75,8 +75,8 @@ func readReservation(ctx context.Context, tx pgx.Tx, ref api.ReservationRef, cla
 	return found[0], nil
 }
 
-// lockReservation reads a reservation and locks it until tx ends. If it has a module, the assignments lock is
-// taken first to preserve the lock order.
+// lockReservation reads a reservation and locks it until tx ends. If the reservation has a module, it takes
+// the assignments lock first, because taking the locks in the other order could deadlock.
 func lockReservation(ctx context.Context, tx pgx.Tx, ref api.ReservationRef) (reservation, error) {
 	r, err := readReservation(ctx, tx, ref, "")
 	if err == nil && r.Module != "" {
@@ -92,7 +92,7 @@ func (r *reservation) save(ctx context.Context, tx pgx.Tx) error {
 	batch := &pgx.Batch{}
 	r.queueSave(batch)
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("record that reservation %s is %s: %w", r.ID, r.State, err)
+		return fmt.Errorf("save reservation %s with state %s: %w", r.ID, r.State, err)
 	}
 	return nil
 }

@@ -22,11 +22,11 @@ const (
 	maxBackoff = 15 * time.Minute
 )
 
-// isDue is the SQL condition for webhook work that is due. It also matches due times far beyond maxBackoff,
-// which can only occur after the clock was set back.
+// isDue is the SQL condition for a webhook or delivery that should be tried now. A due time far beyond
+// maxBackoff also counts as due: it means that the clock was set back, and would otherwise stall delivery.
 const isDue = `(due <= mesh.mesh_now() OR due > mesh.mesh_now() + interval '2 hours')`
 
-// deliveriesPerRun limits the events that one run posts.
+// deliveriesPerRun is the maximum number of events that one reconciler run posts to a webhook.
 const deliveriesPerRun = 50
 
 // maxRunTime limits how long one webhook occupies a worker.
@@ -69,7 +69,7 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 	}
 	signer, err := standardwebhooks.NewWebhook(string(secret))
 	if err != nil {
-		return "", fmt.Errorf("read the secret of webhook %s: %w", key, err)
+		return "", fmt.Errorf("parse the signing secret for webhook %s: %w", key, err)
 	}
 	start := time.Now()
 	for _, d := range due {
@@ -84,7 +84,7 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 			if problem != nil && isReceiverUnavailable(problem) {
 				return e.backOffWebhook(ctx, tx, key, problem)
 			}
-			return e.recordAttempt(ctx, tx, key, d, problem)
+			return e.recordDeliveryAttempt(ctx, tx, key, d, problem)
 		})
 		if err != nil {
 			return "", fmt.Errorf("record delivery attempt for webhook %s: %w", key, err)
@@ -112,21 +112,21 @@ func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) 
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read webhook %s: %w", webhook, err)
+			return fmt.Errorf("look up the URL for webhook %s: %w", webhook, err)
 		}
 		rows, err := tx.Query(ctx, `
 SELECT position, event, body, attempts FROM (
   SELECT DISTINCT ON (subject) * FROM mesh.webhook_deliveries WHERE webhook = $1 AND NOT dead ORDER BY subject, position) AS first
 WHERE `+isDue+` ORDER BY position LIMIT $2`, webhook, deliveriesPerRun)
 		if err != nil {
-			return fmt.Errorf("read pending deliveries of webhook %s: %w", webhook, err)
+			return fmt.Errorf("list events waiting to be sent to webhook %s: %w", webhook, err)
 		}
 		due, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (d delivery, err error) {
 			err = row.Scan(&d.position, &d.event, &d.body, &d.attempts)
 			return d, err
 		})
 		if err != nil {
-			return fmt.Errorf("read pending deliveries of webhook %s: %w", webhook, err)
+			return fmt.Errorf("list events waiting to be sent to webhook %s: %w", webhook, err)
 		}
 		return nil
 	})
@@ -137,7 +137,7 @@ WHERE `+isDue+` ORDER BY position LIMIT $2`, webhook, deliveriesPerRun)
 func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, address string, d delivery, now time.Time) error {
 	signature, err := signer.Sign(d.event, now, d.body)
 	if err != nil {
-		return fmt.Errorf("sign event: %w", err)
+		return fmt.Errorf("sign event for webhook delivery: %w", err)
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(d.body))
 	if err != nil {
@@ -155,9 +155,10 @@ func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, addr
 // retryDelay returns the backoff after the given number of consecutive failures.
 func retryDelay(attempts int) time.Duration { return min(minBackoff<<min(attempts, 20), maxBackoff) }
 
-// recordAttempt removes a delivered event from the webhook's queue. A rejected event is retried with backoff
-// until it is older than Config.GiveUp, and then becomes a dead letter.
-func (e *events) recordAttempt(ctx context.Context, tx pgx.Tx, webhook string, d delivery, problem error) error {
+// recordDeliveryAttempt removes a delivered event from the webhook's queue, or schedules a rejected event for
+// a retry. An event that is still rejected after Config.GiveUp becomes a dead letter and is no longer
+// retried.
+func (e *events) recordDeliveryAttempt(ctx context.Context, tx pgx.Tx, webhook string, d delivery, problem error) error {
 	message := ""
 	var err error
 	if problem == nil {
@@ -176,8 +177,8 @@ UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now(
 	return err
 }
 
-// backOffWebhook postpones all deliveries to an unavailable receiver. Those older than Config.GiveUp become
-// dead letters.
+// backOffWebhook postpones all deliveries to an unavailable receiver. Events that have waited longer than
+// Config.GiveUp become dead letters and are no longer retried.
 func (e *events) backOffWebhook(ctx context.Context, tx pgx.Tx, webhook string, problem error) error {
 	var attempts int
 	err := tx.QueryRow(ctx, `UPDATE mesh.webhooks SET attempts = attempts + 1, problem = left($2, 500) WHERE id = $1 RETURNING attempts`,

@@ -66,7 +66,7 @@ func New(config Config) extension.Extension {
 			return []extension.Method{
 				extension.Handle(api.EventList, extension.Options{LongPoll: true}, listEvents),
 				extension.Handle(api.WebhookList, extension.Options{}, listWebhooks),
-				extension.Handle(api.WebhookAdd, extension.Options{Secret: true, Validate: extension.Valid(checkWebhook)}, addWebhook),
+				extension.Handle(api.WebhookAdd, extension.Options{Secret: true, Validate: extension.Valid(validateWebhookURL)}, addWebhook),
 				extension.Handle(api.WebhookRemove, extension.Options{}, removeWebhook),
 				extension.Handle(api.WebhookReplay, extension.Options{}, replayWebhook),
 			}
@@ -85,8 +85,8 @@ func New(config Config) extension.Extension {
 // periodicKey is the work queue key that this extension's reconcilers receive on their scheduled runs.
 const periodicKey = "all"
 
-// initOutboxCursor runs at startup. If webhook delivery has no saved position in the event log yet, it starts
-// at the end, so that past events are not delivered.
+// initOutboxCursor points webhook delivery at the end of the event log on the first start, so that past
+// events are not delivered. It leaves an existing position unchanged.
 func initOutboxCursor(ctx context.Context, c *extension.Context) error {
 	return c.Transact(ctx, func(tx pgx.Tx) error {
 		cursor, err := extension.LoadCursor(ctx, tx, cursorName)
@@ -100,7 +100,8 @@ func initOutboxCursor(ctx context.Context, c *extension.Context) error {
 	})
 }
 
-// checkUndeliveredEvents warns if any webhook has dead letters.
+// checkUndeliveredEvents warns if any webhook has dead letters: undelivered events that are no longer
+// retried.
 func checkUndeliveredEvents(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		webhooks, err := readWebhooks(ctx, tx)

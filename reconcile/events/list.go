@@ -13,14 +13,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Limits for reading the outbox.
+// Long-poll timing and page size for reading events from the outbox table.
 const (
 	maxWait      = 10 * time.Second
 	pollInterval = 500 * time.Millisecond
 	pageSize     = 500
 )
 
-// listEvents returns the events after a cursor, waiting up to in.Wait seconds for the first.
+// listEvents returns the events after the request's cursor. If there are none yet, it waits up to in.Wait
+// seconds for an event.
 func listEvents(ctx context.Context, c *extension.MethodContext, in api.EventListIn) (api.EventListOut, error) {
 	out := api.EventListOut{Events: []api.Event{}}
 	limit := in.Limit
@@ -28,7 +29,7 @@ func listEvents(ctx context.Context, c *extension.MethodContext, in api.EventLis
 		limit = 100
 	}
 	limit = min(limit, pageSize)
-	cursor, err := startCursor(ctx, c.Context, in, limit)
+	cursor, err := resolveStartCursor(ctx, c.Context, in, limit)
 	if err != nil {
 		return out, err
 	}
@@ -70,9 +71,9 @@ func readOutboxPage(ctx context.Context, c *extension.Context, after extension.C
 	return entries, err
 }
 
-// startCursor returns the position at which to start listing events: the request's cursor if it has one, or
-// else the position that yields the most recent matching events, at most limit of them.
-func startCursor(ctx context.Context, c *extension.Context, in api.EventListIn, limit int) (extension.Cursor, error) {
+// resolveStartCursor returns the position from which to list events. If the request has no cursor, the
+// position is just before the last maxEvents matching events.
+func resolveStartCursor(ctx context.Context, c *extension.Context, in api.EventListIn, maxEvents int) (extension.Cursor, error) {
 	var cursor extension.Cursor
 	if in.Cursor != "" {
 		if _, err := fmt.Sscanf(in.Cursor, "%d-%d", &cursor.Xid, &cursor.ID); err != nil {
@@ -87,7 +88,7 @@ func startCursor(ctx context.Context, c *extension.Context, in api.EventListIn, 
 		})
 	}
 	err := c.Transact(ctx, func(tx pgx.Tx) (err error) {
-		cursor, err = extension.OutboxBefore(ctx, tx, limit, func(e extension.Entry) bool { return matchesEventType(in.Types, e.Type) })
+		cursor, err = extension.OutboxBefore(ctx, tx, maxEvents, func(e extension.Entry) bool { return matchesEventType(in.Types, e.Type) })
 		return err
 	})
 	return cursor, err

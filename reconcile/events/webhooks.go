@@ -18,7 +18,7 @@ import (
 // signingSecretRef returns the reference to a webhook's stored signing secret.
 func signingSecretRef(id string) extension.Secret { return extension.Secret{Name: "webhook/" + id} }
 
-func checkWebhook(in api.WebhookAddIn) error {
+func validateWebhookURL(in api.WebhookAddIn) error {
 	u, err := url.Parse(in.URL)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("invalid webhook URL %q", in.URL), Remedy: "use an https or http URL"}
@@ -26,7 +26,7 @@ func checkWebhook(in api.WebhookAddIn) error {
 	if u.User != nil {
 		return &api.Error{
 			Code: api.CodeInvalidInput, Message: "the URL contains credentials, which anyone who lists webhooks would see",
-			Remedy: "remove them and verify the webhook signature instead",
+			Remedy: "remove the credentials, and have the receiver verify the webhook signature instead",
 		}
 	}
 	return nil
@@ -68,7 +68,7 @@ func webhookNotFoundError(id string) error {
 func replayWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookReplayIn) (api.WebhookReplayOut, error) {
 	var exists bool
 	if err := c.Tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.webhooks WHERE id = $1)`, in.ID).Scan(&exists); err != nil {
-		return api.WebhookReplayOut{}, fmt.Errorf("requeue undelivered events of webhook %s: %w", in.ID, err)
+		return api.WebhookReplayOut{}, fmt.Errorf("look up webhook %s: %w", in.ID, err)
 	}
 	if !exists {
 		return api.WebhookReplayOut{}, webhookNotFoundError(in.ID)
@@ -77,7 +77,7 @@ func replayWebhook(ctx context.Context, c *extension.MethodContext, in api.Webho
 WITH again AS (UPDATE mesh.webhooks SET attempts = 0, due = mesh.mesh_now() WHERE id = $1)
 UPDATE mesh.webhook_deliveries SET dead = false, attempts = 0, since = mesh.mesh_now(), due = mesh.mesh_now() WHERE webhook = $1`, in.ID)
 	if err != nil {
-		return api.WebhookReplayOut{}, fmt.Errorf("requeue undelivered events of webhook %s: %w", in.ID, err)
+		return api.WebhookReplayOut{}, fmt.Errorf("requeue undelivered events for webhook %s: %w", in.ID, err)
 	}
 	return api.WebhookReplayOut{Events: int(updated.RowsAffected())}, c.Work.Enqueue(ctx, c.Tx, workDeliver, in.ID, time.Time{})
 }
@@ -92,14 +92,14 @@ func readWebhooks(ctx context.Context, tx pgx.Tx) ([]api.Webhook, error) {
 SELECT w.id, w.url, w.types, w.created, w.problem, count(d.position) FILTER (WHERE NOT d.dead), count(d.position) FILTER (WHERE d.dead)
 FROM mesh.webhooks w LEFT JOIN mesh.webhook_deliveries d ON d.webhook = w.id GROUP BY w.id ORDER BY w.created, w.id`)
 	if err != nil {
-		return nil, fmt.Errorf("read webhooks: %w", err)
+		return nil, fmt.Errorf("list webhooks and their delivery status: %w", err)
 	}
 	webhooks, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (w api.Webhook, err error) {
 		err = row.Scan(&w.ID, &w.URL, &w.Types, &w.Created, &w.Problem, &w.Waiting, &w.Dead)
 		return w, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read webhooks: %w", err)
+		return nil, fmt.Errorf("list webhooks and their delivery status: %w", err)
 	}
 	return webhooks, nil
 }
@@ -119,11 +119,11 @@ func fanOutEvents(ctx context.Context, run *extension.Run, _ string) (string, er
 		}
 		rows, err := tx.Query(ctx, `SELECT id, types, after FROM mesh.webhooks ORDER BY id`)
 		if err != nil {
-			return fmt.Errorf("read webhooks: %w", err)
+			return fmt.Errorf("list the event types that webhooks subscribe to: %w", err)
 		}
 		webhooks, err := pgx.CollectRows(rows, pgx.RowToStructByPos[subscription])
 		if err != nil {
-			return fmt.Errorf("read webhooks: %w", err)
+			return fmt.Errorf("list the event types that webhooks subscribe to: %w", err)
 		}
 		for _, webhook := range webhooks {
 			if err := enqueueDeliveries(ctx, run, tx, webhook, entries); err != nil {
@@ -138,15 +138,15 @@ func fanOutEvents(ctx context.Context, run *extension.Run, _ string) (string, er
 	return outcome, err
 }
 
-// subscription is a webhook's event filter. After is the ID of the newest event when the webhook was added;
-// only later events match.
+// subscription selects the events that a webhook receives. The After field holds the ID of the newest event
+// at the time the webhook was added; only later events are sent.
 type subscription struct {
 	ID    string
 	Types []string
 	After int64
 }
 
-// enqueueDeliveries queues the matching entries for a webhook and schedules their delivery.
+// enqueueDeliveries queues the events that match a webhook's subscription and schedules their delivery.
 func enqueueDeliveries(ctx context.Context, run *extension.Run, tx pgx.Tx, webhook subscription, entries []extension.Entry) error {
 	var ids, subjects []string
 	var bodies []map[string]any
@@ -179,7 +179,7 @@ func (e *events) pruneDeadLetters(ctx context.Context, run *extension.Run, _ str
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `DELETE FROM mesh.webhook_deliveries WHERE dead AND since < mesh.mesh_now() - $1::interval`, e.config.Retention)
 		if err != nil {
-			return fmt.Errorf("delete old dead letters: %w", err)
+			return fmt.Errorf("delete old webhook events that could not be delivered: %w", err)
 		}
 		return nil
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// AuditRecord describes one mutating or forbidden call. The input may contain secrets, so only its SHA-256 is
-// stored, in Request.
+// AuditRecord describes one API call that changed state or was denied. The request body may contain secrets,
+// so the Request field holds only its SHA-256.
 type AuditRecord struct {
 	Number    int64     `json:"number"`
 	At        time.Time `json:"at"`
@@ -32,7 +32,7 @@ type AuditRecord struct {
 // Outcomes of an [AuditRecord], in addition to FORBIDDEN.
 const (
 	AuditDone  = "DONE"
-	AuditBegun = "BEGUN" // the call manages its own transactions, so its result is not recorded
+	AuditBegun = "BEGUN" // recorded before a call that manages its own transactions; the call may still have failed
 )
 
 // Sum computes the record's expected digest. The list of hashed fields is fixed, so that old records still
@@ -105,15 +105,16 @@ func ReadAudit(ctx context.Context, tx pgx.Tx, after Cursor, limit int) ([]Audit
 WHERE (xid, number) > ($1::xid8, $2) AND xid < pg_snapshot_xmin(pg_current_snapshot()) ORDER BY xid, number LIMIT $3`, after.Xid, after.ID, limit)
 }
 
-// AuditPage returns up to limit audit records with a number greater than after, in ascending order.
-func AuditPage(ctx context.Context, tx pgx.Tx, after int64, limit int) ([]AuditRecord, error) {
-	return queryAuditRecords(ctx, tx, `WHERE number > $1 ORDER BY number LIMIT $2`, after, limit)
+// AuditPage returns up to limit audit records whose number is greater than afterNumber, oldest first.
+func AuditPage(ctx context.Context, tx pgx.Tx, afterNumber int64, limit int) ([]AuditRecord, error) {
+	return queryAuditRecords(ctx, tx, `WHERE number > $1 ORDER BY number LIMIT $2`, afterNumber, limit)
 }
 
-// AuditBefore returns up to limit audit records with a number less than before, newest first. If before is 0,
-// it starts at the newest record. A non-empty caller restricts the result to that caller.
-func AuditBefore(ctx context.Context, tx pgx.Tx, before int64, caller string, limit int) ([]AuditRecord, error) {
-	return queryAuditRecords(ctx, tx, `WHERE ($1 = 0 OR number < $1) AND $2 IN ('', caller) ORDER BY number DESC LIMIT $3`, before, caller, limit)
+// AuditBefore returns up to limit audit records whose number is less than beforeNumber, newest first. If
+// beforeNumber is 0, it starts at the newest record. If caller is not empty, only that caller's records are
+// returned.
+func AuditBefore(ctx context.Context, tx pgx.Tx, beforeNumber int64, caller string, limit int) ([]AuditRecord, error) {
+	return queryAuditRecords(ctx, tx, `WHERE ($1 = 0 OR number < $1) AND $2 IN ('', caller) ORDER BY number DESC LIMIT $3`, beforeNumber, caller, limit)
 }
 
 func queryAuditRecords(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]AuditRecord, error) {

@@ -21,7 +21,7 @@ type Authenticator interface {
 	Authenticate(r *http.Request) (Caller, error)
 }
 
-// Operators authenticates bearer tokens against mesh.operators.
+// Operators is an [Authenticator] that looks up bearer tokens in the mesh.operators table.
 type Operators struct {
 	Store *store.Pool
 }
@@ -42,13 +42,13 @@ SELECT name, actions FROM mesh.operators WHERE token_sha256 = $1 AND coalesce(ex
 		return Caller{}, unauthenticatedError("unknown or expired token")
 	}
 	if err != nil {
-		return Caller{}, fmt.Errorf("authenticate: %w", err)
+		return Caller{}, fmt.Errorf("look up the operator for a bearer token: %w", err)
 	}
 	return caller, nil
 }
 
 func unauthenticatedError(message string) error {
-	return &api.Error{Code: api.CodeUnauthenticated, Message: message, Remedy: "use the token of your operator context"}
+	return &api.Error{Code: api.CodeUnauthenticated, Message: message, Remedy: "use the operator token from your context file"}
 }
 
 // TokenHash returns the hash under which an operator's token is stored.
@@ -63,13 +63,13 @@ func PutOperator(ctx context.Context, tx pgx.Tx, name, token string) error {
 INSERT INTO mesh.operators (name, token_sha256) VALUES ($1, $2)
 ON CONFLICT (name) DO UPDATE SET token_sha256 = EXCLUDED.token_sha256`, name, TokenHash(token))
 	if err != nil {
-		return fmt.Errorf("put operator %s: %w", name, err)
+		return fmt.Errorf("create or update operator %s: %w", name, err)
 	}
 	return nil
 }
 
-// Allows reports whether one of the caller's patterns matches action. Each segment of a pattern is a literal
-// or *.
+// Allows reports whether one of the caller's permission patterns matches action. In a pattern such as
+// mesh:*:read, * matches any one colon-separated segment.
 func (c Caller) Allows(action string) bool {
 	for _, pattern := range c.Actions {
 		if matchesAction(pattern, action) {
@@ -92,12 +92,12 @@ func matchesAction(pattern, action string) bool {
 	return true
 }
 
-// AddOperator creates an operator without permissions of its own. It returns false if the operator exists. A
-// nil expires means that the token never expires.
-func AddOperator(ctx context.Context, tx pgx.Tx, name, token string, expires *time.Time) (bool, error) {
+// AddOperator creates an operator that has no permissions until it is granted a role. It returns false if the
+// operator already exists. If expiresAt is nil, the token never expires.
+func AddOperator(ctx context.Context, tx pgx.Tx, name, token string, expiresAt *time.Time) (bool, error) {
 	added, err := tx.Exec(ctx, `
 INSERT INTO mesh.operators (name, token_sha256, actions, expires) VALUES ($1, $2, '{}', $3) ON CONFLICT DO NOTHING`,
-		name, TokenHash(token), expires)
+		name, TokenHash(token), expiresAt)
 	if err != nil {
 		return false, fmt.Errorf("add operator %s: %w", name, err)
 	}
@@ -108,7 +108,7 @@ INSERT INTO mesh.operators (name, token_sha256, actions, expires) VALUES ($1, $2
 func SetOperatorToken(ctx context.Context, tx pgx.Tx, name, token string, expires *time.Time) error {
 	_, err := tx.Exec(ctx, `UPDATE mesh.operators SET token_sha256 = $2, expires = $3 WHERE name = $1`, name, TokenHash(token), expires)
 	if err != nil {
-		return fmt.Errorf("renew token of operator %s: %w", name, err)
+		return fmt.Errorf("replace the token for operator %s: %w", name, err)
 	}
 	return nil
 }

@@ -14,7 +14,8 @@ import (
 // extension's resources.
 type authzWriter struct{ extension string }
 
-// Upsert writes only the rows that differ, so that a full refresh does not lock unchanged rows.
+// Upsert stores the resources' tenants and labels. It skips unchanged rows, so that refreshing the whole
+// table does not lock them.
 func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
@@ -31,11 +32,11 @@ func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Project
 SELECT p.type, p.id FROM unnest($1::text[], $2::text[]) AS n (type, id) JOIN mesh.authz_projection p USING (type, id) WHERE p.extension <> $3 LIMIT 1`,
 		types, ids, p.extension)
 	if err != nil {
-		return fmt.Errorf("update authorisation projection: %w", err)
+		return fmt.Errorf("check which extension owns the resources: %w", err)
 	}
 	others, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Resource])
 	if err != nil {
-		return fmt.Errorf("update authorisation projection: %w", err)
+		return fmt.Errorf("check which extension owns the resources: %w", err)
 	}
 	if len(others) > 0 {
 		return p.notOwnerError(others[0])
@@ -49,7 +50,7 @@ WHERE p.id IS NULL OR (p.tenant, p.labels, p.pending) <> (n.tenant, n.labels, n.
 ON CONFLICT (type, id) DO UPDATE SET tenant = excluded.tenant, labels = excluded.labels, pending = excluded.pending`,
 		types, ids, tenants, labels, pending, p.extension)
 	if err != nil {
-		return fmt.Errorf("update authorisation projection: %w", err)
+		return fmt.Errorf("store resource tenants and labels for permission checks: %w", err)
 	}
 	return nil
 }
@@ -62,6 +63,7 @@ func (p authzWriter) SetPending(ctx context.Context, tx pgx.Tx, resources ...Res
 	return p.execOnOwnedRows(ctx, tx, `UPDATE mesh.authz_projection SET pending = true WHERE type = $1 AND id = $2 AND extension = $3`, resources)
 }
 
+// execOnOwnedRows runs sql once per resource. It fails if a resource belongs to another extension.
 func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string, resources []Resource) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
@@ -69,14 +71,14 @@ func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string,
 	for _, r := range resources {
 		changed, err := tx.Exec(ctx, sql, r.Type, r.ID, p.extension)
 		if err != nil {
-			return fmt.Errorf("update authorisation projection of %s: %w", r, err)
+			return fmt.Errorf("update authorisation data for resource %s: %w", r, err)
 		}
 		if changed.RowsAffected() > 0 {
 			continue
 		}
 		var others bool
 		if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.authz_projection WHERE type = $1 AND id = $2)`, r.Type, r.ID).Scan(&others); err != nil {
-			return fmt.Errorf("update authorisation projection of %s: %w", r, err)
+			return fmt.Errorf("check which extension owns resource %s: %w", r, err)
 		}
 		if others {
 			return p.notOwnerError(r)
@@ -89,14 +91,14 @@ func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string,
 // Otherwise a full refresh could overwrite a concurrent change with data that it read earlier.
 func lockAuthzTable(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.authz_projection'))`); err != nil {
-		return fmt.Errorf("update authorisation projection: %w", err)
+		return fmt.Errorf("lock table mesh.authz_projection: %w", err)
 	}
 	return nil
 }
 
 func (p authzWriter) notOwnerError(r Resource) error {
 	return &api.Error{
-		Code: api.CodeForbidden, Message: fmt.Sprintf("extension %s cannot change the authorisation data of %s: another extension owns it", p.extension, r),
+		Code: api.CodeForbidden, Message: fmt.Sprintf("extension %s cannot change the authorisation data for resource %s: another extension owns it", p.extension, r),
 	}
 }
 
@@ -111,18 +113,18 @@ func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...s
 		if e.Projected == nil || len(extensions) > 0 && !slices.Contains(extensions, e.Name) {
 			continue
 		}
-		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshAuthzRowsOf(ctx, savepoint, e) })
+		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshExtensionAuthzRows(ctx, savepoint, e) })
 		if err != nil {
-			return fmt.Errorf("update authorisation projection: %w", err)
+			return fmt.Errorf("refresh resource tenants and labels for permission checks: %w", err)
 		}
 		if problem != nil {
-			h.config.Log.Error("failed to refresh the authorisation projection", "extension", e.Name, "error", problem)
+			h.config.Log.Error("failed to refresh resource tenants and labels for permission checks", "extension", e.Name, "error", problem)
 		}
 	}
 	return nil
 }
 
-func (h *Host) refreshAuthzRowsOf(ctx context.Context, tx pgx.Tx, e Extension) (err error) {
+func (h *Host) refreshExtensionAuthzRows(ctx context.Context, tx pgx.Tx, e Extension) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)

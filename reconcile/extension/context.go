@@ -53,7 +53,7 @@ func (h *Host) newContext(extension string, ports Ports) *Context {
 	return c
 }
 
-// inProcessCaller calls methods directly, with an extension's identity.
+// inProcessCaller calls API methods without going through HTTP, using an extension's identity.
 type inProcessCaller struct {
 	host      *Host
 	extension string
@@ -61,13 +61,13 @@ type inProcessCaller struct {
 	open      *atomic.Int32 // number of transactions the caller has open; nil if not tracked
 }
 
-// For implements [Inside].
+// For returns a copy of c whose calls are audited as made on behalf of operator.
 func (c inProcessCaller) For(operator string) api.Caller {
 	c.operator = operator
 	return c
 }
 
-// Post implements [api.Caller].
+// Post invokes the API method at path with all permissions and returns its JSON response.
 func (c inProcessCaller) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	if c.open != nil && c.open.Load() > 0 {
 		return nil, errInTransaction
@@ -123,8 +123,9 @@ func (o guardedIAM) Decide(ctx context.Context, caller Caller, action string, re
 
 type transactor = func(ctx context.Context, fn func(tx pgx.Tx) error) error
 
-// trackTransactions wraps transact so that c.IAM and c.API reject calls while one of its transactions is
-// open. It modifies c, so c must be private to one reconciler run or API call.
+// trackTransactions returns a wrapper around transact that counts open transactions, and makes c.IAM and
+// c.API reject calls while any is open. Because it modifies c, pass a copy that only one reconciler run or
+// API call uses.
 func (c *Context) trackTransactions(transact transactor) transactor {
 	open := &atomic.Int32{}
 	if c.IAM != nil {
@@ -141,8 +142,8 @@ func (c *Context) trackTransactions(transact transactor) transactor {
 	}
 }
 
-func (h *Host) longPollContext(ctx context.Context, longest time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, longest)
+func (h *Host) longPollContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	stop := context.AfterFunc(h.longPolls, cancel)
 	return ctx, func() { stop(); cancel() }
 }
@@ -154,7 +155,7 @@ func (d recomposer) Invalidate(ctx context.Context, tx pgx.Tx, node string) erro
 	return d.work.Enqueue(ctx, tx, ComposeKind, node, time.Time{})
 }
 
-// namedLeases implements [Leases] and rejects the lease names reserved for workers.
+// namedLeases implements [Leases] for extensions. It rejects the lease names that the work queue uses itself.
 type namedLeases struct{ *work.Leases }
 
 func (l namedLeases) Acquire(ctx context.Context, name string, ttl time.Duration) (int64, bool, error) {
@@ -189,7 +190,8 @@ func (c *clock) syncWithDatabase(ctx context.Context, pool *store.Pool) error {
 // clockSyncInterval is how often the clock is synchronised with the database.
 const clockSyncInterval = 15 * time.Second
 
-// maxClockDrift is the largest difference between two syncs that counts as drift rather than a clock jump.
+// maxClockDrift is the largest clock correction that counts as normal drift. A larger correction means that
+// the database's clock jumped.
 const maxClockDrift = 5 * time.Second
 
 // syncLoop synchronises the clock until ctx is done, because the database's clock may be corrected at any

@@ -38,8 +38,8 @@ type Extension struct {
 	// the same round.
 	TenantDeleted func(ctx context.Context, c *Context, tenant string) (string, error)
 	// References lists the OCI registry content that the extension's records depend on. Registry cleanup
-	// keeps that content, and switching to another registry checks that it was copied. An error aborts either
-	// operation. The hook must query the database through q.
+	// keeps the listed content, and a switch to another registry first checks that it was copied. If the hook
+	// fails, the cleanup or switch is aborted. The hook must query the database through q.
 	References func(ctx context.Context, c *Context, q Queryer) ([]Reference, error)
 	// AfterRestore resets state that a restore from backup has made stale. Its changes to tx commit exactly
 	// once per restore. A plugin's hook runs when a controller with the plugin first starts, after the
@@ -50,13 +50,14 @@ type Extension struct {
 	// hour, and again in a new transaction for as long as it returns true.
 	Prune func(ctx context.Context, c *Context, tx pgx.Tx, limits PruneLimits) (more bool, err error)
 
-	// Projected lists the extension's resources with their tenant and labels, for checking grants that are
-	// limited to a tenant or label. It is called periodically. To apply a change sooner, use [Authz] or call
-	// Context.Project.
+	// Projected lists the extension's resources with their tenant and labels. Permission checks need these
+	// when an operator's role is limited to a tenant or label. The hook is called periodically; to apply a
+	// change sooner, use [Authz] or call Context.Project.
 	Projected func(ctx context.Context, c *Context, tx pgx.Tx) ([]Projected, error)
 
-	// Nodes lists all nodes and Pools lists all pool IDs. Per-node and per-pool reconcilers are run
-	// periodically for each of them, to recover lost work. At most one extension may set each field.
+	// Nodes lists all nodes and Pools lists all pool IDs. The controller periodically reruns the per-node and
+	// per-pool reconcilers for every entry, in case a work queue item was lost. At most one extension may set
+	// each field.
 	Nodes func(context.Context, *Context) ([]Node, error)
 	Pools func(context.Context, *Context) ([]string, error)
 	// Gives holds the service interfaces that this extension implements for other extensions. Only one
@@ -104,7 +105,8 @@ const (
 	ShardNone = work.ShardNone
 )
 
-// Roles that a controller process can have. A process runs only the reconcilers of its roles.
+// Roles that a controller process can have. RoleScheduler runs the reconcilers that ask for it in
+// Reconciler.Role, and RoleControllers runs all the others.
 const (
 	RoleControllers = work.RoleControllers
 	RoleScheduler   = work.RoleScheduler
@@ -114,38 +116,38 @@ const (
 // name. Desired.Invalidate enqueues it.
 const ComposeKind = "node.compose"
 
-// FollowKind names the reconciler that moves a module's artifacts to the current registry if they were
-// published to another one. Its work queue key is the module name. Planning a push waits for its queued work
-// to finish.
+// FollowKind names the reconciler that moves a module's artifacts from a previous registry to the current
+// registry. Its work queue key is the module name. The controller waits for this reconciler to finish before
+// it plans a push.
 const FollowKind = "registry.follow"
 
-// PlaceKind names the reconciler that finds nodes for pending reservations and for those that lost their
-// node. Enqueue it with [PlaceKey] after any change that may free capacity. Planning a push waits for its
-// queued work to finish.
+// PlaceKind names the reconciler that finds nodes for reservations that are pending or have lost their node.
+// Enqueue it with [PlaceKey] after any change that may free capacity. The controller waits for this
+// reconciler to finish before it plans a push.
 const PlaceKind = "capacity.reservations"
 
 // PlaceKey is the work queue key that makes the [PlaceKind] reconciler check all reservations.
 const PlaceKey = "all"
 
-// Reconciler is a level-triggered handler for work queue keys. Run is called for each key that is enqueued
-// with Name as its kind.
+// Reconciler processes items from the work queue. Run is called for each key that is enqueued under Name. It
+// is level-triggered: it receives only the key, and must read the current state itself.
 type Reconciler struct {
 	Name     string
 	ShardBy  string
 	Run      func(ctx context.Context, run *Run, key string) (string, error)
 	Periodic []Periodic
-	Role     string // "controllers" (default) or "scheduler"
+	Role     string // which controller processes run it: RoleControllers (default) or RoleScheduler
 }
 
-// Periodic is a work queue key that runs repeatedly. It is enqueued when the controller first starts. Every
-// is the delay between runs and must be at least one second.
+// Periodic is a work queue key that is reconciled repeatedly, beginning when the controller first starts. The
+// Every field is the delay between runs and must be at least one second.
 type Periodic struct {
 	Key   string
 	Every time.Duration
 }
 
-// Run is the context of one reconciler run. Every transaction opened through Tx, or the equivalent Transact,
-// first verifies and locks the run's lease.
+// Run is the context of one reconciler run. A transaction opened through Tx or Transact fails if another
+// process has taken over the run's lease.
 type Run struct {
 	*Context
 	Shard int    // -1 if ShardBy is ShardNone
@@ -213,16 +215,17 @@ type Context struct {
 	// Project rebuilds the resource tenants and labels used for permission checks (see [Authz]), for the
 	// named extensions or for all if none is named.
 	Project func(ctx context.Context, tx pgx.Tx, extensions ...string) error
-	// TenantDeleted calls every extension's TenantDeleted hook once. It returns Done if all of them did.
+	// TenantDeleted calls every extension's TenantDeleted hook once. It returns Done only if every hook
+	// returned Done.
 	TenantDeleted func(ctx context.Context, tenant string) (string, error)
 	// References collects the results of all References hooks, in registration order.
 	References func(ctx context.Context, q Queryer) ([]Reference, error)
 	// Prune calls the named extension's Prune hook once. It returns false if there is no such hook.
 	Prune func(ctx context.Context, tx pgx.Tx, extension string, limits PruneLimits) (more bool, err error)
-	// Linger returns a context for long polling. It is cancelled when ctx is, when the duration longest has
-	// passed, or when the controller starts to shut down. The handler should then return its current result,
-	// so that it does not delay shutdown and the client can poll another controller.
-	Linger func(ctx context.Context, longest time.Duration) (context.Context, context.CancelFunc)
+	// Linger returns a context for long polling, which ends when ctx ends, the timeout passes or the
+	// controller starts to shut down. The handler should then return its current result, so that shutdown is
+	// not delayed and the client can poll another controller.
+	Linger func(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc)
 }
 
 // Clock reports the database's time (mesh_now). Between readings it advances with the process's monotonic
@@ -231,13 +234,14 @@ type Clock interface {
 	Now() time.Time
 }
 
-// Work enqueues reconciler keys in the given transaction.
+// Work adds items to the work queue as part of the given transaction. kind is the name of the reconciler to
+// run.
 type Work interface {
 	Enqueue(ctx context.Context, tx pgx.Tx, kind, key string, notBefore time.Time) error
 	EnqueueMany(ctx context.Context, tx pgx.Tx, kind string, keys []string) error
 }
 
-// Inside calls API methods in-process.
+// Inside is an API client for use inside the controller. It calls methods directly, without HTTP.
 type Inside interface {
 	api.Caller
 	// For returns a caller whose calls are audited as made on behalf of operator.
@@ -258,7 +262,8 @@ type Event struct {
 	Data    any
 }
 
-// Desired schedules a node's declaration to be recomputed once the given transaction commits.
+// Desired lets an extension report that a node's desired state has changed. Invalidate has the node's
+// declaration recomputed after tx commits.
 type Desired interface {
 	Invalidate(ctx context.Context, tx pgx.Tx, node string) error
 }
@@ -273,21 +278,21 @@ type Leases interface {
 	Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error
 }
 
-// Authz maintains the authorisation projection: the table of each resource's tenant and labels, against which
-// scoped grants are checked. An extension may only change its own rows.
+// Authz maintains the table of each resource's tenant and labels. Permission checks read it when an
+// operator's role is limited to a tenant or label. An extension may change only its own rows.
 type Authz interface {
 	Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error
 	Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error
-	// SetPending disables tenant-scoped and label-scoped grants for existing resources; see
-	// [Projected.Pending].
+	// SetPending sets [Projected.Pending] on existing resources, so that roles limited to a tenant or label
+	// no longer give access to them.
 	SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error
 }
 
-// Projected is a resource together with the tenant and labels that grants can be scoped to.
+// Projected is a resource with its tenant and labels, as stored for permission checks.
 type Projected struct {
 	Resource
 	Tenant string
 	Labels map[string]string
-	// Pending disables tenant-scoped and label-scoped grants for the resource.
+	// While Pending is true, roles limited to a tenant or label give no access to the resource.
 	Pending bool
 }

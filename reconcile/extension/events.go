@@ -15,7 +15,7 @@ import (
 // maxEventSize limits an event's data, in bytes, because readers load hundreds of events at a time.
 const maxEventSize = 64 << 10
 
-// outbox implements [Events].
+// outbox implements [Events] by inserting each event into the mesh.outbox table.
 type outbox struct{}
 
 func (outbox) Publish(ctx context.Context, tx pgx.Tx, events ...Event) error {
@@ -63,32 +63,32 @@ WHERE (xid, id) > ($1::xid8, $2) AND xid < pg_snapshot_xmin(pg_current_snapshot(
 func queryOutbox(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]Entry, error) {
 	rows, err := tx.Query(ctx, `SELECT xid, id, type, tenant, subject, data, at FROM mesh.outbox `+where, args...)
 	if err != nil {
-		return nil, fmt.Errorf("read outbox: %w", err)
+		return nil, fmt.Errorf("read events from the outbox table: %w", err)
 	}
 	found, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (e Entry, err error) {
 		err = row.Scan(&e.Xid, &e.ID, &e.Type, &e.Tenant, &e.Subject, &e.Data, &e.At)
 		return e, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read outbox: %w", err)
+		return nil, fmt.Errorf("read events from the outbox table: %w", err)
 	}
 	return found, nil
 }
 
-// OutboxBefore returns the cursor just before the last limit events that match wanted. It searches only the
-// newest 1000 events.
-func OutboxBefore(ctx context.Context, tx pgx.Tx, limit int, wanted func(Entry) bool) (Cursor, error) {
+// OutboxBefore returns a cursor from which [ReadOutbox] replays the last n events that pass filter. It
+// searches only the newest 1000 events.
+func OutboxBefore(ctx context.Context, tx pgx.Tx, n int, filter func(Entry) bool) (Cursor, error) {
 	cursor, err := OutboxTail(ctx, tx)
 	if err != nil {
 		return cursor, err
 	}
 	newest, err := queryOutbox(ctx, tx, `WHERE xid < $1::xid8 ORDER BY xid DESC, id DESC LIMIT 1000`, cursor.Xid)
 	for _, entry := range newest {
-		if limit == 0 {
+		if n == 0 {
 			break
 		}
-		if wanted(entry) {
-			cursor, limit = Cursor{entry.Xid, entry.ID - 1}, limit-1
+		if filter(entry) {
+			cursor, n = Cursor{entry.Xid, entry.ID - 1}, n-1
 		}
 	}
 	return cursor, err
@@ -99,28 +99,30 @@ func OutboxTail(ctx context.Context, tx pgx.Tx) (Cursor, error) {
 	var c Cursor
 	err := tx.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())`).Scan(&c.Xid)
 	if err != nil {
-		return Cursor{}, fmt.Errorf("read outbox: %w", err)
+		return Cursor{}, fmt.Errorf("find the end of the event outbox: %w", err)
 	}
 	return c, nil
 }
 
-// LoadCursor returns a consumer's saved position, or the zero Cursor if it has none.
+// LoadCursor returns how far a consumer has read the outbox or audit log. It returns the zero Cursor for a
+// new consumer.
 func LoadCursor(ctx context.Context, tx pgx.Tx, consumer string) (Cursor, error) {
 	var c Cursor
 	err := tx.QueryRow(ctx, `SELECT xid, id FROM mesh.cursors WHERE consumer = $1`, consumer).Scan(&c.Xid, &c.ID)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return Cursor{}, fmt.Errorf("load cursor %s: %w", consumer, err)
+		return Cursor{}, fmt.Errorf("load the read position for consumer %s: %w", consumer, err)
 	}
 	return c, nil
 }
 
-// SaveCursor saves a consumer's position. Call it in the transaction that stores the consumer's results.
+// SaveCursor records how far a consumer has read the outbox or audit log. Call it in the transaction that
+// stores the consumer's results.
 func SaveCursor(ctx context.Context, tx pgx.Tx, consumer string, c Cursor) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.cursors (consumer, xid, id) VALUES ($1, $2::xid8, $3)
 ON CONFLICT (consumer) DO UPDATE SET xid = EXCLUDED.xid, id = EXCLUDED.id, moved = mesh.mesh_now()`, consumer, c.Xid, c.ID)
 	if err != nil {
-		return fmt.Errorf("save cursor %s: %w", consumer, err)
+		return fmt.Errorf("save the read position for consumer %s: %w", consumer, err)
 	}
 	return nil
 }

@@ -11,10 +11,9 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// drainOutbox reads events after the cursor, two at a time, until it has read at least want events and no
-// more are available. It has to wait, because open transactions in other test databases delay the events'
-// visibility.
-func drainOutbox(t *testing.T, pool *store.Pool, after Cursor, want int) (subjects string, cursor Cursor) {
+// drainOutbox reads events after the cursor, two at a time, until it has at least minCount and no more are
+// available. It has to poll, because open transactions in other test databases delay the events' visibility.
+func drainOutbox(t *testing.T, pool *store.Pool, after Cursor, minCount int) (subjects string, cursor Cursor) {
 	t.Helper()
 	var all []string
 	deadline := time.Now().Add(time.Minute)
@@ -31,7 +30,7 @@ func drainOutbox(t *testing.T, pool *store.Pool, after Cursor, want int) (subjec
 			all = append(all, strings.TrimPrefix(e.Subject, "t/"))
 			after = e.Cursor
 		}
-		if len(entries) == 0 && (len(all) >= want || time.Now().After(deadline)) {
+		if len(entries) == 0 && (len(all) >= minCount || time.Now().After(deadline)) {
 			return strings.Join(all, " "), after
 		}
 		if len(entries) == 0 {
@@ -49,8 +48,8 @@ func publishEvents(t *testing.T, tx pgx.Tx, subjects ...string) {
 	}
 }
 
-// The slow transaction has the lower transaction ID, and writes rows both before and after the quick one. A
-// reader that ordered by row ID, or read past a running transaction, would miss one of them.
+// A slow transaction starts first and publishes events both before and after a quick transaction does. A
+// reader that ordered by row ID, or read past a running transaction, would miss an event.
 func TestOutboxReturnsExactlyTheCommittedEvents(t *testing.T) {
 	t.Parallel()
 	_, pool := startHost(t)

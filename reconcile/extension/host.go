@@ -59,9 +59,9 @@ type Config struct {
 	Roles      []string
 	TypePrefix string // see Context.TypePrefix; defaults to DefaultTypePrefix
 	Clock      Clock  // for simulations; defaults to the database's clock
-	// Table maps each API route (group/method) to the permission it is expected to require. Initialize
-	// rejects a method that requires a different one, and SelfCheck reports a method that is not listed. Nil
-	// disables both checks.
+	// Table maps each API route (group/method) to the permission that the route should require. Initialize
+	// fails if a method requires a different permission, and SelfCheck reports methods that are missing from
+	// the map. A nil map disables both checks.
 	Table map[string]string
 	// Manual disables the workers, so that reconcilers run only when Tick is called.
 	Manual bool
@@ -136,7 +136,7 @@ func New(config Config) (*Host, error) {
 	r.migrations = coreMigrations()
 	// The built-in extension's reserved name "server" would fail validation, so check only its actions and
 	// resource types.
-	r.checkCatalog(h.extensions[0])
+	r.registerActions(h.extensions[0])
 	r.registerParts("the program", config.Parts)
 	r.checkExtensions(h.extensions[1:])
 	h.migrations = r.migrations
@@ -148,11 +148,11 @@ func New(config Config) (*Host, error) {
 	}
 	h.context = h.contexts[h.extensions[0].Name]
 	for _, e := range h.extensions {
-		h.addMethods(r, e)
+		h.registerAPIMethods(r, e)
 	}
 	for _, command := range h.registry.CLI() {
 		if h.methods[command.Method] == nil {
-			r.addProblem("extension %s: command %s calls unknown method %q", r.cli[command.Name], command.Name, command.Method)
+			r.addProblem("extension %s: CLI command %s calls unknown API method %q", r.cli[command.Name], command.Name, command.Method)
 		}
 	}
 	if err := r.err(); err != nil {
@@ -192,7 +192,7 @@ func coreMigrations() []store.Migration {
 	)
 }
 
-func (h *Host) addMethods(r *registration, e Extension) {
+func (h *Host) registerAPIMethods(r *registration, e Extension) {
 	if e.API == nil {
 		return
 	}
@@ -242,7 +242,8 @@ func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 	}
 }
 
-// listNodeOrPoolNames supplies the keys that per-node and per-pool reconcilers are periodically rerun for.
+// listNodeOrPoolNames returns all node names or all pool IDs, depending on shardBy. The work queue
+// periodically reconciles each of them, in case an item was lost.
 func (h *Host) listNodeOrPoolNames(ctx context.Context, shardBy string) ([]string, error) {
 	var keys []string
 	for _, e := range h.extensions {
@@ -333,14 +334,14 @@ func (h *Host) startWorkers() {
 	}
 }
 
-// rewindDueTimes makes all queued work due earlier by step, after the database's clock was set back. Every
-// controller detects the jump, so a lease ensures that only one applies it.
-func (h *Host) rewindDueTimes(ctx context.Context, step time.Duration) error {
+// rewindDueTimes moves the due time of all queued work back by clockJump, after the database's clock was set
+// back. Every controller detects the jump, so a lease ensures that the times are adjusted only once.
+func (h *Host) rewindDueTimes(ctx context.Context, clockJump time.Duration) error {
 	_, first, err := h.leases.Acquire(ctx, "clock-set-back", 2*clockSyncInterval)
 	if err != nil || !first {
 		return err
 	}
-	return work.RewindDueTimes(ctx, h.config.Store, step)
+	return work.RewindDueTimes(ctx, h.config.Store, clockJump)
 }
 
 // Leave prepares for shutdown by making all long polls return their current result. New API calls are still
@@ -378,7 +379,8 @@ func (h *Host) stopExtensions(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Tick runs one batch of the named reconciler and returns the number of keys it ran.
+// Tick runs the named reconciler on one batch of due work queue keys, and returns the number of keys
+// processed.
 func (h *Host) Tick(ctx context.Context, reconciler string) (int, error) {
 	for _, runner := range h.runners {
 		if runner.Has(reconciler) {
@@ -422,7 +424,7 @@ func (h *Host) Sections(ctx context.Context, node Node) (Section, error) {
 		}
 		s, err := e.Section(ctx, h.contexts[e.Name], node)
 		if err != nil {
-			return Section{}, fmt.Errorf("compute declaration section of extension %s for node %s: %w", e.Name, node.Name, err)
+			return Section{}, fmt.Errorf("extension %s: compute its section of the declaration for node %s: %w", e.Name, node.Name, err)
 		}
 		sections = append(sections, s)
 	}

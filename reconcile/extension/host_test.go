@@ -64,7 +64,7 @@ func TestMigrationsRunCoreFirstThenInRegistrationOrder(t *testing.T) {
 func TestStartRunsAfterAllMigrations(t *testing.T) {
 	t.Parallel()
 	first := Extension{Name: "first", Start: func(ctx context.Context, c *Context) error {
-		_, err := c.Store.Exec(ctx, `SELECT id FROM mesh.widgets`) // a table of an extension registered later
+		_, err := c.Store.Exec(ctx, `SELECT id FROM mesh.widgets`) // this table belongs to an extension registered later, and must already exist
 		return err
 	}}
 	startHost(t, first, widgetsExtension(nil))
@@ -104,7 +104,7 @@ func TestStopWaitsForWorkersBeforeStoppingExtensions(t *testing.T) {
 	t.Parallel()
 	j := &journal{}
 	running := make(chan struct{}, 1)
-	e := withReconciler("worker", Reconciler{Name: "worker", ShardBy: ShardNone, Run: func(ctx context.Context, _ *Run, _ string) (string, error) {
+	e := extensionWithReconciler("worker", Reconciler{Name: "worker", ShardBy: ShardNone, Run: func(ctx context.Context, _ *Run, _ string) (string, error) {
 		running <- struct{}{}
 		<-ctx.Done()
 		j.add("run-ended")
@@ -260,8 +260,8 @@ func TestStartRunsForEveryRoleAndRestart(t *testing.T) {
 func TestRolesSelectReconcilers(t *testing.T) {
 	t.Parallel()
 	extensions := []Extension{
-		withReconciler("a", Reconciler{Name: "plain", ShardBy: ShardNone}),
-		withReconciler("b", Reconciler{Name: "placer", ShardBy: ShardPool, Role: RoleScheduler}),
+		extensionWithReconciler("a", Reconciler{Name: "plain", ShardBy: ShardNone}),
+		extensionWithReconciler("b", Reconciler{Name: "placer", ShardBy: ShardPool, Role: RoleScheduler}),
 	}
 	for _, c := range []struct {
 		roles         []string
@@ -280,7 +280,7 @@ func TestReconcilerReceivesFencedContext(t *testing.T) {
 	t.Parallel()
 	var run *Run
 	var key string
-	e := withReconciler("worker", Reconciler{Name: "worker.kind", ShardBy: ShardNode, Run: func(ctx context.Context, r *Run, k string) (string, error) {
+	e := extensionWithReconciler("worker", Reconciler{Name: "worker.kind", ShardBy: ShardNode, Run: func(ctx context.Context, r *Run, k string) (string, error) {
 		run, key = r, k
 		return Done, r.Transact(ctx, func(tx pgx.Tx) error {
 			// The reconciler's transaction must lock the lease row, so that no other worker can take the
@@ -367,7 +367,7 @@ func TestSectionsMergeInRegistrationOrder(t *testing.T) {
 func TestInvalidateEnqueuesNodeOnlyOnCommit(t *testing.T) {
 	t.Parallel()
 	j := &journal{}
-	h, _ := startHost(t, withReconciler("delivery", Reconciler{Name: ComposeKind, ShardBy: ShardNode, Run: func(
+	h, _ := startHost(t, extensionWithReconciler("delivery", Reconciler{Name: ComposeKind, ShardBy: ShardNode, Run: func(
 		_ context.Context, _ *Run, key string,
 	) (string, error) {
 		j.add(key)
@@ -393,8 +393,8 @@ func TestInvalidateEnqueuesNodeOnlyOnCommit(t *testing.T) {
 	}
 }
 
-// withStatusHandler returns an extension whose status handler writes a row, enqueues a key and returns end().
-func withStatusHandler(name string, j *journal, end func() error) Extension {
+// extensionWithStatusHandler returns an extension whose status handler writes a row, enqueues a key and returns end().
+func extensionWithStatusHandler(name string, j *journal, end func() error) Extension {
 	return Extension{Name: name, StatusHandlers: []StatusHandler{func(ctx context.Context, c *Context, tx pgx.Tx, report schema.Report) error {
 		j.add(name)
 		if _, err := tx.Exec(ctx, `INSERT INTO mesh.widgets (id, tenant) VALUES ($1, $2)`, name, report.Node); err != nil {
@@ -414,14 +414,14 @@ func TestFailingStatusHandlerRollsBackOnlyItsOwnWrites(t *testing.T) {
 			t.Parallel()
 			j := &journal{}
 			h, pool := startHost(t, widgetsExtension(nil),
-				withStatusHandler("good", j, func() error { return nil }),
-				withStatusHandler("failing", j, func() error { return errors.New("broken") }),
-				withStatusHandler("panicking", j, func() error { panic("broken") }),
+				extensionWithStatusHandler("good", j, func() error { return nil }),
+				extensionWithStatusHandler("failing", j, func() error { return errors.New("broken") }),
+				extensionWithStatusHandler("panicking", j, func() error { panic("broken") }),
 				Extension{Name: "queuing", StatusHandlers: []StatusHandler{func(ctx context.Context, c *Context, tx pgx.Tx, _ schema.Report) error {
 					j.add("queuing")
 					return c.Work.Enqueue(ctx, tx, "queuing", "rejected by PostgreSQL: \x00", time.Time{})
 				}}},
-				withStatusHandler("last", j, func() error { return nil }))
+				extensionWithStatusHandler("last", j, func() error { return nil }))
 			failure := errors.New("the report's own transaction fails")
 			err := h.Context().Transact(t.Context(), func(tx pgx.Tx) error {
 				if err := h.HandleReport(t.Context(), tx, schema.Report{Node: "n1"}); err != nil {
@@ -453,17 +453,17 @@ func findingsWithSeverity(severity string) []api.Finding {
 	return []api.Finding{{Check: "check", Severity: severity, Message: "message", Fix: "fix", Count: 3}}
 }
 
-func withSelfCheck(name string, check func() ([]api.Finding, error)) Extension {
+func extensionWithSelfCheck(name string, check func() ([]api.Finding, error)) Extension {
 	return Extension{Name: name, SelfCheck: func(context.Context, *Context) ([]api.Finding, error) { return check() }}
 }
 
 func TestSelfCheckReportsErrorsAndPanicsAsFindings(t *testing.T) {
 	t.Parallel()
 	h, _ := startHost(t,
-		withSelfCheck("good", func() ([]api.Finding, error) { return findingsWithSeverity(SeverityInfo), nil }),
-		withSelfCheck("failing", func() ([]api.Finding, error) { return findingsWithSeverity(SeverityInfo), errors.New("broken") }),
-		withSelfCheck("panicking", func() ([]api.Finding, error) { panic("broken") }),
-		withSelfCheck("last", func() ([]api.Finding, error) { return findingsWithSeverity(SeverityWarning), nil }))
+		extensionWithSelfCheck("good", func() ([]api.Finding, error) { return findingsWithSeverity(SeverityInfo), nil }),
+		extensionWithSelfCheck("failing", func() ([]api.Finding, error) { return findingsWithSeverity(SeverityInfo), errors.New("broken") }),
+		extensionWithSelfCheck("panicking", func() ([]api.Finding, error) { panic("broken") }),
+		extensionWithSelfCheck("last", func() ([]api.Finding, error) { return findingsWithSeverity(SeverityWarning), nil }))
 	direct := h.SelfCheck(t.Context())
 	var checks []string
 	for _, f := range direct.Findings {
@@ -485,7 +485,7 @@ func TestSelfCheckReportsErrorsAndPanicsAsFindings(t *testing.T) {
 func TestSelfCheckFailsOnlyOnErrorSeverity(t *testing.T) {
 	t.Parallel()
 	for severity, want := range map[string]bool{SeverityError: false, SeverityWarning: true, SeverityInfo: true} {
-		h := newHost(t, Config{Extensions: []Extension{withSelfCheck("a", func() ([]api.Finding, error) { return findingsWithSeverity(severity), nil })}})
+		h := newHost(t, Config{Extensions: []Extension{extensionWithSelfCheck("a", func() ([]api.Finding, error) { return findingsWithSeverity(severity), nil })}})
 		if got := h.SelfCheck(t.Context()).OK; got != want {
 			t.Errorf("severity %s: OK = %v, want %v", severity, got, want)
 		}
@@ -496,7 +496,7 @@ func TestUndeclaredMethodIsServedWithWarning(t *testing.T) {
 	t.Parallel()
 	m := noopMethod("g", "m", "mesh:acme:read")
 	table := map[string]string{"system/selfCheck": "mesh:system:read", "system/commands": "mesh:system:read", "system/version": "mesh:system:read"}
-	h, _ := startHostWithConfig(t, Config{Extensions: []Extension{withMethods("acme", m)}, Table: table})
+	h, _ := startHostWithConfig(t, Config{Extensions: []Extension{extensionWithMethods("acme", m)}, Table: table})
 	if _, err := h.Invoke(t.Context(), admin, "g/m", nil); err != nil {
 		t.Error(err)
 	}
@@ -505,7 +505,7 @@ func TestUndeclaredMethodIsServedWithWarning(t *testing.T) {
 		!strings.Contains(report.Findings[0].Message, "g/m") {
 		t.Errorf("findings = %+v, want one catalog.undeclared warning for g/m", report.Findings)
 	}
-	plugin := newHost(t, Config{Plugins: []Extension{Plugin("acme", withMethods("acme", m))}, Table: table})
+	plugin := newHost(t, Config{Plugins: []Extension{Plugin("acme", extensionWithMethods("acme", m))}, Table: table})
 	if found := plugin.SelfCheck(t.Context()).Findings; len(found) != 0 {
 		t.Errorf("findings for a plugin = %+v, want none", found)
 	}

@@ -120,10 +120,10 @@ func (c *apiCall) checkRequest(ctx context.Context) (err error) {
 	}
 	if c.method.Options.Validate != nil {
 		if err := c.method.Options.Validate(c.in); err != nil {
-			return invalidInput(err)
+			return asInvalidInputError(err)
 		}
 	}
-	return checkIdempotency(c.method, c.key)
+	return validateIdempotencyKey(c.method, c.key)
 }
 
 // runInTx runs the handler, stores the response for the idempotency key and writes the audit record, all in
@@ -153,8 +153,8 @@ func (c *apiCall) runInTx(ctx context.Context, m *MethodContext) (any, error) {
 	return out, err
 }
 
-// needsAudit reports whether the call gets an audit record. Methods declared as mutations do, except those
-// that only fetch data or logs.
+// needsAudit reports whether the call gets an audit record. All mutations are audited, except those that
+// require only a :read or :logs permission.
 func (c *apiCall) needsAudit() bool {
 	return c.method.Kind == api.Mutation && !strings.HasSuffix(c.method.Action, ":read") && !strings.HasSuffix(c.method.Action, ":logs")
 }
@@ -163,7 +163,7 @@ func (m *route) acceptsIdempotencyKey() bool {
 	return m.Kind == api.Mutation && !m.Options.LongPoll && !m.Options.Secret
 }
 
-func checkIdempotency(m *route, key string) error {
+func validateIdempotencyKey(m *route, key string) error {
 	switch {
 	case key == "":
 		return nil
@@ -201,7 +201,7 @@ func Forbidden(caller Caller, action string, resources ...Resource) error {
 	}
 }
 
-func invalidInput(err error) error {
+func asInvalidInputError(err error) error {
 	if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) {
 		return err
 	}
@@ -226,9 +226,9 @@ func (m *route) callHandler(ctx context.Context, c *MethodContext, in any) (out 
 
 var errNotReady = &api.Error{Code: api.CodeUnavailable, Message: "the controller is starting or stopping", Remedy: "try again in a few seconds", Later: true}
 
-// databaseUnreachableError returns the API error for an unreachable database. It is marked as retryable only
-// if the call cannot have changed anything: it is a query, or it uses a single transaction and failed to
-// connect.
+// databaseUnreachableError returns the API error for an unreachable database. The error is marked as
+// retryable only if the call cannot have changed anything: either the call is read-only, or it failed to
+// connect for its only transaction.
 func databaseUnreachableError(isQuery, singleTx bool, err error) *api.Error {
 	var connect *pgconn.ConnectError
 	return &api.Error{

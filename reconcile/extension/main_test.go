@@ -107,9 +107,9 @@ var poke = api.Call[widgetIn, widgetOut]{Group: "widgets", Method: "poke", Actio
 
 const widgetsSQL = `CREATE TABLE mesh.widgets (id text PRIMARY KEY, tenant text NOT NULL, created_at timestamptz NOT NULL DEFAULT mesh.mesh_now())`
 
-// widgetsExtension returns an extension with one table and one method. If after is not nil, the handler calls
-// it after its writes.
-func widgetsExtension(after func(ctx context.Context, c *MethodContext) error) Extension {
+// widgetsExtension returns an extension with one table and one API method. The method's handler writes its
+// rows and then calls afterWrites, if not nil.
+func widgetsExtension(afterWrites func(ctx context.Context, c *MethodContext) error) Extension {
 	return Extension{
 		Name:       "widgets",
 		Catalog:    Catalog{Actions: []string{poke.Action, "mesh:widgets:read"}},
@@ -125,8 +125,8 @@ func widgetsExtension(after func(ctx context.Context, c *MethodContext) error) E
 				if err := c.Work.Enqueue(ctx, c.Tx, "widgets", in.Tenant, time.Time{}); err != nil {
 					return widgetOut{}, err
 				}
-				if after != nil {
-					if err := after(ctx, c); err != nil {
+				if afterWrites != nil {
+					if err := afterWrites(ctx, c); err != nil {
 						return widgetOut{}, err
 					}
 				}

@@ -8,9 +8,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// accessKeys names the one entry of a declaration's host.access map whose lists from different extensions are
-// combined instead of overwritten.
-const accessKeys = "sshCaPublicKeys"
+// sshCAKeysField is the key of the SSH CA list in a declaration's host.access map. [Merge] combines the lists
+// from all extensions; for any other key, the last value wins.
+const sshCAKeysField = "sshCaPublicKeys"
 
 // Merge combines sections in the given order:
 //
@@ -36,12 +36,12 @@ func Merge(sections ...Section) Section {
 	}
 	for _, s := range sections {
 		maps.Copy(merged.Modules, s.Modules)
-		merged.Resources = mergeBy(merged.Resources, s.Resources, resourceID)
+		merged.Resources = mergeByID(merged.Resources, s.Resources, resourceID)
 		maps.Copy(merged.Host.Config, s.Host.Config)
 		maps.Copy(merged.Host.Telemetry, s.Host.Telemetry)
 		mergeHostAccessSettings(merged.Host.Access, s.Host.Access)
-		merged.Devices.Assignments = mergeBy(merged.Devices.Assignments, s.Devices.Assignments, jsonFieldGetter("allocationId"))
-		merged.Instances = mergeBy(merged.Instances, s.Instances, jsonFieldGetter("id"))
+		merged.Devices.Assignments = mergeByID(merged.Devices.Assignments, s.Devices.Assignments, jsonFieldGetter("allocationId"))
+		merged.Instances = mergeByID(merged.Instances, s.Instances, jsonFieldGetter("id"))
 		if s.Site.CacheImages != nil {
 			merged.Site.CacheImages = slices.Clone(s.Site.CacheImages)
 		}
@@ -55,27 +55,27 @@ func Merge(sections ...Section) Section {
 	return merged
 }
 
-// mergeBy merges the slice from into the slice into. Each element replaces the existing one with the same
-// non-empty ID, or is appended if there is none.
-func mergeBy[T any](into, from []T, id func(T) string) []T {
+// mergeByID merges src into dst. An element of src replaces the element of dst that has the same non-empty ID,
+// and is otherwise appended.
+func mergeByID[T any](dst, src []T, id func(T) string) []T {
 	indexByID := map[string]int{}
-	for i, element := range into {
+	for i, element := range dst {
 		if key := id(element); key != "" {
 			indexByID[key] = i
 		}
 	}
-	for _, element := range from {
+	for _, element := range src {
 		key := id(element)
 		if index, ok := indexByID[key]; ok && key != "" {
-			into[index] = element
+			dst[index] = element
 			continue
 		}
 		if key != "" {
-			indexByID[key] = len(into)
+			indexByID[key] = len(dst)
 		}
-		into = append(into, element)
+		dst = append(dst, element)
 	}
-	return into
+	return dst
 }
 
 func resourceID(r schema.Resource) string { return r.ID }
@@ -91,12 +91,12 @@ func jsonFieldGetter(name string) func(json.RawMessage) string {
 	}
 }
 
-func mergeHostAccessSettings(into, from map[string]json.RawMessage) {
-	before := into[accessKeys]
-	maps.Copy(into, from)
+func mergeHostAccessSettings(dst, src map[string]json.RawMessage) {
+	before := dst[sshCAKeysField]
+	maps.Copy(dst, src)
 	var keys, more []string
 	// If either value is not a list of strings, the later value wins.
-	if from[accessKeys] == nil || json.Unmarshal(from[accessKeys], &more) != nil {
+	if src[sshCAKeysField] == nil || json.Unmarshal(src[sshCAKeysField], &more) != nil {
 		return
 	}
 	if before != nil && json.Unmarshal(before, &keys) != nil {
@@ -110,6 +110,6 @@ func mergeHostAccessSettings(into, from map[string]json.RawMessage) {
 	}
 	text, err := json.Marshal(union)
 	if err == nil {
-		into[accessKeys] = text
+		dst[sshCAKeysField] = text
 	}
 }

@@ -28,7 +28,7 @@ func TestMergeWithEmptySectionChangesNothing(t *testing.T) {
 		Host: schema.HostSection{
 			Config:    map[string]json.RawMessage{"a": rawJSON("1")},
 			Telemetry: map[string]json.RawMessage{"b": rawJSON("2")},
-			Access:    map[string]json.RawMessage{"c": rawJSON("3"), accessKeys: rawJSON(`["k"]`)},
+			Access:    map[string]json.RawMessage{"c": rawJSON("3"), sshCAKeysField: rawJSON(`["k"]`)},
 		},
 		Devices:   schema.DeviceSection{Assignments: []json.RawMessage{rawJSON(`{"allocationId":"d"}`)}},
 		Instances: []json.RawMessage{rawJSON(`{"id":"i"}`)},
@@ -61,9 +61,9 @@ func TestMergeCombinesMapsByKey(t *testing.T) {
 func TestMergeTakesUnionOfSSHKeys(t *testing.T) {
 	t.Parallel()
 	section := func(keys string) Section {
-		return Section{Host: schema.HostSection{Access: map[string]json.RawMessage{accessKeys: rawJSON(keys)}}}
+		return Section{Host: schema.HostSection{Access: map[string]json.RawMessage{sshCAKeysField: rawJSON(keys)}}}
 	}
-	if got := string(Merge(section(`["a","b"]`), section(`["b","c"]`)).Host.Access[accessKeys]); got != `["a","b","c"]` {
+	if got := string(Merge(section(`["a","b"]`), section(`["b","c"]`)).Host.Access[sshCAKeysField]); got != `["a","b","c"]` {
 		t.Errorf("keys = %s, want a, b, c", got)
 	}
 }
@@ -110,13 +110,13 @@ func TestMergeDoesNotModifyArguments(t *testing.T) {
 	first := Section{
 		Modules: map[string]string{"a": "1"}, Instances: []json.RawMessage{rawJSON(`{"id":"a"}`)},
 		Resources: []schema.Resource{{ID: "x", Path: "1"}},
-		Host:      schema.HostSection{Access: map[string]json.RawMessage{accessKeys: rawJSON(`["a"]`)}},
+		Host:      schema.HostSection{Access: map[string]json.RawMessage{sshCAKeysField: rawJSON(`["a"]`)}},
 	}
 	before, _ := json.Marshal(first)
 	Merge(first, Section{
 		Modules: map[string]string{"a": "2"}, Instances: []json.RawMessage{rawJSON(`{"id":"a","v":2}`)},
 		Resources: []schema.Resource{{ID: "x", Path: "2"}},
-		Host:      schema.HostSection{Access: map[string]json.RawMessage{accessKeys: rawJSON(`["b"]`)}},
+		Host:      schema.HostSection{Access: map[string]json.RawMessage{sshCAKeysField: rawJSON(`["b"]`)}},
 	})
 	if after, _ := json.Marshal(first); string(after) != string(before) {
 		t.Errorf("Merge changed its argument from %s to %s", before, after)

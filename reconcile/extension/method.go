@@ -28,11 +28,11 @@ type Method struct {
 type Options struct {
 	// LongPoll marks a handler that may block. It runs without a transaction, so MethodContext.Tx is nil.
 	LongPoll bool
-	// Own lets any authenticated operator call the method. The handler must return only results of that
-	// operator's own requests.
+	// Own skips the permission check, so that any authenticated operator can call the method. The handler
+	// must therefore return only the results of the caller's own requests.
 	Own bool
-	// Secret marks a response that contains a secret. It is never stored, so the method does not accept an
-	// idempotency key.
+	// Secret marks a method whose response contains a secret. The method accepts no idempotency key, because
+	// that would require storing the response.
 	Secret bool
 	// Open disables authentication. The handler must verify a credential in the input.
 	Open bool
@@ -64,8 +64,8 @@ func On[In any](kind string, id func(In) string) Resources {
 	return OnAll(func(in In) []Resource { return []Resource{{kind, id(in)}} }, kind)
 }
 
-// OnAll authorises a call against several resources of the given types. The caller needs permission for each.
-// If any ID is empty, the caller needs an unscoped grant.
+// OnAll authorises a call against several resources of the given types. The caller needs the permission on
+// every resource. If any ID is empty, the caller needs the permission for the whole mesh.
 func OnAll[In any](f func(In) []Resource, types ...string) Resources {
 	return Resources{types, func(in any) []Resource {
 		all := f(in.(In))
@@ -110,7 +110,8 @@ type Caller struct {
 	Extension, Operator string
 }
 
-// Admission describes the caller and the authorised action, for passing to [Capacity].
+// Admission describes the caller and the action it is performing. Pass the result to [Capacity], so that
+// scheduler plugins can accept or reject the request.
 func (c *MethodContext) Admission(tenant, action string, resource Resource) placement.Admission {
 	a := placement.Admission{
 		Tenant: tenant, Identity: c.Caller.Name, IdentityKind: placement.IdentityOperator, SessionKind: placement.SessionToken,

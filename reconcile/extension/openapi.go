@@ -25,7 +25,8 @@ func (h *Host) OpenAPI() ([]byte, error) {
 			"x-mesh-action": m.Action,
 			"x-mesh-kind":   m.Kind,
 			"x-mesh-owner":  m.owner,
-			// Resource types used for authorisation. If empty, an unscoped grant is required.
+			// The resource types that the permission is checked on. If empty, the caller needs it for the
+			// whole mesh.
 			"x-mesh-resources": m.Options.Resources.types,
 			"x-mesh-validated": m.Options.Validate != nil,
 			"x-mesh-own":       m.Options.Own,
@@ -92,7 +93,7 @@ func (s *schemas) schemaFor(t reflect.Type) any {
 	case reflect.Float32, reflect.Float64:
 		return map[string]any{"type": "number"}
 	case reflect.Struct:
-		return s.structRef(t)
+		return s.structSchemaOrRef(t)
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64,
 		reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		return map[string]any{"type": "integer"}
@@ -100,7 +101,7 @@ func (s *schemas) schemaFor(t reflect.Type) any {
 	return map[string]any{}
 }
 
-func (s *schemas) structRef(t reflect.Type) any {
+func (s *schemas) structSchemaOrRef(t reflect.Type) any {
 	if t.Name() == "" {
 		return s.objectSchema(t)
 	}

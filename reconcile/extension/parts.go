@@ -38,7 +38,8 @@ type Part struct {
 
 func (p Part) String() string { return p.Kind + ":" + p.ID + "@" + p.Version }
 
-// Driver returns a part that can be looked up with [DriverOf], such as a [SecretStore].
+// Driver wraps an implementation, such as a [SecretStore], in a [Part] that extensions can look up with
+// [DriverOf].
 func Driver[T any](id, version string, driver T) Part { return Part{KindDriver, id, version, driver} }
 
 // DriverOf returns the driver of type T with the given id. If there are several versions, the last one
@@ -61,8 +62,8 @@ type Attestation struct {
 	Labels   map[string]string
 }
 
-// AttestorFunc returns an error to reject a joining machine, which receives the error text. It runs with a
-// ten-second timeout while the invitation is locked.
+// AttestorFunc checks a machine that is joining the mesh. Returning an error rejects the machine and sends it
+// the error text. The function runs with a ten-second timeout while the machine's invitation is locked.
 type AttestorFunc func(ctx context.Context, machine Attestation) error
 
 // Attestor returns a part that checks every machine before it joins.
@@ -91,7 +92,7 @@ func EventSink(id, version string, sink EventSinkFunc) Part {
 	return Part{KindEventSink, id, version, sink}
 }
 
-// AuditSinkFunc is [EventSinkFunc] for audit records.
+// AuditSinkFunc receives audit records in order, at least once, as [EventSinkFunc] does for events.
 type AuditSinkFunc func(ctx context.Context, records []AuditRecord) error
 
 // AuditSink returns a part that receives every audit record.

@@ -178,7 +178,7 @@ func TestSelfCheckIsReadOnly(t *testing.T) {
 func TestStopReleasesLeasesAndGoroutines(t *testing.T) {
 	pool := openStore(t, testenv.Database(t))
 	before := runtime.NumGoroutine()
-	h := newHost(t, Config{Store: pool, Extensions: []Extension{withReconciler("w", Reconciler{Name: "w", ShardBy: ShardNode})}})
+	h := newHost(t, Config{Store: pool, Extensions: []Extension{extensionWithReconciler("w", Reconciler{Name: "w", ShardBy: ShardNode})}})
 	if err := h.Initialize(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// PruneLimits are passed to [Extension.Prune]. Batch applies to every hook. The other limits are for the
-// built-in extensions; a plugin chooses its own.
+// PruneLimits tells an [Extension.Prune] hook what to delete. Every hook must respect Batch. The other fields
+// apply only to built-in extensions; plugins choose their own limits.
 type PruneLimits struct {
 	Batch        int           // maximum rows deleted per transaction
 	Events       time.Duration // maximum age of events that all consumers have read
@@ -34,7 +34,7 @@ func (h *Host) callPruneHook(ctx context.Context, tx pgx.Tx, name string, limits
 //go:embed sql/prune_events.sql
 var pruneEventsSQL string
 
-// pruneEvents implements [Extension.Prune].
+// pruneEvents deletes one batch of expired events from the outbox and reports whether more may remain.
 func pruneEvents(ctx context.Context, _ *Context, tx pgx.Tx, limits PruneLimits) (bool, error) {
 	pruned, err := tx.Exec(ctx, pruneEventsSQL, limits.Batch, limits.Events, limits.UnreadEvents)
 	if err != nil {

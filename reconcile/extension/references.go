@@ -16,9 +16,9 @@ type Reference struct {
 	// that it was copied.
 	Repository string
 	Digest     string // "sha256:" and 64 hex digits
-	// Reason is a one-word category, such as "declared", under which a registry cleanup counts the retained
-	// content. Detail, such as "pinned on n1", is shown if the content is missing when switching registries.
-	// Both default to naming the extension.
+	// Reason is a one-word category, such as "declared", by which registry cleanup groups the content it
+	// keeps. Detail, such as "pinned on n1", is shown if the content is missing when switching registries. If
+	// either is empty, the extension's name is used.
 	Reason, Detail string
 }
 
@@ -48,7 +48,7 @@ func (h *Host) collectReferences(ctx context.Context, q Queryer) ([]Reference, e
 		}
 		references, err := h.callReferencesHook(ctx, q, e)
 		if err != nil {
-			return nil, fmt.Errorf("list registry references of extension %s: %w", e.Name, err)
+			return nil, fmt.Errorf("list the registry content that extension %s depends on: %w", e.Name, err)
 		}
 		all = append(all, references...)
 	}

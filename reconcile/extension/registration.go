@@ -69,8 +69,8 @@ func invalidConfig(err error) error {
 // checkExtensions validates everything except methods, which are created later and checked by addRoute.
 func (r *registration) checkExtensions(extensions []Extension) {
 	for _, e := range extensions {
-		r.checkName(e)
-		r.checkCatalog(e)
+		r.checkExtensionName(e)
+		r.registerActions(e)
 		r.checkReconcilers(e)
 		r.checkMigrations(e)
 		r.checkCommandKinds(e)
@@ -96,6 +96,7 @@ func (r *registration) checkExtensions(extensions []Extension) {
 	}
 }
 
+// setSoleProvider records extension in *currentProvider, or reports a problem if another extension already provides feature.
 func (r *registration) setSoleProvider(feature string, currentProvider *string, extension string) {
 	if *currentProvider != "" {
 		r.addProblem("extensions %s and %s both provide %s", *currentProvider, extension, feature)
@@ -104,7 +105,7 @@ func (r *registration) setSoleProvider(feature string, currentProvider *string, 
 	*currentProvider = extension
 }
 
-func (r *registration) checkName(e Extension) {
+func (r *registration) checkExtensionName(e Extension) {
 	if e.plugin && e.pluginID == "" {
 		r.addProblem("plugin %q has no id", e.Name)
 	}
@@ -122,7 +123,7 @@ func (r *registration) checkName(e Extension) {
 	r.names[e.Name] = true
 }
 
-func (r *registration) checkCatalog(e Extension) {
+func (r *registration) registerActions(e Extension) {
 	for _, action := range e.Catalog.Actions {
 		if !actionPattern.MatchString(action) {
 			r.addProblem("extension %s: action %q must have the form mesh:<area>:<verb>", e.Name, action)
@@ -139,7 +140,7 @@ func (r *registration) checkCatalog(e Extension) {
 func (r *registration) checkReconcilers(e Extension) {
 	for _, rec := range e.Reconcilers {
 		if !reconcilerPattern.MatchString(rec.Name) {
-			r.addProblem("extension %s: reconciler %q must match %s", e.Name, rec.Name, reconcilerPattern)
+			r.addProblem("extension %s: reconciler name %q must match %s", e.Name, rec.Name, reconcilerPattern)
 		}
 		if slices.Contains(reservedReconcilers, rec.Name) {
 			r.addProblem("extension %s: reconciler %s: the name is reserved", e.Name, rec.Name)
@@ -152,7 +153,7 @@ func (r *registration) checkReconcilers(e Extension) {
 			r.addProblem("extension %s: reconciler %s: shardBy %q must be one of node, pool, none", e.Name, rec.Name, rec.ShardBy)
 		}
 		if !slices.Contains([]string{"", RoleControllers, RoleScheduler}, rec.Role) {
-			r.addProblem("extension %s: reconciler %s: role %q must be controllers or scheduler", e.Name, rec.Name, rec.Role)
+			r.addProblem("extension %s: reconciler %s: role %q must be \"controllers\" or \"scheduler\"", e.Name, rec.Name, rec.Role)
 		}
 		if rec.Run == nil {
 			r.addProblem("extension %s: reconciler %s has no Run function", e.Name, rec.Name)
@@ -162,7 +163,7 @@ func (r *registration) checkReconcilers(e Extension) {
 				r.addProblem("extension %s: reconciler %s: %w", e.Name, rec.Name, err)
 			}
 			if p.Every < time.Second {
-				r.addProblem("extension %s: reconciler %s: key %s: interval %s must be at least 1s", e.Name, rec.Name, p.Key, p.Every)
+				r.addProblem("extension %s: reconciler %s: periodic key %s: interval %s must be at least 1s", e.Name, rec.Name, p.Key, p.Every)
 			}
 		}
 	}
@@ -189,7 +190,7 @@ func (r *registration) checkCommandKinds(e Extension) {
 			r.addProblem("extension %s: command kind %s has no timeout", e.Name, kind.Name)
 		}
 		if kind.Payload == nil {
-			r.addProblem("extension %s: command kind %s has no payload", e.Name, kind.Name)
+			r.addProblem("extension %s: command kind %s has no payload type", e.Name, kind.Name)
 		}
 	}
 }
@@ -199,7 +200,7 @@ func (r *registration) checkCommandKinds(e Extension) {
 func (r *registration) checkCLI(e Extension) {
 	for _, c := range e.CLI {
 		if !namePattern.MatchString(c.Name) || c.Summary == "" {
-			r.addProblem("extension %s: the command %q must match %s and have a summary", e.Name, c.Name, namePattern)
+			r.addProblem("extension %s: CLI command %q must have a summary and a name that matches %s", e.Name, c.Name, namePattern)
 		}
 		if owner, ok := r.cli[c.Name]; ok {
 			r.addProblem("extensions %s and %s both add the command %s", owner, e.Name, c.Name)
@@ -211,7 +212,7 @@ func (r *registration) checkCLI(e Extension) {
 func (r *registration) checkMigrations(e Extension) {
 	for _, m := range e.Migrations {
 		if owner := m.Owner(); owner != "" && owner != e.Name {
-			r.addProblem("extension %s: migration %s belongs to %s", e.Name, m.Name, owner)
+			r.addProblem("extension %s: migration %s belongs to extension %s", e.Name, m.Name, owner)
 		}
 	}
 	r.migrations = append(r.migrations, e.Migrations...)
@@ -232,7 +233,7 @@ func (r *registration) addRoute(e Extension, m Method) string {
 		}
 	}
 	if owner, ok := r.routes[route]; ok {
-		r.addProblem("extensions %s and %s both serve %s", owner, e.Name, route)
+		r.addProblem("extensions %s and %s both serve API route %s", owner, e.Name, route)
 	}
 	r.routes[route] = e.Name
 	if m.call == nil {

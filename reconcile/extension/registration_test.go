@@ -21,7 +21,7 @@ func noopMethod(group, name, action string) Method {
 		func(context.Context, *MethodContext, api.None) (api.None, error) { return api.None{}, nil })
 }
 
-func withMethods(name string, methods ...Method) Extension {
+func extensionWithMethods(name string, methods ...Method) Extension {
 	e := Extension{Name: name, API: func(*Context) []Method { return methods }}
 	for _, m := range methods {
 		if actionPattern.MatchString(m.Action) {
@@ -31,7 +31,7 @@ func withMethods(name string, methods ...Method) Extension {
 	return e
 }
 
-func withReconciler(name string, r Reconciler) Extension {
+func extensionWithReconciler(name string, r Reconciler) Extension {
 	if r.Run == nil {
 		r.Run = func(context.Context, *Run, string) (string, error) { return Done, nil }
 	}
@@ -93,7 +93,8 @@ func TestRequirementMayBeRegisteredLater(t *testing.T) {
 
 func TestEveryMethodIsRoutedAndInOpenAPI(t *testing.T) {
 	t.Parallel()
-	h, pool := startHost(t, withMethods("a", noopMethod("g1", "m1", "mesh:a:read"), noopMethod("g1", "m2", "mesh:a:read"), noopMethod("g2", "m1", "mesh:a:read")))
+	h, pool := startHost(t, extensionWithMethods("a",
+		noopMethod("g1", "m1", "mesh:a:read"), noopMethod("g1", "m2", "mesh:a:read"), noopMethod("g2", "m1", "mesh:a:read")))
 	server := startServer(t, h, pool)
 	_, document := httpRequest(t, server, "GET", "/api/openapi.json", "", "")
 	for _, route := range []string{"/api/mesh/g1/m1", "/api/mesh/g1/m2", "/api/mesh/g2/m1", "/api/mesh/system/selfCheck"} {
@@ -193,7 +194,7 @@ func TestRegistrationValidatesAllMigrations(t *testing.T) {
 func TestRegistrationRejectsDuplicateRoutes(t *testing.T) {
 	t.Parallel()
 	m := noopMethod("group", "method", "mesh:a:read")
-	message := registrationError(t, Config{Extensions: []Extension{withMethods("first", m), withMethods("second", m)}})
+	message := registrationError(t, Config{Extensions: []Extension{extensionWithMethods("first", m), extensionWithMethods("second", m)}})
 	for _, want := range []string{"first", "second", "group/method"} {
 		if !strings.Contains(message, want) {
 			t.Errorf("%q does not name %s", message, want)
@@ -210,7 +211,7 @@ func TestRegistrationValidatesGroupAndMethodNames(t *testing.T) {
 	}
 	for name, want := range cases {
 		for _, m := range []Method{noopMethod(name, "m", "mesh:a:read"), noopMethod("g", name, "mesh:a:read")} {
-			if got := !failsRegistration(t, withMethods("a", m)); got != want {
+			if got := !failsRegistration(t, extensionWithMethods("a", m)); got != want {
 				t.Errorf("%s/%s accepted: %v, want %v", m.Group, m.Name, got, want)
 			}
 		}
@@ -236,7 +237,7 @@ func TestInitializeChecksActionsBeforeUsingDatabase(t *testing.T) {
 	m := noopMethod("g", "m", "mesh:b:read")
 	for name, config := range map[string]Config{
 		"action not in any catalog": {Extensions: []Extension{{Name: "a", API: func(*Context) []Method { return []Method{m} }}}},
-		"action differs from method table": {Extensions: []Extension{withMethods("b", m)},
+		"action differs from method table": {Extensions: []Extension{extensionWithMethods("b", m)},
 			Table: map[string]string{"g/m": "mesh:b:write"}},
 	} {
 		// Store is nil, so any database access would panic.
@@ -275,7 +276,7 @@ func TestRegistrationValidatesReconcilers(t *testing.T) {
 		"acme.widgets": true, long: true, long + "b": false, "Acme": false, ".acme": false, "a_b": true,
 		"command-sweeper": false, "outbox-dispatch": false, "event-subscribers": false,
 	} {
-		if got := !failsRegistration(t, withReconciler("a", Reconciler{Name: name, ShardBy: ShardNone})); got != want {
+		if got := !failsRegistration(t, extensionWithReconciler("a", Reconciler{Name: name, ShardBy: ShardNone})); got != want {
 			t.Errorf("reconciler %q accepted: %v, want %v", name, got, want)
 		}
 	}
@@ -293,12 +294,12 @@ func TestRegistrationValidatesReconcilers(t *testing.T) {
 		"every 999 ms":          {Reconciler{Name: "r", ShardBy: ShardNone, Periodic: periodic(999 * time.Millisecond)}, false},
 		"an empty periodic key": {Reconciler{Name: "r", ShardBy: ShardNone, Periodic: []Periodic{{Every: time.Hour}}}, false},
 	} {
-		if got := !failsRegistration(t, withReconciler("a", c.r)); got != c.want {
+		if got := !failsRegistration(t, extensionWithReconciler("a", c.r)); got != c.want {
 			t.Errorf("%s accepted: %v, want %v", name, got, c.want)
 		}
 	}
 	r := Reconciler{Name: "same", ShardBy: ShardNone}
-	message := registrationError(t, Config{Extensions: []Extension{withReconciler("first", r), withReconciler("second", r)}})
+	message := registrationError(t, Config{Extensions: []Extension{extensionWithReconciler("first", r), extensionWithReconciler("second", r)}})
 	if !strings.Contains(message, "first") || !strings.Contains(message, "second") {
 		t.Errorf("duplicate reconciler: error = %q, want it to name both extensions", message)
 	}

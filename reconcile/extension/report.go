@@ -33,7 +33,7 @@ func (h *Host) runStatusHandler(ctx context.Context, extension string, handler S
 		return callStatusHandlerRecoveringPanic(ctx, h.contexts[extension], handler, savepoint, report)
 	})
 	if err != nil {
-		return fmt.Errorf("handle report of node %s: %w", report.Node, err)
+		return fmt.Errorf("process the report from node %s: %w", report.Node, err)
 	}
 	if handlerErr != nil {
 		h.config.Log.Warn("status handler failed", "extension", extension, "node", report.Node, "error", handlerErr)

@@ -10,7 +10,7 @@ import (
 
 // Restore describes a restore from backup to [Extension.AfterRestore].
 type Restore struct {
-	Epoch      int64     `json:"epoch"`      // the declaration epoch that the restore started
+	Epoch      int64     `json:"epoch"`      // the mesh's new epoch after the restore
 	Backup     string    `json:"backup"`     // ID of the backup
 	BackupTime time.Time `json:"backupTime"` // changes made after this time were lost
 	Node       string    `json:"node"`       // the control-plane node, which is now on a new machine
@@ -23,21 +23,22 @@ type Restore struct {
 func (h *Host) RecordRestore(ctx context.Context, tx pgx.Tx, restore Restore) error {
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.restores (epoch, details) VALUES ($1, $2) ON CONFLICT DO NOTHING`, restore.Epoch, restore)
 	if err != nil {
-		return fmt.Errorf("record restore of backup %s: %w", restore.Backup, err)
+		return fmt.Errorf("record that backup %s was restored: %w", restore.Backup, err)
 	}
 	return h.runRestoreHooks(ctx, tx)
 }
 
-// runRestoreHooks calls each AfterRestore hook for the restores that it has not seen, oldest first. The row
-// locks make controllers that start together take turns.
+// runRestoreHooks calls each extension's AfterRestore hook for every restore that the extension has not yet
+// handled, oldest first. It locks the restore rows, so that controllers starting together do not run hooks
+// concurrently.
 func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 	rows, err := tx.Query(ctx, `SELECT details FROM mesh.restores ORDER BY epoch FOR UPDATE`)
 	if err != nil {
-		return fmt.Errorf("list restores: %w", err)
+		return fmt.Errorf("list past restores from backup: %w", err)
 	}
 	restores, err := pgx.CollectRows(rows, pgx.RowTo[Restore])
 	if err != nil {
-		return fmt.Errorf("list restores: %w", err)
+		return fmt.Errorf("list past restores from backup: %w", err)
 	}
 	for _, restore := range restores {
 		for _, e := range h.extensions {
@@ -51,7 +52,8 @@ func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 
 func (h *Host) runRestoreHookOnce(ctx context.Context, tx pgx.Tx, e Extension, restore Restore) (err error) {
 	defer recoverAsError(&err)
-	// Record extensions without a hook too. A hook added by a later release must not reset state written since the restore.
+	// Mark the restore as handled even if the extension has no hook. Otherwise a hook added in a later
+	// release would run for this old restore and reset newer state.
 	added, err := tx.Exec(ctx, `
 INSERT INTO mesh.restore_hooks (epoch, extension) VALUES ($1, $2) ON CONFLICT DO NOTHING`, restore.Epoch, e.Name)
 	if err != nil || added.RowsAffected() == 0 || e.AfterRestore == nil {

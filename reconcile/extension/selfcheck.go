@@ -25,7 +25,7 @@ func (h *Host) SelfCheck(ctx context.Context) api.SelfCheck {
 		if e.SelfCheck == nil {
 			continue
 		}
-		findings, err := h.selfCheck(ctx, e)
+		findings, err := h.runSelfCheckHook(ctx, e)
 		if err != nil {
 			findings = []api.Finding{{
 				Check: "extension." + e.Name, Severity: SeverityError,
@@ -43,7 +43,7 @@ func (h *Host) SelfCheck(ctx context.Context) api.SelfCheck {
 	return report
 }
 
-func (h *Host) selfCheck(ctx context.Context, e Extension) (findings []api.Finding, err error) {
+func (h *Host) runSelfCheckHook(ctx context.Context, e Extension) (findings []api.Finding, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			findings, err = nil, fmt.Errorf("panic: %v", p)
@@ -85,8 +85,8 @@ func (h *Host) serverExtension() Extension {
 		Catalog: Catalog{Actions: []string{api.SystemSelfCheck.Action}},
 		API: func(*Context) []Method {
 			return []Method{
-				// LongPoll runs the handler outside a transaction, because self-checks can be slow and open
-				// their own.
+				// Self-checks can be slow and open their own transactions, so use LongPoll to run the handler
+				// outside a transaction.
 				Handle(api.SystemSelfCheck, Options{LongPoll: true}, func(ctx context.Context, _ *MethodContext, _ api.None) (api.SelfCheck, error) {
 					return h.SelfCheck(ctx), nil
 				}),

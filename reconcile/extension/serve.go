@@ -75,7 +75,7 @@ func (h *Host) serveMethod(w http.ResponseWriter, r *http.Request, auth Authenti
 		writeProblem(w, http.StatusMethodNotAllowed, &api.Error{Code: api.CodeUnsupported, Message: "API methods require POST"})
 		return
 	}
-	// Check readiness before authenticating, because the tables may not exist yet.
+	// Check readiness first: authentication reads a table that may not exist until the migrations have run.
 	if !h.Ready() {
 		h.writeError(w, r, errNotReady)
 		return
@@ -150,8 +150,8 @@ func (w deadlineWriter) Write(part []byte) (int, error) {
 	return w.ResponseWriter.Write(part)
 }
 
-// streamFileResponse streams a file response. The status has already been sent when an error occurs, so it aborts the
-// connection to let the client detect the truncation.
+// streamFileResponse streams a file to the client. On failure it is too late to change the HTTP status, so
+// the connection is aborted to show the client that the file is incomplete.
 func (h *Host) streamFileResponse(w http.ResponseWriter, r *http.Request, file api.File) {
 	w.Header().Set("Content-Type", mediaTypeFile)
 	w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -24,10 +24,10 @@ const pokeBody = `{"tenant":"t","widget":"w"}`
 func TestHandlerRoutesExtensionsAndPlugins(t *testing.T) {
 	t.Parallel()
 	plugin := func(id string) Extension {
-		return Plugin(id, withMethods("", noopMethod("widgets", "list", "mesh:"+id+":list")))
+		return Plugin(id, extensionWithMethods("", noopMethod("widgets", "list", "mesh:"+id+":list")))
 	}
 	h, pool := startHostWithConfig(t, Config{
-		Extensions: []Extension{withMethods("ours", noopMethod("widgets", "list", "mesh:ours:list"))},
+		Extensions: []Extension{extensionWithMethods("ours", noopMethod("widgets", "list", "mesh:ours:list"))},
 		Plugins:    []Extension{plugin("acme"), plugin("other")},
 	})
 	server := startServer(t, h, pool)
@@ -160,7 +160,7 @@ func TestStalledDownloadTimesOut(t *testing.T) {
 
 func TestPluginMethodRequiresPluginPrefix(t *testing.T) {
 	t.Parallel()
-	h, pool := startHostWithConfig(t, Config{Plugins: []Extension{Plugin("acme", withMethods("", noopMethod("widgets", "list", "mesh:acme:list")))}})
+	h, pool := startHostWithConfig(t, Config{Plugins: []Extension{Plugin("acme", extensionWithMethods("", noopMethod("widgets", "list", "mesh:acme:list")))}})
 	if status, _ := httpPost(t, startServer(t, h, pool), "/api/mesh/widgets/list", "secret", "{}"); status != 404 {
 		t.Errorf("route without plugins/acme: got %d, want 404", status)
 	}
@@ -333,7 +333,7 @@ func TestQueriesAreReadOnlyAndLongPollsHaveNoTransaction(t *testing.T) {
 				return api.None{}, f(ctx, c)
 			})
 	}
-	e := withMethods("g",
+	e := extensionWithMethods("g",
 		call("write", Options{}, func(ctx context.Context, c *MethodContext) error {
 			_, err := c.Tx.Exec(ctx, `DELETE FROM mesh.operators`)
 			return err
@@ -357,7 +357,7 @@ func TestQueriesAreReadOnlyAndLongPollsHaveNoTransaction(t *testing.T) {
 func TestMetricsCountCallsAndRuns(t *testing.T) {
 	t.Parallel()
 	e := widgetsExtension(nil)
-	e.Reconcilers = withReconciler("x", Reconciler{Name: "widgets", ShardBy: ShardNone}).Reconcilers
+	e.Reconcilers = extensionWithReconciler("x", Reconciler{Name: "widgets", ShardBy: ShardNone}).Reconcilers
 	h, pool := startHost(t, e)
 	server := startServer(t, h, pool)
 	httpPost(t, server, "/api/mesh/widgets/poke", "secret", pokeBody)

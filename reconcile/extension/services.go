@@ -49,7 +49,7 @@ type Ports struct {
 type Commands interface {
 	// Enqueue stores a pending command in tx and returns its ID. It is idempotent for the same key and node.
 	Enqueue(ctx context.Context, tx pgx.Tx, c Command) (id string, err error)
-	// Cancel cancels a command. If the host already has it, its result is discarded.
+	// Cancel cancels a command. If the command was already sent to the host, its result is discarded.
 	Cancel(ctx context.Context, tx pgx.Tx, id string) error
 }
 
@@ -77,7 +77,8 @@ type BatchCommands interface {
 	CancelBatch(ctx context.Context, tx pgx.Tx, id, why string) error
 }
 
-// Batch describes a group of commands for many nodes. It accepts only the commands listed in Scope.
+// Batch describes a group of commands for many nodes. Only commands listed in Scope can be added to the
+// batch.
 type Batch struct {
 	Tenant   string // owner of the nodes; empty for no tenant
 	Scope    []api.BatchLeaf
@@ -96,10 +97,10 @@ type Quorum interface {
 
 // IAM checks permissions. Decide uses its own connection, so it fails if the caller has a transaction open.
 type IAM interface {
-	// Decide returns an [api.Error] unless the caller may perform action on all the resources. Without
-	// resources, the caller needs an unscoped grant.
+	// Decide returns an [api.Error] unless the caller may perform action on all the resources. If no
+	// resources are given, the caller needs the permission for the whole mesh.
 	Decide(ctx context.Context, caller Caller, action string, resources ...Resource) error
-	// Who returns the operators that may perform action on all resources. It queries the database through tx.
+	// Who returns the names of the operators that may perform action anywhere in the mesh.
 	Who(ctx context.Context, tx pgx.Tx, action string) ([]string, error)
 }
 
@@ -112,8 +113,8 @@ type Inventory interface {
 // Capacity manages reservations and module placement.
 type Capacity interface {
 	// Reserve creates a reservation in tx, subject to the tenant's quota. If no node fits, the reservation
-	// stays pending. If admission is not nil (see [MethodContext.Admission]), scheduler plugins may reject
-	// the request; otherwise it counts as already admitted.
+	// stays pending. Scheduler plugins use admission (see [MethodContext.Admission]) to accept or reject the
+	// request; nil skips that check.
 	Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission) (api.Reservation, error)
 	// Release frees a reservation's capacity on one node, identified by its allocation ID. Releasing the last
 	// allocation ends the reservation.
@@ -122,11 +123,11 @@ type Capacity interface {
 	// modules off the node, or all placed modules if modules is nil.
 	Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[string]api.Instead, error)
 	Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error)
-	// Admit checks a manual assignment. It fails if the assignment conflicts with a reservation, or if
-	// admission is not nil and a scheduler plugin rejects it.
+	// Admit checks whether an operator may assign module to node directly. It fails if the assignment
+	// conflicts with a reservation or a scheduler plugin rejects it. A nil admission skips the plugins.
 	Admit(ctx context.Context, tx pgx.Tx, module, node string, admission *placement.Admission) error
-	// Placements lists the scheduler-placed modules, with one entry per module and pool. Place creates or
-	// replaces an entry, including all of its settings, bindings and pin.
+	// Placements lists the modules whose nodes the scheduler chooses, with one entry per module and pool.
+	// Place creates a placement or replaces it entirely, including its settings, bindings and pin.
 	Placements(ctx context.Context, q Queryer) ([]api.PlaceIn, error)
 	Place(ctx context.Context, tx pgx.Tx, by Caller, in api.PlaceIn) (api.PlaceOut, error)
 }
@@ -203,7 +204,7 @@ func (r *registration) registerProvidedServices(e Extension) {
 		}
 		port := provided.Type().Field(i).Name
 		if owner, ok := r.providers[port]; ok {
-			r.addProblem("extensions %s and %s both provide the port %s", owner, e.Name, port)
+			r.addProblem("extensions %s and %s both implement the service Ports.%s", owner, e.Name, port)
 			continue
 		}
 		r.providers[port] = e.Name

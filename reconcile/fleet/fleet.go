@@ -108,7 +108,7 @@ func recordDrift(ctx context.Context, run *extension.Run, tx pgx.Tx, driftByNode
 			continue
 		}
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.fleet_drift WHERE node = $1`, d.Node); err != nil {
-			return fmt.Errorf("clear drift of node %s: %w", d.Node, err)
+			return fmt.Errorf("delete the drift record for node %s: %w", d.Node, err)
 		}
 		if err := run.Events.Publish(ctx, tx, extension.Event{Type: "node.settled", Subject: extension.Resource{Type: "node", ID: d.Node}}); err != nil {
 			return err
@@ -119,7 +119,7 @@ func recordDrift(ctx context.Context, run *extension.Run, tx pgx.Tx, driftByNode
 INSERT INTO mesh.fleet_drift AS f (node, what) VALUES ($1, left($2, 2000)) ON CONFLICT (node) DO UPDATE SET what = excluded.what
   WHERE f.what <> excluded.what`, node, driftByNode[node])
 		if err != nil {
-			return fmt.Errorf("record drift of node %s: %w", node, err)
+			return fmt.Errorf("record drift on node %s: %w", node, err)
 		}
 		if changed.RowsAffected() == 0 {
 			continue

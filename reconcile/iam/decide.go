@@ -11,12 +11,13 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// queryer is a pool or a transaction.
+// queryer is a connection pool or a transaction.
 type queryer interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 }
 
-// permission is a resolved grant: a set of action patterns and a scope. An empty scope covers everything.
+// permission holds the action patterns of a granted role and the scope in which they apply. An empty scope
+// covers the whole mesh.
 type permission struct {
 	actions []string
 	scope   string
@@ -26,7 +27,8 @@ func (r permission) allows(action string) bool {
 	return extension.Caller{Actions: r.actions}.Allows(action)
 }
 
-// Decide implements [extension.IAM].
+// Decide returns a FORBIDDEN error unless the caller may perform action on every given resource. If no
+// resources are given, the caller needs the permission for the whole mesh.
 func (i *iam) Decide(ctx context.Context, caller extension.Caller, action string, resources ...extension.Resource) error {
 	if caller.Allows(action) {
 		return nil
@@ -54,7 +56,8 @@ func (i *iam) Decide(ctx context.Context, caller extension.Caller, action string
 	return nil
 }
 
-// Who implements [extension.IAM].
+// Who returns the names of the operators that may perform action anywhere in the mesh and whose tokens have
+// not expired.
 func (i *iam) Who(ctx context.Context, tx pgx.Tx, action string) ([]string, error) {
 	operators, err := readOperators(ctx, tx)
 	if err != nil {
@@ -75,12 +78,12 @@ func (i *iam) Who(ctx context.Context, tx pgx.Tx, action string) ([]string, erro
 	return names, nil
 }
 
-// loadPermissions resolves an operator's grants into permissions.
+// loadPermissions returns the permissions that an operator has through its granted roles.
 func loadPermissions(ctx context.Context, q queryer, operator string) ([]permission, error) {
 	rows, err := q.Query(ctx, `
 SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN mesh.roles r ON r.name = g.role WHERE g.operator = $1`, operator)
 	if err != nil {
-		return nil, fmt.Errorf("read the grants of %s: %w", operator, err)
+		return nil, fmt.Errorf("list the roles granted to operator %s: %w", operator, err)
 	}
 	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r permission, err error) {
 		var role string
@@ -91,14 +94,14 @@ SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN m
 		return r, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read the grants of %s: %w", operator, err)
+		return nil, fmt.Errorf("list the roles granted to operator %s: %w", operator, err)
 	}
 	return all, nil
 }
 
-// loadTenantsAndLabels returns the tenant and labels of each resource. It omits a resource if it or its
-// tenant is marked [extension.Projected.Pending], as a suspended tenant is, so that grants scoped to a tenant
-// or label do not match it.
+// loadTenantsAndLabels returns the tenant and labels of each resource. It omits resources that are marked
+// [extension.Projected.Pending] or whose tenant is suspended or deleted, so that roles limited to a tenant or
+// label give no access to them.
 func loadTenantsAndLabels(ctx context.Context, q queryer, resources []extension.Resource) (map[extension.Resource]extension.Projected, error) {
 	types, ids := make([]string, len(resources)), make([]string, len(resources))
 	for i, r := range resources {
@@ -112,7 +115,7 @@ SELECT r.type, r.id, r.tenant, r.labels FROM (
   WHERE NOT coalesce(p.pending, false)) AS r
 WHERE NOT EXISTS (SELECT FROM mesh.authz_projection t WHERE t.type = 'tenant' AND t.id = r.tenant AND t.pending)`, types, ids)
 	if err != nil {
-		return nil, fmt.Errorf("read tenants and labels of resources: %w", err)
+		return nil, fmt.Errorf("read resource tenants and labels for a permission check: %w", err)
 	}
 	known := map[extension.Resource]extension.Projected{}
 	_, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (struct{}, error) {
@@ -122,7 +125,7 @@ WHERE NOT EXISTS (SELECT FROM mesh.authz_projection t WHERE t.type = 'tenant' AN
 		return struct{}{}, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read tenants and labels of resources: %w", err)
+		return nil, fmt.Errorf("read resource tenants and labels for a permission check: %w", err)
 	}
 	return known, nil
 }

@@ -54,7 +54,8 @@ func Extension() extension.Extension {
 
 type iam struct{ host *extension.Context }
 
-// operatorAndGrantsAsResources returns the operator and its grants as resources, so that the audit record lists both.
+// operatorAndGrantsAsResources lists the operator and its granted roles as the resources that an API call
+// affects, so that the audit record names them.
 func operatorAndGrantsAsResources(operator string, grants ...api.Grant) []extension.Resource {
 	resources := []extension.Resource{{Type: "operator", ID: operator}}
 	for _, grant := range grants {
@@ -78,7 +79,7 @@ func (i *iam) apiMethods() []extension.Method {
 			return api.OperatorListOut{Operators: operators}, err
 		}),
 		extension.Handle(api.OperatorAdd, extension.Options{
-			Secret: true, Resources: extension.OnAll(auditResourcesForNewOperator, "operator", "role"), Validate: extension.Valid(checkOperator),
+			Secret: true, Resources: extension.OnAll(auditResourcesForNewOperator, "operator", "role"), Validate: extension.Valid(validateNewOperator),
 		}, i.addOperator),
 		extension.Handle(api.OperatorRenew, extension.Options{
 			Secret:    true,

@@ -22,10 +22,10 @@ func invalidInput(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
 }
 
-func checkOperator(in api.OperatorAddIn) error {
+func validateNewOperator(in api.OperatorAddIn) error {
 	switch {
 	case !namePattern.MatchString(in.Name):
-		return invalidInput("operator %q must match %s", in.Name, namePattern)
+		return invalidInput("operator name %q must match %s", in.Name, namePattern)
 	case len(in.Grants) == 0:
 		return &api.Error{Code: api.CodeInvalidInput, Message: "operator " + in.Name + " needs at least one role", Remedy: "list roles with mesh role ls"}
 	}
@@ -73,7 +73,7 @@ func (i *iam) addOperator(ctx context.Context, c *extension.MethodContext, in ap
 	if !added {
 		return api.OperatorToken{}, &api.Error{
 			Code: api.CodeConflict, Message: "operator " + in.Name + " already exists",
-			Remedy: "use mesh operator grant to add a role, or mesh operator token to replace its token",
+			Remedy: "use `mesh operator grant` to add a role, or `mesh operator token` to replace the token",
 		}
 	}
 	for _, grant := range in.Grants {
@@ -88,7 +88,7 @@ func (i *iam) addOperator(ctx context.Context, c *extension.MethodContext, in ap
 // one of the last two administrators, or one could grant a role that the other removes.
 func lockGrants(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `LOCK TABLE mesh.grants IN SHARE ROW EXCLUSIVE MODE`); err != nil {
-		return fmt.Errorf("lock grants: %w", err)
+		return fmt.Errorf("lock the table of role grants: %w", err)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func lockOperator(ctx context.Context, tx pgx.Tx, name string) ([]permission, er
 		return nil, operatorNotFound(name)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read operator %s: %w", name, err)
+		return nil, fmt.Errorf("read the permissions for operator %s: %w", name, err)
 	}
 	granted, err := loadPermissions(ctx, tx, name)
 	return append(granted, direct), err
@@ -180,18 +180,18 @@ func (i *iam) addGrant(ctx context.Context, c *extension.MethodContext, operator
 	if err := i.checkCanGrant(ctx, c, role); err != nil {
 		return err
 	}
-	if err := checkScope(c.Registry.ResourceTypes(), grant.Scope); err != nil {
+	if err := validateGrantScope(c.Registry.ResourceTypes(), grant.Scope); err != nil {
 		return err
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 		operator, grant.Role, grant.Scope, c.Caller.Name)
 	if err != nil {
-		return fmt.Errorf("grant %s to %s: %w", grant, operator, err)
+		return fmt.Errorf("grant role %s to operator %s: %w", grant, operator, err)
 	}
 	return nil
 }
 
-func checkScope(types []string, scope string) error {
+func validateGrantScope(types []string, scope string) error {
 	if scope == "" {
 		return nil
 	}
@@ -219,10 +219,12 @@ func (i *iam) revokeRole(ctx context.Context, c *extension.MethodContext, in api
 	}
 	deleted, err := c.Tx.Exec(ctx, `DELETE FROM mesh.grants WHERE operator = $1 AND role = $2 AND scope = $3`, in.Name, in.Role, in.Scope)
 	if err != nil {
-		return api.None{}, fmt.Errorf("revoke %s from %s: %w", in.Grant, in.Name, err)
+		return api.None{}, fmt.Errorf("revoke role %s from operator %s: %w", in.Grant, in.Name, err)
 	}
 	if deleted.RowsAffected() == 0 {
-		return api.None{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s was not granted %s", in.Name, in.Grant), Remedy: "mesh operator ls"}
+		return api.None{}, &api.Error{
+			Code: api.CodeNotFound, Message: fmt.Sprintf("operator %s was not granted role %s", in.Name, in.Grant), Remedy: "mesh operator ls",
+		}
 	}
 	return api.None{}, requireOneAdmin(ctx, c.Tx)
 }

@@ -63,7 +63,7 @@ func findRole(ctx context.Context, q queryer, name string) (api.Role, error) {
 
 func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Role) (api.Role, error) {
 	if !namePattern.MatchString(in.Name) {
-		return in, invalidInput("role %q must match %s", in.Name, namePattern)
+		return in, invalidInput("role name %q must match %s", in.Name, namePattern)
 	}
 	if _, ok := findBuiltInRole(in.Name); ok {
 		return in, &api.Error{Code: api.CodeConflict, Message: "the role " + in.Name + " is built in", Remedy: "choose a different name"}
@@ -74,8 +74,8 @@ func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Ro
 	for _, pattern := range in.Actions {
 		if !slices.ContainsFunc(c.Registry.Actions(), extension.Caller{Actions: []string{pattern}}.Allows) {
 			return in, &api.Error{
-				Code: api.CodeInvalidInput, Message: fmt.Sprintf("role %s: %s matches no action", in.Name, pattern),
-				Remedy: "list actions with mesh role ls --actions",
+				Code: api.CodeInvalidInput, Message: fmt.Sprintf("role %s: pattern %s matches no action", in.Name, pattern),
+				Remedy: "list actions with `mesh role ls --actions`",
 			}
 		}
 	}
@@ -85,7 +85,8 @@ func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Ro
 	if err := i.checkCanGrant(ctx, c, in); err != nil {
 		return in, err
 	}
-	if before, err := findRole(ctx, c.Tx, in.Name); err == nil { // replacing a role revokes its old permissions
+	// Replacing a role can revoke its old permissions. Callers may revoke only what they could grant, so check the old definition too.
+	if before, err := findRole(ctx, c.Tx, in.Name); err == nil {
 		if err := i.checkCanGrant(ctx, c, before); err != nil {
 			return in, err
 		}
@@ -106,11 +107,11 @@ func (i *iam) removeRole(ctx context.Context, c *extension.MethodContext, in api
 	}
 	rows, err := c.Tx.Query(ctx, `SELECT operator FROM mesh.grants WHERE role = $1 ORDER BY 1`, in.Name)
 	if err != nil {
-		return api.None{}, fmt.Errorf("remove role %s: %w", in.Name, err)
+		return api.None{}, fmt.Errorf("list the operators that have role %s: %w", in.Name, err)
 	}
 	holders, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return api.None{}, fmt.Errorf("remove role %s: %w", in.Name, err)
+		return api.None{}, fmt.Errorf("list the operators that have role %s: %w", in.Name, err)
 	}
 	if len(holders) > 0 {
 		return api.None{}, &api.Error{

@@ -62,14 +62,14 @@ func updateNodeHealth(ctx context.Context, c *extension.Context, tx pgx.Tx, repo
 	err := tx.QueryRow(ctx, `SELECT healthy, silent, cause FROM mesh.node_health WHERE node = $1 FOR UPDATE`, report.Node).
 		Scan(&before.healthy, &before.silent, &before.cause)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("read health of node %s: %w", report.Node, err)
+		return fmt.Errorf("read the stored health status for node %s: %w", report.Node, err)
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.node_health (node, healthy, cause) VALUES ($1, $2, left($3, 2000))
 ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.cause, silent = false, silent_since = NULL, heard = excluded.heard`,
 		report.Node, current.healthy, current.cause)
 	if err != nil {
-		return fmt.Errorf("record health of node %s: %w", report.Node, err)
+		return fmt.Errorf("store the health status for node %s: %w", report.Node, err)
 	}
 	var events []extension.Event
 	if before.silent {
@@ -82,7 +82,7 @@ ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.ca
 		}
 		events = append(events, event)
 	}
-	if before.silent { // pending placements may be waiting for this node
+	if before.silent { // the node is reachable again, so retry the reservations that are waiting for a node
 		if err := c.Work.Enqueue(ctx, tx, extension.PlaceKind, extension.PlaceKey, time.Time{}); err != nil {
 			return err
 		}
@@ -96,17 +96,17 @@ func markSilentNodes(ctx context.Context, run *extension.Run) error {
 		_, err := tx.Exec(ctx, `
 DELETE FROM mesh.node_health h WHERE NOT EXISTS (SELECT FROM mesh.nodes n WHERE n.name = h.node)`)
 		if err != nil {
-			return fmt.Errorf("delete health of removed nodes: %w", err)
+			return fmt.Errorf("delete health records for removed nodes: %w", err)
 		}
 		rows, err := tx.Query(ctx, `
 UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now()
   WHERE NOT silent AND heard < mesh.mesh_now() - $1::interval RETURNING node`, api.SilentAfter)
 		if err != nil {
-			return fmt.Errorf("mark silent nodes: %w", err)
+			return fmt.Errorf("mark nodes that stopped reporting as silent: %w", err)
 		}
 		silent, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil {
-			return fmt.Errorf("mark silent nodes: %w", err)
+			return fmt.Errorf("mark nodes that stopped reporting as silent: %w", err)
 		}
 		// If most nodes are silent, the fault is probably in the control plane. Keep resetting silent_since,
 		// so that their modules are not moved elsewhere before they can report again.
@@ -114,7 +114,7 @@ UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now()
 UPDATE mesh.node_health SET silent_since = mesh.mesh_now()
 WHERE silent AND (SELECT 2 * count(*) FILTER (WHERE silent) > count(*) FROM mesh.node_health)`)
 		if err != nil {
-			return fmt.Errorf("reset silence timers: %w", err)
+			return fmt.Errorf("postpone moving modules off silent nodes: %w", err)
 		}
 		for _, node := range silent {
 			if err := run.Events.Publish(ctx, tx, extension.Event{Type: "node.silent", Subject: eventSubject(node)}); err != nil {

@@ -23,8 +23,8 @@ func (d *DeviceRequest) matchesDevice(a *Atom) bool {
 // deviceCount is the number of free and total devices on a node that match a request.
 type deviceCount struct{ free, all int }
 
-// countDevices returns one count per device request. It caches the result for the last node, which is usually
-// queried several times in a row.
+// countDevices counts the matching devices on n for each device request. It caches the most recent result,
+// because the same node is usually queried several times in a row.
 func (p *planner) countDevices(n *Node) []deviceCount {
 	if p.counted == n {
 		return p.deviceCounts
@@ -92,8 +92,8 @@ func (p *planner) pickDevices(n *Node) ([]Atom, *Rejected) {
 	return picked, nil
 }
 
-// pickDevicesForRequest chooses free devices for one device request. It uses a plugin's picker if there is one, and
-// otherwise the first suitable devices.
+// pickDevicesForRequest chooses free devices for one device request. A plugin's [Picker] for the device class
+// decides first; by default, the first suitable devices are chosen.
 func (p *planner) pickDevicesForRequest(n *Node, d DeviceRequest, free []Atom) ([]Atom, *Rejected) {
 	for _, plugin := range p.plugins {
 		for _, picker := range plugin.hooks.PreferAllocation {
@@ -131,8 +131,8 @@ func (p *planner) pickDevicesForRequest(n *Node, d DeviceRequest, free []Atom) (
 	return nil, &Rejected{Node: n.ID, Filter: FilterCapacity, Reason: reason}
 }
 
-// checkPickedDevices validates the devices that a plugin picked. It returns the matching elements of free, or
-// the reason why the choice is invalid.
+// checkPickedDevices validates the devices that a plugin picked. It returns their entries from the list of
+// free devices, or the reason why the choice is invalid.
 func checkPickedDevices(d DeviceRequest, free, picked []Atom) (chosen []Atom, reason string) {
 	if len(picked) != d.Count {
 		return nil, fmt.Sprintf("picked %d %s instead of %d", len(picked), d.Class, d.Count)
@@ -174,8 +174,8 @@ func isDeviceLinkedToAll(a Atom, others []Atom, link string) bool {
 // example), which can take exponential time.
 const maxLinkSearchSteps = 10_000
 
-// findLinkedDevices returns the first d.Count free devices that have the required links, or nil if it finds
-// none.
+// findLinkedDevices returns the first d.Count free devices that are all joined by the required interconnect,
+// if any. It returns nil if it finds too few.
 func findLinkedDevices(d DeviceRequest, free []Atom) []Atom {
 	link := d.requiredLink()
 	if link == "" {

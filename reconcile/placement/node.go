@@ -61,7 +61,8 @@ func (a Atom) clone() Atom {
 	return a
 }
 
-// holderDuring returns a holder of the device in the given period, or "" if it is free throughout.
+// holderDuring returns the name of a module or reservation that holds the device in the given period, or ""
+// if the device is free throughout.
 func (a Atom) holderDuring(during During) string {
 	for _, h := range a.Held {
 		if h.During.Overlaps(during) {
@@ -153,9 +154,9 @@ func (v NodeView) Atoms(class string) []Atom {
 	return atoms
 }
 
-// Take adds a booking to the node. began specifies whether its start time has passed.
-func (n *Node) Take(h Hold, began bool) {
-	if began && h.During.To.IsZero() && !h.Whole {
+// Take adds a booking to the node. Set hasStarted if the booking's start time has passed.
+func (n *Node) Take(h Hold, hasStarted bool) {
+	if hasStarted && h.During.To.IsZero() && !h.Whole {
 		n.Used = n.Used.Plus(h.Amounts)
 		return
 	}
@@ -166,12 +167,12 @@ func (n *Node) Take(h Hold, began bool) {
 	n.Holds = slices.Insert(n.Holds, at, h)
 }
 
-// Without returns a copy of the node in which the bookings of one holder, named by the argument by, are
-// released. Open-ended bookings are only summed in Used, so if the holder has no entry in Holds, amounts is
-// subtracted from Used.
-func (n *Node) Without(by string, amounts Amounts) *Node {
+// Without returns a copy of the node with all of holder's bookings released. Open-ended bookings are stored
+// only as a sum in Used, so the caller passes the amounts to subtract; they are ignored if the holder has an
+// entry in Holds.
+func (n *Node) Without(holder string, amounts Amounts) *Node {
 	left := *n
-	isHolder := func(h Held) bool { return h.By == by }
+	isHolder := func(h Held) bool { return h.By == holder }
 	left.Holds = slices.DeleteFunc(slices.Clone(n.Holds), func(h Hold) bool { return isHolder(h.Held) })
 	if len(left.Holds) == len(n.Holds) {
 		left.Used = left.Used.Plus(Amounts{-amounts.CPU, -amounts.Memory, -amounts.Disk})

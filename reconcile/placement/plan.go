@@ -10,8 +10,8 @@ import (
 // DefaultTopN is the default number of top-ranked nodes from which one is chosen at random.
 const DefaultTopN = 5
 
-// Shortlisted is the minimum number of top-scoring nodes on which [Plan] runs the expensive plugin filters
-// and device selection before considering other nodes. The actual number is max(Shortlisted, 8*TopN).
+// Shortlisted is the minimum size of the shortlist: the top-scoring nodes on which [Plan] first tries the
+// expensive plugin filters and device selection. The actual size is max(Shortlisted, 8*TopN).
 const Shortlisted = 48
 
 // Options configures [Plan].
@@ -38,15 +38,15 @@ type Result struct {
 	Weights  map[string]float64 // effective weight of each scorer
 	Planned  int                // number of nodes fully evaluated
 	Nodes    int                // total number of nodes
-	// Lacks is set when a multi-node request finds fewer suitable nodes than it needs, but at least one. An
-	// example is "2 of 4 nodes fit".
+	// Lacks describes the shortfall, such as "2 of 4 nodes fit", when a multi-node request finds too few
+	// suitable nodes. It is empty if no node fits at all.
 	Lacks string
 }
 
 // Ranked is a node that satisfies the request, with its scores.
 type Ranked struct {
 	Node   string
-	Peers  int // replicas that share this node's [Request.Apart] label value; ranking prefers fewer, then score
+	Peers  int // existing replicas in this node's group (see [Request.Apart]); fewer ranks higher, regardless of score
 	Total  float64
 	Scores map[string]float64 // unweighted scores, keyed by [Scorer] ID
 	Atoms  []Atom             // devices that would be booked
@@ -102,9 +102,9 @@ func (p *planner) setChosenNodes(result *Result, nodes []*Node) {
 	}
 }
 
-// canShortlistNodes reports whether it is enough to evaluate only the top-scoring nodes. It is, unless a full
-// evaluation was requested, a plugin scores nodes, or the request needs several nodes or selects devices by
-// attribute.
+// canShortlistNodes reports whether it is enough to evaluate only the top-scoring nodes. All nodes must be
+// evaluated if Options.Full is set, a plugin scores nodes, or the request needs several nodes or selects
+// devices by attribute.
 func (p *planner) canShortlistNodes() bool {
 	return !p.full && !p.pluginScores && p.request.Gang == nil &&
 		!slices.ContainsFunc(p.request.Devices, func(d DeviceRequest) bool { return len(d.Selector) > 0 })
@@ -145,36 +145,36 @@ func (p *planner) chooseFromShortlist(nodes []*Node) (Result, bool) {
 	return result, len(result.Chosen) > 0
 }
 
-// nextShortlist returns the best candidates that pass the built-in filters, in rank order. If after is not
-// nil, it returns only candidates ranked below it.
-func (p *planner) nextShortlist(nodes []*Node, after *candidateNode) []candidateNode {
+// nextShortlist returns the best nodes that pass the built-in filters, in rank order. If lastSeen is not nil,
+// it returns only nodes ranked below lastSeen.
+func (p *planner) nextShortlist(nodes []*Node, lastSeen *candidateNode) []candidateNode {
 	size := max(Shortlisted, 8*p.topN)
-	if p.survey != nil && after == nil && p.peersByLabel == nil {
+	if p.survey != nil && lastSeen == nil && p.peersByLabel == nil {
 		return p.survey.topNodes(p, nodes, size)
 	}
-	return p.topCandidates(nodes, after, size, func(n *Node) bool { return p.excluded[n.ID] == "" && p.requestFitsNode(n) })
+	return p.topCandidates(nodes, lastSeen, size, func(n *Node) bool { return p.excluded[n.ID] == "" && p.requestFitsNode(n) })
 }
 
-// topCandidates scans all nodes and returns up to size of the best-ranked ones that fit. It does not keep the
-// rest, because callers rarely need more.
-func (p *planner) topCandidates(nodes []*Node, after *candidateNode, size int, fits func(*Node) bool) []candidateNode {
-	top := make([]candidateNode, 0, size+1)
+// topCandidates scans all nodes and returns the best-ranked nodes that fit, at most maxCount of them. It
+// discards the rest, because callers rarely need more.
+func (p *planner) topCandidates(nodes []*Node, lastSeen *candidateNode, maxCount int, fits func(*Node) bool) []candidateNode {
+	top := make([]candidateNode, 0, maxCount+1)
 	for _, node := range nodes {
 		r := candidateNode{node, p.replicasInSpreadGroup(node), p.totalScore(node)}
-		if after != nil && r.compare(after) <= 0 || len(top) == size && r.compare(&top[size-1]) > 0 {
+		if lastSeen != nil && r.compare(lastSeen) <= 0 || len(top) == maxCount && r.compare(&top[maxCount-1]) > 0 {
 			continue
 		}
 		if !fits(node) { // checked last, because it is more expensive than ranking
 			continue
 		}
-		if top = insertSorted(top, r); len(top) > size {
-			top = top[:size]
+		if top = insertSorted(top, r); len(top) > maxCount {
+			top = top[:maxCount]
 		}
 	}
 	return top
 }
 
-// insertSorted inserts r into the sorted slice top.
+// insertSorted inserts r into a sorted slice, keeping it in rank order.
 func insertSorted(top []candidateNode, r candidateNode) []candidateNode {
 	at, _ := slices.BinarySearchFunc(top, r, func(a, b candidateNode) int { return a.compare(&b) })
 	return slices.Insert(top, at, r)

@@ -22,11 +22,11 @@ var (
 	fromNow = placement.During{From: now}
 )
 
-// newNode returns a node with 8 cores and 16 GiB. change may be nil.
-func newNode(id string, change func(*placement.Node)) *placement.Node {
+// newNode returns a node with 8 cores and 16 GiB. editNode may be nil.
+func newNode(id string, editNode func(*placement.Node)) *placement.Node {
 	n := &placement.Node{ID: id, Labels: map[string]string{}, Platform: "linux/amd64", Total: placement.Amounts{CPU: 8000, Memory: 16 * gib}}
-	if change != nil {
-		change(n)
+	if editNode != nil {
+		editNode(n)
 	}
 	return n
 }
@@ -43,13 +43,13 @@ func withLabel(key, value string) func(*placement.Node) {
 	return func(n *placement.Node) { n.Labels[key] = value }
 }
 
-// withGPUs adds count GPUs, linked in pairs, with IDs starting at first.
-func withGPUs(count int, first int64) func(*placement.Node) {
+// withGPUs adds GPUs that are linked in pairs and numbered from firstID.
+func withGPUs(count int, firstID int64) func(*placement.Node) {
 	return func(n *placement.Node) {
 		for i := range count {
 			name := func(i int) string { return fmt.Sprintf("/dev/gpu%d", i) }
 			n.Atoms = append(n.Atoms, placement.Atom{
-				ID: first + int64(i), Class: "gpu", Name: name(i), Links: map[string][]string{"nvlink": {name(i ^ 1)}},
+				ID: firstID + int64(i), Class: "gpu", Name: name(i), Links: map[string][]string{"nvlink": {name(i ^ 1)}},
 				Attributes: map[string]string{"slot": fmt.Sprint(i)},
 			})
 		}

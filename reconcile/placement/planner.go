@@ -56,8 +56,8 @@ type planner struct {
 // requiredLabel is a label that a node must have, with a precomputed rejection reason.
 type requiredLabel struct{ key, value, reason string }
 
-// scorer is a weighted function that scores a node. It receives the node's utilisation (fullness) as an
-// argument, so that it is computed once for all scorers.
+// scorer is a weighted function that scores a node. The node's utilisation is passed in as fullness, so that
+// it is computed only once for all scorers.
 type scorer struct {
 	id     string
 	weight float64
@@ -99,9 +99,9 @@ func newPlanner(request Request, nodes []*Node, options Options) *planner {
 	p.devices = slices.Clone(request.Devices)
 	slices.SortStableFunc(p.devices, func(a, b DeviceRequest) int { return cmp.Compare(len(b.Selector), len(a.Selector)) })
 	p.initScorers(options.Weights)
-	// Skip the ranking cache for short node lists, which are cheap to scan and often hold only the nodes of
-	// one reservation. Also skip it for requests with images, whose image-cached score can change while the
-	// Node values do not.
+	// Skip the ranking cache for short node lists, which are cheap to scan. Also skip it for requests with
+	// images: their score depends on which nodes have pulled the images, and the cache cannot detect changes
+	// to that.
 	if options.Surveys != nil && p.canShortlistNodes() && len(nodes) > Shortlisted && len(request.Images) == 0 {
 		p.survey = options.Surveys.rankingForRequest(request, p.scorerWeights())
 	}
@@ -156,8 +156,8 @@ func (p *planner) scorerWeights() map[string]float64 {
 	return weights
 }
 
-// replicasInSpreadGroup counts the module's existing replicas on nodes that have the same value as n for the
-// label named by Request.Apart.
+// replicasInSpreadGroup counts the module's existing replicas in the same group as n, for example the same
+// zone. Request.Apart names the node label that defines the groups.
 func (p *planner) replicasInSpreadGroup(n *Node) int {
 	if p.peersByLabel == nil {
 		return 0

@@ -15,7 +15,8 @@ type Hooks struct {
 	Admit   func(context.Context, Request, Admission) error
 	Filters []Filter
 	Scorers []Scorer
-	// PreferAllocation chooses devices. If several pickers handle a class, the first non-nil result is used.
+	// PreferAllocation lets the plugin choose which of a node's free devices to book. If several pickers
+	// handle the same device class, the first non-nil result is used.
 	PreferAllocation []Picker
 }
 
@@ -50,8 +51,8 @@ type Filter struct {
 	Filter func(Request, NodeView) (reason string)
 }
 
-// Scorer ranks nodes. A node's total is the weighted sum of all scores. The weight comes from
-// [Options.Weights], then from the Weight field, and defaults to 1. A NaN or infinite score rejects the node.
+// Scorer ranks nodes. A node's total is the weighted sum of all scores. [Options.Weights] overrides the
+// Weight field; if neither is set, the weight is 1. A NaN or infinite score rejects the node.
 type Scorer struct {
 	ID     string
 	Weight *float64
@@ -61,8 +62,8 @@ type Scorer struct {
 // Weight returns a pointer to w for Scorer.Weight. Zero is a valid weight.
 func Weight(w float64) *float64 { return &w }
 
-// Picker chooses devices of one class on a node. Pick must return exactly the requested number of devices
-// from free, or nil to defer to the next picker. An invalid result rejects the node.
+// Picker chooses devices of one class on a node. Pick must return exactly the requested number of the free
+// devices it is offered, or nil to defer to the next picker. An invalid result rejects the node.
 type Picker struct {
 	Class string
 	Pick  func(request DeviceRequest, free []Atom, node NodeView) []Atom
@@ -96,17 +97,17 @@ func (p Plugin) ID() string {
 func (p Plugin) Check() error {
 	for i, f := range p.hooks.Filters {
 		if f.ID == "" || f.Filter == nil {
-			return fmt.Errorf("filter %d %q needs an id and a function", i, f.ID)
+			return fmt.Errorf("filter at index %d (id %q) needs an id and a function", i, f.ID)
 		}
 	}
 	for i, s := range p.hooks.Scorers {
 		if s.ID == "" || s.Score == nil {
-			return fmt.Errorf("scorer %d %q needs an id and a function", i, s.ID)
+			return fmt.Errorf("scorer at index %d (id %q) needs an id and a function", i, s.ID)
 		}
 	}
 	for i, pick := range p.hooks.PreferAllocation {
 		if pick.Class == "" || pick.Pick == nil {
-			return fmt.Errorf("picker %d %q needs a class and a function", i, pick.Class)
+			return fmt.Errorf("device picker at index %d (class %q) needs a class and a function", i, pick.Class)
 		}
 	}
 	return nil

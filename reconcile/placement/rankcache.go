@@ -36,10 +36,10 @@ type cachedRanking struct {
 	mu      sync.Mutex
 	entries []rankingEntry // parallel to the node list passed to Plan
 	// top holds the best nodes that fit, in rank order. If truncated is set, more nodes may fit, but they all
-	// rank below the node in the field last.
+	// rank below cutoff.
 	top       []candidateNode
 	truncated bool
-	last      candidateNode
+	cutoff    candidateNode
 }
 
 // rankingEntry records the version of a node that was ranked, and the request periods for which the rank is
@@ -57,7 +57,7 @@ func (s *Surveys) rankingForRequest(r Request, weights map[string]float64) *cach
 		Request Request
 		Weights map[string]float64
 	}{r, weights})
-	if err != nil { // a weight is NaN or infinite
+	if err != nil { // a NaN or infinite weight cannot be encoded as a cache key, so skip the cache
 		return nil
 	}
 	s.mu.Lock()
@@ -76,26 +76,26 @@ func (s *Surveys) rankingForRequest(r Request, weights map[string]float64) *cach
 	return found
 }
 
-// spareFactor is how many times more nodes a cached ranking stores than one call to Plan needs. The spare
-// nodes replace those that stop fitting.
+// spareFactor is the size of a cached ranking as a multiple of the shortlist size. The extra nodes replace
+// nodes that fill up, so the ranking rarely needs rebuilding.
 const spareFactor = 4
 
-// topNodes returns up to size top-ranked nodes that the planner does not exclude.
-func (s *cachedRanking) topNodes(p *planner, nodes []*Node, size int) []candidateNode {
+// topNodes returns at most maxCount top-ranked nodes, skipping nodes that the request excludes.
+func (s *cachedRanking) topNodes(p *planner, nodes []*Node, maxCount int) []candidateNode {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	top := make([]candidateNode, 0, size)
+	top := make([]candidateNode, 0, maxCount)
 	fillTop := func() bool {
 		top = top[:0]
 		for _, r := range s.top {
-			if len(top) < size && p.excluded[r.node.ID] == "" {
+			if len(top) < maxCount && p.excluded[r.node.ID] == "" {
 				top = append(top, r)
 			}
 		}
-		return len(top) == size || !s.truncated
+		return len(top) == maxCount || !s.truncated
 	}
 	if !s.rerankChangedNodes(p, nodes) || !fillTop() {
-		s.rebuild(p, nodes, spareFactor*size+len(p.excluded))
+		s.rebuild(p, nodes, spareFactor*maxCount+len(p.excluded))
 		fillTop()
 	}
 	return top
@@ -112,11 +112,11 @@ func (s *cachedRanking) rebuild(p *planner, nodes []*Node, keep int) {
 	s.truncate(keep)
 }
 
-// truncate shortens the ranking to keep entries.
-func (s *cachedRanking) truncate(keep int) {
-	if s.truncated = len(s.top) >= keep; s.truncated {
-		s.top = s.top[:keep]
-		s.last = s.top[keep-1]
+// truncate shortens the ranking to at most maxCount entries.
+func (s *cachedRanking) truncate(maxCount int) {
+	if s.truncated = len(s.top) >= maxCount; s.truncated {
+		s.top = s.top[:maxCount]
+		s.cutoff = s.top[maxCount-1]
 	}
 }
 
@@ -138,7 +138,7 @@ func (s *cachedRanking) rerankChangedNodes(p *planner, nodes []*Node) bool {
 		s.top = slices.DeleteFunc(s.top, func(r candidateNode) bool { return r.node == m.node })
 		*m = rankingEntry{n, rankValidityAround(n, from, to)}
 		r := candidateNode{node: n, total: p.totalScore(n)}
-		if s.truncated && r.compare(&s.last) > 0 || !p.requestFitsNode(n) {
+		if s.truncated && r.compare(&s.cutoff) > 0 || !p.requestFitsNode(n) {
 			continue
 		}
 		s.top = insertSorted(s.top, r)

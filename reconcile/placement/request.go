@@ -13,7 +13,7 @@ type Request struct {
 	Project     string `json:"project,omitempty"`
 	Reservation string `json:"reservation,omitempty"` // reservation ID
 	Module      string `json:"module,omitempty"`      // empty to reserve resources without running a module
-	Node        string `json:"node,omitempty"`        // node of a manual assignment, for which plugins' Admit hooks run but no node is chosen
+	Node        string `json:"node,omitempty"`        // set only for a manual assignment, so that plugins' Admit hooks can see the target node
 
 	Devices   []DeviceRequest `json:"devices,omitempty"`
 	Resources Amounts         `json:"resources,omitzero"`
@@ -25,8 +25,8 @@ type Request struct {
 	Platforms    []string `json:"platforms,omitempty"`    // the node must match one; empty means any
 	Images       []string `json:"images,omitempty"`       // the module's image references
 
-	// Gang books several nodes atomically. Topology names a label that must have the same value on all of
-	// them.
+	// Gang requests several nodes that are booked atomically. Topology names a label, such as rack, that must
+	// have the same value on all those nodes.
 	Gang     *Gang  `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
 	// Apart names a node label, such as zone, to spread replicas over: label values with fewer replicas are
@@ -68,12 +68,14 @@ func (a Amounts) Plus(b Amounts) Amounts {
 	return Amounts{a.CPU + b.CPU, a.Memory + b.Memory, a.Disk + b.Disk}
 }
 
-// resourceNames names the elements returned by toArray. Arrays avoid an allocation per node.
+// resourceNames names the elements of the array that toArray returns. An array is used instead of a map to
+// avoid allocating memory for every node.
 var resourceNames = [...]string{"cpu", "memory", "disk"}
 
 func (a Amounts) toArray() [len(resourceNames)]int64 { return [...]int64{a.CPU, a.Memory, a.Disk} }
 
-// firstInsufficientResource returns the name of the first resource for which a plus held exceeds total, or "" if all fit.
+// firstInsufficientResource returns "cpu", "memory" or "disk" if adding the requested amount to the amount
+// already held would exceed the total. It returns "" if everything fits.
 func (a Amounts) firstInsufficientResource(held, total Amounts) string {
 	wants, taken := a.toArray(), held.toArray()
 	for i, all := range total.toArray() {

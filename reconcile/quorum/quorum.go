@@ -94,7 +94,8 @@ func (q *quorum) commandQueue() (extension.BatchCommands, error) {
 	return queue, nil
 }
 
-// Create implements [extension.Quorum].
+// Create stores a new command batch and returns its ID and the number of approvals it needs. If it needs
+// none, the batch is approved immediately.
 func (q *quorum) Create(ctx context.Context, tx pgx.Tx, in extension.Batch) (api.BatchOut, error) {
 	out := api.BatchOut{BatchID: strings.ToLower(rand.Text()[:8]), Size: len(in.Scope)}
 	if len(in.Scope) == 0 || in.Reason == "" {
@@ -105,7 +106,7 @@ func (q *quorum) Create(ctx context.Context, tx pgx.Tx, in extension.Batch) (api
 	}
 	approvers, err := q.host.IAM.Who(ctx, tx, api.BatchApprove.Action)
 	if err != nil {
-		return out, fmt.Errorf("create a batch: %w", err)
+		return out, fmt.Errorf("list the operators who can approve a command batch: %w", err)
 	}
 	others := slices.DeleteFunc(approvers, func(name string) bool { return name == in.By })
 	out.Required = min(q.approvals, len(others))
@@ -118,7 +119,7 @@ func (q *quorum) Create(ctx context.Context, tx pgx.Tx, in extension.Batch) (api
 INSERT INTO mesh.command_batches (id, tenant, scope, reason, by, state, required, not_after) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)`,
 		out.BatchID, in.Tenant, in.Scope, in.Reason, in.By, state, out.Required, in.NotAfter)
 	if err != nil {
-		return out, fmt.Errorf("create a batch: %w", err)
+		return out, fmt.Errorf("create command batch: %w", err)
 	}
 	return out, q.publishEvent(ctx, tx, "batch.created", out.BatchID, in.Tenant,
 		map[string]any{"by": in.By, "reason": in.Reason, "size": out.Size, "required": out.Required})
@@ -128,7 +129,8 @@ func (q *quorum) publishEvent(ctx context.Context, tx pgx.Tx, event, id, tenant 
 	return q.host.Events.Publish(ctx, tx, extension.Event{Type: event, Tenant: tenant, Subject: extension.Resource{Type: "batch", ID: id}, Data: data})
 }
 
-// Admit implements [extension.Quorum].
+// Admit checks that a command may be added to a batch, and reports whether the command must wait for the
+// batch to be approved.
 func (q *quorum) Admit(ctx context.Context, tx pgx.Tx, id, node, kind string) (held bool, err error) {
 	batch := api.Batch{ID: id}
 	var inScope bool
@@ -139,9 +141,9 @@ func (q *quorum) Admit(ctx context.Context, tx pgx.Tx, id, node, kind string) (h
 	case errors.Is(err, pgx.ErrNoRows):
 		return false, batchNotFound(id)
 	case err != nil:
-		return false, fmt.Errorf("read batch %s: %w", id, err)
+		return false, fmt.Errorf("read command batch %s: %w", id, err)
 	case !inScope:
-		return false, &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s for %s is outside the scope of batch %s", kind, node, id)}
+		return false, &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("command %s for node %s is outside the scope of batch %s", kind, node, id)}
 	case batch.State != api.BatchPending && batch.State != api.BatchApproved:
 		return false, notPendingError(batch)
 	}
@@ -175,7 +177,7 @@ func (q *quorum) approveBatch(ctx context.Context, c *extension.MethodContext, i
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.batch_approvals (batch, operator) VALUES ($1, $2) ON CONFLICT DO NOTHING`, in.ID, c.Caller.Name)
 	if err != nil {
-		return batch, fmt.Errorf("approve batch %s: %w", in.ID, err)
+		return batch, fmt.Errorf("record approval for command batch %s: %w", in.ID, err)
 	}
 	if batch, err = lockBatch(ctx, c.Tx, in.ID); err != nil || len(batch.Approvals) < batch.Required {
 		return batch, err
@@ -194,12 +196,12 @@ func (q *quorum) approveBatch(ctx context.Context, c *extension.MethodContext, i
 func (q *quorum) setFinalState(ctx context.Context, tx pgx.Tx, batch api.Batch, state string) (api.Batch, error) {
 	batch.State = state
 	if _, err := tx.Exec(ctx, `UPDATE mesh.command_batches SET state = $2 WHERE id = $1`, batch.ID, state); err != nil {
-		return batch, fmt.Errorf("record that batch %s is %s: %w", batch.ID, state, err)
+		return batch, fmt.Errorf("set command batch %s to state %s: %w", batch.ID, state, err)
 	}
 	return batch, q.publishEvent(ctx, tx, "batch."+state, batch.ID, batch.Tenant, map[string]any{"approvals": batch.Approvals})
 }
 
-// abortBatch cancels a pending batch's commands and moves the batch to state.
+// abortBatch cancels a pending batch's commands and gives the batch its final state, cancelled or expired.
 func (q *quorum) abortBatch(ctx context.Context, tx pgx.Tx, batch api.Batch, state, reason string) (api.Batch, error) {
 	if batch.State != api.BatchPending {
 		return batch, notPendingError(batch)
@@ -218,11 +220,11 @@ func (q *quorum) expireBatches(ctx context.Context, run *extension.Run, _ string
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `SELECT id FROM mesh.command_batches WHERE state = 'pending' AND not_after <= mesh.mesh_now() ORDER BY id FOR UPDATE`)
 		if err != nil {
-			return fmt.Errorf("read expired batches: %w", err)
+			return fmt.Errorf("list command batches that were not approved in time: %w", err)
 		}
 		ids, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil {
-			return fmt.Errorf("read expired batches: %w", err)
+			return fmt.Errorf("list command batches that were not approved in time: %w", err)
 		}
 		for _, id := range ids {
 			batch, err := lockBatch(ctx, tx, id)
@@ -244,7 +246,7 @@ func lockBatch(ctx context.Context, tx pgx.Tx, id string) (api.Batch, error) {
 		return api.Batch{}, batchNotFound(id)
 	}
 	if err != nil {
-		return api.Batch{}, fmt.Errorf("read batch %s: %w", id, err)
+		return api.Batch{}, fmt.Errorf("lock command batch %s: %w", id, err)
 	}
 	batches, err := readBatches(ctx, tx, `WHERE b.id = $1`, id)
 	if err != nil {
@@ -259,14 +261,14 @@ SELECT b.id, b.tenant, b.scope, b.reason, b.by, b.state, b.required, b.created, 
   coalesce((SELECT array_agg(a.operator ORDER BY a.at) FROM mesh.batch_approvals a WHERE a.batch = b.id), '{}')
 FROM mesh.command_batches b `+clause, args...)
 	if err != nil {
-		return nil, fmt.Errorf("read batches: %w", err)
+		return nil, fmt.Errorf("list command batches: %w", err)
 	}
 	batches, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (b api.Batch, err error) {
 		err = row.Scan(&b.ID, &b.Tenant, &b.Scope, &b.Reason, &b.By, &b.State, &b.Required, &b.Created, &b.NotAfter, &b.Approvals)
 		return b, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read batches: %w", err)
+		return nil, fmt.Errorf("list command batches: %w", err)
 	}
 	return batches, nil
 }

@@ -104,9 +104,9 @@ func startRollout(ctx context.Context, c *extension.MethodContext, in api.Rollou
 		return api.Rollout{}, err
 	}
 	id, names := strings.ToLower(rand.Text()[:8]), slices.Sorted(maps.Keys(in.Plans))
-	// Serialise starts, so that two rollouts cannot include the same node.
+	// Start one rollout at a time, so that two concurrent requests cannot include the same node.
 	if _, err := c.Tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.rollouts'))`); err != nil {
-		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
+		return api.Rollout{}, fmt.Errorf("acquire the lock for starting a rollout: %w", err)
 	}
 	var node, busy string
 	err = c.Tx.QueryRow(ctx, `
@@ -118,12 +118,12 @@ WHERE n.node = ANY($1) AND n.state <> 'applied' AND r.state IN ('running', 'paus
 		}
 	}
 	if !errors.Is(err, pgx.ErrNoRows) {
-		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
+		return api.Rollout{}, fmt.Errorf("check whether the nodes are already in another rollout: %w", err)
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.rollouts (id, by, state, soak) VALUES ($1, $2, $3, $4)`,
 		id, c.Caller.Name, api.RolloutRunning, time.Duration(in.Soak)*time.Second)
 	if err != nil {
-		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
+		return api.Rollout{}, fmt.Errorf("create rollout: %w", err)
 	}
 	hashes := make([]string, len(names))
 	for i, name := range names {
@@ -134,7 +134,7 @@ INSERT INTO mesh.rollout_nodes (rollout, node, wave, hash, state)
 SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS n (node, hash, place)`,
 		id, names, hashes, size, api.RolloutWaiting)
 	if err != nil {
-		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
+		return api.Rollout{}, fmt.Errorf("add nodes to the new rollout: %w", err)
 	}
 	if err := c.Events.Publish(ctx, c.Tx, extension.Event{
 		Type: "rollout.started", Subject: eventSubject(id), Data: map[string]string{"by": c.Caller.Name},
@@ -148,7 +148,7 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3
 }
 
 func resumeRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutResumeIn) (api.Rollout, error) {
-	// Retry the nodes that were pushed but have not applied the plan.
+	// Push again to the nodes that were sent a declaration but have not applied it.
 	_, err := c.Tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET state = 'waiting', since = mesh.mesh_now() WHERE rollout = $1 AND state = 'pushed'`, in.ID)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("resume rollout %s: %w", in.ID, err)
@@ -165,21 +165,21 @@ func resumeRollout(ctx context.Context, c *extension.MethodContext, in api.Rollo
 	return transitionRollout(ctx, c, in.ID, []string{api.RolloutPaused}, api.RolloutRunning)
 }
 
-// transitionRollout handles an operator's request to change a rollout's state. The current state must be in
-// from.
-func transitionRollout(ctx context.Context, c *extension.MethodContext, id string, from []string, to string) (api.Rollout, error) {
+// transitionRollout handles an operator's request to change a rollout's state. It fails unless the current
+// state is one of allowedStates.
+func transitionRollout(ctx context.Context, c *extension.MethodContext, id string, allowedStates []string, newState string) (api.Rollout, error) {
 	current, err := lockRollout(ctx, c.Tx, id)
 	if err != nil {
 		return current, err
 	}
-	if !slices.Contains(from, current.State) {
+	if !slices.Contains(allowedStates, current.State) {
 		return current, &api.Error{Code: api.CodeConflict, Message: "rollout " + id + " is " + current.State, Remedy: "mesh rollout ls"}
 	}
 	message := ""
-	if to != api.RolloutRunning {
+	if newState != api.RolloutRunning {
 		message = "by " + c.Caller.Name
 	}
-	if err := setRolloutState(ctx, c.Context, c.Tx, id, to, message); err != nil {
+	if err := setRolloutState(ctx, c.Context, c.Tx, id, newState, message); err != nil {
 		return current, err
 	}
 	if err := c.Work.Enqueue(ctx, c.Tx, workKind, periodicKey, time.Time{}); err != nil {
@@ -191,7 +191,7 @@ func transitionRollout(ctx context.Context, c *extension.MethodContext, id strin
 // setRolloutState stores a rollout's state and publishes the matching event.
 func setRolloutState(ctx context.Context, c *extension.Context, tx pgx.Tx, id, state, message string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.rollouts SET state = $2, message = $3 WHERE id = $1`, id, state, message); err != nil {
-		return fmt.Errorf("record that rollout %s is %s: %w", id, state, err)
+		return fmt.Errorf("set rollout %s to state %s: %w", id, state, err)
 	}
 	event := state
 	if state == api.RolloutRunning {
@@ -203,7 +203,7 @@ func setRolloutState(ctx context.Context, c *extension.Context, tx pgx.Tx, id, s
 // lockRollout reads a rollout and locks it until the transaction ends.
 func lockRollout(ctx context.Context, tx pgx.Tx, id string) (api.Rollout, error) {
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.rollouts WHERE id = $1 FOR UPDATE`, id); err != nil {
-		return api.Rollout{}, fmt.Errorf("read rollout %s: %w", id, err)
+		return api.Rollout{}, fmt.Errorf("lock rollout %s: %w", id, err)
 	}
 	found, err := queryRollouts(ctx, tx, `WHERE id = $1`, id)
 	if err != nil {

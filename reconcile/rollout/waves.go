@@ -107,8 +107,8 @@ func groupByWave(nodes []api.RolloutNode) [][]api.RolloutNode {
 // pushWave pushes the reviewed plans to a wave's nodes. It is idempotent, so it is safe to repeat after a
 // controller crash.
 func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave []api.RolloutNode) (problem string, err error) {
-	// An operator may have paused the rollout since it was read. The push runs in a separate transaction, so
-	// a pause just after this check does not stop this wave.
+	// An operator may have paused the rollout since it was read, so check its state again. A pause that
+	// arrives just after this check is too late to stop this wave.
 	var running bool
 	if err := run.Store.QueryRow(ctx, `SELECT state = 'running' FROM mesh.rollouts WHERE id = $1`, rollout.ID).Scan(&running); err != nil || !running {
 		return "", err
@@ -132,7 +132,7 @@ func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave
 			_, err := tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET state = 'pushed', generation = $3, since = mesh.mesh_now() WHERE rollout = $1 AND node = $2`,
 				rollout.ID, node.Node, node.Generation)
 			if err != nil {
-				return fmt.Errorf("record the push to %s: %w", node.Node, err)
+				return fmt.Errorf("record the rollout's push to node %s: %w", node.Node, err)
 			}
 		}
 		return nil
@@ -140,8 +140,8 @@ func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave
 	return problem, err
 }
 
-// checkNodeProgress returns a problem that should pause the rollout, or reports whether the node has applied
-// its generation.
+// checkNodeProgress reports whether the node has applied the rollout's push and is healthy. A non-empty
+// problem means that the rollout must pause.
 func checkNodeProgress(target api.RolloutNode, node api.Node, now time.Time) (problem string, done bool) {
 	switch {
 	case api.ApplyFailed(node.State):
@@ -174,7 +174,7 @@ func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollo
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET state = 'applied', since = mesh.mesh_now() WHERE rollout = $1 AND node = ANY($2)`, rollout.ID, applied)
 		if err != nil {
-			return fmt.Errorf("mark rollout nodes as applied: %w", err)
+			return fmt.Errorf("record which nodes have applied the rollout's push: %w", err)
 		}
 		// Use a new work queue key. Enqueuing the key of the current run would run it again immediately
 		// instead of at soakEnd.

@@ -98,7 +98,7 @@ func New(t testing.TB, config extension.Config) *Simulation {
 // operator is the name of the default caller.
 const operator = "anna"
 
-// Now implements [extension.Clock].
+// Now returns the simulated time.
 func (s *Simulation) Now() time.Time { return s.now }
 
 // Random returns the simulation's seeded generator, so that a test's own random choices are reproducible too.
@@ -155,8 +155,9 @@ func (c client) Post(ctx context.Context, path string, body []byte) ([]byte, err
 // maxSteps limits the number of clock steps in one call to Advance.
 const maxSteps = 400
 
-// Advance moves the clock forward, stopping at each due time to run the work. Steps are at least 1/400 of the
-// duration, so frequent work may run that much late. All due work has run when Advance returns.
+// Advance moves the clock forward and runs the queued work that becomes due on the way. The clock moves in
+// steps of at least 1/400 of the duration, so work can run up to one step late. All due work has run when
+// Advance returns.
 func (s *Simulation) Advance(by time.Duration) {
 	s.t.Helper()
 	end := s.now.Add(by)

@@ -24,8 +24,8 @@ import (
 var migrations embed.FS
 
 // The name and work queue keys of the reconciler that removes deleted tenants' data. sweepKey triggers a
-// search for unfinished removals. Keys for single tenants have a prefix, because a tenant could be named
-// "sweep".
+// search for unfinished removals. Per-tenant keys have a prefix, so that a tenant named "sweep" does not
+// collide with sweepKey.
 const (
 	reconcilerName  = "tenancy"
 	sweepKey        = "sweep"
@@ -49,7 +49,7 @@ func Extension() extension.Extension {
 				extension.Handle(api.TenantSuspend, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantSuspendIn) string { return in.Name }),
 					Validate:  extension.Valid(func(in api.TenantSuspendIn) error { return checkTenantName(in.Name) }),
-				}, setSuspended),
+				}, suspendOrResumeTenant),
 				extension.Handle(api.TenantDelete, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantRef) string { return in.Name }),
 					Validate:  extension.Valid(func(in api.TenantRef) error { return checkTenantName(in.Name) }),
@@ -78,7 +78,7 @@ func rowDisablingTenantGrants(tenant string) extension.Projected {
 
 func checkTenantName(name string) error {
 	if !namePattern.MatchString(name) {
-		return fmt.Errorf("tenant %q must match %s", name, namePattern)
+		return fmt.Errorf("tenant name %q must match %s", name, namePattern)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func readTenants(ctx context.Context, tx pgx.Tx, name string) ([]api.Tenant, err
 	rows, err := tx.Query(ctx, `
 SELECT tenant, state, reason, by, since, teardown_done_at FROM mesh.mesh_tenant_states WHERE $1 IN ('', tenant) ORDER BY tenant`, name)
 	if err != nil {
-		return nil, fmt.Errorf("read tenants: %w", err)
+		return nil, fmt.Errorf("list suspended and deleted tenants: %w", err)
 	}
 	tenants, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t api.Tenant, err error) {
 		var tornDown *time.Time
@@ -99,7 +99,7 @@ SELECT tenant, state, reason, by, since, teardown_done_at FROM mesh.mesh_tenant_
 		return t, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read tenants: %w", err)
+		return nil, fmt.Errorf("list suspended and deleted tenants: %w", err)
 	}
 	return tenants, nil
 }
@@ -108,7 +108,7 @@ func tenantDeletedError(name string) error {
 	return &api.Error{Code: api.CodeConflict, Message: "the tenant " + name + " was deleted", Remedy: "tenant names cannot be reused: choose another"}
 }
 
-func setSuspended(ctx context.Context, c *extension.MethodContext, in api.TenantSuspendIn) (api.Tenant, error) {
+func suspendOrResumeTenant(ctx context.Context, c *extension.MethodContext, in api.TenantSuspendIn) (api.Tenant, error) {
 	existing, err := readTenants(ctx, c.Tx, in.Name)
 	switch {
 	case err != nil:
@@ -119,7 +119,7 @@ func setSuspended(ctx context.Context, c *extension.MethodContext, in api.Tenant
 		return api.Tenant{Name: in.Name, State: api.TenantActive}, nil
 	case !in.Suspended:
 		if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.mesh_tenant_states WHERE tenant = $1`, in.Name); err != nil {
-			return api.Tenant{}, fmt.Errorf("resume tenant %s: %w", in.Name, err)
+			return api.Tenant{}, fmt.Errorf("resume suspended tenant %s: %w", in.Name, err)
 		}
 		if err := c.Authz.Remove(ctx, c.Tx, rowDisablingTenantGrants(in.Name).Resource); err != nil {
 			return api.Tenant{}, err
@@ -129,14 +129,15 @@ func setSuspended(ctx context.Context, c *extension.MethodContext, in api.Tenant
 	return setTenantState(ctx, c, in.Name, api.TenantSuspended, in.Reason)
 }
 
-// setTenantState stores a tenant's state, disables its grants and publishes an event.
+// setTenantState marks a tenant as suspended or deleted, disables the role grants limited to that tenant and
+// publishes an event.
 func setTenantState(ctx context.Context, c *extension.MethodContext, name, state, reason string) (api.Tenant, error) {
 	_, err := c.Tx.Exec(ctx, `
 INSERT INTO mesh.mesh_tenant_states (tenant, state, reason, by) VALUES ($1, $2, $3, $4)
 ON CONFLICT (tenant) DO UPDATE SET state = excluded.state, reason = excluded.reason, by = excluded.by, since = excluded.since`,
 		name, state, reason, c.Caller.Name)
 	if err != nil {
-		return api.Tenant{}, fmt.Errorf("record that tenant %s is %s: %w", name, state, err)
+		return api.Tenant{}, fmt.Errorf("set tenant %s to state %s: %w", name, state, err)
 	}
 	if err := c.Authz.Upsert(ctx, c.Tx, rowDisablingTenantGrants(name)); err != nil {
 		return api.Tenant{}, err
@@ -197,7 +198,7 @@ SELECT state = 'deleted' AND teardown_done_at IS NULL FROM mesh.mesh_tenant_stat
 		return extension.Done, nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("tear down tenant %s: %w", tenant, err)
+		return "", fmt.Errorf("check whether the data of deleted tenant %s has been removed: %w", tenant, err)
 	}
 	outcome, err := run.TenantDeleted(ctx, tenant)
 	if err != nil || outcome != extension.Done {

@@ -18,9 +18,9 @@ import (
 
 func TestMain(m *testing.M) { simulator.Main(m) }
 
-// withTeardownHook returns an extension whose TenantDeleted hook records its calls and returns the given
+// extensionWithTeardownHook returns an extension whose TenantDeleted hook records its calls and returns the given
 // outcomes, followed by Done.
-func withTeardownHook(name string, calls *[]string, outcomes ...string) extension.Extension {
+func extensionWithTeardownHook(name string, calls *[]string, outcomes ...string) extension.Extension {
 	return extension.Extension{Name: name, TenantDeleted: func(_ context.Context, _ *extension.Context, tenant string) (string, error) {
 		outcome := extension.Done
 		if len(outcomes) > 0 {
@@ -75,7 +75,7 @@ func countEvents(t *testing.T, s *simulator.Simulation, kind string) int {
 
 func TestSuspendResumeAndDeleteTenant(t *testing.T) {
 	var calls []string
-	s := newSimulation(t, withTeardownHook("things", &calls))
+	s := newSimulation(t, extensionWithTeardownHook("things", &calls))
 	s.Settle()
 	if _, err := api.TenantSuspend.Do(t.Context(), s, api.TenantSuspendIn{Name: "a", Suspended: true, Reason: "unpaid"}); err != nil {
 		t.Fatal(err)
@@ -100,8 +100,8 @@ func TestSuspendResumeAndDeleteTenant(t *testing.T) {
 
 func TestTeardownRepeatsUntilAllHooksAreDone(t *testing.T) {
 	var calls []string
-	s := newSimulation(t, withTeardownHook("quick", &calls), withTeardownHook("slow", &calls, extension.SyncAgain, extension.SyncAgain),
-		withTeardownHook("failing", &calls, "error"))
+	s := newSimulation(t, extensionWithTeardownHook("quick", &calls), extensionWithTeardownHook("slow", &calls, extension.SyncAgain, extension.SyncAgain),
+		extensionWithTeardownHook("failing", &calls, "error"))
 	deleteTenant(t, s, "a")
 	s.Settle()
 	if isTornDown(t, s) || countEvents(t, s, "tenant.torn-down") != 0 {
@@ -122,7 +122,7 @@ func TestTeardownRepeatsUntilAllHooksAreDone(t *testing.T) {
 
 func TestSweepResumesLostTeardown(t *testing.T) {
 	var calls []string
-	s := newSimulation(t, withTeardownHook("things", &calls, extension.SyncAgain))
+	s := newSimulation(t, extensionWithTeardownHook("things", &calls, extension.SyncAgain))
 	s.Settle()
 	deleteTenant(t, s, "a")
 	s.Settle()

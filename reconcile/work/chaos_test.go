@@ -30,9 +30,9 @@ CREATE TABLE mesh.history (
   worker text, lease text, epoch bigint,
   id xid8 DEFAULT pg_current_xact_id(), seen pg_snapshot DEFAULT pg_current_snapshot());`
 
-// chaosKinds maps each reconciler in the test to its sharding mode. The test deletes queue rows of "nodes" at
-// random, which only the periodic resync can repair. The other reconcilers are never resynced, so any key
-// that the queue loses is detected.
+// chaosKinds maps each reconciler in the test to its sharding mode. The test randomly deletes queue rows of
+// the "nodes" reconciler, to check that the periodic resync restores them. The other reconcilers have no
+// resync that could hide a lost key.
 var chaosKinds = map[string]string{"nodes": ShardNode, "pools": ShardPool, "alone": ShardNone}
 
 const keysPerKind = 200
@@ -109,8 +109,8 @@ const unprocessedSQL = `
 SELECT count(*) FROM mesh.wanted AS w WHERE version > held AND NOT EXISTS (
   SELECT FROM mesh.history AS h WHERE what = 'end' AND (h.kind, h.key, h.version) = (w.kind, w.key, w.version))`
 
-// violationsSQL lists commits that should have been fenced: a run that ended after the key's next run
-// started, and any write made after its lease was taken over.
+// violationsSQL lists commits that lease fencing should have prevented: overlapping runs of one key, and
+// writes made after the writer's lease was taken over.
 const violationsSQL = `
 SELECT format('%s of %s %s by %s under %s at epoch %s came after the %s by %s at epoch %s',
   old.what, old.kind, old.key, old.worker, old.lease, old.epoch, new.what, new.worker, new.epoch)

@@ -36,11 +36,11 @@ type Leases struct {
 	idle   time.Duration // how long a transaction that has locked a lease may be idle before PostgreSQL aborts it
 }
 
-// NewLeases returns a Leases for holder. PostgreSQL aborts a transaction that has called [Leases.Fence] and
-// then stays idle for longer than idle, so that a paused process cannot keep others from taking over the
-// lease.
-func NewLeases(pool *store.Pool, holder string, idle time.Duration) *Leases {
-	return &Leases{pool: pool, holder: holder, idle: idle}
+// NewLeases returns a lease manager that acts as holder. PostgreSQL aborts a transaction that stays idle for
+// longer than idleTimeout after calling [Leases.Fence], so that a paused process cannot block a takeover of
+// the lease.
+func NewLeases(pool *store.Pool, holder string, idleTimeout time.Duration) *Leases {
+	return &Leases{pool: pool, holder: holder, idle: idleTimeout}
 }
 
 // Acquire takes a free lease or renews one that this holder already has. It returns false if the lease has
@@ -49,8 +49,8 @@ func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration) (e
 	if err := l.ensureLeaseRows(ctx, []string{name}); err != nil {
 		return 0, false, err
 	}
-	// First try to renew. This needs only the holder's name to match, and leaves the lease's epoch (its
-	// takeover count) unchanged.
+	// First try to renew the lease, in case this holder already has it. Renewal does not change the epoch
+	// (fencing token).
 	err = l.pool.QueryRow(ctx, `
 UPDATE mesh.lease_expiry SET expires = mesh.mesh_now() + $3::interval
 WHERE name = $1 AND holder = $2 RETURNING epoch`, name, l.holder, ttl).Scan(&epoch)
@@ -60,7 +60,7 @@ WHERE name = $1 AND holder = $2 RETURNING epoch`, name, l.holder, ttl).Scan(&epo
 	if !errors.Is(err, pgx.ErrNoRows) {
 		return 0, false, fmt.Errorf("acquire lease %s: %w", name, err)
 	}
-	taken, err := l.acquireFree(ctx, []string{name}, ttl, nil)
+	taken, err := l.acquireFreeLeases(ctx, []string{name}, ttl, nil)
 	if err != nil {
 		return 0, false, err
 	}
@@ -103,9 +103,9 @@ func (l *Leases) ensureLeaseRows(ctx context.Context, names []string) error {
 	return nil
 }
 
-// acquireFree acquires those of the named leases that are free and returns each one's epoch (fencing token).
+// acquireFreeLeases acquires those of the named leases that are free and returns each one's epoch (fencing token).
 // The leases last for ttl or, if worker is not nil, for as long as that worker is alive.
-func (l *Leases) acquireFree(ctx context.Context, names []string, ttl time.Duration, worker *string) (map[string]int64, error) {
+func (l *Leases) acquireFreeLeases(ctx context.Context, names []string, ttl time.Duration, worker *string) (map[string]int64, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
@@ -125,11 +125,11 @@ func (l *Leases) acquireFree(ctx context.Context, names []string, ttl time.Durat
 func (l *Leases) readWorkerLeaseEpochs(ctx context.Context, worker string) (map[string]int64, error) {
 	rows, err := l.pool.Query(ctx, leaseHeldSQL, worker)
 	if err != nil {
-		return nil, fmt.Errorf("list leases of worker %s: %w", worker, err)
+		return nil, fmt.Errorf("list leases held by worker %s: %w", worker, err)
 	}
 	held, err := scanLeaseEpochs(rows)
 	if err != nil {
-		return nil, fmt.Errorf("list leases of worker %s: %w", worker, err)
+		return nil, fmt.Errorf("list leases held by worker %s: %w", worker, err)
 	}
 	return held, nil
 }

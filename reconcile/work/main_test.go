@@ -172,16 +172,16 @@ FROM mesh.work WHERE kind = $1 AND key = $2`, kind, key).Scan(&r.generation, &r.
 	return r, true
 }
 
-// requireDueIn fails the test unless the key is due in approximately want.
-func (b *fixture) requireDueIn(kind, key string, want time.Duration) {
+// requireDueIn fails the test unless the time until the key is due is approximately wantDelay.
+func (b *fixture) requireDueIn(kind, key string, wantDelay time.Duration) {
 	b.t.Helper()
 	r, ok := b.readQueueRow(kind, key)
 	if !ok {
-		b.t.Fatalf("%s %s is not queued, want due in %s", kind, key, want)
+		b.t.Fatalf("%s %s is not queued, want due in %s", kind, key, wantDelay)
 	}
 	// Allow for the time that has passed since the row was written.
-	if r.dueIn > want || r.dueIn < want-900*time.Millisecond {
-		b.t.Fatalf("%s %s is due in %s, want %s", kind, key, r.dueIn, want)
+	if r.dueIn > wantDelay || r.dueIn < wantDelay-900*time.Millisecond {
+		b.t.Fatalf("%s %s is due in %s, want %s", kind, key, r.dueIn, wantDelay)
 	}
 }
 
@@ -194,7 +194,7 @@ func queryValue[T any](b *fixture, sql string, args ...any) T {
 	return v
 }
 
-// eventually polls until ok, and fails the test after a minute.
+// eventually polls until the condition holds, and fails the test after a minute.
 func eventually(t testing.TB, description string, ok func() bool) {
 	t.Helper()
 	testenv.Eventually(t, testenv.Timeout, description, ok)

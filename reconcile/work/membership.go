@@ -30,7 +30,7 @@ type workerLeases struct {
 	leases     *Leases
 	id         string // primary key in mesh.workers
 	role       string
-	sharded    bool     // whether the worker has sharded reconcilers and so takes a share of the queue's shards
+	sharded    bool     // the worker has per-node or per-pool reconcilers, so it needs leases on queue shards
 	singletons []string // names of the leases that this worker competes for, one per unsharded reconciler
 	ttl        time.Duration
 
@@ -57,12 +57,12 @@ func shardLeaseName(role string, shard int) string {
 func singletonLeaseName(name string) string { return "singleton:" + name }
 
 // heartbeat marks the worker as alive, which renews all its leases. It then releases the queue shards that
-// now hash to other workers, and acquires free shards that hash to this one. If no shard moves, it writes
-// only one row.
+// now belong to other workers, and acquires the free shards that belong to this worker. If no shard moves, it
+// writes only one row.
 func (m *workerLeases) heartbeat(ctx context.Context) error {
 	until := time.Now().Add(m.ttl)
 	if _, err := m.pool.Exec(ctx, workerBeatSQL, m.id, m.role, m.sharded, m.ttl); err != nil {
-		return fmt.Errorf("record heartbeat of worker %s: %w", m.id, err)
+		return fmt.Errorf("record heartbeat for worker %s: %w", m.id, err)
 	}
 	if _, err := m.pool.Exec(ctx, workerDeleteSQL, ""); err != nil {
 		return fmt.Errorf("delete dead workers: %w", err)
@@ -79,7 +79,7 @@ func (m *workerLeases) heartbeat(ctx context.Context) error {
 	if err := m.leases.releaseAll(ctx, surplus); err != nil {
 		return err
 	}
-	taken, err := m.leases.acquireFree(ctx, missing, m.ttl, &m.id)
+	taken, err := m.leases.acquireFreeLeases(ctx, missing, m.ttl, &m.id)
 	if err != nil {
 		return err
 	}
@@ -120,16 +120,16 @@ func (m *workerLeases) possibleLeases() []string {
 	return names
 }
 
-// syncLeases updates the local state from held, the leases recorded in the database, and drops lost and
-// unwanted leases. It returns the leases to release and the leases to acquire.
-func (m *workerLeases) syncLeases(held map[string]int64, desired []string, until time.Time) (toRelease map[string]int64, toAcquire []string) {
+// syncLeases extends the in-memory leases that are both desired and recorded in the database (dbEpochs), and
+// drops the rest. It returns the leases that the caller must release and acquire.
+func (m *workerLeases) syncLeases(dbEpochs map[string]int64, desired []string, until time.Time) (toRelease map[string]int64, toAcquire []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	toRelease = maps.Clone(held)
+	toRelease = maps.Clone(dbEpochs)
 	renewed := map[string]bool{}
 	for _, name := range desired {
 		delete(toRelease, name)
-		epoch, ours := held[name]
+		epoch, ours := dbEpochs[name]
 		if h, known := m.held[name]; ours && known && h.epoch == epoch {
 			h.until, renewed[name] = until, true
 		} else {
@@ -207,8 +207,8 @@ func (m *workerLeases) dropLease(name string, h *heldLease) {
 	}
 }
 
-// deregister releases all leases and deletes the worker's row, so that other workers need not wait for them
-// to expire.
+// deregister releases all leases and deletes the worker's row, so that other workers can take over without
+// waiting for the leases to expire.
 func (m *workerLeases) deregister(ctx context.Context) error {
 	surplus, _ := m.syncLeases(m.epochsByLease(), nil, time.Time{})
 	if err := m.leases.releaseAll(ctx, surplus); err != nil {

@@ -52,7 +52,7 @@ func ShardOf(key string) int {
 // CheckKey returns an error unless key is valid UTF-8 of 1 to 512 characters.
 func CheckKey(key string) error {
 	if key == "" || !utf8.ValidString(key) || utf8.RuneCountInString(key) > 512 {
-		return fmt.Errorf("work key %.40q: must have 1 to 512 characters", key)
+		return fmt.Errorf("work queue key %.40q: must have 1 to 512 characters", key)
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func CheckKey(key string) error {
 type Queue struct {
 	id            string
 	mu            sync.Mutex
-	wakes         map[string]chan struct{} // wake-up channels of this process's reconcilers, by kind
+	wakes         map[string]chan struct{} // wake-up channels of this process's reconcilers, by reconciler name
 	notifyPending chan struct{}            // signalled when other processes need a NOTIFY
 }
 
@@ -70,9 +70,9 @@ func NewQueue(id string) *Queue {
 	return &Queue{id: id, wakes: map[string]chan struct{}{}, notifyPending: make(chan struct{}, 1)}
 }
 
-// Enqueue schedules the reconciler named kind to process key at notBefore, or immediately if notBefore is
-// zero or in the past. If the key is already queued, the earlier due time is kept and the row's version
-// counter is incremented, so that a run in progress is followed by another.
+// Enqueue schedules a reconciler, identified by kind, to process key at notBefore. A zero or past time means
+// immediately. If the key is already queued, the earlier due time wins. If the key is being processed, it
+// runs again afterwards.
 func (q *Queue) Enqueue(ctx context.Context, tx pgx.Tx, kind, key string, notBefore time.Time) error {
 	var after *time.Time
 	if !notBefore.IsZero() {
@@ -81,8 +81,8 @@ func (q *Queue) Enqueue(ctx context.Context, tx pgx.Tx, kind, key string, notBef
 	return q.enqueue(ctx, tx, kind, []string{key}, after)
 }
 
-// EnqueueMany makes keys due immediately. It writes them in sorted order to avoid deadlocks between
-// concurrent callers.
+// EnqueueMany enqueues several keys to run immediately. It writes them in sorted order to avoid deadlocks
+// between concurrent callers.
 func (q *Queue) EnqueueMany(ctx context.Context, tx pgx.Tx, kind string, keys []string) error {
 	sorted := slices.Clone(keys)
 	slices.Sort(sorted)
@@ -96,7 +96,7 @@ func (q *Queue) enqueue(ctx context.Context, tx pgx.Tx, kind string, keys []stri
 	shards := make([]int16, len(keys))
 	for i, key := range keys {
 		if err := CheckKey(key); err != nil {
-			return fmt.Errorf("enqueue %s: %w", kind, err)
+			return fmt.Errorf("enqueue work for reconciler %s: %w", kind, err)
 		}
 		shards[i] = int16(ShardOf(key))
 	}
@@ -115,10 +115,11 @@ func (q *Queue) enqueue(ctx context.Context, tx pgx.Tx, kind string, keys []stri
 	return nil
 }
 
-// wakeWorkers wakes this process's workers for kind and schedules a NOTIFY for other processes.
-func (q *Queue) wakeWorkers(kind string) {
+// wakeWorkers wakes the named reconciler in this process and schedules a PostgreSQL NOTIFY for other
+// processes.
+func (q *Queue) wakeWorkers(reconciler string) {
 	q.mu.Lock()
-	wake := q.wakes[kind]
+	wake := q.wakes[reconciler]
 	q.mu.Unlock()
 	trySignal(wake)
 	trySignal(q.notifyPending)
@@ -133,17 +134,17 @@ func (q *Queue) wakeAllWorkers() {
 	}
 }
 
-// registerWakeChannel returns a channel that is signalled when work becomes due for the reconciler named
-// kind.
-func (q *Queue) registerWakeChannel(kind string) chan struct{} {
+// registerWakeChannel returns a channel that is signalled when work becomes due for the named reconciler.
+func (q *Queue) registerWakeChannel(reconciler string) chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	wake := make(chan struct{}, 1)
-	q.wakes[kind] = wake
+	q.wakes[reconciler] = wake
 	return wake
 }
 
-// trySignal sends on c without blocking. One pending signal is enough.
+// trySignal sends on c without blocking. If c is full, the receiver will wake anyway, so the signal is
+// dropped.
 func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -35,7 +35,7 @@ const (
 	backoffLimit   = 5 * time.Minute
 )
 
-// Reconciler processes the queued keys whose kind equals Name. Run must be idempotent.
+// Reconciler processes the work queue keys that are enqueued under its Name. Run must be idempotent.
 type Reconciler struct {
 	Name     string
 	ShardBy  string
@@ -44,8 +44,8 @@ type Reconciler struct {
 	Run      func(ctx context.Context, run *Run, key string) (string, error)
 }
 
-// Periodic is a work queue key that runs repeatedly. It is enqueued when a runner first starts, and Every is
-// the delay between runs.
+// Periodic is a work queue key that is reconciled repeatedly, beginning when a [Runner] first starts. The
+// Every field is the delay between runs.
 type Periodic struct {
 	Key   string
 	Every time.Duration

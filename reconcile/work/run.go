@@ -23,8 +23,8 @@ var (
 // errPanic is wrapped by the error of a run that panicked.
 var errPanic = errors.New("panic")
 
-// reconcileItem runs the reconciler for one queue item. If the outcome is Done and the key is not periodic,
-// it sends the item to toAck for batched deletion from the queue. It records other outcomes itself.
+// reconcileItem runs the reconciler for one queue item. A finished, non-periodic item is sent to the toAck
+// channel, to be deleted from the queue in a batch. Any other outcome is recorded immediately.
 func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueItem, toAck chan<- queueItem) {
 	// The lease may have been lost while the item waited for a free concurrency slot.
 	if held, ok := r.member.activeLease(c.lease); !ok || held != c.held {
@@ -44,7 +44,8 @@ func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueI
 	}
 	started := time.Now()
 	outcome, err := callReconciler(runCtx, l, run, c.key)
-	// A run interrupted by shutdown or a lost lease does not count as a failure. Its key stays due.
+	// A run interrupted by shutdown or a lost lease does not count as a failure. Its key stays in the queue
+	// and is retried without backoff.
 	if err != nil && runCtx.Err() != nil || errors.Is(err, ErrFenced) {
 		r.config.Observe(l.Name, "fenced", time.Since(started))
 		if errors.Is(err, ErrFenced) {
@@ -54,7 +55,7 @@ func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueI
 		return
 	}
 	if err == nil && outcome != Done && outcome != SyncAgain {
-		err = fmt.Errorf("outcome %q is neither %s nor %s", outcome, Done, SyncAgain)
+		err = fmt.Errorf("reconciler outcome %q is neither %s nor %s", outcome, Done, SyncAgain)
 	}
 	if err != nil {
 		outcome = "error"

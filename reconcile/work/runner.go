@@ -61,7 +61,7 @@ type reconcilerState struct {
 // recorded.
 type runningKey struct {
 	shard    int16
-	dueAgain bool // a poll returned the key while it was running
+	dueAgain bool // a poll returned the key while it was running, so poll again when the run ends
 }
 
 // NewRunner returns a runner for the reconcilers that have config.Role.
@@ -123,7 +123,7 @@ func withDefaults(c Config) Config {
 	return c
 }
 
-// Serve seeds the periodic keys, maintains the leases and runs reconcilers until ctx is done. It then cancels
+// Serve enqueues the periodic work, renews the leases and runs reconcilers until ctx is done. It then cancels
 // the active runs, waits for them and releases the leases.
 func (r *Runner) Serve(ctx context.Context) {
 	if len(r.reconcilers) == 0 {
@@ -164,7 +164,8 @@ func (r *Runner) heartbeatLoop(ctx context.Context) {
 	}
 }
 
-// Beat sends one heartbeat. Serve and Tick call it automatically.
+// Beat sends one worker heartbeat, which renews and rebalances the runner's leases. Serve and Tick call it
+// automatically.
 func (r *Runner) Beat(ctx context.Context) error {
 	r.heartbeatMu.Lock()
 	defer r.heartbeatMu.Unlock()
@@ -330,14 +331,13 @@ func (l *reconcilerState) runningKeys() map[string]*runningKey {
 	return maps.Clone(l.running)
 }
 
-// markRunning marks items as running and returns them, leaving out those in busy, the keys that were already
-// running when the queue was polled. The rows read for busy keys may be stale, so they are polled again after
-// their runs end.
-func (l *reconcilerState) markRunning(items []queueItem, busy map[string]*runningKey) []queueItem {
+// markRunning marks items as running and returns them. It leaves out the items that were already running when
+// the queue was polled: their rows may be stale, so they are polled again after their runs end.
+func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[string]*runningKey) []queueItem {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.DeleteFunc(items, func(c queueItem) bool {
-		if busy[c.key] == nil {
+		if runningAtPoll[c.key] == nil {
 			l.running[c.key] = &runningKey{shard: int16(c.shard)}
 			return false
 		}
@@ -360,19 +360,19 @@ func (l *reconcilerState) markNotRunning(key string, pollAgain bool) {
 	delete(l.running, key)
 }
 
-// Tick runs one batch of the named reconciler and returns the number of keys it ran. It works without Serve:
-// it acquires the leases itself and uses no timers.
+// Tick runs the named reconciler on one batch of due keys and returns the number of keys processed. It works
+// without Serve, because it acquires the leases itself and uses no timers.
 func (r *Runner) Tick(ctx context.Context, name string) (int, error) {
 	l, ok := r.reconcilers[name]
 	if !ok {
-		return 0, fmt.Errorf("tick %s: %w", name, errNoReconciler)
+		return 0, fmt.Errorf("run reconciler %s: %w", name, errNoReconciler)
 	}
 	if err := r.Beat(ctx); err != nil {
-		return 0, fmt.Errorf("tick %s: %w", name, err)
+		return 0, fmt.Errorf("renew leases for reconciler %s: %w", name, err)
 	}
 	items, err := r.takeDueItems(ctx, l)
 	if err != nil {
-		return 0, fmt.Errorf("tick %s: %w", name, err)
+		return 0, fmt.Errorf("poll the work queue for reconciler %s: %w", name, err)
 	}
 	ended := make(chan queueItem, 1)
 	for _, c := range items {
@@ -386,7 +386,7 @@ func (r *Runner) Tick(ctx context.Context, name string) (int, error) {
 	return len(items), nil
 }
 
-var errNoReconciler = errors.New("no such reconciler in this role")
+var errNoReconciler = errors.New("no such reconciler is registered for this worker's role")
 
 // Has reports whether the runner runs the named reconciler.
 func (r *Runner) Has(name string) bool { return r.reconcilers[name] != nil }

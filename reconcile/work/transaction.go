@@ -124,11 +124,11 @@ func QueueQueryRow(ctx context.Context, tx pgx.Tx, operation, sql string, into .
 	}
 }
 
-// sendWithQueued sends BEGIN (if not yet sent), the queued statements and the batch next in one round trip.
-// It returns only the results of next.
-func (t *transaction) sendWithQueued(ctx context.Context, next *pgx.Batch) pgx.BatchResults {
+// sendWithQueued sends BEGIN (if not yet sent), the queued statements and callerBatch in one round trip. It
+// returns only the results of callerBatch.
+func (t *transaction) sendWithQueued(ctx context.Context, callerBatch *pgx.Batch) pgx.BatchResults {
 	if err := ctx.Err(); err != nil { // leave the statements queued for a later call whose context is not cancelled
-		return pgx.FailedBatchResults(next, err)
+		return pgx.FailedBatchResults(callerBatch, err)
 	}
 	batch, before := &pgx.Batch{}, t.queued
 	begins := t.Tx == nil
@@ -140,7 +140,7 @@ func (t *transaction) sendWithQueued(ctx context.Context, next *pgx.Batch) pgx.B
 		batch.Queue(stmt.sql, stmt.args...)
 	}
 	t.queued = nil
-	batch.QueuedQueries = append(batch.QueuedQueries, next.QueuedQueries...)
+	batch.QueuedQueries = append(batch.QueuedQueries, callerBatch.QueuedQueries...)
 	var results pgx.BatchResults
 	if begins {
 		results = t.conn.SendBatch(ctx, batch)
@@ -152,7 +152,7 @@ func (t *transaction) sendWithQueued(ctx context.Context, next *pgx.Batch) pgx.B
 		if err := stmt.readResult(results); err != nil {
 			_ = results.Close() // Close would only repeat err
 			t.failed = wrapQueuedError(err, stmt, before)
-			return pgx.FailedBatchResults(next, t.failed)
+			return pgx.FailedBatchResults(callerBatch, t.failed)
 		}
 	}
 	return results
@@ -247,7 +247,7 @@ func (t *transaction) Prepare(ctx context.Context, name, sql string) (*pgconn.St
 }
 
 func (t *transaction) LargeObjects() pgx.LargeObjects {
-	_ = t.flush(context.Background()) // an error here makes the commit fail
+	_ = t.flush(context.Background()) // safe to ignore: Commit returns the same error
 	return t.Tx.LargeObjects()
 }
 
@@ -276,7 +276,8 @@ func (t *transaction) Begin(ctx context.Context) (pgx.Tx, error) {
 	return &transaction{Tx: inner, conn: t.conn, parent: t}, nil
 }
 
-// closedTx stands in for a transaction that has ended.
+// closedTx replaces the underlying transaction after a commit or rollback, so that further use returns
+// pgx.ErrTxClosed.
 var closedTx = func() pgx.Tx {
 	batch := &pgx.Batch{}
 	batch.BeginTx(pgx.TxOptions{})

@@ -71,7 +71,7 @@ func (r *Runner) resyncLoop(ctx context.Context) {
 		case <-time.After(withJitter(r.config.Resync)):
 		}
 		if err := r.Resync(ctx); err != nil && ctx.Err() == nil {
-			r.config.Log.Warn("resync failed", "error", err)
+			r.config.Log.Warn("failed to enqueue periodic reconciliation of nodes and pools", "error", err)
 		}
 	}
 }
@@ -79,7 +79,8 @@ func (r *Runner) resyncLoop(ctx context.Context) {
 // withJitter returns a random duration in [every, 2*every).
 func withJitter(every time.Duration) time.Duration { return every + rand.N(every) }
 
-// Resync enqueues every node and pool in the shards that this worker holds.
+// Resync enqueues work for every node and pool in this worker's queue shards, in case an earlier queue item
+// was lost.
 func (r *Runner) Resync(ctx context.Context) error {
 	heldShards := map[int]bool{}
 	for _, shard := range r.member.heldShards() {
@@ -95,7 +96,7 @@ func (r *Runner) Resync(ctx context.Context) error {
 		}
 		keys, err := r.config.Keys(ctx, l.ShardBy)
 		if err != nil {
-			return fmt.Errorf("list every %s: %w", l.ShardBy, err)
+			return fmt.Errorf("list %s names for periodic reconciliation: %w", l.ShardBy, err)
 		}
 		byKind[l.ShardBy] = keysInShards(keys, heldShards)
 	}
@@ -105,7 +106,7 @@ func (r *Runner) Resync(ctx context.Context) error {
 			return r.config.Queue.EnqueueMany(ctx, tx, l.Name, keys)
 		})
 		if err != nil {
-			return fmt.Errorf("resync %s: %w", l.Name, err)
+			return fmt.Errorf("enqueue all nodes or pools for reconciler %s: %w", l.Name, err)
 		}
 	}
 	return nil
