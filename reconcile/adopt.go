@@ -44,7 +44,7 @@ type GivenSecret struct {
 	Value  []byte `json:"value"`
 }
 
-// AdoptOutput holds the first signed declaration and the modules that were blocked from it.
+// AdoptOutput holds the node's first signed declaration and the modules that were held back (left out of it).
 type AdoptOutput struct {
 	Declaration schema.Declaration `json:"declaration"`
 	Blocked     []api.Blocked      `json:"blocked,omitempty"`
@@ -70,14 +70,15 @@ func Adopt(ctx context.Context, pool *store.Pool, in AdoptInput) (AdoptOutput, e
 		return err
 	})
 	if err != nil {
-		return out, fmt.Errorf("adopt node %s: %w", in.Node.Name, err)
+		return out, fmt.Errorf("record the new mesh and its first node %s: %w", in.Node.Name, err)
 	}
 	return out, nil
 }
 
-// migrateAndTransactWithoutBroker migrates the core extensions and runs change in one transaction, without workers or a
-// broker. Calls are serialised, so a second call sees the first one's declaration.
-func migrateAndTransactWithoutBroker(ctx context.Context, config Config, pool *store.Pool, change func(*extension.Context, pgx.Tx) error) error {
+// migrateAndTransactWithoutBroker migrates the core extensions' tables and then calls fn in one transaction,
+// without starting workers or connecting to the broker. An advisory lock serialises the transactions, so
+// concurrent installers cannot both record a first declaration.
+func migrateAndTransactWithoutBroker(ctx context.Context, config Config, pool *store.Pool, fn func(*extension.Context, pgx.Tx) error) error {
 	host, err := extension.New(extension.Config{
 		Store: pool, Mesh: config.Mesh, Manual: true,
 		Extensions: []extension.Extension{
@@ -99,7 +100,7 @@ func migrateAndTransactWithoutBroker(ctx context.Context, config Config, pool *s
 		if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.adopt'))`); err != nil {
 			return err
 		}
-		return change(c, tx)
+		return fn(c, tx)
 	})
 	return errors.Join(err, host.Stop(ctx))
 }
@@ -153,7 +154,7 @@ func watchRepository(ctx context.Context, tx pgx.Tx, repository *api.RepositoryA
 	}
 	_, err := tx.Exec(ctx, `SELECT `+catalogue.Schema+`.request_add_repository($1, $2, $3)`, repository.URL, repository.Ref, repository.Watch)
 	if err != nil {
-		return fmt.Errorf("watch %s: %w", repository.URL, err)
+		return fmt.Errorf("add repository %s to the catalogue: %w", repository.URL, err)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func TestAdoptRecordsRegistry(t *testing.T) {
 	defer pool.Close()
 	installed := inventory.Registry{URL: "https://10.0.0.1:7400", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
 	sealing := make([]byte, 32)
-	sealing[0] = 9 // the X25519 base point
+	sealing[0] = 9 // 9 is the X25519 base point, so this is a valid public key
 	input := reconcile.AdoptInput{
 		Config:   reconcile.Config{Mesh: "lab", DeclarationKey: reconciletest.Key(t), RegistryKey: reconciletest.Key(t)},
 		Platform: "linux/amd64", Schema: 1, Registry: &installed,

@@ -17,12 +17,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// startBuilder starts a fake builder that reports clone progress and then publishes the result of build.
-func (m *mesh) startBuilder(node string, build func(schema.Job) *schema.Result) *reconciletest.Builder {
+// startBuilder starts a fake builder that reports the Git clone phase and then publishes the result that
+// buildFn returns.
+func (m *mesh) startBuilder(node string, buildFn func(schema.Job) *schema.Result) *reconciletest.Builder {
 	m.t.Helper()
 	return m.Builder(node, func(work reconciletest.Work) *schema.Result {
 		work.Say(schema.PhaseClone, "cloning "+work.Path)
-		return build(work.Job)
+		return buildFn(work.Job)
 	})
 }
 
@@ -334,7 +335,7 @@ func TestLostJobIsRepublished(t *testing.T) {
 	cancel()
 	done.Wait()
 	answered := make(chan struct{})
-	answer := sync.OnceFunc(func() { close(answered) }) // on a slow machine the job may have been sent twice
+	answer := sync.OnceFunc(func() { close(answered) }) // close only once: on a slow machine the job may be delivered twice
 	m.startBuilder("n1", func(job schema.Job) *schema.Result { answer(); return successfulBuildFunc("1")(job) })
 	waitUntil(t, "the job is sent again", func() bool {
 		m.expirePublishedJobs()
@@ -527,7 +528,8 @@ func TestBuildRequestRejectsInvalidJob(t *testing.T) {
 	}
 }
 
-// A builder that cannot parse a job returns no repository or path.
+// A builder that cannot parse a job returns a result without a repository or path. That result must still end
+// the build.
 func TestRefusedResultWithoutSourceEndsBuild(t *testing.T) {
 	m := newMesh(t)
 	m.startBuilder("n1", func(job schema.Job) *schema.Result {

@@ -17,11 +17,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// certificateTimeout limits fetching a server's certificate. Other checks report unreachable servers.
+// certificateTimeout limits the time to fetch a server's certificate. A server that times out is skipped,
+// because other self-checks report unreachable servers.
 const certificateTimeout = 3 * time.Second
 
-// renewFoundation is the remedy for expiring certificates of the servers that the installer started.
-const renewFoundation = "run mesh-genesis renew --dir DIR on the machine where the mesh was installed; DIR is the installation directory"
+// foundationRenewalRemedy is the remedy for expiring certificates of the servers that the installer started.
+const foundationRenewalRemedy = "run mesh-genesis renew --dir DIR on the machine where the mesh was installed; DIR is the installation directory"
 
 // certificatesExtension returns an extension whose self-check reports certificates that are overdue for
 // renewal.
@@ -46,11 +47,11 @@ func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now
 		return nil, err
 	}
 	servers := []tlsServer{
-		{"the broker", renewFoundation, certificateFetcher(config.Broker.URL)},
-		{"the database", renewFoundation, func(ctx context.Context) ([]*x509.Certificate, error) { return fetchDatabaseCertificates(ctx, pool) }},
+		{"the broker", foundationRenewalRemedy, certificateFetcher(config.Broker.URL)},
+		{"the database", foundationRenewalRemedy, func(ctx context.Context) ([]*x509.Certificate, error) { return fetchDatabaseCertificates(ctx, pool) }},
 	}
 	for _, r := range registries {
-		fix := renewFoundation
+		fix := foundationRenewalRemedy
 		if r.Node != "" {
 			fix = "mesh registry issue --node " + r.Node + ", then mesh push --behind"
 		}

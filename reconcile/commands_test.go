@@ -236,7 +236,7 @@ func TestAttestedCommandRequiresNodeSignature(t *testing.T) {
 	answer(signs, done, func(body []byte) []byte { return command.Attest(signs.Identity, "n1", body) })
 	waitUntil(t, "the signed response is accepted", func() bool { return commandState(m, id) == command.StateSucceeded })
 
-	// Older hosts do not sign their responses.
+	// An unsigned response must be accepted from an older host, which cannot sign.
 	id = enqueueExec(old)
 	answer(old, command.Answer{ID: id, State: command.StateSucceeded}, nil)
 	waitUntil(t, "the old host's unsigned response is accepted", func() bool { return commandState(m, id) == command.StateSucceeded })

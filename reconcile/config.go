@@ -29,13 +29,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// File is the controller's configuration, as JSON. Every secret is the path of a file.
+// File is the JSON format of the controller's configuration. Fields for secrets hold file paths, never the
+// secrets themselves.
 type File struct {
 	Mesh    string   `json:"mesh"`
 	Version string   `json:"version,omitempty"` // source commit, reported as the version if the binary has none built in
 	Listen  []string `json:"listen"`            // host:port addresses
-	// Address is the hostname or IP address in Listen that other machines connect to. If it is empty, no
-	// machine can join.
+	// Address is the hostname or IP address that other machines connect to. It must be the host part of an
+	// entry in Listen. If it is empty, no machine can join.
 	Address string `json:"address,omitempty"`
 	// Database and Broker are credential files ([schema.Credential]).
 	Database string `json:"database"`
@@ -62,8 +63,8 @@ type File struct {
 	// Placer selects the scheduler implementation: "inline" (the default) or "pool-lease". See
 	// docs/guides/scheduling.md.
 	Placer string `json:"placer,omitempty"`
-	// Placing is the scheduling strategy: "pack" (the default) or "spread". The scheduler picks at random
-	// among the PlacingAmong best nodes.
+	// Placing is the scheduling strategy: "pack" (the default) or "spread". PlacingAmong is the number of
+	// top-scoring nodes from which the scheduler picks at random.
 	Placing      string `json:"placing,omitempty"`
 	PlacingAmong int    `json:"placingAmong,omitempty"`
 }
@@ -93,8 +94,8 @@ type Config struct {
 	Toolchains     map[string]string
 	// UpstreamInterval is how often upstream image tags are polled; 0 disables polling.
 	UpstreamInterval time.Duration
-	// Epoch is the declaration epoch. [New] reads it from the database, because each restore from a backup
-	// starts a new one.
+	// Epoch is included in every signed declaration. It increases with each restore from a backup, so [New]
+	// reads it from the database.
 	Epoch int64
 	// RetentionInterval is how often the registry is scanned for unreferenced content; 0 disables periodic
 	// scans.
@@ -114,17 +115,17 @@ const defaultRetentionInterval = 24 * time.Hour
 // well below registry rate limits.
 const defaultUpstreamInterval = time.Hour
 
-// Load reads a configuration and the files it references. from is a path or inline JSON.
+// Load reads a configuration and the files it references. The argument is a file path or inline JSON.
 //
 // Inline JSON makes the configuration part of the container's definition: a change recreates the container,
 // and a rollback restores a configuration that the older release understands.
-func Load(from string) (Config, error) {
+func Load(pathOrJSON string) (Config, error) {
 	var file File
 	read := readJSON
-	if strings.HasPrefix(from, "{") {
+	if strings.HasPrefix(pathOrJSON, "{") {
 		read = decodeStrictJSON
 	}
-	if err := read(from, &file); err != nil {
+	if err := read(pathOrJSON, &file); err != nil {
 		return Config{}, err
 	}
 	c := Config{
@@ -150,16 +151,16 @@ func Load(from string) (Config, error) {
 	c.Admin = bus.NewAdmin(admin)
 	var err error
 	if c.Certificate, err = os.ReadFile(file.Certificate); err != nil {
-		return c, fmt.Errorf("read certificate: %w", err)
+		return c, fmt.Errorf("read the controller's TLS certificate: %w", err)
 	}
 	if c.Key, err = os.ReadFile(file.Key); err != nil {
-		return c, fmt.Errorf("read key: %w", err)
+		return c, fmt.Errorf("read the controller's TLS private key: %w", err)
 	}
 	if c.DeclarationKey, err = ReadKey(file.DeclarationKey); err != nil {
-		return c, fmt.Errorf("read declaration key: %w", err)
+		return c, fmt.Errorf("read the key for signing declarations: %w", err)
 	}
 	if c.RegistryKey, err = ReadKey(file.RegistryKey); err != nil {
-		return c, fmt.Errorf("read registry key: %w", err)
+		return c, fmt.Errorf("read the key for signing registry tokens: %w", err)
 	}
 	c.RetentionInterval, c.UpstreamInterval = defaultRetentionInterval, defaultUpstreamInterval
 	if file.UpstreamInterval != "" {
@@ -212,7 +213,7 @@ func readJSON(path string, into any) error {
 		return fmt.Errorf("read configuration: %w", err)
 	}
 	if err := decodeStrictJSON(string(data), into); err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
+		return fmt.Errorf("parse JSON file %s: %w", path, err)
 	}
 	return nil
 }
@@ -234,11 +235,11 @@ func ReadKey(path string) (ed25519.PrivateKey, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, fmt.Errorf("%s is not PEM", path)
+		return nil, fmt.Errorf("key file %s is not PEM-encoded", path)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("parse private key in %s: %w", path, err)
 	}
 	key, ok := parsed.(ed25519.PrivateKey)
 	if !ok {
@@ -289,8 +290,8 @@ func (c Config) brokerAddress() string {
 	return u.Host
 }
 
-// brokerAccount returns the broker account that the installer created for the controller, or nil if a
-// different one is configured.
+// brokerAccount returns the broker account that the installer created for the controller, or nil if the
+// broker URL names a different user.
 func (c Config) brokerAccount() *bus.Account {
 	u, err := url.Parse(c.Broker.URL)
 	if err != nil || u.User.Username() != bus.ControllerName {

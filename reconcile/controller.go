@@ -132,8 +132,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 // Start migrates and starts the extensions and their workers.
 func (c *Controller) Start(ctx context.Context) error {
 	err := c.Host.Initialize(ctx)
-	// Record the plugins' migrations for backups even if the start failed: the migrations that succeeded
-	// remain when the controller is rolled back.
+	// Save the SQL of the plugins' migrations, which backups need, even if Initialize failed: migrations that
+	// were applied stay in the database after the controller is rolled back.
 	recordErr := backup.RecordPlugins(ctx, c.pool, c.config.Plugins)
 	if err == nil && recordErr != nil {
 		return errors.Join(recordErr, c.Host.Stop(context.WithoutCancel(ctx)))

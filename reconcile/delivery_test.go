@@ -272,7 +272,8 @@ func TestWatchDoesNotWaitForHostThatNeverReported(t *testing.T) {
 	}
 }
 
-// Callers see their own changes even though composition is asynchronous.
+// `mesh why` and `mesh behind` must reflect the caller's latest change, although declarations are composed
+// asynchronously.
 func TestWhyAndBehindWaitForComposition(t *testing.T) {
 	m := newMesh(t)
 	n := m.addNode("n1")

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reportGPUs sends a report with a device /dev/gpuN for each number, and waits until the stored device count
-// matches. The count must therefore differ from that of the previous report.
+// reportGPUs sends a report with a device /dev/gpuN for each number. It detects that the report is stored by
+// watching the device count, so each call must report a different number of GPUs from the previous call.
 func (n *fakeHost) reportGPUs(numbers ...int) {
 	n.m.t.Helper()
 	var devices []string

@@ -43,7 +43,8 @@ func mustCall[In, Out any](m *mesh, c api.Call[In, Out], in In) Out {
 	return reconciletest.Do(m.Mesh, c, in)
 }
 
-// expectAPIError checks that a call fails with code and that its message or remedy contains all of words.
+// expectAPIError checks that a call fails with the given error code, and that its message or remedy contains
+// all the given words.
 func expectAPIError[In, Out any](m *mesh, c api.Call[In, Out], in In, code string, words ...string) {
 	m.t.Helper()
 	_, err := c.Do(m.t.Context(), m, in)
@@ -88,8 +89,8 @@ func (n *fakeHost) nextDeclaration() schema.Declaration {
 	return schema.Declaration{}
 }
 
-// waitForDeclarationAfter waits for a generation later than previous, skipping the duplicates that repeated pushes
-// send.
+// waitForDeclarationAfter waits for a declaration with a higher generation than the given one, skipping
+// resent duplicates.
 func (n *fakeHost) waitForDeclarationAfter(previous schema.Declaration) schema.Declaration {
 	n.m.t.Helper()
 	for {

@@ -44,22 +44,22 @@ func Migrate(ctx context.Context, pool *store.Pool) error {
 
 // CheckMigrations returns an error if this release cannot recreate a backup's tables: the backup comes from a
 // newer release, or lacks the SQL of a plugin's migration. [PluginOptions] can supply that SQL.
-func CheckMigrations(from archive.Summary) error {
+func CheckMigrations(summary archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err
 	}
-	_, err = migrationsAtBackup(known, from)
+	_, err = migrationsAtBackup(known, summary)
 	return err
 }
 
 // migrationsAtBackup returns the migrations that recreate a backup's tables, by schema. As in a new controller,
 // the plugins' migrations follow the built-in ones.
-func migrationsAtBackup(known map[string][]store.Migration, from archive.Summary) (map[string][]store.Migration, error) {
+func migrationsAtBackup(known map[string][]store.Migration, summary archive.Summary) (map[string][]store.Migration, error) {
 	atBackup := map[string][]store.Migration{}
-	var ofPlugins []string
-	for _, schema := range slices.Sorted(maps.Keys(from.Migrations)) {
-		applied := from.Migrations[schema]
+	var pluginMigrations []string
+	for _, schema := range slices.Sorted(maps.Keys(summary.Migrations)) {
+		applied := summary.Migrations[schema]
 		atBackup[schema] = slices.DeleteFunc(slices.Clone(known[schema]), func(m store.Migration) bool {
 			return !slices.Contains(applied, m.Name)
 		})
@@ -69,13 +69,13 @@ func migrationsAtBackup(known map[string][]store.Migration, from archive.Summary
 			}
 			if schema != extension.Schema || hasMigrationOfExtension(known[schema], extensionOfMigration(name)) {
 				return nil, fmt.Errorf("the backup was written by a newer release (%s) and has unknown migration %s: "+
-					"restore it with that release or a later one", from.Version, name)
+					"restore it with that release or a later one", summary.Version, name)
 			}
-			ofPlugins = append(ofPlugins, name)
+			pluginMigrations = append(pluginMigrations, name)
 		}
 	}
-	for _, name := range ofPlugins {
-		m, err := pluginMigrationFromBackup(from, name)
+	for _, name := range pluginMigrations {
+		m, err := pluginMigrationFromBackup(summary, name)
 		if err != nil {
 			return nil, err
 		}
@@ -95,12 +95,12 @@ type Databases struct{ Controller, Catalogue, Superuser string }
 
 // LoadBackup recreates the schemas as of the backup, calls load in a transaction to fill the tables, and then
 // applies newer migrations. It can be repeated as long as the database is not in use yet.
-func LoadBackup(ctx context.Context, databases Databases, from archive.Summary, load func(context.Context, pgx.Tx) error) error {
+func LoadBackup(ctx context.Context, databases Databases, summary archive.Summary, load func(context.Context, pgx.Tx) error) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err
 	}
-	atBackup, err := migrationsAtBackup(known, from)
+	atBackup, err := migrationsAtBackup(known, summary)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func LoadBackup(ctx context.Context, databases Databases, from archive.Summary, 
 		return err
 	}
 	err = withPool(ctx, databases.Controller, func(ctx context.Context, pool *store.Pool) error {
-		return pool.Tx(ctx, func(tx pgx.Tx) error { return recordPluginSQL(ctx, tx, from) })
+		return pool.Tx(ctx, func(tx pgx.Tx) error { return recordPluginSQL(ctx, tx, summary) })
 	})
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func LoadBackup(ctx context.Context, databases Databases, from archive.Summary, 
 func dropSchemas(ctx context.Context, pool *store.Pool) error {
 	for _, name := range []string{extension.Schema, catalogue.Schema} {
 		if _, err := pool.Exec(ctx, `DROP SCHEMA IF EXISTS `+pgx.Identifier{name}.Sanitize()+` CASCADE`); err != nil {
-			return fmt.Errorf("drop schema %s: %w", name, err)
+			return fmt.Errorf("drop database schema %s before loading the backup: %w", name, err)
 		}
 	}
 	return nil
@@ -154,12 +154,12 @@ func (d Databases) migrate(ctx context.Context, migrations map[string][]store.Mi
 	return nil
 }
 
-// withPool opens a connection pool, calls do and closes the pool.
-func withPool(ctx context.Context, url string, do func(context.Context, *store.Pool) error) error {
+// withPool opens a connection pool, passes it to fn and closes it afterwards.
+func withPool(ctx context.Context, url string, fn func(context.Context, *store.Pool) error) error {
 	pool, err := store.WaitOpen(ctx, url)
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
-	return do(ctx, pool)
+	return fn(ctx, pool)
 }

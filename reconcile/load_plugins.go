@@ -26,21 +26,22 @@ type PluginOptions struct {
 	// written as a Go function, <nnnn>_<slug>.func.sql holds the schema changes that the function makes, and
 	// may be empty.
 	Migrations map[string]string
-	// Discard lists plugins whose tables are not restored. Load the rows with [backup.LoadExisting].
+	// Discard lists plugins whose tables are not restored. If it is set, load the backup with
+	// [backup.LoadExisting], which skips missing tables.
 	Discard []string
 }
 
 // Apply returns a copy of a backup's summary with the options applied, for [CheckMigrations] and [LoadBackup].
-func (o PluginOptions) Apply(from archive.Summary) (archive.Summary, error) {
-	if err := o.checkPluginNames(from); err != nil {
-		return from, err
+func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
+	if err := o.checkPluginNames(summary); err != nil {
+		return summary, err
 	}
-	out := from
+	out := summary
 	out.Migrations, out.Checksums, out.PluginSQL = map[string][]string{}, map[string]string{}, map[string]string{}
-	maps.Copy(out.Migrations, from.Migrations)
-	maps.Copy(out.Checksums, from.Checksums)
-	maps.Copy(out.PluginSQL, from.PluginSQL)
-	out.Migrations[extension.Schema] = slices.DeleteFunc(slices.Clone(from.Migrations[extension.Schema]), func(name string) bool {
+	maps.Copy(out.Migrations, summary.Migrations)
+	maps.Copy(out.Checksums, summary.Checksums)
+	maps.Copy(out.PluginSQL, summary.PluginSQL)
+	out.Migrations[extension.Schema] = slices.DeleteFunc(slices.Clone(summary.Migrations[extension.Schema]), func(name string) bool {
 		return slices.Contains(o.Discard, extensionOfMigration(name))
 	})
 	for _, name := range out.Migrations[extension.Schema] {
@@ -49,15 +50,15 @@ func (o PluginOptions) Apply(from archive.Summary) (archive.Summary, error) {
 			continue
 		}
 		script, checksum, err := readMigration(dir, name)
-		if _, inBackup := from.PluginSQL[name]; inBackup && errors.Is(err, fs.ErrNotExist) {
+		if _, inBackup := summary.PluginSQL[name]; inBackup && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
-			return from, err
+			return summary, err
 		}
 		out.PluginSQL[name], out.Checksums[name] = script, checksum
-		if want, recorded := from.Checksums[name]; recorded && want != checksum {
-			return from, fmt.Errorf("migration %s in %s does not match the backup's checksum: "+
+		if want, recorded := summary.Checksums[name]; recorded && want != checksum {
+			return summary, fmt.Errorf("migration %s in %s does not match the backup's checksum: "+
 				"use the files that the controller was built with", name, dir)
 		}
 	}
@@ -66,13 +67,13 @@ func (o PluginOptions) Apply(from archive.Summary) (archive.Summary, error) {
 
 // checkPluginNames returns an error if the options name anything but a plugin in the backup. Naming a
 // built-in extension would bypass the check for migrations from a newer release.
-func (o PluginOptions) checkPluginNames(from archive.Summary) error {
+func (o PluginOptions) checkPluginNames(summary archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err
 	}
 	var plugins []string
-	for _, name := range from.Migrations[extension.Schema] {
+	for _, name := range summary.Migrations[extension.Schema] {
 		if owner := extensionOfMigration(name); !hasMigrationOfExtension(known[extension.Schema], owner) && !slices.Contains(plugins, owner) {
 			plugins = append(plugins, owner)
 		}
@@ -104,15 +105,15 @@ func goFuncMigrationChecksum(name string) string { return store.Migration{Name: 
 
 // pluginMigrationFromBackup rebuilds a plugin's migration with its original checksum, so that the restored controller
 // accepts it as applied.
-func pluginMigrationFromBackup(from archive.Summary, name string) (store.Migration, error) {
-	script, ok := from.PluginSQL[name]
+func pluginMigrationFromBackup(summary archive.Summary, name string) (store.Migration, error) {
+	script, ok := summary.PluginSQL[name]
 	if !ok {
 		return store.Migration{}, fmt.Errorf("the backup does not contain the SQL of migration %[1]s: if %[2]s is a plugin, "+
 			"pass its migration files with --plugin-migrations %[2]s=DIR, or omit its data with --discard-plugin %[2]s; "+
 			"otherwise the backup was written by a newer release (%[3]s), so restore it with that release or a later one",
-			name, extensionOfMigration(name), from.Version)
+			name, extensionOfMigration(name), summary.Version)
 	}
-	if from.Checksums[name] != goFuncMigrationChecksum(name) {
+	if summary.Checksums[name] != goFuncMigrationChecksum(name) {
 		return store.Migration{Name: name, SQL: script}, nil
 	}
 	return store.Migration{Name: name, Func: func(ctx context.Context, tx pgx.Tx) error {
@@ -121,9 +122,10 @@ func pluginMigrationFromBackup(from archive.Summary, name string) (store.Migrati
 	}}, nil
 }
 
-// recordPluginSQL stores the SQL that a restore used, so that restoring the next backup needs no [PluginOptions].
-func recordPluginSQL(ctx context.Context, tx pgx.Tx, from archive.Summary) error {
-	for name, script := range from.PluginSQL {
+// recordPluginSQL stores the plugin migration SQL used by this restore. Later backups then include it and can
+// be restored without [PluginOptions].
+func recordPluginSQL(ctx context.Context, tx pgx.Tx, summary archive.Summary) error {
+	for name, script := range summary.PluginSQL {
 		if err := backup.RecordPluginSQL(ctx, tx, name, script); err != nil {
 			return err
 		}
@@ -145,7 +147,7 @@ SELECT concat(
 		_, err = pool.Exec(ctx, script)
 	}
 	if err != nil {
-		return fmt.Errorf("drop the tables of an interrupted restore: %w", err)
+		return fmt.Errorf("drop plugin tables left by an interrupted restore: %w", err)
 	}
 	return nil
 }

@@ -116,7 +116,7 @@ func (n *signingMesh) traceProvenance(r schema.Result) api.ProvenanceCheck {
 	return *chain.Check
 }
 
-// expectState checks the state of a provenance check and that its message contains all of words.
+// expectState checks the state of a provenance check, and that its message contains all the given words.
 func (n *signingMesh) expectState(check api.ProvenanceCheck, state string, words ...string) {
 	n.t.Helper()
 	if check.State != state {

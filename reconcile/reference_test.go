@@ -46,7 +46,7 @@ type jsonSchema struct {
 }
 
 func (s *jsonSchema) UnmarshalJSON(data []byte) error {
-	if string(data) == "false" { // the additionalProperties of a struct
+	if string(data) == "false" { // a struct's schema has "additionalProperties": false, which is not a JSON object
 		return nil
 	}
 	type plain jsonSchema
@@ -87,8 +87,9 @@ type structSource struct {
 	fields []*ast.Field
 }
 
-// parseStructs adds the structs of the package in dir to found, under names such as "api.Node".
-func parseStructs(t *testing.T, dir string, found map[string]structSource) {
+// parseStructs parses the Go package in dir and adds its struct types to structsByName, under names such as
+// "api.Node".
+func parseStructs(t *testing.T, dir string, structsByName map[string]structSource) {
 	t.Helper()
 	names, err := filepath.Glob(dir + "/*.go")
 	if err != nil {
@@ -107,7 +108,7 @@ func parseStructs(t *testing.T, dir string, found map[string]structSource) {
 			for _, spec := range general.Specs {
 				typed := spec.(*ast.TypeSpec)
 				if structure, ok := typed.Type.(*ast.StructType); ok {
-					found[file.Name.Name+"."+typed.Name.Name] = structSource{general.Doc.Text(), structure.Fields.List}
+					structsByName[file.Name.Name+"."+typed.Name.Name] = structSource{general.Doc.Text(), structure.Fields.List}
 				}
 			}
 		}

@@ -238,8 +238,8 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 		t.Fatalf("registry = %+v, want active with everything copied", moved)
 	}
 
-	// Until its node is pushed, the builder publishes to the old registry. Planning waits for that module to
-	// be copied.
+	// The builder keeps publishing to the old registry until its node receives a push. A plan must wait until
+	// the new build has been copied to the new registry.
 	shop := m.publishArchive(old, "shop", "1")
 	m.runFakeBuild("n2", shop)
 	m.assign("shop", "n2")
@@ -334,7 +334,8 @@ func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
 	}
 }
 
-// A builder whose node was not pushed still publishes to the first registry.
+// A builder whose node has not received a push still publishes to the first registry. Its build must be
+// copied to the active registry.
 func TestBuildIsCopiedAfterTwoRegistryMoves(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")

@@ -381,7 +381,8 @@ func TestRegistryCopyFollowsActiveRegistry(t *testing.T) {
 	m.expectPullable("the backup", backup.Registry, shop)
 }
 
-// Retention deletes from the source registry while it is being copied.
+// Retention deletes content from the source registry during a move. Everything that is still needed must
+// reach the target registry.
 func TestRetentionDuringMovePreservesNeededContent(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")

@@ -46,7 +46,7 @@ func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 		})
 	})
 	if err != nil {
-		return out, fmt.Errorf("resume node %s: %w", in.Backup.Node, err)
+		return out, fmt.Errorf("activate the restored mesh on node %s: %w", in.Backup.Node, err)
 	}
 	return out, nil
 }
@@ -72,7 +72,8 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	return out, inventory.InvalidateAll(ctx, c, tx)
 }
 
-// Resumed reports whether the mesh in the database at url is in the given epoch.
+// Resumed reports whether [Resume] has completed for the given epoch, by reading the current epoch from the
+// database at url.
 func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err error) {
 	err = withPool(ctx, url, func(ctx context.Context, pool *store.Pool) error {
 		current, err := backup.Epoch(ctx, pool)
@@ -82,8 +83,9 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 	return resumed, err
 }
 
-// startEpoch records the restore and runs the AfterRestore hooks of the built-in extensions, which use only
-// tx. The installer links no plugins, so their hooks run when the controller starts.
+// startEpoch records the restore and runs the built-in extensions' AfterRestore hooks. They need only tx, so
+// the extensions can be unconfigured. Plugins are not compiled into the installer, so their hooks run later,
+// when the controller starts.
 func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
 	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
 	for _, m := range in.Backup.Held {
@@ -159,7 +161,7 @@ func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.
 	var generation int64
 	err = tx.QueryRow(ctx, `SELECT coalesce(max(generation), 0) + 1 FROM mesh.declarations WHERE node = $1`, node).Scan(&generation)
 	if err != nil {
-		return out, fmt.Errorf("read the last generation: %w", err)
+		return out, fmt.Errorf("read the node's last pushed generation: %w", err)
 	}
 	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, in.Epoch, declaration, generation); err != nil {
 		return out, err

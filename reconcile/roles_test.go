@@ -30,7 +30,7 @@ func TestBuiltInRolePermissions(t *testing.T) {
 	for line := range strings.Lines(string(table)) {
 		route, action, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if slices.Contains([]string{"nodes/join", "backups/write"}, route) {
-			continue // join uses its own token, and a backup streams the whole database
+			continue // skip: joining is authorised by a join token instead of a role, and a backup would stream the whole database
 		}
 		own := slices.Contains([]string{"builds/watch", "commands/watch", "commands/cancel"}, route)
 		for _, role := range roles {

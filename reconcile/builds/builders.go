@@ -48,7 +48,7 @@ INSERT INTO mesh.builders (node, account, public_key) VALUES ($1, $2, $3)
 ON CONFLICT (node) DO UPDATE SET public_key = excluded.public_key, issued_at = mesh.mesh_now(), revision = mesh.builders.revision + 1`,
 		node, account.Name, public)
 	if err != nil {
-		return api.BuilderIssueOut{}, fmt.Errorf("record builder of %s: %w", node, err)
+		return api.BuilderIssueOut{}, fmt.Errorf("register the builder on node %s: %w", node, err)
 	}
 	if err := IssueSigningKey(ctx, tx, node, private); err != nil {
 		return api.BuilderIssueOut{}, err
@@ -75,13 +75,13 @@ func (b *Builds) generateSealedBrokerCredential(ctx context.Context, tx pgx.Tx, 
 	account := bus.BuilderAccount(node, rand.Text()+rand.Text())
 	credential, err := schema.Canonical(schema.Credential{URL: account.URL(b.config.BrokerAddress), Fingerprint: b.config.Fingerprint})
 	if err != nil {
-		return account, fmt.Errorf("issue builder of %s: %w", node, err)
+		return account, fmt.Errorf("encode broker credential for the builder on node %s: %w", node, err)
 	}
 	return account, b.config.Secrets.Give(ctx, tx, node, builderModule, brokerSecret, credential)
 }
 
-// Readdress gives a node's builder, if it has one, an account on the current broker. After a restore its
-// sealed credential points to the old broker, which may still be running.
+// Readdress issues a new broker credential to the node's builder, if the node has a builder. A restore must
+// call it, because the restored credential points to the old broker, which may still be running.
 func (b *Builds) Readdress(ctx context.Context, tx pgx.Tx, node string) error {
 	var issued bool
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builders WHERE node = $1)`, node).Scan(&issued); err != nil || !issued {
@@ -100,7 +100,7 @@ func (b *Builds) Builders(ctx context.Context, q inventory.Queryer) ([]api.Build
 SELECT b.node, b.account, b.public_key, (SELECT max(ended_at) FROM mesh.builds WHERE builder = b.node)
 FROM mesh.builders b ORDER BY b.node`)
 	if err != nil {
-		return nil, fmt.Errorf("read builders: %w", err)
+		return nil, fmt.Errorf("list registered builders: %w", err)
 	}
 	builders, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.Builder, error) {
 		var builder api.Builder
@@ -116,7 +116,7 @@ FROM mesh.builders b ORDER BY b.node`)
 		return builder, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read builders: %w", err)
+		return nil, fmt.Errorf("list registered builders: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -138,9 +138,9 @@ FROM mesh.builders b ORDER BY b.node`)
 	return builders, nil
 }
 
-// syncBuilderKeysToCatalogue syncs the builders' public keys to the catalogue. It also runs periodically,
-// because the catalogue may start after a builder gets its credentials, and removing a node deletes its
-// builder.
+// syncBuilderKeysToCatalogue registers the builders' public keys with the catalogue and unregisters the keys
+// of removed builders. It runs when a key is issued, and periodically to handle removed nodes and a catalogue
+// that starts late.
 func (b *Builds) syncBuilderKeysToCatalogue(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	ready, err := hasTable(ctx, run.Store, instancesTable)
 	if err != nil || !ready {

@@ -26,7 +26,8 @@ type Config struct {
 	Bus     *bus.Conn
 	Admin   bus.Admin
 	Secrets *secrets.Secrets
-	// Client names this process's reply queue; unique among live controllers.
+	// Client is the ID from which this process's reply queue is named. It must be unique among running
+	// controllers.
 	Client string
 	// Toolchains are the versions builders are expected to compile with, by language.
 	Toolchains map[string]string
@@ -49,7 +50,7 @@ type Builds struct {
 	stop     context.CancelFunc
 
 	mu      sync.Mutex
-	started map[string]bool // builds whose start this process has recorded
+	started map[string]bool // IDs of the builds that this process has marked as started
 }
 
 // New creates the extension. It does no I/O until it is started.
@@ -271,7 +272,7 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 		})
 	}
 	for _, check := range []func(context.Context, inventory.Queryer) ([]api.Finding, error){
-		checkCatalogue, b.findUnbuildableModules, b.checkBuilders, checkUpstreams,
+		checkCatalogue, b.findUnbuildableModules, b.checkBuilders, findUnresolvableUpstreamTags,
 	} {
 		found, err := check(ctx, c.Store)
 		if err != nil {

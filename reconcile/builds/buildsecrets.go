@@ -69,7 +69,7 @@ func requireWatchedRepositoryID(ctx context.Context, q inventory.Queryer, url st
 
 func (b *Builds) setBuildSecret(ctx context.Context, c *extension.MethodContext, in api.BuildSecretIn) (none api.None, _ error) {
 	if !secretName.MatchString(in.Name) {
-		return none, invalidInputError("a secret's name has up to 63 letters, digits, dots, dashes and underscores, such as npmrc")
+		return none, invalidInputError("a secret's name must consist of up to 63 letters, digits, dots, dashes and underscores, such as npmrc")
 	}
 	if len(in.Value) == 0 || len(in.Value) > maxSecretBytes {
 		return none, invalidInputError("secret %s must have between 1 byte and %d KiB", in.Name, maxSecretBytes>>10)
@@ -88,7 +88,8 @@ RETURNING (SELECT coalesce(sum(o.size), 0) FROM mesh.build_secrets o WHERE o.rep
 		return none, fmt.Errorf("store build secret %s: %w", in.Name, err)
 	}
 	if others+len(in.Value) > maxRepositorySecretBytes {
-		return none, invalidInputError("the build secrets of %s would exceed %d KiB; remove one with mesh repo secret rm", in.URL, maxRepositorySecretBytes>>10)
+		return none, invalidInputError("the build secrets of repository %s would exceed %d KiB; remove one with mesh repo secret rm",
+			in.URL, maxRepositorySecretBytes>>10)
 	}
 	return none, b.config.Secrets.Put(ctx, c.Tx, buildSecretRef(id, in.Name), in.Value)
 }
@@ -103,7 +104,9 @@ func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodConte
 		return none, fmt.Errorf("remove build secret %s: %w", in.Name, err)
 	}
 	if deleted.RowsAffected() == 0 {
-		return none, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no build secret %q", in.URL, in.Name), Remedy: "mesh repo secret ls " + in.URL}
+		return none, &api.Error{
+			Code: api.CodeNotFound, Message: fmt.Sprintf("repository %s has no build secret %q", in.URL, in.Name), Remedy: "mesh repo secret ls " + in.URL,
+		}
 	}
 	return none, b.config.Secrets.Delete(ctx, c.Tx, buildSecretRef(id, in.Name))
 }
@@ -118,7 +121,7 @@ func removeAllBuildSecrets(ctx context.Context, tx pgx.Tx, url string) error {
 		err = secrets.DeleteByPrefix(ctx, tx, buildSecretRef(id, "").Name)
 	}
 	if err != nil {
-		return fmt.Errorf("remove the build secrets of %s: %w", url, err)
+		return fmt.Errorf("remove build secrets from repository %s: %w", url, err)
 	}
 	return nil
 }

@@ -60,8 +60,8 @@ func (b *Builds) supersedeBuilds(ctx context.Context, c *extension.Context, tx p
 	return nil
 }
 
-// requestBuildCancellation records the cancellation of a pending build and schedules the signal to builders. If the
-// build has not started, it also records the result.
+// requestBuildCancellation marks a pending build as cancelled and queues work to notify the builders. A build
+// that has not started ends immediately.
 func (b *Builds) requestBuildCancellation(ctx context.Context, c *extension.Context, tx pgx.Tx, id string, cause schema.BuildError) error {
 	var started *time.Time
 	err := tx.QueryRow(ctx, `
@@ -94,12 +94,12 @@ func (b *Builds) recordCancelledResult(ctx context.Context, tx pgx.Tx, id string
 	if started != nil {
 		result.Started = *started
 	}
-	return writeResult(ctx, tx, builder, result)
+	return storeBuildResult(ctx, tx, builder, result)
 }
 
-// syncCancellationSignal signals a cancellation to builders by creating a RabbitMQ queue binding for the
-// build, whose existence they poll. The binding stays until a builder has responded, because one may still
-// pick up the job.
+// syncCancellationSignal tells builders that a build is cancelled by creating a RabbitMQ queue binding named
+// after the build; builders poll for that binding. It removes the binding once a builder has responded. Until
+// then a builder could still pick up the job.
 func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var cancelled, answered *time.Time
 	var bound bool
@@ -110,7 +110,7 @@ func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run,
 		return extension.Done, nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("read build %s: %w", id, err)
+		return "", fmt.Errorf("read the cancellation state of build %s: %w", id, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -196,14 +196,14 @@ func addCancelReason(ctx context.Context, tx pgx.Tx, result *schema.Result) erro
 	}
 	var stored []byte
 	if err := tx.QueryRow(ctx, `SELECT cancel_error FROM mesh.builds WHERE id = $1`, result.ID).Scan(&stored); err != nil {
-		return fmt.Errorf("record result of %s: %w", result.ID, err)
+		return fmt.Errorf("read the cancellation reason for build %s: %w", result.ID, err)
 	}
 	if stored == nil {
 		return nil
 	}
 	var cause schema.BuildError
 	if err := json.Unmarshal(stored, &cause); err != nil {
-		return fmt.Errorf("record result of %s: %w", result.ID, err)
+		return fmt.Errorf("decode the cancellation reason for build %s: %w", result.ID, err)
 	}
 	if result.Error != nil && result.Error.Message != "" {
 		cause.Message += " (" + result.Error.Message + ")"

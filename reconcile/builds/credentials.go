@@ -25,7 +25,7 @@ func setRepositoryCredential(ctx context.Context, tx pgx.Tx, in api.RepositoryCr
 	}
 	plaintext, err := json.Marshal(in.Credential)
 	if err != nil {
-		return api.RepositoryCredentialOut{}, fmt.Errorf("encode a credential: %w", err)
+		return api.RepositoryCredentialOut{}, fmt.Errorf("encode repository credential: %w", err)
 	}
 	kind := api.CredentialToken
 	if in.Credential.PrivateKey != "" {
@@ -70,18 +70,18 @@ func sealAndStoreRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose, 
 	}
 	rows, err := tx.Query(ctx, `SELECT public_key FROM catalogue.instances ORDER BY fingerprint`)
 	if err != nil {
-		return fmt.Errorf("read the catalogue's keys: %w", err)
+		return fmt.Errorf("read the catalogue's public keys: %w", err)
 	}
 	keys, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
 	if err != nil {
-		return fmt.Errorf("read the catalogue's keys: %w", err)
+		return fmt.Errorf("read the catalogue's public keys: %w", err)
 	}
 	if len(keys) == 0 {
 		return noCatalogueError()
 	}
 	var version int64
 	if err := tx.QueryRow(ctx, `SELECT catalogue.request_secret_version()`).Scan(&version); err != nil {
-		return fmt.Errorf("allocate a version for the %s of %s: %w", purpose, url, err)
+		return fmt.Errorf("allocate a version number for secret %q of repository %s: %w", purpose, url, err)
 	}
 	sealed := make([]schema.Sealed, len(keys))
 	for i, key := range keys {
@@ -103,7 +103,7 @@ func removeRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose string)
 	}
 	var known bool
 	if err := tx.QueryRow(ctx, `SELECT catalogue.request_remove_secret($1, $2)`, url, purpose).Scan(&known); err != nil {
-		return fmt.Errorf("remove the %s of %s: %w", purpose, url, err)
+		return fmt.Errorf("remove secret %q from repository %s: %w", purpose, url, err)
 	}
 	if !known {
 		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("repository %s has no %s", url, purpose), Remedy: "mesh repo show " + url}
@@ -123,7 +123,7 @@ SELECT r.url, c.kind, c.given_at,
     WHERE s.repository_id = c.repository_id AND s.purpose = c.purpose), '{}')
 FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id WHERE c.purpose = $1`, pki.RepositoryCredential)
 	if err != nil {
-		return fmt.Errorf("read credentials of repositories: %w", err)
+		return fmt.Errorf("list repository credentials: %w", err)
 	}
 	var url string
 	var info api.RepositoryCredentialInfo
@@ -137,7 +137,7 @@ FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("read credentials of repositories: %w", err)
+		return fmt.Errorf("list repository credentials: %w", err)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ LEFT JOIN (catalogue.sealed s JOIN catalogue.recipients t ON t.fingerprint = s.r
   ON s.repository_id = c.repository_id AND s.purpose = c.purpose
 WHERE r.url = $1 AND NOT r.removed AND c.purpose = $2`, url, pki.RepositoryCredential)
 	if err != nil {
-		return nil, false, fmt.Errorf("read the credential of %s: %w", url, err)
+		return nil, false, fmt.Errorf("read the sealed credential for repository %s: %w", url, err)
 	}
 	credentials, ready = map[string]schema.Sealed{}, true
 	var name string
@@ -173,7 +173,7 @@ WHERE r.url = $1 AND NOT r.removed AND c.purpose = $2`, url, pki.RepositoryCrede
 		return nil
 	})
 	if err != nil {
-		return nil, false, fmt.Errorf("read the credential of %s: %w", url, err)
+		return nil, false, fmt.Errorf("read the sealed credential for repository %s: %w", url, err)
 	}
 	return credentials, ready, nil
 }

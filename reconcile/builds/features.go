@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reasonOutdated is the failure reason of a build whose job has fields that a connected builder is too old to
-// parse. The module stays behind.
+// reasonOutdated is the failure reason used when a connected builder is too old to parse the build job. The
+// module is not marked as failed, so `mesh build --behind` tries it again.
 const reasonOutdated = "BuilderOutdated"
 
 // adaptJobToBuilderVersions makes a build job readable by all connected builders and reports whether to
@@ -55,7 +55,8 @@ func builderUpgradeCommand(nodes ...string) string {
 	return "mesh build " + builderModule + " && mesh push " + strings.Join(nodes, " ")
 }
 
-// requiredBuilderFeatures names the parts of a job and its module.json that older builders refuse.
+// requiredBuilderFeatures lists the build options and module.json fields that the job uses and that older
+// builders reject.
 func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) ([]string, error) {
 	var required []string
 	if job.NoCache {
@@ -69,7 +70,7 @@ func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schem
 SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`, job.Repository, job.Ref, job.Path).Scan(&module)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return nil, fmt.Errorf("read the source of build %s: %w", job.ID, err)
+		return nil, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
 	}
 	return append(required, module.NewFields()...), nil
 }

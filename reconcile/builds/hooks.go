@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// hookKind is the secret kind stored for webhook secrets.
+// hookKind is the value of the catalogue.secrets.kind column for a webhook secret.
 const hookKind = "hmac-sha256"
 
 // setWebhookSecret seals a repository's webhook secret to the catalogue's keys, replacing the previous secret. The
@@ -36,11 +36,11 @@ func setWebhookSecret(ctx context.Context, tx pgx.Tx, in api.RepositoryHookIn) (
 		rows, err := tx.Query(ctx, `SELECT c.given_at FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 WHERE r.url = $1 AND c.purpose = $2`, in.URL, pki.RepositoryHook)
 		if err != nil {
-			return out, fmt.Errorf("read webhook of %s: %w", in.URL, err)
+			return out, fmt.Errorf("check whether repository %s has a webhook secret: %w", in.URL, err)
 		}
 		tag, err := pgx.ForEachRow(rows, []any{&created}, func() error { return nil })
 		if err != nil {
-			return out, fmt.Errorf("read webhook of %s: %w", in.URL, err)
+			return out, fmt.Errorf("check whether repository %s has a webhook secret: %w", in.URL, err)
 		}
 		if tag.RowsAffected() > 0 {
 			return out, &api.Error{
@@ -63,11 +63,11 @@ func listWebhookURLs(ctx context.Context, q inventory.Queryer) ([]string, error)
 WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, interval '1 minute') + $2::interval) ORDER BY hooks_url`,
 		maxMissedPolls, pollGrace)
 	if err != nil {
-		return nil, fmt.Errorf("list webhook addresses: %w", err)
+		return nil, fmt.Errorf("list the catalogue's URLs for incoming webhooks: %w", err)
 	}
 	addresses, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return nil, fmt.Errorf("list webhook addresses: %w", err)
+		return nil, fmt.Errorf("list the catalogue's URLs for incoming webhooks: %w", err)
 	}
 	return addresses, nil
 }
@@ -85,7 +85,7 @@ func attachWebhookStatus(ctx context.Context, q inventory.Queryer, repositories 
 	rows, err := q.Query(ctx, `SELECT r.url, c.given_at FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 WHERE c.purpose = $1`, pki.RepositoryHook)
 	if err != nil {
-		return fmt.Errorf("read hooks: %w", err)
+		return fmt.Errorf("list repositories that have a webhook secret: %w", err)
 	}
 	var url string
 	var created time.Time
@@ -96,7 +96,7 @@ WHERE c.purpose = $1`, pki.RepositoryHook)
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("read hooks: %w", err)
+		return fmt.Errorf("list repositories that have a webhook secret: %w", err)
 	}
 	counts, err := readWebhookCounts(ctx, q, `subject IN (SELECT url FROM catalogue.repositories WHERE NOT removed)`)
 	if err != nil {

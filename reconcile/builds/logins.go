@@ -46,7 +46,7 @@ func parseExternalRegistryHostname(text string) (string, error) {
 		return "", invalidInputError("%v", err)
 	}
 	if host == schema.RegistryName || host == registry.LocalHost {
-		return "", invalidInputError("%s is the mesh's own registry; name an outside one", host)
+		return "", invalidInputError("%s is the mesh's own registry; specify an external registry", host)
 	}
 	return host, nil
 }
@@ -64,11 +64,11 @@ func (b *Builds) storeRegistryLogin(ctx context.Context, c *extension.MethodCont
 	case in.User == "" || len(in.User) > 255 || strings.Contains(in.User, ":") || strings.ContainsFunc(in.User, unicode.IsControl):
 		return out, invalidInputError("the user name must have 1 to 255 bytes and no colon or control character")
 	case in.Password == "" || len(in.Password) > maxSecretBytes:
-		return out, invalidInputError("the password must have between 1 byte and %d KiB", maxSecretBytes>>10)
+		return out, invalidInputError("the password must be between 1 byte and %d KiB long", maxSecretBytes>>10)
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.registry_logins (host, username) VALUES ($1, $2) ON CONFLICT (host) DO UPDATE SET username = $2`, host, in.User)
 	if err != nil {
-		return out, fmt.Errorf("store the login for %s: %w", host, err)
+		return out, fmt.Errorf("store the login for registry %s: %w", host, err)
 	}
 	return out, b.config.Secrets.Put(ctx, c.Tx, registryPasswordRef(host), []byte(in.Password))
 }
@@ -81,7 +81,7 @@ func (b *Builds) removeRegistryLogin(ctx context.Context, c *extension.MethodCon
 	}
 	deleted, err := c.Tx.Exec(ctx, `DELETE FROM mesh.registry_logins WHERE host = $1`, host)
 	if err != nil {
-		return out, fmt.Errorf("remove the login for %s: %w", host, err)
+		return out, fmt.Errorf("remove the login for registry %s: %w", host, err)
 	}
 	if deleted.RowsAffected() == 0 {
 		return out, &api.Error{Code: api.CodeNotFound, Message: "there is no login for " + host, Remedy: "mesh registry hosts"}
@@ -104,7 +104,7 @@ func setRegistryMirror(ctx context.Context, c *extension.MethodContext, in api.R
 	}
 	mirrorHost, prefix, hasPrefix := strings.Cut(in.Mirror, "/")
 	if _, err := parseExternalRegistryHostname(mirrorHost); err != nil || hasPrefix && !registry.IsRepository(prefix) {
-		return out, invalidInputError("a mirror is named by HOST[:PORT][/PREFIX], such as harbor.example.org/hub, without a scheme")
+		return out, invalidInputError("a mirror must have the form HOST[:PORT][/PREFIX], such as harbor.example.org/hub, without a scheme")
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.registry_mirrors (host, mirror) VALUES ($1, $2) ON CONFLICT (host) DO UPDATE SET mirror = $2`, host, in.Mirror)
 	return out, err

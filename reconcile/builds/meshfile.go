@@ -40,7 +40,7 @@ FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_i
 		return nil, nil //nolint:nilnil // no state repository is set
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read mesh.json: %w", err)
+		return nil, fmt.Errorf("read the stored mesh.json from the catalogue: %w", err)
 	}
 	if f.Document == nil && f.Error == "" {
 		f.Error = "there is no mesh.json at the root of the repository; mesh export writes one"
@@ -48,8 +48,9 @@ FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_i
 	return &f, nil
 }
 
-// setStateRepository sets or clears the repository whose mesh.json defines the desired state. Write access to
-// it controls every deployment, so a second repository is rejected instead of replacing the first.
+// setStateRepository sets or clears the repository whose mesh.json defines the desired state. Anyone who can
+// commit to that repository controls every deployment, so the setting is never replaced implicitly: it must
+// be cleared first.
 func setStateRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryStateIn) error {
 	ready, err := hasTable(ctx, tx, meshFilesTable)
 	if err != nil {

@@ -39,13 +39,13 @@ type moduleIndex struct {
 	refs    map[string]string // watched ref by repository URL
 }
 
-func (f *moduleIndex) sortedNames() []string { return slices.Sorted(maps.Keys(f.modules)) }
+func (index *moduleIndex) sortedNames() []string { return slices.Sorted(maps.Keys(index.modules)) }
 
-func (f *moduleIndex) getOrCreate(name string) *moduleBuildState {
-	if f.modules[name] == nil {
-		f.modules[name] = &moduleBuildState{name: name}
+func (index *moduleIndex) getOrCreate(name string) *moduleBuildState {
+	if index.modules[name] == nil {
+		index.modules[name] = &moduleBuildState{name: name}
 	}
-	return f.modules[name]
+	return index.modules[name]
 }
 
 // currentToolchains returns the toolchain version per language: the configured one, or else the one used by
@@ -68,24 +68,23 @@ func (b *Builds) behindReasons(m *moduleBuildState) []catalogue.Reason {
 	return catalogue.Behind(m.source, m.manifest, m.last, m.recipe)
 }
 
-// loadModules reads the source, manifest, last build and assignments of every module. Pass a transaction to
-// read them together.
+// loadModules reads the source, manifest, last build and assignments of every module.
 func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleIndex, error) {
-	f := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
-	if err := addSourcesToIndex(ctx, q, f); err != nil {
+	index := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
+	if err := addSourcesToIndex(ctx, q, index); err != nil {
 		return nil, err
 	}
 	manifests, err := inventory.Manifests(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	upstreams, err := readUpstreams(ctx, q)
+	upstreams, err := readUpstreamTagDigests(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	toolchains := b.currentToolchains(manifests)
 	for name, row := range manifests {
-		m := f.getOrCreate(name)
+		m := index.getOrCreate(name)
 		m.recipe = recipe.ForRebuild(&row.Document, toolchains)
 		source := row.Document.Source
 		m.manifest = &catalogue.ManifestFacts{
@@ -97,21 +96,21 @@ func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleI
 			m.repository, m.path = source.Repository, source.Path
 		}
 	}
-	if err := addLastBuildsToIndex(ctx, q, f); err != nil {
+	if err := addLastBuildsToIndex(ctx, q, index); err != nil {
 		return nil, err
 	}
-	if err := markSuspendedModules(ctx, q, f); err != nil {
+	if err := markSuspendedModules(ctx, q, index); err != nil {
 		return nil, err
 	}
 	assignments, err := inventory.Assignments(ctx, q)
 	for _, a := range assignments {
-		m := f.getOrCreate(a.Module)
+		m := index.getOrCreate(a.Module)
 		m.nodes = append(m.nodes, a.Node)
 	}
-	return f, err
+	return index, err
 }
 
-func addSourcesToIndex(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
+func addSourcesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
 	ready, err := hasTable(ctx, q, sourcesTable)
 	if err != nil || !ready {
 		return err
@@ -121,7 +120,7 @@ SELECT s.module, s.holder, r.url, r.ref, r.suspended, s.path, s.commit, s.tree, 
 FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 	if err != nil {
-		return fmt.Errorf("read sources: %w", err)
+		return fmt.Errorf("read module sources from the catalogue: %w", err)
 	}
 	var name, url, ref, path, problem string
 	var holder, suspended bool
@@ -131,8 +130,8 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 	_, err = pgx.ForEachRow(rows, []any{
 		&name, &holder, &url, &ref, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen,
 	}, func() error {
-		f.refs[url] = ref
-		m := f.getOrCreate(name)
+		index.refs[url] = ref
+		m := index.getOrCreate(name)
 		if m.source.State != "" {
 			// Two source directories declare this module name. Keep the one that the catalogue chose, and
 			// report the conflict.
@@ -148,19 +147,19 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 		if len(document) > 0 {
 			m.document = &schema.Module{}
 			if err := json.Unmarshal(document, m.document); err != nil {
-				return fmt.Errorf("decode source of module %s: %w", name, err)
+				return fmt.Errorf("decode the stored module.json of module %s: %w", name, err)
 			}
 		}
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("read sources: %w", err)
+		return fmt.Errorf("read module sources from the catalogue: %w", err)
 	}
 	return nil
 }
 
-// lastBuildsSQL selects the last finished build of each module with a loose index scan. Builds are never
-// deleted, and every status request runs this query.
+// lastBuildsSQL selects the last finished build of each module. It uses a loose index scan (one lookup per
+// module), because the builds table grows without limit and every status request runs this query.
 const lastBuildsSQL = `
 WITH RECURSIVE names AS (
   SELECT min(module) AS module FROM mesh.builds WHERE module > ''
@@ -170,11 +169,11 @@ SELECT last.* FROM names n CROSS JOIN LATERAL (
   SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', '')
   FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' ORDER BY requested_at DESC LIMIT 1) AS last`
 
-// addLastBuildsToIndex adds each module's last finished build to f, ignoring cancelled builds.
-func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
+// addLastBuildsToIndex adds each module's last finished build to the index, ignoring cancelled builds.
+func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
 	rows, err := q.Query(ctx, lastBuildsSQL)
 	if err != nil {
-		return fmt.Errorf("read last builds: %w", err)
+		return fmt.Errorf("read each module's last build: %w", err)
 	}
 	var name, outcome, reason string
 	var last catalogue.BuildFacts
@@ -182,11 +181,11 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, f *moduleInd
 		build := last
 		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated ||
 			outcome == string(schema.OutcomeRefused)
-		f.getOrCreate(name).last = &build
+		index.getOrCreate(name).last = &build
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("read last builds: %w", err)
+		return fmt.Errorf("read each module's last build: %w", err)
 	}
 	return nil
 }
@@ -216,13 +215,13 @@ func (b *Builds) moduleStatus(m *moduleBuildState) api.ModuleStatus {
 
 // Statuses returns the status of every module, sorted by name.
 func (b *Builds) Statuses(ctx context.Context, q inventory.Queryer) ([]api.ModuleStatus, error) {
-	f, err := b.loadModules(ctx, q)
+	index, err := b.loadModules(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	out := make([]api.ModuleStatus, 0, len(f.modules))
-	for _, name := range f.sortedNames() {
-		out = append(out, b.moduleStatus(f.modules[name]))
+	out := make([]api.ModuleStatus, 0, len(index.modules))
+	for _, name := range index.sortedNames() {
+		out = append(out, b.moduleStatus(index.modules[name]))
 	}
 	return out, nil
 }
@@ -230,7 +229,7 @@ func (b *Builds) Statuses(ctx context.Context, q inventory.Queryer) ([]api.Modul
 // Parts returns each module's provisions and requirements for the dependency graph. They come from the
 // module's source, or from its manifest if no watched repository contains it.
 func (b *Builds) Parts(ctx context.Context, q inventory.Queryer) ([]graph.Module, error) {
-	f, err := b.loadModules(ctx, q)
+	index, err := b.loadModules(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -239,8 +238,8 @@ func (b *Builds) Parts(ctx context.Context, q inventory.Queryer) ([]graph.Module
 		return nil, err
 	}
 	var parts []graph.Module
-	for _, name := range f.sortedNames() {
-		if document := f.modules[name].document; document != nil {
+	for _, name := range index.sortedNames() {
+		if document := index.modules[name].document; document != nil {
 			parts = append(parts, graph.OfModule(document))
 		} else if row, ok := manifests[name]; ok {
 			parts = append(parts, graph.OfManifest(&row.Document))

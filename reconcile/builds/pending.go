@@ -51,11 +51,11 @@ WHERE outcome = '' AND cancelled_at IS NULL AND repository = $1 AND path = $2 AN
 	return pending, nil
 }
 
-// queueOrReusePendingBuild queues a build, or returns a pending one that will produce the same result.
+// queueOrReusePendingBuild queues a build, or returns a pending build that will produce the same result.
 //
-// Builders resolve the ref when they start, so a build with the same options qualifies if it is still queued
-// or started after the catalogue saw the source's commit. A queued build with different options is
-// superseded.
+// Builders resolve the Git ref when they start. A pending build with the same options can therefore be reused
+// if it is still queued, or if it started after the catalogue saw the module's latest commit. A queued build
+// with different options is cancelled as superseded.
 func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job plannedJob) (api.Build, error) {
 	pending, err := lockPendingBuilds(ctx, tx, job.Job)
 	if err != nil {
@@ -90,11 +90,11 @@ func (b *Builds) cancelOlderBuildsOfSource(ctx context.Context, c *extension.Con
 SELECT o.id FROM mesh.builds o JOIN mesh.builds n ON n.id = $1
 WHERE o.outcome = '' AND o.repository = n.repository AND o.path = n.path AND o.ref = n.ref AND o.requested_at < $2 AND o.id <> n.id`, result.ID, requested)
 	if err != nil {
-		return fmt.Errorf("read superseded builds: %w", err)
+		return fmt.Errorf("list older pending builds to cancel: %w", err)
 	}
 	older, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("read superseded builds: %w", err)
+		return fmt.Errorf("list older pending builds to cancel: %w", err)
 	}
 	return b.supersedeBuilds(ctx, c, tx, result.ID, older)
 }

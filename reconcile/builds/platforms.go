@@ -37,7 +37,8 @@ func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (pla
 		if built.Upstream == nil || built.Upstream.Reference != artifact.Reference || len(m.manifest.Moved) > 0 {
 			continue
 		}
-		// Dropping a platform from an unchanged image would change its digest and restart containers.
+		// Keep the platforms that were already copied. Dropping a platform would change the image's digest
+		// and restart its containers.
 		if built.Digest != built.Upstream.Digest {
 			platforms = append(platforms, built.Platforms...)
 			needsRebuild = needsRebuild || slices.ContainsFunc(nodePlatforms, func(p string) bool { return !slices.Contains(built.Platforms, p) })

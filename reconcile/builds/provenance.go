@@ -91,7 +91,7 @@ SELECT module, digest, repository, path, commit, tree, recipe, builder, artifact
 	b.Source = source
 	if len(artifacts) > 0 {
 		if err := json.Unmarshal(artifacts, &b.Artifacts); err != nil {
-			return b, time.Time{}, fmt.Errorf("read record of build %s: %w", id, err)
+			return b, time.Time{}, fmt.Errorf("decode the artifact list of build %s: %w", id, err)
 		}
 	}
 	if recorded == nil {

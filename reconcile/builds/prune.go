@@ -13,7 +13,8 @@ import (
 //go:embed sql/prune_logs.sql
 var pruneLogsSQL string
 
-// pruneLogs implements [extension.Extension.Prune].
+// pruneLogs deletes one batch of old build logs and reports whether more may remain. It implements
+// [extension.Extension.Prune].
 func pruneLogs(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	pruned, err := tx.Exec(ctx, pruneLogsSQL, limits.Batch, limits.Logs)
 	if err != nil {

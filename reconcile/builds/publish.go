@@ -26,13 +26,13 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		return extension.Done, nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("read build %s: %w", id, err)
+		return "", fmt.Errorf("read the job for build %s: %w", id, err)
 	}
 	// Read the repository's credential at publish time: it may have been set or changed since the build was
 	// requested.
 	var job schema.Job
 	if err := json.Unmarshal(document, &job); err != nil {
-		return "", fmt.Errorf("read build %s: %w", id, err)
+		return "", fmt.Errorf("decode the stored job for build %s: %w", id, err)
 	}
 	credentials, ready, err := repositoryCredentialsByBuilder(ctx, run.Store, job.Repository)
 	if err != nil {
@@ -49,7 +49,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		return extension.SyncAgain, err
 	}
 	if document, err = json.Marshal(job); err != nil {
-		return "", fmt.Errorf("encode build %s: %w", id, err)
+		return "", fmt.Errorf("encode the job for build %s: %w", id, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -59,7 +59,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		ReplyTo: bus.ReplyQueue(b.config.Client), Type: "job", Body: document,
 	})
 	if err != nil {
-		return "", fmt.Errorf("publish build %s: %w", id, err)
+		return "", fmt.Errorf("send the job for build %s to the broker: %w", id, err)
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `UPDATE mesh.builds SET published_at = mesh.mesh_now() WHERE id = $1`, id)
@@ -67,8 +67,8 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	})
 }
 
-// republishAfter is how long after publishing a build job an empty queue means that the job was lost. The
-// delay is needed because the broker's message counts lag.
+// republishAfter is the minimum age at which a build job that is missing from the queue is considered lost.
+// The delay is needed because the broker's message counts lag.
 const republishAfter = 30 * time.Second
 
 // republishLostJobs republishes pending builds when the queue has no ready or unacknowledged messages, which means
@@ -97,17 +97,18 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval OR cancelle
 	})
 }
 
-// republishJobs schedules another publish of every pending build that was published more than age ago.
-func (b *Builds) republishJobs(ctx context.Context, c *extension.Context, tx pgx.Tx, age time.Duration) error {
+// republishJobs schedules the jobs of pending builds to be sent to the broker again, if they were last sent
+// more than minAge ago.
+func (b *Builds) republishJobs(ctx context.Context, c *extension.Context, tx pgx.Tx, minAge time.Duration) error {
 	rows, err := tx.Query(ctx, `
 UPDATE mesh.builds SET published_at = NULL
-WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING id`, age)
+WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING id`, minAge)
 	if err != nil {
-		return fmt.Errorf("read lost builds: %w", err)
+		return fmt.Errorf("mark build jobs that the broker lost for resending: %w", err)
 	}
 	lost, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("read lost builds: %w", err)
+		return fmt.Errorf("mark build jobs that the broker lost for resending: %w", err)
 	}
 	return c.Work.EnqueueMany(ctx, tx, workPublish, lost)
 }

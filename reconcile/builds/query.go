@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// States of a build that has no result yet; afterwards its outcome is its state.
+// States of an unfinished build. A finished build reports its outcome as its state.
 const (
 	stateQueued     = "queued"
 	stateRunning    = "running"
@@ -62,11 +62,11 @@ func scanBuild(row pgx.CollectableRow) (api.Build, error) {
 func queryBuilds(ctx context.Context, q inventory.Queryer, where string, args ...any) ([]api.Build, error) {
 	rows, err := q.Query(ctx, `SELECT `+buildColumns+` FROM mesh.builds `+where, args...)
 	if err != nil {
-		return nil, fmt.Errorf("read builds: %w", err)
+		return nil, fmt.Errorf("query builds: %w", err)
 	}
 	out, err := pgx.CollectRows(rows, scanBuild)
 	if err != nil {
-		return nil, fmt.Errorf("read builds: %w", err)
+		return nil, fmt.Errorf("query builds: %w", err)
 	}
 	return out, nil
 }
@@ -121,7 +121,7 @@ func (b *Builds) showBuild(ctx context.Context, q inventory.Queryer, in api.Buil
 	var document []byte
 	err = q.QueryRow(ctx, `SELECT log, artifacts FROM mesh.builds WHERE id = $1`, out.Build.ID).Scan(&out.Log, &document)
 	if err != nil {
-		return out, fmt.Errorf("read build %s: %w", out.Build.ID, err)
+		return out, fmt.Errorf("read the log and artifacts of build %s: %w", out.Build.ID, err)
 	}
 	if len(document) > 0 {
 		err = json.Unmarshal(document, &out.Artifacts)
@@ -145,7 +145,8 @@ func (b *Builds) FindByPrefix(ctx context.Context, q inventory.Queryer, prefix s
 WHERE starts_with(commit, $1) OR starts_with(digest, 'sha256:' || $1) OR starts_with(id, $1) ORDER BY requested_at DESC LIMIT 100`, prefix)
 }
 
-// SourceOf implements [extension.Builds].
+// SourceOf returns the repository, path and commit of the module's newest build whose manifest digest starts
+// with prefix, or nil if there is no such build. It implements [extension.Builds].
 func (*Builds) SourceOf(ctx context.Context, q extension.Queryer, module, prefix string) (*schema.Source, error) {
 	var source schema.Source
 	err := q.QueryRow(ctx, `
@@ -155,7 +156,7 @@ SELECT repository, path, commit FROM mesh.builds WHERE module = $1 AND starts_wi
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("find build %s of %s: %w", prefix, module, err)
+		return nil, fmt.Errorf("find the build that produced manifest %s of module %s: %w", prefix, module, err)
 	}
 	return &source, nil
 }

@@ -14,20 +14,21 @@ const referencesSQL = `
 SELECT 'modules/' || module, digest, 'genesis', 'built by the installer' FROM mesh.builds WHERE requested_by = $1 AND module <> ''
 UNION ALL SELECT '', artifacts::text, 'genesis', '' FROM mesh.builds WHERE requested_by = $1`
 
-// listRegistryReferences implements [extension.Extension.References].
+// listRegistryReferences returns the manifests and artifacts that the installer built, so that retention
+// keeps them. It implements [extension.Extension.References].
 func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL, inventory.OriginGenesis)
 }
 
-// RecentReferences returns the newest keep manifests of each module, and their artifacts.
-func RecentReferences(ctx context.Context, q extension.Queryer, keep int) ([]extension.Reference, error) {
+// RecentReferences returns references to the n newest manifests of each module, and to their artifacts.
+func RecentReferences(ctx context.Context, q extension.Queryer, n int) ([]extension.Reference, error) {
 	references, err := extension.QueryReferences(ctx, q, `
 WITH recent AS (
   SELECT digest, min(artifacts::text) AS artifacts,
     row_number() OVER (PARTITION BY module ORDER BY max(requested_at) DESC, digest) AS place
   FROM mesh.builds WHERE module <> '' AND digest <> '' GROUP BY module, digest
 )
-SELECT '', digest || coalesce(artifacts, ''), 'recent', '' FROM recent WHERE place <= $1`, keep)
+SELECT '', digest || coalesce(artifacts, ''), 'recent', '' FROM recent WHERE place <= $1`, n)
 	if err != nil {
 		return nil, fmt.Errorf("list recent builds: %w", err)
 	}

@@ -68,20 +68,20 @@ func repositoryURLs(known []api.Repository) []string {
 	return all
 }
 
-// matchWatchedURL returns the known URL that refers to the same repository as address, or address if there is
-// none.
-func matchWatchedURL(known []string, address string) string {
-	parsed, err := giturl.Parse(address)
-	if err != nil || slices.Contains(known, address) {
-		return address
+// matchWatchedURL returns the entry of watchedURLs that names the same repository as rawURL, or rawURL itself
+// if no entry does.
+func matchWatchedURL(watchedURLs []string, rawURL string) string {
+	parsed, err := giturl.Parse(rawURL)
+	if err != nil || slices.Contains(watchedURLs, rawURL) {
+		return rawURL
 	}
-	slices.Sort(known)
-	for _, candidate := range known {
+	slices.Sort(watchedURLs)
+	for _, candidate := range watchedURLs {
 		if u, err := giturl.Parse(candidate); err == nil && u.Key() == parsed.Key() {
 			return candidate
 		}
 	}
-	return address
+	return rawURL
 }
 
 // wrapCatalogueError converts a validation error from a catalogue SQL function to an API error. It wraps
@@ -94,7 +94,8 @@ func wrapCatalogueError(err error, operation string) error {
 	return fmt.Errorf("%s: %w", operation, err)
 }
 
-// RequestRepository calls a catalogue SQL function with a repository's URL, followed by arguments.
+// RequestRepository asks the catalogue to change a watched repository, by calling the SQL function
+// catalogue.<function>(url, arguments...). It returns a not-found error if the repository is not watched.
 func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arguments ...any) error {
 	ready, err := hasTable(ctx, tx, sourcesTable)
 	if err != nil {
@@ -151,7 +152,7 @@ SELECT url, ref, watch, CASE WHEN suspended THEN '`+api.RepositorySuspended+`' E
   modules, last_checked, last_success
 FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY url`, url)
 	if err != nil {
-		return nil, fmt.Errorf("read repositories: %w", err)
+		return nil, fmt.Errorf("list watched repositories: %w", err)
 	}
 	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.Repository, error) {
 		var r api.Repository
@@ -167,7 +168,7 @@ FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY
 		return r, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read repositories: %w", err)
+		return nil, fmt.Errorf("list watched repositories: %w", err)
 	}
 	if out == nil {
 		out = []api.Repository{}

@@ -71,12 +71,13 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 	return out, nil
 }
 
-// plannedJob is a job with the expected recipe hash of its manifest, if known.
+// plannedJob is a build job that is about to be queued, with the recipe hash and source revision that it is
+// expected to use.
 type plannedJob struct {
 	schema.Job
 	recipe string
-	// The source revision in the catalogue and when it was seen. Zero if the catalogue does not know the
-	// source.
+	// The module's latest Git commit and tree according to the catalogue, and when the catalogue saw them.
+	// All three are zero if the catalogue does not know the module.
 	commit, tree string
 	seen         time.Time
 }
@@ -194,7 +195,7 @@ INSERT INTO mesh.builds (id, repository, path, ref, module, job, recipe, noticed
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING requested_at`,
 		job.ID, job.Repository, job.Path, job.Ref, job.Module, job.Job, job.recipe, job.commit, job.tree, caller).Scan(&requested)
 	if err != nil {
-		return api.Build{}, fmt.Errorf("record build of %s %s: %w", job.Repository, job.Path, err)
+		return api.Build{}, fmt.Errorf("queue a build for repository %s, path %q: %w", job.Repository, job.Path, err)
 	}
 	if err := c.Work.Enqueue(ctx, tx, workPublish, job.ID, time.Time{}); err != nil {
 		return api.Build{}, err

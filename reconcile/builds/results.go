@@ -20,10 +20,11 @@ import (
 const maxLog = 64 << 10
 
 // errRefused marks a build result that failed validation.
-var errRefused = errors.New("result refused")
+var errRefused = errors.New("build result refused")
 
-// handleBuildResultMessage records a result received from the broker. A message that is not from a builder, or matches no
-// requested build, is recorded as rejected and acknowledged. Database errors requeue it.
+// handleBuildResultMessage records a build result received from the broker. A message that is not from a
+// builder, or matches no requested build, is recorded as rejected and dropped. After a database error the
+// message is requeued.
 func (b *Builds) handleBuildResultMessage(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {
@@ -69,8 +70,8 @@ func (b *Builds) rejectMessage(ctx context.Context, d bus.Delivery, reason strin
 	return inventory.Refuse(ctx, b.host.Store, d, rejectionPrefix(d.CorrelationID)+reason)
 }
 
-// rejectionPrefix returns the prefix of a rejected message's stored reason. Controllers that predate the
-// correlation_id column count rejections by this text, so it must not change while a rollback to one is possible.
+// rejectionPrefix returns the prefix of a rejected message's stored reason. Do not change it: older
+// controllers, which a mesh can be rolled back to, match this text to count a build's rejected results.
 func rejectionPrefix(id string) string { return "build " + id + ": " }
 
 // failBuildsWithRejectedResults fails builds whose results were rejected repeatedly. They would otherwise be
@@ -125,7 +126,7 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	case errors.Is(err, pgx.ErrNoRows):
 		return fmt.Errorf("%w: build %s was never requested", errRefused, result.ID)
 	case err != nil:
-		return fmt.Errorf("record result of %s: %w", result.ID, err)
+		return fmt.Errorf("lock build %s to record its result: %w", result.ID, err)
 	case outcome != "":
 		return nil
 	}
@@ -134,7 +135,7 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 		result.Repository, result.Path = repository, path
 	}
 	if result.Repository != repository || result.Path != path {
-		return fmt.Errorf("%w: build %s was requested for %s %s, not for %s %s",
+		return fmt.Errorf("%w: build %s was requested for repository %s, path %q, but the result is for repository %s, path %q",
 			errRefused, result.ID, repository, path, result.Repository, result.Path)
 	}
 	if m := result.Manifest; m != nil && (m.Source.Repository != repository || m.Source.Path != path || m.Module != result.Module) {
@@ -143,7 +144,7 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	if err := addCancelReason(ctx, tx, &result); err != nil {
 		return err
 	}
-	if err := writeResult(ctx, tx, builder, result); err != nil {
+	if err := storeBuildResult(ctx, tx, builder, result); err != nil {
 		return err
 	}
 	if err := b.cancelOlderBuildsOfSource(ctx, c, tx, result, requested); err != nil {
@@ -152,7 +153,7 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	return b.makeManifestCurrent(ctx, c, tx, result, requested)
 }
 
-func writeResult(ctx context.Context, tx pgx.Tx, builder string, result schema.Result) error {
+func storeBuildResult(ctx context.Context, tx pgx.Tx, builder string, result schema.Result) error {
 	stored := result
 	stored.Manifest, stored.Log = nil, ""
 	log := result.Log
@@ -171,7 +172,7 @@ WHERE id = $1`,
 		result.ID, string(result.Outcome), stored, store.SanitizeText(log), artifacts, result.Digest, result.Commit, result.Tree,
 		result.Module, builder, result.Started, result.Ended, recipeHashOfResult(result))
 	if err != nil {
-		return fmt.Errorf("record result of %s: %w", result.ID, err)
+		return fmt.Errorf("store the result of build %s: %w", result.ID, err)
 	}
 	return nil
 }
@@ -259,19 +260,19 @@ func (b *Builds) failDeadLetteredBuild(ctx context.Context, d bus.Delivery) erro
 
 // Adopt records the result and manifest of a build that ran before the controller existed. It does nothing if
 // the build is already recorded.
-func Adopt(ctx context.Context, tx pgx.Tx, by string, result schema.Result) error {
+func Adopt(ctx context.Context, tx pgx.Tx, requestedBy string, result schema.Result) error {
 	job := schema.Job{Schema: schema.Version, ID: result.ID, Repository: result.Repository, Path: result.Path, Ref: result.Ref, Module: result.Module}
 	inserted, err := tx.Exec(ctx, `
 INSERT INTO mesh.builds (id, repository, path, ref, module, job, recipe, requested_by, requested_at, published_at)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $9) ON CONFLICT (id) DO NOTHING`,
-		result.ID, result.Repository, result.Path, result.Ref, result.Module, job, recipeHashOfResult(result), by, result.Started)
+		result.ID, result.Repository, result.Path, result.Ref, result.Module, job, recipeHashOfResult(result), requestedBy, result.Started)
 	if err != nil {
 		return fmt.Errorf("record build %s: %w", result.ID, err)
 	}
 	if inserted.RowsAffected() == 0 {
 		return nil
 	}
-	if err := writeResult(ctx, tx, by, result); err != nil {
+	if err := storeBuildResult(ctx, tx, requestedBy, result); err != nil {
 		return err
 	}
 	if result.Manifest == nil {

@@ -22,8 +22,8 @@ func HoldRequests(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// LockRequestsShared takes the lock of [HoldRequests] in shared mode until tx ends. It must be called before recording
-// a build request.
+// LockRequestsShared waits while another transaction has called [HoldRequests], and then blocks HoldRequests
+// until tx ends. Call it before recording a build request.
 func LockRequestsShared(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock_shared(hashtext('mesh.builds'))`); err != nil {
 		return fmt.Errorf("wait for the build request lock: %w", err)
@@ -66,7 +66,7 @@ func Artifacts(ctx context.Context, q inventory.Queryer, digests []string) (map[
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT ON (digest) digest, artifacts FROM mesh.builds WHERE digest = ANY($1) AND artifacts IS NOT NULL`, digests)
 	if err != nil {
-		return nil, fmt.Errorf("read artifacts: %w", err)
+		return nil, fmt.Errorf("read build artifacts by manifest digest: %w", err)
 	}
 	byDigest := map[string]map[string]schema.Built{}
 	var digest string
@@ -76,7 +76,7 @@ SELECT DISTINCT ON (digest) digest, artifacts FROM mesh.builds WHERE digest = AN
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read artifacts: %w", err)
+		return nil, fmt.Errorf("read build artifacts by manifest digest: %w", err)
 	}
 	return byDigest, nil
 }

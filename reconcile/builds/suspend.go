@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// suspendModule excludes a module from mesh build --behind, or includes it again. A suspended module can
-// still be built by name.
+// suspendModule suspends or resumes a module, according to in.Suspended. `mesh build --behind` skips a
+// suspended module, but the module can still be built by name.
 func (b *Builds) suspendModule(ctx context.Context, tx pgx.Tx, caller string, in api.ModuleSuspendIn) error {
 	if !in.Suspended {
 		changed, err := SuspendModule(ctx, tx, caller, in)

@@ -91,15 +91,16 @@ func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, _ string
 			if groupCtx.Err() != nil {
 				return groupCtx.Err()
 			}
-			return run.Tx(groupCtx, func(tx pgx.Tx) error { return recordUpstream(groupCtx, tx, reference, digest, now, err) })
+			return run.Tx(groupCtx, func(tx pgx.Tx) error { return recordUpstreamTagLookup(groupCtx, tx, reference, digest, now, err) })
 		})
 	}
 	return extension.Done, group.Wait()
 }
 
-// recordUpstream stores a tag's digest, or the lookup error next to the last known digest. polledAt is the
-// start of the poll, so that this digest is not compared with a manifest built after that time.
-func recordUpstream(ctx context.Context, tx pgx.Tx, reference, digest string, polledAt time.Time, lookupErr error) error {
+// recordUpstreamTagLookup stores the digest that an image tag resolved to. If the lookup failed, it stores the error
+// and keeps the previous digest. polledAt must be the start of the poll, so that a stale digest cannot mark a
+// more recent build as behind.
+func recordUpstreamTagLookup(ctx context.Context, tx pgx.Tx, reference, digest string, polledAt time.Time, lookupErr error) error {
 	var err error
 	if lookupErr != nil {
 		_, err = tx.Exec(ctx, `
@@ -111,7 +112,7 @@ INSERT INTO mesh.upstreams (reference, digest, looked_at) VALUES ($1, $2, $3)
 ON CONFLICT (reference) DO UPDATE SET digest = $2, looked_at = $3, error = '', failing_since = NULL`, reference, digest, polledAt)
 	}
 	if err != nil {
-		return fmt.Errorf("record upstream %s: %w", reference, err)
+		return fmt.Errorf("store the lookup result for upstream image %s: %w", reference, err)
 	}
 	return nil
 }
@@ -122,10 +123,10 @@ type resolvedTag struct {
 	polledAt time.Time
 }
 
-func readUpstreams(ctx context.Context, q inventory.Queryer) (map[string]resolvedTag, error) {
+func readUpstreamTagDigests(ctx context.Context, q inventory.Queryer) (map[string]resolvedTag, error) {
 	rows, err := q.Query(ctx, `SELECT reference, digest, looked_at FROM mesh.upstreams WHERE digest <> ''`)
 	if err != nil {
-		return nil, fmt.Errorf("read upstreams: %w", err)
+		return nil, fmt.Errorf("read stored digests of upstream image tags: %w", err)
 	}
 	found := map[string]resolvedTag{}
 	var reference string
@@ -135,7 +136,7 @@ func readUpstreams(ctx context.Context, q inventory.Queryer) (map[string]resolve
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read upstreams: %w", err)
+		return nil, fmt.Errorf("read stored digests of upstream image tags: %w", err)
 	}
 	return found, nil
 }
@@ -153,15 +154,16 @@ func upstreamTagsChangedSinceBuild(row inventory.ManifestRow, current map[string
 	return found
 }
 
-// checkUpstreams reports tags that have failed to resolve for a day. Their modules could be behind unnoticed.
-func checkUpstreams(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
+// findUnresolvableUpstreamTags reports upstream image tags that have failed to resolve for over a day, because Mesh cannot
+// tell whether the modules that use them need a rebuild.
+func findUnresolvableUpstreamTags(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	var count int
 	var reference, lastError string
 	err := q.QueryRow(ctx, `
 SELECT count(*), coalesce(min(reference), ''), coalesce((array_agg(error ORDER BY reference))[1], '')
 FROM mesh.upstreams WHERE failing_since < mesh.mesh_now() - interval '1 day'`).Scan(&count, &reference, &lastError)
 	if err != nil {
-		return nil, fmt.Errorf("read upstreams: %w", err)
+		return nil, fmt.Errorf("count upstream image tags that fail to resolve: %w", err)
 	}
 	if count == 0 {
 		return nil, nil

@@ -97,8 +97,8 @@ func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress,
 	return out, f.sequence
 }
 
-// handleBuilderReply handles builder messages on the reply queue. A result only wakes watchers here; handleBuildResultMessage records
-// it.
+// handleBuilderReply handles the progress and result messages on this controller's reply queue. For a result
+// it only wakes watchers, because handleBuildResultMessage receives and records a separate copy.
 func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {

@@ -147,10 +147,11 @@ func (c *composer) addModule(name, digest string, resources []schema.Resource) {
 	}
 }
 
-// keepPreviousResources copies a blocked module's resources from the previous declaration, because omitting
-// them would stop the running module. It cannot keep values sealed to a key that the node no longer has. Nor
-// can it keep fields that a downgraded host does not support: that host would refuse every declaration, even
-// one that upgrades it.
+// keepPreviousResources copies a held-back module's resources from the last pushed declaration, because
+// omitting them would stop the running module. It omits the module anyway if the resources conflict with
+// another module's, are sealed to a key that the node no longer has, or use fields that a downgraded host
+// does not support. Unsupported fields would make the host refuse every declaration, even one that upgrades
+// it.
 func (c *composer) keepPreviousResources(name string, blocked []api.Blocked) {
 	if c.input.Previous == nil || c.input.Previous.Modules[name] == "" {
 		return
@@ -184,7 +185,7 @@ func (c *composer) buildDeclaration() (schema.Declaration, error) {
 	if store := c.input.ArtifactStore; store != nil {
 		value, err := schema.Canonical(store)
 		if err != nil {
-			return declaration, fmt.Errorf("encode artifact-store of %s: %w", c.input.Node, err)
+			return declaration, fmt.Errorf("encode the registry configuration for node %s: %w", c.input.Node, err)
 		}
 		declaration.Host.Config[schema.ConfigArtifactStore] = value
 	}

@@ -22,39 +22,40 @@ const (
 	actionRemove   = "remove"
 )
 
-// Diff lists the changes from before to after, in the resource order of after, followed by removals. before
-// may be nil. It reports that secrets and file contents changed but never includes their values.
-func Diff(before, after *schema.Declaration) []api.Change {
+// Diff lists the changes from oldDecl, which may be nil, to newDecl. Changes follow newDecl's resource order,
+// with removals after them. Diff reports that secrets and file contents changed but never includes their
+// values.
+func Diff(oldDecl, newDecl *schema.Declaration) []api.Change {
 	var changes []api.Change
 	existing := map[string]schema.Resource{}
-	if before != nil {
-		for _, resource := range before.Resources {
+	if oldDecl != nil {
+		for _, resource := range oldDecl.Resources {
 			existing[resource.ID] = resource
 		}
 	}
 	wanted := map[string]bool{}
-	for _, resource := range after.Resources {
+	for _, resource := range newDecl.Resources {
 		wanted[resource.ID] = true
 		previous, existed := existing[resource.ID]
 		if !existed {
 			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionCreate, Detail: describeCreation(resource)})
 			continue
 		}
-		if change := diffResource(previous, resource, before, after); change.Detail != "" {
+		if change := diffResource(previous, resource, oldDecl, newDecl); change.Detail != "" {
 			changes = append(changes, change)
 		}
 	}
-	if before == nil {
-		return append(changes, diffNonResourceSections(Empty(after.Node), *after)...)
+	if oldDecl == nil {
+		return append(changes, diffNonResourceSections(Empty(newDecl.Node), *newDecl)...)
 	}
-	for i := len(before.Resources) - 1; i >= 0; i-- {
-		if resource := before.Resources[i]; !wanted[resource.ID] {
+	for i := len(oldDecl.Resources) - 1; i >= 0; i-- {
+		if resource := oldDecl.Resources[i]; !wanted[resource.ID] {
 			changes = append(changes, api.Change{
 				Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: describeRemoval(resource), Interrupts: isContainerOrService(resource),
 			})
 		}
 	}
-	return append(changes, diffNonResourceSections(*before, *after)...)
+	return append(changes, diffNonResourceSections(*oldDecl, *newDecl)...)
 }
 
 // diffResource compares two versions of a resource. The returned change has an empty Detail if the push would
@@ -85,7 +86,8 @@ func describeCreation(resource schema.Resource) string {
 	return resource.Path
 }
 
-// describeRemoval notes that a removed directory remains on disk, because hosts never delete its data.
+// describeRemoval returns the plan's note for a removed resource. Only a directory has a note, which says
+// that its files stay on disk.
 func describeRemoval(resource schema.Resource) string {
 	if resource.Type == schema.TypeDirectory {
 		return resource.Path + " stays, with its files"

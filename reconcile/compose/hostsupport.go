@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// unsupportedFields returns the fields in resources that the node's host does not know. A host refuses a whole
-// declaration for one such field.
+// unsupportedFields returns the resource fields that the node's host is too old to parse. They must not be
+// sent, because a single unknown field makes the host refuse the whole declaration.
 func (n Node) unsupportedFields(resources []schema.Resource) []string {
 	if slices.Contains(n.Capabilities, schema.CapabilityApplications) {
 		return nil
@@ -28,7 +28,8 @@ func UpgradeHost(node string) string {
 	return fmt.Sprintf("mesh build host && mesh assign host --node %s --latest && mesh push %s", node, node)
 }
 
-// checkHostSupport blocks a module that needs a newer host.
+// checkHostSupport returns a reason to hold back a module if its resources need a newer mesh-host, and nil
+// otherwise.
 func (c *composer) checkHostSupport(module string, resources []schema.Resource) []api.Blocked {
 	fields := strings.Join(c.node.unsupportedFields(resources), ", ")
 	if fields == "" {

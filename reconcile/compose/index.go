@@ -12,7 +12,7 @@ import (
 // meshIndex holds the mesh-wide lookup tables used to find each node's modules and their providers.
 type meshIndex struct {
 	nodes             map[string]Node
-	assigned          map[string][]Assignment // by node
+	assigned          map[string][]Assignment // assignments, keyed by node name
 	providers         map[string][]Binding    // assigned providers that any node may use, keyed by provision name
 	possibleProviders map[string][]string     // modules that offer each provision, whether or not they are assigned
 	moduleNodes       map[string][]string     // nodes that each module is assigned to

@@ -21,13 +21,13 @@ type Node struct {
 	Number       int    // permanent unique number that determines its private address; 0 if unset
 }
 
-// Assignment is a module on a node.
+// Assignment is the decision to run a module on a node, with its settings, bindings and pin.
 type Assignment struct {
 	Module   string
 	Node     string
 	Settings map[string]string
 	Bindings map[string]string // chosen provider ("module@node"), keyed by provision name
-	Pinned   *Manifest         // nil follows the newest manifest
+	Pinned   *Manifest         // manifest to run; nil means the module's newest
 }
 
 // Manifest is a built manifest with its digest.
@@ -67,7 +67,8 @@ func (m Mesh) Manifest(a Assignment) (manifest Manifest, ok bool) {
 	return manifest, ok
 }
 
-// On returns the manifest that module uses on node, or the newest one if it is not assigned there.
+// On returns the manifest that a module uses on a node: its pinned manifest if it is pinned there, and
+// otherwise its newest.
 func (m Mesh) On(module, node string) Manifest {
 	assignment := Assignment{Module: module}
 	for _, a := range m.Indexed().index.assigned[node] {
@@ -116,7 +117,7 @@ type Input struct {
 	PublicKeys    []PublicKey       // public keys of the key-pair secrets of this node's modules, from every node that runs them
 	Foundation    []schema.Resource // resources installed by genesis, with IDs of the form "foundation/<id>"
 	ArtifactStore *schema.ArtifactStore
-	// Previous is the last pushed declaration, or nil. Blocked modules keep their resources from it.
+	// Previous is the last pushed declaration, or nil. The resources of held-back modules are copied from it.
 	Previous *schema.Declaration
 	// Blocked lists modules that the caller holds back, for example because their devices could not be booked.
 	Blocked []api.Blocked

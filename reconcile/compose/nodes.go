@@ -27,8 +27,8 @@ func (n Node) privateAddress() string {
 	return fmt.Sprintf("100.%d.%d.%d", 80+n.Number>>16&15, n.Number>>8&255, n.Number&255)
 }
 
-// Listed returns the modules whose assignments affect other nodes: those that use ${module.nodes} in their
-// newest or a pinned manifest, and those that provide the private network.
+// Listed returns the modules whose assignments must be loaded to expand ${module.nodes}: modules that use the
+// placeholder in their newest or a pinned manifest, and modules that provide the private network.
 func (m Mesh) Listed(pinned []schema.Manifest) []string {
 	listed := map[string]bool{}
 	for module, manifest := range m.Manifests {

@@ -22,7 +22,7 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 	for _, resource := range resources {
 		dependencies[resource.ID] = append(dependencies[resource.ID], resource.After...)
 		for _, other := range resources {
-			if other.Type == schema.TypeDirectory && ownsPath(resource) && isInsideDirectory(path.Clean(resource.Path), path.Clean(other.Path)) {
+			if other.Type == schema.TypeDirectory && occupiesFilesystemPath(resource) && isInsideDirectory(path.Clean(resource.Path), path.Clean(other.Path)) {
 				dependencies[resource.ID] = append(dependencies[resource.ID], other.ID)
 			}
 		}
@@ -84,8 +84,8 @@ func (c *composer) orderedResources() []schema.Resource {
 	return all
 }
 
-// sortModules puts providers on the node before their consumers, the foundation first.
-// Modules that require each other keep the order of their names.
+// sortModules orders a node's modules: the foundation first, then each provider before its consumers.
+// Dependency cycles are broken deterministically, by visiting modules in name order.
 func sortModules(modules []string, depends map[string][]string) []string {
 	var ordered []string
 	state := map[string]int{} // depth-first search state by module: 1 = being visited, 2 = added to the result

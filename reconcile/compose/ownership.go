@@ -28,12 +28,12 @@ func (p *pathAndPortOwners) addResource(module string, resource schema.Resource)
 		}
 		p.ports[port.Published()] = resource.ID
 	}
-	if ownsPath(resource) {
+	if occupiesFilesystemPath(resource) {
 		p.owned = append(p.owned, ownedPath{path.Clean(resource.Path), resource.ID, module, resource.Type == schema.TypeArchive})
 	}
 }
 
-func ownsPath(resource schema.Resource) bool {
+func occupiesFilesystemPath(resource schema.Resource) bool {
 	switch resource.Type {
 	case schema.TypeDirectory, schema.TypeFile, schema.TypeArchive:
 		return resource.Path != ""
@@ -58,7 +58,7 @@ func (p *pathAndPortOwners) findConflicts(module string, resources []schema.Reso
 				})
 			}
 		}
-		if !ownsPath(resource) {
+		if !occupiesFilesystemPath(resource) {
 			continue
 		}
 		at := path.Clean(resource.Path)
@@ -77,7 +77,7 @@ func (p *pathAndPortOwners) findConflicts(module string, resources []schema.Reso
 	return blocked
 }
 
-// isInsideDirectory reports whether name is a descendant of directory.
-func isInsideDirectory(name, directory string) bool {
-	return strings.HasPrefix(name, strings.TrimSuffix(directory, "/")+"/")
+// isInsideDirectory reports whether filePath lies strictly below directory.
+func isInsideDirectory(filePath, directory string) bool {
+	return strings.HasPrefix(filePath, strings.TrimSuffix(directory, "/")+"/")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Scopes of a provision.
+// A provision's scope says who may use it: modules on the provider's node, or modules on any node.
 const (
 	scopeNode = "node"
 	scopeMesh = "mesh"
@@ -27,7 +27,8 @@ type Binding struct {
 	Token     bool   // the credential is a controller-issued token that the provider trusts, so no grant is needed
 }
 
-// Placed is a module on a node, with the bindings of its requirements.
+// Placed describes one module on a node: its assignment, the provider chosen for each requirement, and any
+// reasons for holding it back.
 type Placed struct {
 	Assignment Assignment
 	Brought    bool // added as a dependency rather than assigned
@@ -154,8 +155,9 @@ func (r *resolver) moduleToAddFor(assignment Assignment, requirement schema.Requ
 	return ""
 }
 
-// candidateProviders returns the existing providers of a provision. It tries the sources in the order
-// documented at [Resolve] and stops at the first that has a provider.
+// candidateProviders returns the existing providers of a provision. It prefers the provider that the whole
+// mesh must use, then providers on this node, then mesh-scoped providers, and returns only the first
+// non-empty group.
 func (r *resolver) candidateProviders(provision string) []Binding {
 	if used := r.meshWideProvider(provision); used != nil {
 		return []Binding{*used}
@@ -262,10 +264,10 @@ func (r *resolver) explainUnmetRequirement(assignment Assignment, provision stri
 	}
 }
 
-func explainAmbiguousRequirement(assignment Assignment, provision string, providerNames []string, first string) *api.Blocked {
+func explainAmbiguousRequirement(assignment Assignment, provision string, providerNames []string, suggestedProvider string) *api.Blocked {
 	return &api.Blocked{
 		Module: assignment.Module, Reason: Ambiguous,
 		Message: fmt.Sprintf("%s is provided by %s", provision, strings.Join(providerNames, ", ")),
-		Remedy:  fmt.Sprintf("mesh assign %s --node %s --bind %s=%s", assignment.Module, assignment.Node, provision, first),
+		Remedy:  fmt.Sprintf("mesh assign %s --node %s --bind %s=%s", assignment.Module, assignment.Node, provision, suggestedProvider),
 	}
 }

@@ -24,24 +24,23 @@ func sameDefinition(a, b schema.Resource) bool {
 	return len(diffFields(a, b)) == 0
 }
 
-// containsPath reports whether name is the directory or is below it.
-func containsPath(directory, name string) bool {
-	return directory != "" && name != "" && (path.Clean(name) == path.Clean(directory) || isInsideDirectory(path.Clean(name), path.Clean(directory)))
+// containsPath reports whether filePath equals directory or lies below it.
+func containsPath(directory, filePath string) bool {
+	return directory != "" && filePath != "" && (path.Clean(filePath) == path.Clean(directory) || isInsideDirectory(path.Clean(filePath), path.Clean(directory)))
 }
 
-// isRestartedByChangeTo reports whether changing the resource other restarts program, which is a container or
-// service.
-func isRestartedByChangeTo(program, other schema.Resource) bool {
+// isRestartedByChangeTo reports whether the host restarts containerOrService when changedResource changes.
+func isRestartedByChangeTo(containerOrService, changedResource schema.Resource) bool {
 	switch {
-	case slices.Contains(program.RestartOn, other.ID):
+	case slices.Contains(containerOrService.RestartOn, changedResource.ID):
 		return true
-	case other.Type == schema.TypeArchive:
-		return containsPath(other.Path, program.Exec) || slices.ContainsFunc(program.Mounts, func(m schema.Mount) bool {
-			return containsPath(other.Path, m.Source) || containsPath(other.SyncTo, m.Source)
+	case changedResource.Type == schema.TypeArchive:
+		return containsPath(changedResource.Path, containerOrService.Exec) || slices.ContainsFunc(containerOrService.Mounts, func(m schema.Mount) bool {
+			return containsPath(changedResource.Path, m.Source) || containsPath(changedResource.SyncTo, m.Source)
 		}) ||
-			slices.ContainsFunc(program.EnvFiles, func(name string) bool { return containsPath(other.Path, name) })
-	case other.Type == schema.TypeFile:
-		return slices.ContainsFunc(program.EnvFiles, func(name string) bool { return containsPath(other.Path, name) })
+			slices.ContainsFunc(containerOrService.EnvFiles, func(name string) bool { return containsPath(changedResource.Path, name) })
+	case changedResource.Type == schema.TypeFile:
+		return slices.ContainsFunc(containerOrService.EnvFiles, func(name string) bool { return containsPath(changedResource.Path, name) })
 	}
 	return false
 }
@@ -57,7 +56,7 @@ func restartCauses(previous, updated schema.Resource, before, after *schema.Decl
 			}
 			other.After, other.Health, other.RestartOn, other.Source = nil, nil, nil, ""
 			if program.Type == schema.TypeContainer {
-				other.Mode, other.Owner = "", "" // only the content of an env file matters
+				other.Mode, other.Owner = "", "" // ignore mode and owner: only a content change restarts a container
 			}
 			found[other.ID] = other
 		}
@@ -65,25 +64,25 @@ func restartCauses(previous, updated schema.Resource, before, after *schema.Decl
 	}
 	old, now := triggers(previous, before), triggers(updated, after)
 	if updated.Type == schema.TypeService && (len(old) == 0 || len(now) == 0) {
-		return nil // the host does not restart a resource whose list of restart triggers was or becomes empty
+		return nil // the host does not restart a service whose list of restart triggers was or becomes empty
 	}
 	return changedKeys(old, now)
 }
 
-// UnseenFileChanges warns about changed files that a container mounts, if the container is not restarted.
-// before may be nil.
-func UnseenFileChanges(before, after *schema.Declaration) []api.PlanWarning {
+// UnseenFileChanges returns a warning for each changed file that a container mounts but may not reload,
+// because the push does not restart that container. oldDecl is nil for a node's first push.
+func UnseenFileChanges(oldDecl, newDecl *schema.Declaration) []api.PlanWarning {
 	changes := map[string]api.Change{}
-	for _, change := range Diff(before, after) {
+	for _, change := range Diff(oldDecl, newDecl) {
 		changes[change.Resource] = change
 	}
 	var warnings []api.PlanWarning
-	for _, file := range after.Resources {
-		// Skip grant files too: providers watch them for changes and need no restart.
+	for _, file := range newDecl.Resources {
+		// Grant files need no warning: providers watch them and reload them without a restart.
 		if file.Type != schema.TypeFile || changes[file.ID].Action == "" || strings.Contains(file.ID, grantPrefix) {
 			continue
 		}
-		for _, container := range after.Resources {
+		for _, container := range newDecl.Resources {
 			mounts := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return containsPath(m.Source, file.Path) })
 			if change := changes[container.ID]; !mounts || change.Interrupts || change.Action == actionCreate {
 				continue

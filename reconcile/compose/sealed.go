@@ -69,7 +69,7 @@ func (n Node) canUnseal(resource schema.Resource) bool {
 	return resource.Sealed == nil || resource.Sealed.Recipient == n.Fingerprint
 }
 
-// SetSecretCommand returns the command that sets a secret that the controller cannot generate.
+// SetSecretCommand returns the `mesh` command with which an operator supplies the named secret.
 func SetSecretCommand(module, name, node string) string {
 	switch {
 	case module == "builder" && (name == "broker" || name == "key"):

@@ -11,29 +11,29 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// SettingValue validates raw against the setting's definition and returns the normalised text to substitute
-// for ${name}.
-func SettingValue(name string, setting schema.Setting, raw string) (string, error) {
+// SettingValue validates rawValue against the setting's definition and returns the normalised text to
+// substitute for ${name}.
+func SettingValue(name string, setting schema.Setting, rawValue string) (string, error) {
 	invalid := func(expected string) error {
-		return fmt.Errorf("setting %s: %q is not %s", name, raw, expected)
+		return fmt.Errorf("setting %s: %q is not %s", name, rawValue, expected)
 	}
 	var number float64
-	value := raw
+	value := rawValue
 	switch setting.Type {
 	case "integer":
-		parsed, err := strconv.ParseInt(raw, 10, 64)
+		parsed, err := strconv.ParseInt(rawValue, 10, 64)
 		if err != nil {
 			return "", invalid("an integer")
 		}
 		number, value = float64(parsed), strconv.FormatInt(parsed, 10)
 	case "number":
-		parsed, err := strconv.ParseFloat(raw, 64)
+		parsed, err := strconv.ParseFloat(rawValue, 64)
 		if err != nil {
 			return "", invalid("a number")
 		}
 		number = parsed
 	case "boolean":
-		parsed, err := strconv.ParseBool(raw)
+		parsed, err := strconv.ParseBool(rawValue)
 		if err != nil {
 			return "", invalid("true or false")
 		}

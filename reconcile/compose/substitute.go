@@ -41,7 +41,7 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 			}
 		}
 	case schema.RefNode:
-		return e.nodeField(reference.Field), nil
+		return e.resolveNodeReference(reference.Field), nil
 	case schema.RefModule:
 		if reference.Field == "commit" {
 			return e.document.Source.Commit, nil
@@ -67,7 +67,7 @@ func (e referenceExpander) badReference(message string) *api.Blocked {
 	return &api.Blocked{Module: e.module, Reason: UnknownReference, Message: message, Remedy: "correct the reference in module.json, build and push"}
 }
 
-func (e referenceExpander) nodeField(field string) string {
+func (e referenceExpander) resolveNodeReference(field string) string {
 	switch field {
 	case "name":
 		return e.node.Name
@@ -78,8 +78,8 @@ func (e referenceExpander) nodeField(field string) string {
 	return e.node.Address
 }
 
-// provisionField returns a public field of a provision that the module requires or provides. All fields of an
-// unmet optional requirement are empty.
+// provisionField returns a non-secret field, such as host or port, of a provision that the module requires or
+// provides. All fields of an unmet optional requirement are empty.
 func (e referenceExpander) provisionField(name, field string) (string, bool) {
 	host, port, ok := "", 0, false
 	if binding, bound := e.bindings[name]; bound {
@@ -190,11 +190,12 @@ func (e referenceExpander) expandText(text string) (string, *api.Blocked) {
 	return e.expandWithLookup(text, e.lookupReference)
 }
 
-// expandWithLookup runs [schema.Expand] and returns the first reference that lookup cannot resolve.
-func (e referenceExpander) expandWithLookup(text string, lookup func(schema.Reference) (string, *api.Blocked)) (string, *api.Blocked) {
+// expandWithLookup replaces each ${…} reference in text with the result of lookupFn. It also returns the
+// first lookup failure, if any.
+func (e referenceExpander) expandWithLookup(text string, lookupFn func(schema.Reference) (string, *api.Blocked)) (string, *api.Blocked) {
 	var first *api.Blocked
 	out, err := schema.Expand(text, func(reference schema.Reference) (string, error) {
-		value, blocked := lookup(reference)
+		value, blocked := lookupFn(reference)
 		first = cmp.Or(first, blocked)
 		return value, nil
 	})

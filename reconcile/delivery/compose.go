@@ -122,7 +122,7 @@ func mergeExtensionSections(declaration schema.Declaration, sections extension.S
 func storeComposedDeclaration(ctx context.Context, tx pgx.Tx, declaration schema.Declaration, blocked []api.Blocked) error {
 	document, err := schema.Canonical(declaration)
 	if err != nil {
-		return fmt.Errorf("store declaration of %s: %w", declaration.Node, err)
+		return fmt.Errorf("encode declaration for node %s: %w", declaration.Node, err)
 	}
 	if blocked == nil {
 		blocked = []api.Blocked{}
@@ -133,7 +133,7 @@ ON CONFLICT (node) DO UPDATE SET hash = excluded.hash, document = excluded.docum
   blocked = excluded.blocked, composed_at = excluded.composed_at
 WHERE s.hash <> excluded.hash OR s.blocked <> excluded.blocked`, declaration.Node, declaration.Hash, document, blocked)
 	if err != nil {
-		return fmt.Errorf("store declaration of %s: %w", declaration.Node, err)
+		return fmt.Errorf("store composed declaration for node %s: %w", declaration.Node, err)
 	}
 	return nil
 }
@@ -149,16 +149,17 @@ func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error 
 	}
 	_, err = tx.Exec(ctx, `UPDATE mesh.node_state SET assignments = $2 WHERE node = $1 AND assignments IS DISTINCT FROM $2`, node, assignments)
 	if err != nil {
-		return fmt.Errorf("store assignment snapshot of %s: %w", node, err)
+		return fmt.Errorf("save the assignments on node %s for later rollbacks: %w", node, err)
 	}
 	return nil
 }
 
-// lockAndReadLastPushedDeclaration is like [LastPushed] but blocks pushes until the transaction ends. Otherwise a concurrent
-// push could cause a blocked module to revert to an older declaration.
+// lockAndReadLastPushedDeclaration is like [LastPushed] but blocks pushes to the node until the transaction
+// ends. A held-back module is copied from the last pushed declaration, so missing a concurrent push would
+// revert that module to an older version.
 func lockAndReadLastPushedDeclaration(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
-		return nil, fmt.Errorf("lock state of %s: %w", node, err)
+		return nil, fmt.Errorf("lock node %s against concurrent pushes: %w", node, err)
 	}
 	return LastPushed(ctx, tx, node)
 }
@@ -171,11 +172,11 @@ func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read declaration of %s: %w", node, err)
+		return nil, fmt.Errorf("read the last declaration pushed to node %s: %w", node, err)
 	}
 	var declaration schema.Declaration
 	if err := json.Unmarshal(body, &declaration); err != nil {
-		return nil, fmt.Errorf("read declaration of %s: %w", node, err)
+		return nil, fmt.Errorf("decode the last declaration pushed to node %s: %w", node, err)
 	}
 	return &declaration, nil
 }
@@ -205,7 +206,7 @@ func readComposedState(ctx context.Context, q inventory.Queryer, node string, lo
 		err = json.Unmarshal(document, &c.declaration)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read state of %s: %w", node, err)
+		return nil, fmt.Errorf("read the composed declaration for node %s: %w", node, err)
 	}
 	return &c, nil
 }
@@ -227,7 +228,7 @@ func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Dec
 		return schema.Declaration{}, nil, err
 	}
 	if c == nil {
-		return schema.Declaration{}, nil, fmt.Errorf("read state of %s: no declaration has been composed yet", node)
+		return schema.Declaration{}, nil, fmt.Errorf("no declaration has been composed yet for node %s", node)
 	}
 	return c.declaration, c.blocked, nil
 }
@@ -237,7 +238,7 @@ func collectExtensionSections(ctx context.Context, c *extension.Context, node st
 	labels := map[string]string{}
 	err := c.Store.QueryRow(ctx, `SELECT labels FROM mesh.nodes WHERE name = $1`, node).Scan(&labels)
 	if err != nil {
-		return extension.Section{}, fmt.Errorf("compose %s: %w", node, err)
+		return extension.Section{}, fmt.Errorf("read the labels of node %s: %w", node, err)
 	}
 	return c.Sections(ctx, extension.Node{Name: node, Labels: labels})
 }

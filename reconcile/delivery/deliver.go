@@ -36,10 +36,10 @@ WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&epoch
 		return extension.Done, nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("read declaration of %s: %w", node, err)
+		return "", fmt.Errorf("read the declaration to send to node %s: %w", node, err)
 	}
-	// Cloned machines share one queue, so an arbitrary one would get the declaration. Skip the node;
-	// resendUnacknowledged retries later.
+	// Do not send while several machines (clones) report as this node: they read the same broker queue, so
+	// any of them could receive the declaration. resendUnacknowledged retries later.
 	if machines, err := inventory.Clones(ctx, run.Store, node); err != nil || machines != nil {
 		return extension.Done, err
 	}
@@ -56,7 +56,7 @@ WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&epoch
 		}
 	}
 	if err != nil {
-		return "", fmt.Errorf("deliver to %s: %w", node, err)
+		return "", fmt.Errorf("send declaration to node %s: %w", node, err)
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
@@ -72,24 +72,25 @@ func (d *Delivery) resendUnacknowledged(ctx context.Context, run *extension.Run,
 SELECT DISTINCT node FROM mesh.declarations
 WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_now() - $1::interval`, resendAfter)
 		if err != nil {
-			return fmt.Errorf("read declarations: %w", err)
+			return fmt.Errorf("list nodes with unacknowledged declarations: %w", err)
 		}
 		nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil {
-			return fmt.Errorf("read declarations: %w", err)
+			return fmt.Errorf("list nodes with unacknowledged declarations: %w", err)
 		}
 		return run.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
 	})
 }
 
-// acknowledgeReportedDeclarations acknowledges the declarations that a node has seen or refused, so that they are not resent.
+// acknowledgeReportedDeclarations marks the declarations that a node reports as seen or refused as
+// acknowledged, so that they are not resent. It also stores the reported outcomes.
 func (d *Delivery) acknowledgeReportedDeclarations(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET acknowledged_at = mesh.mesh_now()
 WHERE node = $1 AND acknowledged_at IS NULL AND
   ((epoch, generation) <= ($2, $3) OR epoch = $2 AND generation = $4)`, report.Node, report.Epoch, report.Seen, report.Refused)
 	if err != nil {
-		return fmt.Errorf("acknowledge declarations of %s: %w", report.Node, err)
+		return fmt.Errorf("mark declarations as acknowledged by node %s: %w", report.Node, err)
 	}
 	c.AfterCommit(tx, d.notifyWatchers)
 	return recordGenerationOutcomes(ctx, tx, report)

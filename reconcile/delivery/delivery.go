@@ -75,7 +75,7 @@ func (d *Delivery) Extension() extension.Extension {
 		},
 		SelfCheck: d.selfCheck,
 		Start:     d.startCreatingNodeQueues,
-		Stop:      d.shutdown,
+		Stop:      d.stopCreatingNodeQueues,
 	}
 }
 
@@ -112,7 +112,7 @@ func (d *Delivery) apiMethods() []extension.Method {
 		extension.Handle(api.NodeHistory, extension.Options{
 			Resources: extension.On("node", func(in api.NodeHistoryIn) string { return in.Node }),
 		}, func(ctx context.Context, c *mc, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
-			return d.listHistory(ctx, c.Tx, in)
+			return d.listPushHistory(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.NodeList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.NodeListOut, error) {
 			nodes, err := d.Nodes(ctx, c.Tx, nil, c.Clock.Now())
@@ -149,7 +149,7 @@ func (d *Delivery) startCreatingNodeQueues(_ context.Context, c *extension.Conte
 	return nil
 }
 
-func (d *Delivery) shutdown(context.Context) error {
+func (d *Delivery) stopCreatingNodeQueues(context.Context) error {
 	if d.stop != nil {
 		d.stop()
 		d.running.Wait()

@@ -33,8 +33,9 @@ func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Device
 		return out, err
 	}
 	if len(input.Blocked) > 0 {
-		// Compose again without the modules that got no device. Modules that were already blocked must stay
-		// blocked even if that frees a port or path for them, because no devices were allocated to them.
+		// Compose again, holding back the modules that got no device. That may free a port or path for a
+		// module that the first Compose call held back. Keep that module held back anyway, because it was
+		// skipped during device allocation.
 		input.Blocked = append(input.Blocked, out.Blocked...)
 		if out, err = compose.Compose(input); err != nil {
 			return out, err
@@ -61,20 +62,20 @@ func removeAssignedDevices(declaration schema.Declaration) error {
 	})
 }
 
-// updateContainerDevices applies change to each container's device list, once per device assigned to its
-// module.
-func updateContainerDevices(declaration schema.Declaration, change func(devices []string, path string) []string) error {
+// updateContainerDevices replaces each container's device list with the result of updateFn, which is called
+// once for every device assigned to the container's module.
+func updateContainerDevices(declaration schema.Declaration, updateFn func(devices []string, path string) []string) error {
 	for _, text := range declaration.Devices.Assignments {
 		var assigned schema.DeviceAssignment
 		if err := json.Unmarshal(text, &assigned); err != nil {
-			return fmt.Errorf("decode device assignment of %s: %w", declaration.Node, err)
+			return fmt.Errorf("decode a device assignment in the declaration for node %s: %w", declaration.Node, err)
 		}
 		for i, r := range declaration.Resources {
 			if module, _, _ := strings.Cut(r.ID, "/"); r.Type != schema.TypeContainer || module != assigned.Module {
 				continue
 			}
 			for _, device := range assigned.Devices {
-				declaration.Resources[i].Devices = change(declaration.Resources[i].Devices, device.Path)
+				declaration.Resources[i].Devices = updateFn(declaration.Resources[i].Devices, device.Path)
 			}
 		}
 	}

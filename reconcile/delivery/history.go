@@ -30,7 +30,8 @@ func hashAssignments(modules map[string]string, assignments []api.Assignment) (s
 	return schema.Digest(text), err
 }
 
-// recordGenerationOutcomes stores the reported outcomes of the applied generation and of the last attempted one.
+// recordGenerationOutcomes records in the node's push history which generation the host applied, and which it
+// refused or failed to apply.
 func recordGenerationOutcomes(ctx context.Context, tx pgx.Tx, report schema.Report) error {
 	store := func(generation int64, outcome, cause string) error {
 		_, err := tx.Exec(ctx, `
@@ -39,7 +40,7 @@ WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND 
   AND ($4 <> 'applied' OR $6 IN ('', hash))`,
 			report.Node, report.Epoch, generation, outcome, cause, report.AppliedHash)
 		if err != nil {
-			return fmt.Errorf("record outcome of generation %d of %s: %w", generation, report.Node, err)
+			return fmt.Errorf("record the outcome of generation %d on node %s: %w", generation, report.Node, err)
 		}
 		return nil
 	}
@@ -53,8 +54,8 @@ WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND 
 	return err
 }
 
-// listHistory lists the generations pushed to a node, newest first.
-func (d *Delivery) listHistory(ctx context.Context, q inventory.Queryer, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
+// listPushHistory lists the generations pushed to a node, newest first.
+func (d *Delivery) listPushHistory(ctx context.Context, q inventory.Queryer, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
 	out := api.NodeHistoryOut{Node: in.Node, Generations: []api.Generation{}}
 	if err := inventory.RequireNode(ctx, q, in.Node); err != nil {
 		return out, err
@@ -66,7 +67,7 @@ func (d *Delivery) listHistory(ctx context.Context, q inventory.Queryer, in api.
 SELECT generation, hash, pushed_at, pushed_by, outcome, cause, settled_at, coalesce(rolled_back_to, 0), coalesce(body->'modules', '{}')
 FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT $2`, in.Node, in.Limit+1)
 	if err != nil {
-		return out, fmt.Errorf("read history of %s: %w", in.Node, err)
+		return out, fmt.Errorf("read the push history of node %s: %w", in.Node, err)
 	}
 	var after map[string]string // modules of the next newer generation; rows are read newest first
 	_, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (none struct{}, err error) {
@@ -88,7 +89,7 @@ FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMI
 		return none, err
 	})
 	if err != nil {
-		return out, fmt.Errorf("read history of %s: %w", in.Node, err)
+		return out, fmt.Errorf("read the push history of node %s: %w", in.Node, err)
 	}
 	out.Generations = out.Generations[:min(len(out.Generations), in.Limit)]
 	return out, nil

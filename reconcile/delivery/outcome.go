@@ -20,16 +20,17 @@ func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.Resour
 	statuses = slices.Clone(statuses)
 	for i, status := range statuses {
 		if rest, ok := strings.CutPrefix(status.Message, "put back"); ok {
-			// Older hosts write "put back: put back" for a resource that was rolled back because of another
-			// resource.
+			// Remove the duplicate in "put back: put back", which older hosts send when a resource was rolled
+			// back because another resource failed.
 			statuses[i].Message = rolledBackPrefix + strings.TrimPrefix(rest, ": put back")
 		}
 	}
 	return statuses
 }
 
-// generationOutcome returns the result that the last report gives for one generation, or "" if it gives none.
-// A report's Outcome describes the refused generation if there is one, otherwise the last one seen.
+// generationOutcome returns the result of applying a generation according to the node's last report, or "" if
+// the report does not cover it. Report.Outcome refers to generation Report.Refused if that is set, and
+// otherwise to Report.Seen.
 func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, cause string) {
 	switch r := f.report; {
 	case generation == 0:
@@ -47,12 +48,13 @@ func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, caus
 // module.
 type moduleApplyState struct {
 	running string   // digest of the manifest last applied completely
-	outcome string   // see [api.NodeModule.Outcome]
-	partial []string // see [api.NodeModule.Partial]
+	outcome string   // result of the last push, if its changes to this module are not applied; see [api.NodeModule.Outcome]
+	partial []string // IDs of resources left at the new version after a failed update
 }
 
-// moduleApplyStates returns the state of each module. A generation that fails still applies the modules that work, so the
-// last applied generation alone does not determine what runs.
+// moduleApplyStates returns the running version and last push result of each module on the node. When one
+// module in a push fails, the host still updates the others, so a module may be newer than the last fully
+// applied generation.
 func (f nodeStatus) moduleApplyStates() map[string]moduleApplyState {
 	outcome, _ := f.generationOutcome(f.Pushed)
 	var reported map[string]string // running manifest digest by module; older hosts do not report this
@@ -81,7 +83,8 @@ func (f nodeStatus) moduleApplyStates() map[string]moduleApplyState {
 	return all
 }
 
-// failureCausedByOtherModule reports whether the host blames another module for a failed push and reports no problem with this one.
+// failureCausedByOtherModule reports whether the host attributes a failed push to a different module and
+// reports no problem with the given module.
 func (f nodeStatus) failureCausedByOtherModule(module string) bool {
 	culprit := schema.ModuleOf(f.report.Cause)
 	known := f.PushedModules[culprit] != "" || f.Running[culprit] != "" || culprit == compose.FoundationModule

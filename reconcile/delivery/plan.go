@@ -24,7 +24,7 @@ type pushPlanner struct {
 	q inventory.Queryer
 	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
 	volumes   []api.Volume
-	pastNodes map[string][]string // by module, the nodes that ever received it
+	pastNodes map[string][]string // maps a module to the nodes that it was ever pushed to
 }
 
 // planNode returns what a push would change on a node, or nil if the node was never composed.
@@ -57,9 +57,9 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan
 	return plan, err
 }
 
-// baselineDeclaration returns the declaration that a plan is compared with: the last one pushed, except that
-// a module whose update the host refused or rolled back has the resources of its older, still running
-// version.
+// baselineDeclaration returns the "before" side of a plan's diff. It starts from the last pushed declaration.
+// For each module whose update the host refused or rolled back, it substitutes the resources of the older
+// version that is still running.
 func (p *pushPlanner) baselineDeclaration(ctx context.Context, f nodeStatus, pushed *schema.Declaration) (*schema.Declaration, error) {
 	if pushed == nil {
 		return nil, nil
@@ -76,10 +76,10 @@ SELECT body->'resources' FROM mesh.declarations
 WHERE node = $1 AND body->'modules'->>$2 = $3 AND (epoch, generation) < ($4, $5) AND outcome <> 'refused'
 ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name, module, r.running, pushed.Epoch, pushed.Generation).Scan(&earlier)
 		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-			return nil, fmt.Errorf("read the running release of %s on %s: %w", module, f.Name, err)
+			return nil, fmt.Errorf("read the resources that module %s is running on node %s: %w", module, f.Name, err)
 		}
 		if err != nil && r.running != "" {
-			continue // the declaration with the module's running version has been pruned
+			continue // the running version's declaration has been pruned, so compare with the pushed version
 		}
 		reverted := func(resource schema.Resource) bool {
 			return schema.ModuleOf(resource.ID) == module && !slices.Contains(r.partial, resource.ID)

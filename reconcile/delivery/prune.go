@@ -13,7 +13,8 @@ import (
 //go:embed sql/prune_declarations.sql
 var pruneDeclarationsSQL string
 
-// pruneDeclarations implements [extension.Extension.Prune].
+// pruneDeclarations deletes one batch of old declarations and reports whether more may remain. It implements
+// [extension.Extension.Prune].
 func pruneDeclarations(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	pruned, err := tx.Exec(ctx, pruneDeclarationsSQL, limits.Batch, limits.Declarations)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// composeTimeout limits how long a plan waits for pending composition.
+// composeTimeout limits how long [Delivery.Await] waits for declarations to be recomputed.
 const composeTimeout = 10 * time.Second
 
 // planPush returns the changes that a push would make. It first waits for recent changes to be composed.
@@ -65,8 +65,9 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 	return out, nil
 }
 
-// Await waits, for at most 10 s, until the named nodes (all, if names is nil) have no pending composition.
-// This lets callers see the effect of their own recent changes.
+// Await waits up to 10 seconds for queued work to finish recomputing the declarations of the named nodes (all
+// nodes if names is nil), so that callers see the effect of their own recent changes. A timeout is not an
+// error.
 func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []string) error {
 	deadline := time.Now().Add(composeTimeout)
 	for {
@@ -82,7 +83,8 @@ func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []stri
 	}
 }
 
-// pushPlans pushes each plan whose hash is still current. A conflict on one node does not block the others.
+// pushPlans pushes to each node in in.Plans whose declaration still has the planned hash. A mismatch on one
+// node does not block the others.
 func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in api.PushIn) (api.PushOut, error) {
 	out := api.PushOut{Nodes: []api.NodePush{}}
 	if len(in.Plans) == 0 {
@@ -109,7 +111,7 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	}
 	result := api.NodePush{Node: node, Generation: current.pushed, State: api.NodePushed, Blocked: current.blocked}
 	if current.declaration.Hash != hash {
-		result.Generation = 0 // nothing was pushed; given a generation, the client would report the previous push's result
+		result.Generation = 0 // nothing was pushed; a non-zero generation would make the client report the previous push's result
 		result.State, result.Message = api.PushConflict, "the node's desired state changed after the plan was shown"
 		return result, nil
 	}
@@ -144,10 +146,12 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	return result, c.Work.Enqueue(ctx, c.Tx, workDeliver, node, time.Time{})
 }
 
-// readReportedProgress returns the last generation that the node has seen, and whether it failed to apply the
-// generation argument, in which case pushing the same declaration again is a retry. A machine that was
-// removed and rejoined may have seen a higher generation than was ever pushed to its new node record, and
-// accepts only generations above that.
+// readReportedProgress reads from the node's last report the newest generation that it has seen, and whether
+// it failed to apply the given generation. After a failure, pushing the same declaration must create a new
+// generation, so that the host retries.
+//
+// lastSeenGeneration can exceed the last pushed generation if the machine was removed from the mesh and
+// rejoined. The host then accepts only higher generations.
 func readReportedProgress(
 	ctx context.Context, q inventory.Queryer, node string, generation int64, hash string,
 ) (lastSeenGeneration int64, applyFailed bool, err error) {
@@ -157,7 +161,7 @@ SELECT coalesce(max(seen), 0), coalesce(bool_or(
   OR applied = $2 AND applied_hash NOT IN ('', $3)), false)
 FROM mesh.reports WHERE node = $1`, node, generation, hash).Scan(&lastSeenGeneration, &applyFailed)
 	if err != nil {
-		return 0, false, fmt.Errorf("read report of %s: %w", node, err)
+		return 0, false, fmt.Errorf("read the last report from node %s: %w", node, err)
 	}
 	return lastSeenGeneration, applyFailed, nil
 }
@@ -166,36 +170,36 @@ FROM mesh.reports WHERE node = $1`, node, generation, hash).Scan(&lastSeenGenera
 func Sign(key []byte, epoch int64, declaration schema.Declaration, generation int64) (schema.Declaration, error) {
 	declaration.Epoch, declaration.Generation = epoch, generation
 	if err := pki.SignDeclaration(key, &declaration); err != nil {
-		return declaration, fmt.Errorf("sign declaration of %s: %w", declaration.Node, err)
+		return declaration, fmt.Errorf("sign declaration for node %s: %w", declaration.Node, err)
 	}
 	return declaration, nil
 }
 
-// Record stores a signed declaration as the node's last pushed one.
-func Record(ctx context.Context, tx pgx.Tx, signed schema.Declaration, by string) error {
+// Record stores a signed declaration and marks it as the node's latest push.
+func Record(ctx context.Context, tx pgx.Tx, signed schema.Declaration, pushedBy string) error {
 	body, err := schema.Canonical(signed)
 	if err != nil {
-		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
+		return fmt.Errorf("encode declaration for node %s: %w", signed.Node, err)
 	}
 	var assignments []api.Assignment // nil if the node was never composed
 	if err := tx.QueryRow(ctx, `SELECT assignments FROM mesh.node_state WHERE node = $1`, signed.Node).Scan(&assignments); err != nil {
-		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
+		return fmt.Errorf("read the assignments to store with the declaration for node %s: %w", signed.Node, err)
 	}
 	assignmentsHash, err := hashAssignments(signed.Modules, assignments)
 	if err != nil {
-		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
+		return fmt.Errorf("hash the assignments on node %s: %w", signed.Node, err)
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, assignments, wanted) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)`,
-		signed.Node, signed.Epoch, signed.Generation, signed.Hash, body, by, assignments, assignmentsHash)
+		signed.Node, signed.Epoch, signed.Generation, signed.Hash, body, pushedBy, assignments, assignmentsHash)
 	if err != nil {
-		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
+		return fmt.Errorf("store signed declaration for node %s: %w", signed.Node, err)
 	}
 	_, err = tx.Exec(ctx, `
 UPDATE mesh.node_state SET pushed = $2, pushed_hash = $3, pushed_at = mesh.mesh_now(), pushed_by = $4 WHERE node = $1`,
-		signed.Node, signed.Generation, signed.Hash, by)
+		signed.Node, signed.Generation, signed.Hash, pushedBy)
 	if err != nil {
-		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
+		return fmt.Errorf("update the last pushed generation of node %s: %w", signed.Node, err)
 	}
 	return nil
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// referencesSQL selects the declarations that nodes should run, do run, or can roll back to.
+// referencesSQL selects the registry content used by each node's desired and running declarations, and by
+// those it can roll back to.
 const referencesSQL = `
 WITH declared AS (
   SELECT document FROM mesh.node_state
@@ -19,12 +20,14 @@ SELECT 'modules/' || key, value, 'declared', 'declared for a node or needed for 
   FROM declared, jsonb_each_text(CASE jsonb_typeof(document -> 'modules') WHEN 'object' THEN document -> 'modules' END)
 UNION ALL SELECT '', document::text, 'declared', '' FROM declared`
 
-// listRegistryReferences implements [extension.Extension.References].
+// listRegistryReferences returns the registry content that declarations use, so that retention keeps it. It
+// implements [extension.Extension.References].
 func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL)
 }
 
-// NodesUsingRegistry implements [extension.Declarations].
+// NodesUsingRegistry returns the nodes whose last applied declaration points to the registry at url. It
+// implements [extension.Declarations].
 func (*Delivery) NodesUsingRegistry(ctx context.Context, q extension.Queryer, url string) ([]string, error) {
 	rows, err := q.Query(ctx, `
 SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)

@@ -75,7 +75,7 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		if pushed.State != api.NodePushed { // the node was suspended concurrently, so also undo the restored assignments
+		if pushed.State != api.NodePushed { // the node was suspended concurrently; returning an error undoes the assignment changes
 			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + pushed.Message}
 		}
 		out.Nodes = []api.NodePush{pushed}
@@ -83,7 +83,7 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 			_, err = c.Tx.Exec(ctx, `UPDATE mesh.declarations SET rolled_back_to = $4 WHERE node = $1 AND epoch = $2 AND generation = $3`,
 				in.Node, d.config.Epoch, pushed.Generation, state.generation)
 			if err != nil {
-				return fmt.Errorf("record rollback of %s: %w", in.Node, err)
+				return fmt.Errorf("mark the push to node %s as a rollback: %w", in.Node, err)
 			}
 		}
 		return nil
@@ -91,8 +91,8 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 	return out, err
 }
 
-// withRestoredGeneration restores a node's assignments from a past generation in a new transaction and calls
-// fn, whose MethodContext holds that transaction.
+// withRestoredGeneration opens a transaction, resets the node's assignments to a past generation and calls fn
+// inside that transaction.
 func (d *Delivery) withRestoredGeneration(
 	ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error,
 ) error {
@@ -154,9 +154,9 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	return state, err
 }
 
-// hashWithoutSecrets hashes a declaration without its ciphertexts. Secrets generated for a rollback's plan
-// differ from those generated for its push, and the two hashes must still match. Plans never show secret
-// values.
+// hashWithoutSecrets hashes a declaration without its encrypted secrets. A rollback generates missing secrets
+// twice, for the preview and for the push, so including them would make the two hashes differ. Plans never
+// show secret values, so the hash still covers everything that the operator reviewed.
 func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 	declaration.Resources = slices.Clone(declaration.Resources)
 	for i, resource := range declaration.Resources {
@@ -171,8 +171,8 @@ func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 	return schema.HashDeclaration(declaration)
 }
 
-// findRollbackTarget looks up a generation by number. Zero selects the last applied generation whose
-// assignments differ from the last pushed ones.
+// findRollbackTarget looks up a node's generation by number. If generation is 0, it selects the newest
+// successfully applied generation whose manifests or assignments differ from those of the last push.
 func findRollbackTarget(ctx context.Context, tx pgx.Tx, node string, generation int64) (rollbackTarget, error) {
 	var e rollbackTarget
 	var hasSnapshot bool
@@ -192,7 +192,7 @@ ORDER BY epoch DESC, generation DESC LIMIT 1`, node, generation).Scan(&e.generat
 	case errors.Is(err, pgx.ErrNoRows):
 		return e, &api.Error{Code: api.CodeNotFound, Message: node + " has no earlier applied configuration to roll back to", Remedy: history}
 	case err != nil:
-		return e, fmt.Errorf("find generation of %s: %w", node, err)
+		return e, fmt.Errorf("find the generation to roll node %s back to: %w", node, err)
 	case !hasSnapshot:
 		return e, &api.Error{
 			Code: api.CodeNotFound, Remedy: history,

@@ -229,8 +229,8 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 	return out
 }
 
-// moduleFailureCause returns the host's error message for module. The report's overall cause may belong to a
-// different module.
+// moduleFailureCause returns the host's error message for one of the module's resources, or "". It does not
+// return report.Cause, which may be about a different module.
 func (f nodeStatus) moduleFailureCause(module string) string {
 	for _, resource := range f.report.Resources { // prefer the resource that caused the failure to those rolled back with it
 		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
@@ -247,7 +247,8 @@ func (f nodeStatus) moduleFailureCause(module string) string {
 
 func (f nodeStatus) isModuleFailing(module string) bool {
 	for _, resource := range f.report.Resources {
-		// Hosts report a rolled-back file or archive as failed, although the restored version works.
+		// Ignore rolled-back files and archives: hosts report them as failed, although the restored version
+		// works.
 		restored := strings.HasPrefix(resource.Message, rolledBackPrefix) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
 		if schema.ModuleOf(resource.ID) == module && resource.Failing() && !restored {
 			return true

@@ -24,8 +24,8 @@ type nodeStatus struct {
 	received  time.Time
 }
 
-// statusRow is a row of the query in [readNodeStatuses]. Columns are matched to fields by name. The module
-// maps hold manifest digests by module name.
+// statusRow is a row of the query in [readNodeStatuses]. Columns are matched to fields by name. Composed,
+// PushedModules and Running map module names to manifest digests.
 type statusRow struct {
 	Name         string
 	Address      string
@@ -44,14 +44,14 @@ type statusRow struct {
 	PushedHash     string
 	PushedBy       string
 	PushedAt       *time.Time
-	PushedModules  map[string]string  // modules as last pushed
+	PushedModules  map[string]string  // modules in the last pushed declaration
 	PushedSections schema.Declaration // the last pushed declaration without its modules, resources and host.config
 	PushedEpoch    int64              // epoch of the generation last pushed
 
 	Report     *schema.Report
 	ReceivedAt *time.Time
 	AppliedAt  *time.Time
-	Running    map[string]string // modules of the generation last applied
+	Running    map[string]string // modules in the last applied declaration
 	Changed    []string          // IDs of the resources that differ between the last applied and last pushed generations
 
 	SuspendedBy     string // empty if not suspended
@@ -97,11 +97,11 @@ LEFT JOIN mesh.declarations ran ON ran.node = n.name AND ran.epoch = r.epoch AND
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name
 WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork)
 	if err != nil {
-		return nil, fmt.Errorf("read nodes: %w", err)
+		return nil, fmt.Errorf("read node statuses: %w", err)
 	}
 	records, err := pgx.CollectRows(rows, pgx.RowToStructByName[statusRow])
 	if err != nil {
-		return nil, fmt.Errorf("read nodes: %w", err)
+		return nil, fmt.Errorf("read node statuses: %w", err)
 	}
 	all := make([]nodeStatus, len(records))
 	for i, r := range records {
@@ -113,16 +113,17 @@ WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.Cap
 	return all, nil
 }
 
-// reportWithoutStaleResults returns the node's report with stale results cleared. Generation numbers repeat across
-// epochs, so results from an earlier epoch do not apply to the current one.
+// reportWithoutStaleResults returns the node's report, with its apply results cleared if they date from
+// before a restore (an earlier epoch). Generation numbers can repeat after a restore, so an old result could
+// be mistaken for a current one.
 func (r statusRow) reportWithoutStaleResults() schema.Report {
 	report := *r.Report
 	report.Resources = normalizeRollbackMessages(report.Resources)
 	if report.Epoch < r.PushedEpoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
 	}
-	// A machine that was removed from the mesh and rejoined may have applied a different declaration with the
-	// same generation number.
+	// Count the generation as applied only if its hash matches. A machine that was removed from the mesh and
+	// rejoined may have applied a different declaration with the same generation number.
 	if report.Applied == r.Pushed && report.AppliedHash != "" && r.PushedHash != "" && report.AppliedHash != r.PushedHash {
 		report.Applied, report.AppliedHash = 0, ""
 	}

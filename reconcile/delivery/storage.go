@@ -50,7 +50,7 @@ func (p *pushPlanner) nodesThatReceivedModule(ctx context.Context, module string
 	var nodes []string
 	err := p.q.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT node FROM mesh.declarations WHERE body->'modules' ? $1 ORDER BY node)`, module).Scan(&nodes)
 	if err != nil {
-		return nil, fmt.Errorf("list the nodes that ran %s: %w", module, err)
+		return nil, fmt.Errorf("list nodes that module %s was pushed to: %w", module, err)
 	}
 	if p.pastNodes == nil {
 		p.pastNodes = map[string][]string{}
@@ -66,7 +66,7 @@ type moduleStorageChange struct {
 	before    []schema.Resource
 	after     *schema.Declaration
 	volumes   []api.Volume // the volumes reported by all nodes
-	pastNodes []string     // nodes that ever received the module; set only if it is new on this node and has data directories
+	pastNodes []string     // nodes that the module was ever pushed to; set only if the module is new on this node and has data directories
 }
 
 func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
@@ -192,7 +192,7 @@ func moduleHasMount(resources []schema.Resource, module string, mount schema.Mou
 	})
 }
 
-// resourceByID returns the zero value if there is no such resource.
+// resourceByID returns the resource with the given ID, or the zero value if there is none.
 func resourceByID(resources []schema.Resource, id string) schema.Resource {
 	for i := range resources {
 		if resources[i].ID == id {

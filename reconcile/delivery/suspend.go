@@ -12,7 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// suspendNode suspends or resumes pushes to a node. Suspending it again replaces the reason.
+// suspendNode suspends or resumes pushes to a node, according to in.Suspended. Suspending an already
+// suspended node replaces the stored reason.
 func suspendNode(ctx context.Context, tx pgx.Tx, caller string, in api.NodeSuspendIn) error {
 	if err := inventory.RequireNode(ctx, tx, in.Node); err != nil {
 		return err
@@ -20,7 +21,7 @@ func suspendNode(ctx context.Context, tx pgx.Tx, caller string, in api.NodeSuspe
 	if !in.Suspended {
 		tag, err := tx.Exec(ctx, `DELETE FROM mesh.suspended_nodes WHERE node = $1`, in.Node)
 		if err != nil {
-			return fmt.Errorf("resume node %s: %w", in.Node, err)
+			return fmt.Errorf("resume pushes to node %s: %w", in.Node, err)
 		}
 		if tag.RowsAffected() == 0 {
 			return &api.Error{Code: api.CodeConflict, Message: "node " + in.Node + " is not suspended", Remedy: "mesh node show " + in.Node}
@@ -35,7 +36,7 @@ INSERT INTO mesh.suspended_nodes (node, reason, suspended_by) VALUES ($1, $2, $3
 ON CONFLICT (node) DO UPDATE SET reason = excluded.reason, suspended_by = excluded.suspended_by, suspended_at = excluded.suspended_at`,
 		in.Node, in.Reason, caller)
 	if err != nil {
-		return fmt.Errorf("suspend node %s: %w", in.Node, err)
+		return fmt.Errorf("suspend pushes to node %s: %w", in.Node, err)
 	}
 	return nil
 }
@@ -46,7 +47,7 @@ func describeSuspension(ctx context.Context, q inventory.Queryer, node string) (
 	var at time.Time
 	err := q.QueryRow(ctx, `SELECT suspended_by, suspended_at, reason FROM mesh.suspended_nodes WHERE node = $1`, node).Scan(&by, &at, &reason)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return "", fmt.Errorf("read suspension of %s: %w", node, err)
+		return "", fmt.Errorf("check whether pushes to node %s are suspended: %w", node, err)
 	}
 	return inventory.FormatRestriction("suspended", by, at, reason), nil
 }

@@ -29,6 +29,7 @@ func (d *Delivery) notifyWatchers() {
 	d.changed = make(chan struct{})
 }
 
+// nextChangeChannel returns a channel that is closed when this controller next stores a node's report.
 func (d *Delivery) nextChangeChannel() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -74,8 +75,8 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 	}
 }
 
-// pushStatus returns the status of a pushed generation and whether the caller should stop waiting, as it
-// should for a silent node. A generation is superseded once the node has seen a newer one.
+// pushStatus returns the status of a pushed generation and whether the caller should stop waiting. Waiting
+// ends when the node reports a result, sees a newer generation, or is silent or cloned.
 func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, bool) {
 	push := api.NodePush{Node: f.Name, Generation: generation, State: api.PushWaiting, Blocked: f.Blocked}
 	if f.hasReport {
@@ -118,7 +119,7 @@ func attachRecordedOutcome(ctx context.Context, q inventory.Queryer, epoch int64
 	err := q.QueryRow(ctx, `SELECT outcome, cause FROM mesh.declarations WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> ''`,
 		push.Node, epoch, push.Generation).Scan(&push.State, &push.Message)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("read the outcome of generation %d of %s: %w", push.Generation, push.Node, err)
+		return fmt.Errorf("read the outcome of generation %d on node %s: %w", push.Generation, push.Node, err)
 	}
 	return nil
 }

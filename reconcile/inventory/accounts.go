@@ -14,7 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// workAccounts syncs the broker's accounts with the recorded hosts and builders.
+// workAccounts names the reconciler that keeps the broker's host and builder accounts in sync with the
+// database.
 const workAccounts = "broker.accounts"
 
 const (
@@ -68,14 +69,14 @@ func (i *Inventory) loadAccounts(ctx context.Context, q Queryer) (inDatabase []a
 		inDatabase, err = pgx.CollectRows(rows, pgx.RowToStructByPos[accountRow])
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("read broker accounts: %w", err)
+		return nil, nil, fmt.Errorf("read broker accounts from the database: %w", err)
 	}
 	brokerPasswordHashes, err = i.config.Admin.PasswordHashes(ctx)
 	return inDatabase, brokerPasswordHashes, err
 }
 
-// syncAccounts recreates accounts that the broker has lost, including the controller's, and deletes orphaned
-// ones.
+// syncAccounts recreates accounts that the broker has lost, including the controller's, and deletes host and
+// builder accounts that are not in the database.
 func (i *Inventory) syncAccounts(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	wanted, onBroker, err := i.loadAccounts(ctx, run.Store)
 	if err != nil {
@@ -108,14 +109,14 @@ func (i *Inventory) recreateAccount(ctx context.Context, run *extension.Run, nam
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `SELECT name, node, password_hash FROM mesh.accounts WHERE name = $1 FOR UPDATE`, name)
 		if err != nil {
-			return fmt.Errorf("read broker account %s: %w", name, err)
+			return fmt.Errorf("read broker account %s from the database: %w", name, err)
 		}
 		account, err := pgx.CollectExactlyOneRow(rows, pgx.RowToStructByPos[accountRow])
 		if errors.Is(err, pgx.ErrNoRows) || err == nil && account.Hash == nil {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read broker account %s: %w", name, err)
+			return fmt.Errorf("read broker account %s from the database: %w", name, err)
 		}
 		if _, err := i.config.Admin.Account(ctx, name); !errors.Is(err, bus.ErrNotFound) {
 			return err

@@ -18,22 +18,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Place assigns a module to the node that the scheduler chose, with the settings and bindings of the given
-// assignment. Its pin is preserved if its manifest still exists, but a pin set by a rollback is preserved
-// only if no newer manifest has been built.
-func Place(ctx context.Context, c *extension.Context, tx pgx.Tx, as api.Assignment) error {
-	in := api.AssignIn{Module: as.Module, Node: as.Node, Settings: as.Settings, Bindings: as.Bindings}
+// Place stores an assignment on behalf of the scheduler, which has chosen the node. It drops the assignment's
+// pin if the pinned manifest no longer exists, or if a rollback set the pin and a newer manifest has been
+// built since.
+func Place(ctx context.Context, c *extension.Context, tx pgx.Tx, assignment api.Assignment) error {
+	in := api.AssignIn{Module: assignment.Module, Node: assignment.Node, Settings: assignment.Settings, Bindings: assignment.Bindings}
 	var pinValid bool
 	err := tx.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND digest = $2)
-  AND ($3 = '' OR EXISTS (SELECT FROM mesh.manifests WHERE module = $1 AND digest = $3))`, as.Module, as.At, as.RolledBack).Scan(&pinValid)
+  AND ($3 = '' OR EXISTS (SELECT FROM mesh.manifests WHERE module = $1 AND digest = $3))`,
+		assignment.Module, assignment.At, assignment.RolledBack).Scan(&pinValid)
 	if err != nil {
-		return fmt.Errorf("check pinned manifest of %s: %w", as.Module, err)
+		return fmt.Errorf("check that the pinned manifest of module %s still exists: %w", assignment.Module, err)
 	}
 	if pinValid {
-		in.At = as.At
+		in.At = assignment.At
 	}
-	existing, err := queryAssignments(ctx, tx, `module = $1 AND node = $2`, as.Module, as.Node)
+	existing, err := queryAssignments(ctx, tx, `module = $1 AND node = $2`, assignment.Module, assignment.Node)
 	if err != nil {
 		return err
 	}
@@ -48,15 +49,16 @@ SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND digest 
 		in.Latest = in.At == ""
 		in.Unset = slices.AppendSeq(slices.Collect(maps.Keys(before.Settings)), maps.Keys(before.Bindings))
 	}
-	if _, err := assignModule(ctx, c, tx, in, OriginPlacer); err != nil || !pinValid || as.RolledBack == "" {
+	if _, err := assignModule(ctx, c, tx, in, OriginPlacer); err != nil || !pinValid || assignment.RolledBack == "" {
 		return err
 	}
-	_, err = tx.Exec(ctx, `UPDATE mesh.assignments SET rolled_back = $3 WHERE module = $1 AND node = $2`, as.Module, as.Node, as.RolledBack)
+	_, err = tx.Exec(ctx, `UPDATE mesh.assignments SET rolled_back = $3 WHERE module = $1 AND node = $2`,
+		assignment.Module, assignment.Node, assignment.RolledBack)
 	return err
 }
 
-// Displace removes a module that the scheduler placed on a node. It returns the removed assignment, or nil if
-// there was none.
+// Displace undoes [Place]: it unassigns a module that the scheduler placed on a node. It returns the removed
+// assignment, or nil if there was none.
 func Displace(ctx context.Context, c *extension.Context, tx pgx.Tx, module, node string) (*api.Assignment, error) {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return nil, err
@@ -267,7 +269,7 @@ func validateAssignment(mesh compose.Mesh, node compose.Node, manifest compose.M
 		}
 	}
 	if err := compose.CheckSettings(document.Settings, a.Settings); err != nil {
-		return invalidInputError("%s: %v", a.Module, err)
+		return invalidInputError("module %s: %v", a.Module, err)
 	}
 	for provision, bound := range a.Bindings {
 		if err := checkBinding(mesh, document, provision, bound); err != nil {
@@ -283,11 +285,11 @@ func checkBinding(mesh compose.Mesh, consumer schema.Manifest, provision, bound 
 		required = required || requirement.Name == provision
 	}
 	if !required {
-		return invalidInputError("%s does not require %s", consumer.Module, provision)
+		return invalidInputError("invalid binding: module %s does not require %s", consumer.Module, provision)
 	}
 	module, node, ok := strings.Cut(bound, "@")
 	if !ok {
-		return invalidInputError("bind %s=%s: expected module@node", provision, bound)
+		return invalidInputError("invalid binding %s=%s: expected module@node", provision, bound)
 	}
 	if _, known := findNode(mesh, node); !known {
 		return api.NoNode(node)
@@ -297,11 +299,11 @@ func checkBinding(mesh compose.Mesh, consumer schema.Manifest, provision, bound 
 			return nil
 		}
 	}
-	return invalidInputError("bind %s=%s: %s does not provide %s", provision, bound, module, provision)
+	return invalidInputError("invalid binding %s=%s: module %s does not provide %s", provision, bound, module, provision)
 }
 
-// unassignModule removes a module at an operator's request. It refuses a module that the scheduler placed,
-// which would only be placed again.
+// unassignModule removes a module from a node at an operator's request. It fails if the scheduler placed the
+// module, because the scheduler would assign it again.
 func unassignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) (api.UnassignOut, error) {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return api.UnassignOut{}, err

@@ -59,8 +59,8 @@ func scanAssignment(row pgx.CollectableRow) (a api.Assignment, err error) {
 	return a, err
 }
 
-// PutAssignment creates or updates an assignment. One with [OriginBrought] never overwrites an existing
-// assignment.
+// PutAssignment creates or updates an assignment. An automatically added dependency ([OriginBrought]) never
+// overwrites an existing assignment.
 func PutAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment) error {
 	return upsertAssignment(ctx, tx, a, a.Origin != OriginBrought)
 }
@@ -82,7 +82,7 @@ WHERE $8`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBac
 		return api.NoNode(a.Node) // the node was deleted concurrently
 	}
 	if err != nil {
-		return fmt.Errorf("assign %s to %s: %w", a.Module, a.Node, err)
+		return fmt.Errorf("assign module %s to node %s: %w", a.Module, a.Node, err)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func AddDependencies(ctx context.Context, tx pgx.Tx, node string) (mesh compose.
 }
 
 // removeUnusedDependencies removes automatically added assignments that no module requires any more, and
-// recomposes the affected nodes. It returns them as module@node.
+// recomposes the affected nodes. It returns the removed assignments as "module@node".
 func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
 	dropped := []string{}
 	for {
@@ -157,7 +157,8 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 	}
 }
 
-// MergeSettings overrides some settings of an assignment, if it exists. The caller must have the node recomposed.
+// MergeSettings adds or overwrites the given settings in an assignment, if the assignment exists. The caller
+// is responsible for recomposing the node's declaration afterwards.
 func MergeSettings(ctx context.Context, tx pgx.Tx, node, module string, settings map[string]string) error {
 	_, err := tx.Exec(ctx, `UPDATE mesh.assignments SET settings = settings || $3 WHERE node = $1 AND module = $2`, node, module, settings)
 	if err != nil {

@@ -14,33 +14,33 @@ import (
 )
 
 // ChangeAssignments removes and adds assignments as one change, and returns notes for the operator. Each
-// assignment in put gets exactly the given settings and bindings.
+// assignment in upserts replaces any existing settings and bindings instead of merging with them.
 //
 // Validation runs against the final state, so a module can replace another that claims the same port.
 // Dependencies are recorded later, when the nodes are composed, unless devices such as GPUs have to be
 // allocated now.
-func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, put []api.Assignment, remove []api.UnassignIn) ([]string, error) {
-	notes, err := storeAssignmentChanges(ctx, c, tx, put, remove)
-	if err != nil || len(put) == 0 {
+func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, upserts []api.Assignment, removals []api.UnassignIn) ([]string, error) {
+	notes, err := storeAssignmentChanges(ctx, c, tx, upserts, removals)
+	if err != nil || len(upserts) == 0 {
 		return notes, err
 	}
-	return notes, unmetDeviceClaimsError(allocateDevicesWithDependencies(ctx, c, tx, put))
+	return notes, unmetDeviceClaimsError(allocateDevicesWithDependencies(ctx, c, tx, upserts))
 }
 
 // storeAssignmentChanges is like [ChangeAssignments] but does not allocate the devices that the modules
 // claim.
 func storeAssignmentChanges(
-	ctx context.Context, c *extension.Context, tx pgx.Tx, put []api.Assignment, remove []api.UnassignIn,
+	ctx context.Context, c *extension.Context, tx pgx.Tx, upserts []api.Assignment, removals []api.UnassignIn,
 ) ([]string, error) {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return nil, err
 	}
-	for _, a := range remove {
+	for _, a := range removals {
 		if err := deleteAssignment(ctx, c, tx, a); err != nil {
 			return nil, err
 		}
 	}
-	for _, a := range put {
+	for _, a := range upserts {
 		if err := checkNotCordoned(ctx, tx, a.Module, a.Node); err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func storeAssignmentChanges(
 	if err != nil {
 		return nil, err
 	}
-	putNotes, err := validateNewAssignments(ctx, tx, mesh, put)
+	putNotes, err := validateNewAssignments(ctx, tx, mesh, upserts)
 	if err != nil {
 		return nil, err
 	}
@@ -74,10 +74,10 @@ func storeAssignmentChanges(
 
 // validateNewAssignments validates assignments that were just stored, and returns notes about their
 // dependencies and source problems.
-func validateNewAssignments(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, put []api.Assignment) ([]string, error) {
+func validateNewAssignments(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, upserts []api.Assignment) ([]string, error) {
 	var notes []string
 	resolved, noted := map[string]bool{}, map[string]bool{}
-	for _, a := range put {
+	for _, a := range upserts {
 		node, ok := findNode(mesh, a.Node)
 		if !ok {
 			return nil, api.NoNode(a.Node)
@@ -117,13 +117,13 @@ func validateNewAssignments(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, p
 
 func deleteAssignment(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) error {
 	if in.Module == RegistryModule {
-		if err := dropRegistry(ctx, c, tx, in.Node); err != nil {
+		if err := deleteRegistryRecord(ctx, c, tx, in.Node); err != nil {
 			return err
 		}
 	}
 	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.assignments WHERE module = $1 AND node = $2`, in.Module, in.Node)
 	if err != nil {
-		return fmt.Errorf("unassign %s from %s: %w", in.Module, in.Node, err)
+		return fmt.Errorf("unassign module %s from node %s: %w", in.Module, in.Node, err)
 	}
 	if deleted.RowsAffected() == 0 {
 		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not assigned to %s", in.Module, in.Node), Remedy: "mesh node show " + in.Node}

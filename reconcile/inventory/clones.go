@@ -15,19 +15,20 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// cloneThreshold is how many times a node's older host session must report after a newer session before the
-// two count as cloned machines. Requeued or slowly processed reports can cause one or two such reorderings.
+// cloneThreshold controls the detection of cloned machines. Each broker connection of a host is a session; an
+// old session that keeps reporting after a newer one has started must be a second machine. It has to do so
+// cloneThreshold times, because delayed reports can cause the same pattern once or twice.
 const cloneThreshold = 3
 
-// sessionTTL is how long a host session is retained after its last report.
+// sessionTTL is how long the record of a host session (one broker connection) is kept after its last report.
 const sessionTTL = 10 * time.Minute
 
 // eventCloned is published when two machines report as the same node.
 const eventCloned = "node.cloned"
 
-// recordHostSession records the host session that sent a report, to detect cloned machines. isNewestReport
-// means that the report is the newest regardless of its sequence number, which goes backwards when a machine
-// is restored from a snapshot.
+// recordHostSession records which session (broker connection of the host) sent a report, to detect cloned
+// machines. If isNewestReport is true, the caller must store the report even if its sequence number is lower
+// than the stored one, as happens when a machine is restored from a snapshot.
 func recordHostSession(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) (isNewestReport bool, err error) {
 	var machine schema.Machine
 	if json.Unmarshal(report.Inventory[schema.InventoryMachine], &machine) != nil || machine.Session == "" {
@@ -57,8 +58,8 @@ WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Se
 		return false, nil // stale or duplicate report
 	}
 	if err == nil {
-		// Clones are detected by counting how often a node's host sessions report out of order. When one
-		// session expires, reset the counts of the others.
+		// Delete expired sessions. If any expired, restart clone detection by resetting the remaining
+		// sessions' counts of out-of-order reports (the "returns" column).
 		_, err = tx.Exec(ctx, `
 WITH gone AS (DELETE FROM mesh.speakers WHERE node = $1 AND heard_at < mesh.mesh_now() - $2::interval RETURNING session)
 UPDATE mesh.speakers s SET returns = 0 WHERE node = $1 AND returns > 0
@@ -88,13 +89,15 @@ var clonesSQL = fmt.Sprintf(`(SELECT jsonb_agg(machine || jsonb_build_object('he
   WHERE node = n.name AND heard_at > mesh.mesh_now() - interval '%[1]f seconds'
   HAVING count(*) > 1 AND max(returns) >= %[2]d)`, api.SilentAfter.Seconds(), cloneThreshold)
 
-// ClonesColumn returns the SQL expression behind [Clones], for queries that alias mesh.nodes as n.
+// ClonesColumn returns an SQL expression with the same result as [Clones], for queries that alias mesh.nodes
+// as n.
 func ClonesColumn() string { return clonesSQL }
 
-// Clones returns the machines currently reporting as a node, or nil unless there are several.
+// Clones returns the machines that currently report under the node's name, if there are two or more.
+// Otherwise it returns nil.
 func Clones(ctx context.Context, q Queryer, node string) (machines []api.Machine, err error) {
 	if err := q.QueryRow(ctx, `SELECT `+clonesSQL+` FROM mesh.nodes n WHERE name = $1`, node).Scan(&machines); err != nil {
-		return nil, fmt.Errorf("list clones of node %s: %w", node, err)
+		return nil, fmt.Errorf("check whether several machines report as node %s: %w", node, err)
 	}
 	return machines, nil
 }

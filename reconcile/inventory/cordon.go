@@ -71,11 +71,11 @@ func uncordonNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node str
 SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, '') FROM mesh.drained_assignments d
 WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.node AND a.module = d.module) ORDER BY module`, node)
 	if err != nil {
-		return out, fmt.Errorf("list drained assignments of %s: %w", node, err)
+		return out, fmt.Errorf("list assignments that a drain removed from node %s: %w", node, err)
 	}
 	drained, err := pgx.CollectRows(rows, scanAssignment)
 	if err != nil {
-		return out, fmt.Errorf("list drained assignments of %s: %w", node, err)
+		return out, fmt.Errorf("list assignments that a drain removed from node %s: %w", node, err)
 	}
 	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.cordoned_nodes WHERE node = $1`, node)
 	if err != nil {
@@ -94,14 +94,14 @@ WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.
 		return out, err
 	}
 	unmet, err := allocateDevicesWithDependencies(ctx, c, tx, drained)
-	for _, blocked := range unmet { // a module whose device is gone must not prevent restoring the node's other modules
+	for _, blocked := range unmet { // only add a note: one module's missing device must not prevent restoring the other modules
 		out.Notes = append(out.Notes, blocked.Module+" is held back: "+blocked.Message)
 	}
 	return out, err
 }
 
-// drainNode cordons a node and unassigns the modules that can be removed. It fails if they differ from the
-// plan that the caller confirmed.
+// drainNode cordons a node and unassigns the modules that can be removed. It fails if that set of modules
+// differs from in.Modules, the list that the operator confirmed.
 func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.NodeDrainIn) (api.DrainPlan, error) {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return api.DrainPlan{}, err
@@ -148,7 +148,7 @@ WHERE node = $1 AND module = ANY($2) AND (origin <> 'brought' OR pinned IS NOT N
 ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings = excluded.bindings,
   origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back`, in.Node, removable)
 	if err != nil {
-		return plan, fmt.Errorf("save drained assignments of %s: %w", in.Node, err)
+		return plan, fmt.Errorf("save the assignments on node %s before draining it: %w", in.Node, err)
 	}
 	_, err = ChangeAssignments(ctx, c, tx, nil, remove)
 	return plan, err

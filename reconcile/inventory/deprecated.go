@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
-// Round is like [AffectedNodes], but includes every node that provides a requirement of the modules, whether
-// or not it issued a credential.
+// Round returns the nodes to recompose after modules are added to or removed from a node: the result of
+// [AffectedNodes], plus every node that provides one of the modules' requirements.
 //
 // Deprecated: use AffectedNodes.
 func Round(ctx context.Context, q Queryer, node string, modules ...string) ([]string, error) {

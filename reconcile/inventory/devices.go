@@ -55,11 +55,11 @@ func allocateDevicesWithDependencies(ctx context.Context, c *extension.Context, 
 		if !anyModuleClaimsDevices(mesh, node, modules) {
 			continue
 		}
-		updated, added, err := AddDependencies(ctx, tx, node) // a device can be allocated only to a stored assignment
+		updated, added, err := AddDependencies(ctx, tx, node) // store the dependencies now: devices can be allocated only to stored assignments
 		if err != nil {
 			return nil, err
 		}
-		modules = byNode[node] // rebuild the list: a provider just added to another node may have made a local dependency unnecessary
+		modules = byNode[node] // list only the dependencies actually added; a provider added for an earlier node may make some unnecessary
 		for _, dependency := range added {
 			modules = append(modules, dependency.Module)
 		}

@@ -61,9 +61,9 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	return plan, nil
 }
 
-// unmovableStatefulModules returns the stateful modules that a drain must not move, with the reason.
-// relocateStateful permits moving only those that the scheduler placed. Other stateful providers stay,
-// because their consumers can reach them from another node.
+// unmovableStatefulModules maps each stateful module that a drain must leave on the node to the reason. If
+// relocateStateful is set, modules that the scheduler placed may move. A stateful provider that the scheduler
+// did not place stays, because its consumers can still reach it after they move.
 func unmovableStatefulModules(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool,
 ) (map[string]string, error) {
@@ -91,8 +91,9 @@ func unmovableStatefulModules(
 	return stays, nil
 }
 
-// exemptEssentialModulesFromDrain adds the modules that the mesh itself needs, and the providers of modules
-// that are not drained, to reasonsToStay. No flag overrides these reasons, so they replace existing entries.
+// exemptEssentialModulesFromDrain adds to reasonsToStay the modules that must keep running: those that Mesh
+// itself needs, and providers with a consumer that is not drained. It overwrites existing reasons, which may
+// suggest a flag that would not help for these modules.
 func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToStay map[string]string) {
 	count, required := map[string]int{}, map[string]bool{}
 	for _, a := range mesh.Assignments {
@@ -127,5 +128,6 @@ func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToSt
 	}
 }
 
-// controlPlane lists the modules without which a drain could not be undone.
+// controlPlane lists the modules whose last instance a drain must keep, because Mesh needs them to undo the
+// drain.
 var controlPlane = []string{"controller", "catalogue"}

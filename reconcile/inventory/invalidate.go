@@ -12,14 +12,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// providedSQL is a CTE of the provisions of the modules in $1. It covers all stored manifests, because a
-// pinned or just-unpinned manifest may differ from the newest.
+// providedSQL defines the CTE "provided", which lists the provisions of the modules in $1. It reads all their
+// stored manifests, because a pinned or just-unpinned manifest may have different provisions from the newest.
 const providedSQL = `WITH provided AS (
   SELECT p->>'name' AS name, p->>'scope' AS scope
   FROM mesh.manifest_documents, jsonb_array_elements(document->'provides') p WHERE module = ANY($1))
 `
 
-// consumersSQL selects the modules that require any of a set of provisions. The caller appends the set.
+// consumersSQL selects the modules that require certain provisions. The caller appends a subquery that yields
+// the provision names.
 const consumersSQL = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'requires') r WHERE r->>'name' IN `
 
 // nodeListUsersSQL selects the modules that use the ${module.nodes} placeholder in any field of a resource.
@@ -34,15 +35,15 @@ func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-// InvalidateUsers recomposes the nodes affected by a module's new manifest: those that run the module, those
-// that require one of its past or present provisions, and those whose declarations contain a private address
-// that it provides.
+// InvalidateUsers schedules recomposition of the nodes affected by a module's new manifest: nodes that run
+// the module, and nodes that require one of its past or present provisions. If the module provides the
+// private network, nodes whose ${module.nodes} lists contain its private addresses are included.
 func InvalidateUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
 	err := scheduleRecomposeByQuery(ctx, c, tx, providedSQL+`
 SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consumersSQL+`(SELECT name FROM provided))
   OR EXISTS (SELECT FROM provided WHERE name = $2) AND module IN (`+nodeListUsersSQL+` AND module IN (
     SELECT module FROM mesh.assignments WHERE node IN (SELECT node FROM mesh.assignments WHERE module = ANY($1))))`, []string{module}, compose.PrivateNetwork)
-	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // a reservation may have been waiting for this build
+	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // rerun the scheduler: a reservation may be waiting for the module's build
 }
 
 // scheduleRecomposeOfAffectedNodes recomposes the nodes returned by [AffectedNodes] after modules were added
@@ -59,10 +60,13 @@ func scheduleRecomposeOfAffectedNodes(ctx context.Context, c *extension.Context,
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-// AffectedNodes returns the nodes affected by adding or removing modules on node. Besides node itself, these are the
-// nodes that consume the modules' mesh-wide provisions, the nodes whose providers issued credentials to the
-// modules (credentials end with the assignment), and the nodes whose ${module.nodes} value changes in
-// membership or in a private address. secrets may be nil.
+// AffectedNodes returns the nodes whose declarations may change when modules are added to or removed from the
+// given node:
+//
+//   - the given node itself
+//   - nodes that consume the modules' mesh-wide provisions
+//   - nodes whose providers issued credentials to the modules (omitted if secrets is nil)
+//   - nodes whose ${module.nodes} list gains or loses a node or a private address
 func AffectedNodes(ctx context.Context, q Queryer, secrets extension.ModuleSecrets, node string, modules ...string) ([]string, error) {
 	var issuers []string
 	if secrets != nil {
@@ -80,15 +84,15 @@ UNION SELECT node FROM mesh.assignments WHERE module IN (`+nodeListUsersSQL+` AN
 		modules, node, compose.PrivateNetwork, issuers)
 }
 
-// HoldNodesOf adds the nodes that have a module to the given set. It locks assignments until tx
-// ends, so a later assignment sees the changes made in tx.
-func HoldNodesOf(ctx context.Context, tx pgx.Tx, module string, into map[string]bool) error {
+// HoldNodesOf adds to nodeSet every node that the module is assigned to. It locks assignments until tx ends,
+// so that a concurrent assignment waits and then sees the changes made in tx.
+func HoldNodesOf(ctx context.Context, tx pgx.Tx, module string, nodeSet map[string]bool) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
 	names, err := queryNodeNames(ctx, tx, `SELECT node FROM mesh.assignments WHERE module = $1`, module)
 	for _, name := range names {
-		into[name] = true
+		nodeSet[name] = true
 	}
 	return err
 }
@@ -121,11 +125,11 @@ func scheduleRecomposeOfNodeAndConsumers(ctx context.Context, c *extension.Conte
 	}
 	rows, err := tx.Query(ctx, `SELECT module FROM mesh.assignments WHERE node = $1`, node)
 	if err != nil {
-		return fmt.Errorf("read assignments of %s: %w", node, err)
+		return fmt.Errorf("list modules assigned to node %s: %w", node, err)
 	}
 	modules, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("read assignments of %s: %w", node, err)
+		return fmt.Errorf("list modules assigned to node %s: %w", node, err)
 	}
 	return scheduleRecomposeOfAffectedNodes(ctx, c, tx, node, modules...)
 }

@@ -42,7 +42,7 @@ type Inventory struct {
 	host          *extension.Context
 	running       sync.WaitGroup
 	stop          context.CancelFunc
-	orphanedSince map[string]time.Time // when each broker account was first seen without a database row; only syncAccounts uses it, so no lock
+	orphanedSince map[string]time.Time // when each broker account was first seen without a database row; needs no mutex, as only syncAccounts uses it
 }
 
 // New creates the extension. It does no I/O until it is started.
@@ -207,12 +207,13 @@ func Refuse(ctx context.Context, pool *store.Pool, d bus.Delivery, reason string
 INSERT INTO mesh.refused_messages (queue, user_id, key, reason, correlation_id) VALUES ($1, $2, $3, left($4, 2000), $5)`,
 		d.Queue, d.UserID, d.Key, store.SanitizeText(reason), store.SanitizeText(d.CorrelationID))
 	if err != nil {
-		return bus.Requeue(fmt.Errorf("record refused message: %w", err))
+		return bus.Requeue(fmt.Errorf("record rejected broker message: %w", err))
 	}
 	return nil
 }
 
-// handleHostMessage stores a report and runs the extensions' report handlers in one transaction.
+// handleHostMessage processes a broker message from a host. It stores a report and runs the extensions'
+// report handlers in one transaction. Other messages go to their handler in Config.Topics.
 func (i *Inventory) handleHostMessage(ctx context.Context, d bus.Delivery) error {
 	node, topic, err := d.Reporter()
 	if err != nil {
@@ -222,7 +223,7 @@ func (i *Inventory) handleHostMessage(ctx context.Context, d bus.Delivery) error
 		if handle := i.config.Topics[topic]; handle != nil {
 			return requeueOnError(ctx, handle(ctx, i.host, node, d))
 		}
-		return nil // unknown topic from a newer host
+		return nil // ignore unknown topics, which a newer host may send
 	}
 	report, err := schema.ParseReport("report", d.Body)
 	if err != nil {

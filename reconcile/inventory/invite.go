@@ -56,16 +56,16 @@ ON CONFLICT (node) DO UPDATE SET nonce_sha256 = excluded.nonce_sha256, labels = 
   invited_by = excluded.invited_by, expires_at = excluded.expires_at, broker = NULL
 RETURNING expires_at`, in.Node, nonceHash(token.Nonce), labels, in.Rejoin, caller, invitationValidity).Scan(&token.Expires)
 	if err != nil {
-		return api.NodeInviteOut{}, fmt.Errorf("invite node %s: %w", in.Node, err)
+		return api.NodeInviteOut{}, fmt.Errorf("store the invitation for node %s: %w", in.Node, err)
 	}
-	used, err := RegistryInUse(ctx, tx)
+	activeRegistry, err := RegistryInUse(ctx, tx)
 	if err != nil {
 		return api.NodeInviteOut{}, err
 	}
 	token.Expires = token.Expires.UTC().Truncate(time.Second)
 	// echo is a shell builtin, so the token never appears in the world-readable process list.
 	command := "echo " + token.String() + " | mesh-host join --token-file -"
-	return api.NodeInviteOut{Node: in.Node, Command: command, Expires: token.Expires, Notes: i.localAddressWarnings(used)}, nil
+	return api.NodeInviteOut{Node: in.Node, Command: command, Expires: token.Expires, Notes: i.localAddressWarnings(activeRegistry)}, nil
 }
 
 func nonceHash(nonce string) []byte {
@@ -85,7 +85,7 @@ func validateInvitation(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn) err
 	}
 	var known bool
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1)`, in.Node).Scan(&known); err != nil {
-		return fmt.Errorf("invite node %s: %w", in.Node, err)
+		return fmt.Errorf("check whether node %s already exists: %w", in.Node, err)
 	}
 	if in.Rejoin && !known {
 		return &api.Error{Code: api.CodeNotFound, Message: "there is no node " + in.Node + " to replace", Remedy: "mesh node invite " + in.Node}
@@ -105,10 +105,10 @@ func nameTakenError(node string) error {
 
 // localAddressWarnings warns if the controller, broker or registry has a loopback or container bridge
 // address. That is not an error, because the new node may run on the same machine.
-func (i *Inventory) localAddressWarnings(used *Registry) []string {
+func (i *Inventory) localAddressWarnings(activeRegistry *Registry) []string {
 	parts := []struct{ name, host string }{{"controller", hostnameOfAddress(i.config.Joining.Controller)}, {"broker", hostnameOfAddress(i.config.Joining.Broker)}}
-	if used != nil {
-		parts = append(parts, struct{ name, host string }{"registry", used.asProvider().Host})
+	if activeRegistry != nil {
+		parts = append(parts, struct{ name, host string }{"registry", activeRegistry.asProvider().Host})
 	}
 	bridge, _ := foundation.BridgeAddress()
 	var names []string

@@ -84,8 +84,8 @@ func (i invitation) reinviteCommand(node string) string {
 	return "mesh node invite " + node
 }
 
-// lockInvitation reads and locks the invitation for a join request. If two machines race, the second waits
-// and finds it used.
+// lockInvitation reads and locks the invitation for a join request. If two machines present the same token at
+// once, the second waits and then finds the invitation already used.
 func lockInvitation(ctx context.Context, tx pgx.Tx, in api.NodeJoinIn) (invitation, error) {
 	var found invitation
 	err := tx.QueryRow(ctx, `
@@ -100,13 +100,13 @@ WHERE node = $1 AND nonce_sha256 = $2 FOR UPDATE`, in.Node, nonceHash(in.Nonce))
 		}
 	}
 	if err != nil {
-		return found, fmt.Errorf("read the invitation of %s: %w", in.Node, err)
+		return found, fmt.Errorf("read the invitation for node %s: %w", in.Node, err)
 	}
 	return found, nil
 }
 
-// handleRepeatedJoin accepts a used token from the machine that used it, updates its address and returns the
-// time of its last report. It rejects any other machine.
+// handleRepeatedJoin handles a join request whose token was already used. If the same machine is retrying, it
+// updates the node's address and returns the time of the node's last report. It rejects any other machine.
 func (i *Inventory) handleRepeatedJoin(ctx context.Context, c *extension.Context, tx pgx.Tx, machine api.NodeAddIn) (time.Time, error) {
 	var same, moved bool
 	var lastReport *time.Time
@@ -116,7 +116,7 @@ FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name WHERE n.name = $1`
 		machine.Name, machine.Identity, machine.SealingKey, machine.Address).Scan(&same, &moved, &lastReport)
 	switch {
 	case err != nil:
-		return time.Time{}, fmt.Errorf("read node %s: %w", machine.Name, err)
+		return time.Time{}, fmt.Errorf("read the stored keys of node %s: %w", machine.Name, err)
 	case !same:
 		return time.Time{}, &api.Error{
 			Code: api.CodeForbidden, Message: "the token was used: another machine has joined with it as node " + machine.Name,
@@ -176,7 +176,7 @@ func (i *Inventory) createNodeBrokerQueues(ctx context.Context, node string) err
 // revokeAccounts deletes the broker accounts of a node's host and builder, which closes their connections.
 func (i *Inventory) revokeAccounts(ctx context.Context, tx pgx.Tx, node string) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.accounts WHERE node = $1`, node); err != nil {
-		return fmt.Errorf("revoke the broker accounts of %s: %w", node, err)
+		return fmt.Errorf("revoke the broker accounts of node %s: %w", node, err)
 	}
 	for _, account := range []string{bus.NodeName(node), bus.BuilderName(node)} {
 		if err := i.config.Admin.DeleteAccount(ctx, account); err != nil {

@@ -33,7 +33,7 @@ type ManifestRow struct {
 func Manifests(ctx context.Context, q Queryer) (map[string]ManifestRow, error) {
 	rows, err := q.Query(ctx, `SELECT module, digest, build, recorded_at, lost FROM mesh.manifests`)
 	if err != nil {
-		return nil, fmt.Errorf("read manifests: %w", err)
+		return nil, fmt.Errorf("list each module's current manifest: %w", err)
 	}
 	out := map[string]ManifestRow{}
 	var digests []string
@@ -44,7 +44,7 @@ func Manifests(ctx context.Context, q Queryer) (map[string]ManifestRow, error) {
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read manifests: %w", err)
+		return nil, fmt.Errorf("list each module's current manifest: %w", err)
 	}
 	documents, err := Documents(ctx, q, digests)
 	for module, row := range out {
@@ -83,7 +83,7 @@ func Documents(ctx context.Context, q Queryer, digests []string) (map[string]sch
 	}
 	rows, err := q.Query(ctx, `SELECT digest, document FROM mesh.manifest_documents WHERE digest = ANY($1)`, missing)
 	if err != nil {
-		return nil, fmt.Errorf("read manifests: %w", err)
+		return nil, fmt.Errorf("read manifests by digest: %w", err)
 	}
 	var digest string
 	var text []byte
@@ -123,15 +123,15 @@ func readPinnedManifests(ctx context.Context, q Queryer) ([]schema.Manifest, err
 	return slices.Collect(maps.Values(documents)), err
 }
 
-// RecordManifest sets a module's current manifest. It locks assignments until tx ends, because a concurrent
-// assignment would be based on the previous manifest.
+// RecordManifest sets a module's current manifest. It locks assignments until tx ends; otherwise a concurrent
+// assignment could be validated against the previous manifest.
 func RecordManifest(ctx context.Context, tx pgx.Tx, digest string, manifest schema.Manifest, build string) error {
 	document, err := schema.Canonical(manifest)
 	if err != nil {
-		return fmt.Errorf("record manifest of %s: %w", manifest.Module, err)
+		return fmt.Errorf("encode manifest for module %s: %w", manifest.Module, err)
 	}
 	if err := LockAssignments(ctx, tx); err != nil {
-		return fmt.Errorf("record manifest of %s: %w", manifest.Module, err)
+		return fmt.Errorf("lock assignments to store a manifest for module %s: %w", manifest.Module, err)
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.manifests (module, digest, document, build) VALUES ($1, $2, $3, $4)
@@ -141,7 +141,7 @@ ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded
 		err = addToManifestHistory(ctx, tx, manifest.Module, digest, document)
 	}
 	if err != nil {
-		return fmt.Errorf("record manifest of %s: %w", manifest.Module, err)
+		return fmt.Errorf("store manifest for module %s: %w", manifest.Module, err)
 	}
 	return nil
 }
@@ -149,13 +149,14 @@ ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded
 // FoundManifest clears the lost flag of a module's manifest once its artifacts are back in the registry.
 func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = false WHERE module = $1 AND lost`, module); err != nil {
-		return fmt.Errorf("record manifest of %s: %w", module, err)
+		return fmt.Errorf("mark the manifest of module %s as present in the registry: %w", module, err)
 	}
 	return nil
 }
 
-// addToManifestHistory stores a manifest so that it stays available after it is superseded, and removes the
-// module's pins that were set by a rollback, which last only until a newer manifest is built.
+// addToManifestHistory stores a manifest so that it stays available after it is superseded. It also unpins
+// the module's assignments that a rollback pinned, because those pins last only until a newer manifest is
+// built.
 func addToManifestHistory(ctx context.Context, tx pgx.Tx, module, digest string, document []byte) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.manifest_documents (module, digest, document) VALUES ($1, $2, $3)
@@ -181,7 +182,7 @@ func FindManifest(ctx context.Context, q Queryer, module, prefix string) (compos
 SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND starts_with(digest, $2) ORDER BY digest`,
 		module, "sha256:"+strings.TrimPrefix(prefix, "sha256:"))
 	if err != nil {
-		return found, fmt.Errorf("find manifest of %s: %w", module, err)
+		return found, fmt.Errorf("look up a manifest of module %s by digest: %w", module, err)
 	}
 	var digests []string
 	var digest string
@@ -192,7 +193,7 @@ SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND start
 	})
 	switch {
 	case err != nil:
-		return found, fmt.Errorf("find manifest of %s: %w", module, err)
+		return found, fmt.Errorf("look up a manifest of module %s by digest: %w", module, err)
 	case len(digests) == 0:
 		return found, &api.Error{
 			Code: api.CodeNotFound, Message: fmt.Sprintf("manifest %s of %s was never built or has been deleted", prefix, module),

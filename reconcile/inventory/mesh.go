@@ -20,8 +20,9 @@ func Mesh(ctx context.Context, q Queryer) (compose.Mesh, error) {
 	return loadMesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) { return Assignments(ctx, q) })
 }
 
-// MeshOf is like [Mesh] but loads only the assignments that can affect one node: its own, pinned ones,
-// mesh-wide providers, and those needed to expand ${module.nodes}.
+// MeshOf is like [Mesh] but loads only the assignments that can affect the given node: the node's own
+// assignments, all pinned assignments, mesh-wide providers, and the assignments needed to expand
+// ${module.nodes}.
 func MeshOf(ctx context.Context, q Queryer, node string) (compose.Mesh, error) {
 	return loadMesh(ctx, q, func(mesh compose.Mesh) ([]api.Assignment, error) {
 		pinned, err := readPinnedManifests(ctx, q)
@@ -85,7 +86,7 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource, error) {
 	rows, err := q.Query(ctx, `SELECT document FROM mesh.foundation_resources WHERE node = $1 ORDER BY id`, node)
 	if err != nil {
-		return nil, fmt.Errorf("read foundation of %s: %w", node, err)
+		return nil, fmt.Errorf("read foundation resources for node %s: %w", node, err)
 	}
 	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (schema.Resource, error) {
 		var resource schema.Resource
@@ -93,7 +94,7 @@ func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource,
 		return resource, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read foundation of %s: %w", node, err)
+		return nil, fmt.Errorf("read foundation resources for node %s: %w", node, err)
 	}
 	return out, nil
 }
@@ -101,13 +102,13 @@ func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource,
 // PutFoundation replaces a node's foundation resources.
 func PutFoundation(ctx context.Context, tx pgx.Tx, node string, resources []schema.Resource) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.foundation_resources WHERE node = $1`, node); err != nil {
-		return fmt.Errorf("record foundation of %s: %w", node, err)
+		return fmt.Errorf("delete previous foundation resources for node %s: %w", node, err)
 	}
 	for _, resource := range resources {
 		_, err := tx.Exec(ctx, `INSERT INTO mesh.foundation_resources (node, id, document) VALUES ($1, $2, $3)`,
 			node, resource.ID, resource)
 		if err != nil {
-			return fmt.Errorf("record foundation of %s: %w", node, err)
+			return fmt.Errorf("store foundation resources for node %s: %w", node, err)
 		}
 	}
 	return nil

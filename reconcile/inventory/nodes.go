@@ -75,7 +75,7 @@ WHERE n.identity = excluded.identity AND n.sealing_key = excluded.sealing_key`,
 	}
 	_, err = tx.Exec(ctx, `INSERT INTO mesh.accounts (name, node) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING`, bus.NodeName(in.Name), in.Name)
 	if err != nil {
-		return fmt.Errorf("record node %s: %w", in.Name, err)
+		return fmt.Errorf("record the broker account for node %s: %w", in.Name, err)
 	}
 	return nil
 }
@@ -97,16 +97,16 @@ func Rejoin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAdd
 UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint = $5, labels = labels || $6, signs = false WHERE name = $1`,
 		in.Name, in.Address, in.Identity, in.SealingKey, pki.KeyFingerprint(in.SealingKey), labels)
 	if err != nil {
-		return fmt.Errorf("rejoin node %s: %w", in.Name, err)
+		return fmt.Errorf("replace the keys of rejoining node %s: %w", in.Name, err)
 	}
 	if put.RowsAffected() == 0 {
 		return api.NoNode(in.Name)
 	}
-	// Delete the old machine's report and host sessions: the new machine numbers its reports from the start,
-	// and the old one is disconnected.
+	// Delete the old machine's report and host sessions. The new machine restarts its report sequence
+	// numbers, so its reports would otherwise look stale.
 	for _, statement := range []string{`DELETE FROM mesh.reports WHERE node = $1`, `DELETE FROM mesh.speakers WHERE node = $1`} {
 		if _, err := tx.Exec(ctx, statement, in.Name); err != nil {
-			return fmt.Errorf("rejoin node %s: %w", in.Name, err)
+			return fmt.Errorf("delete the old machine's reports for rejoining node %s: %w", in.Name, err)
 		}
 	}
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
@@ -133,7 +133,7 @@ func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx
 
 // forgetNode deletes a node with all its records, broker accounts and queues.
 func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, name string) error {
-	if err := dropRegistry(ctx, c, tx, name); err != nil {
+	if err := deleteRegistryRecord(ctx, c, tx, name); err != nil {
 		return err
 	}
 	if c.Capacity != nil {
@@ -146,13 +146,13 @@ func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx
 	}
 	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.nodes WHERE name = $1`, name)
 	if err != nil {
-		return fmt.Errorf("forget node %s: %w", name, err)
+		return fmt.Errorf("delete node %s: %w", name, err)
 	}
 	if deleted.RowsAffected() == 0 {
 		return api.NoNode(name)
 	}
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.invitations WHERE node = $1`, name); err != nil {
-		return fmt.Errorf("forget node %s: %w", name, err)
+		return fmt.Errorf("delete the invitation for node %s: %w", name, err)
 	}
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return err
@@ -182,18 +182,18 @@ func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx
 	return nil
 }
 
-// Label sets a node's labels; an empty value removes one.
+// Label adds or updates a node's labels. A label with an empty value is removed.
 func Label(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeLabelIn) (api.Node, error) {
 	rows, err := tx.Query(ctx, `SELECT `+nodeColumns+` FROM mesh.nodes WHERE name = $1 FOR UPDATE`, in.Node)
 	if err != nil {
-		return api.Node{}, fmt.Errorf("label node %s: %w", in.Node, err)
+		return api.Node{}, fmt.Errorf("read the labels of node %s: %w", in.Node, err)
 	}
 	node, err := pgx.CollectExactlyOneRow(rows, scanNode)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return api.Node{}, api.NoNode(in.Node)
 	}
 	if err != nil {
-		return api.Node{}, fmt.Errorf("label node %s: %w", in.Node, err)
+		return api.Node{}, fmt.Errorf("read the labels of node %s: %w", in.Node, err)
 	}
 	for _, key := range slices.Sorted(maps.Keys(in.Labels)) {
 		if key == "" {
@@ -206,7 +206,7 @@ func Label(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeLabe
 		node.Labels[key] = in.Labels[key]
 	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.nodes SET labels = $2 WHERE name = $1`, in.Node, node.Labels); err != nil {
-		return api.Node{}, fmt.Errorf("label node %s: %w", in.Node, err)
+		return api.Node{}, fmt.Errorf("update the labels of node %s: %w", in.Node, err)
 	}
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return api.Node{}, err
@@ -239,11 +239,11 @@ func scanNode(row pgx.CollectableRow) (NodeRow, error) {
 func Nodes(ctx context.Context, q Queryer) ([]NodeRow, error) {
 	rows, err := q.Query(ctx, `SELECT `+nodeColumns+` FROM mesh.nodes ORDER BY name`)
 	if err != nil {
-		return nil, fmt.Errorf("read nodes: %w", err)
+		return nil, fmt.Errorf("list nodes: %w", err)
 	}
 	nodes, err := pgx.CollectRows(rows, scanNode)
 	if err != nil {
-		return nil, fmt.Errorf("read nodes: %w", err)
+		return nil, fmt.Errorf("list nodes: %w", err)
 	}
 	return nodes, nil
 }
@@ -260,7 +260,7 @@ func (n NodeRow) Compose() compose.Node {
 func NodeNames(ctx context.Context, q Queryer) ([]string, error) {
 	rows, err := q.Query(ctx, `SELECT name FROM mesh.nodes ORDER BY name`)
 	if err != nil {
-		return nil, fmt.Errorf("read nodes: %w", err)
+		return nil, fmt.Errorf("list node names: %w", err)
 	}
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
@@ -277,11 +277,12 @@ func RequireNode(ctx context.Context, q Queryer, name string) error {
 	return nil
 }
 
-// SetAddress changes a node's address. The caller must have the affected nodes recomposed.
+// SetAddress changes a node's address. The caller is responsible for recomposing the affected declarations
+// afterwards.
 func SetAddress(ctx context.Context, tx pgx.Tx, node, address string) error {
 	_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET address = $2 WHERE name = $1`, node, address)
 	if err != nil {
-		return fmt.Errorf("record address of %s: %w", node, err)
+		return fmt.Errorf("update the address of node %s: %w", node, err)
 	}
 	return nil
 }
@@ -291,7 +292,7 @@ func SetPlatform(ctx context.Context, tx pgx.Tx, node, platform string, schemaVe
 	_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = coalesce($4::text[], '{}') WHERE name = $1`,
 		node, platform, schemaVersion, slices.Sorted(slices.Values(capabilities)))
 	if err != nil {
-		return fmt.Errorf("record platform of %s: %w", node, err)
+		return fmt.Errorf("store the platform and capabilities of node %s: %w", node, err)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Get implements [extension.Inventory].
+// Get returns the node's last report, or nil if it has never reported. It implements [extension.Inventory].
 func (i *Inventory) Get(ctx context.Context, node string) (*schema.Report, error) {
 	var report schema.Report
 	err := i.host.Store.QueryRow(ctx, `SELECT body FROM mesh.reports WHERE node = $1`, node).Scan(&report)
@@ -20,14 +20,15 @@ func (i *Inventory) Get(ctx context.Context, node string) (*schema.Report, error
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the report of %s: %w", node, err)
+		return nil, fmt.Errorf("read the last report from node %s: %w", node, err)
 	}
 	return &report, nil
 }
 
-// IssueJoinToken implements [extension.PKI].
-func (i *Inventory) IssueJoinToken(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn, by string) (api.NodeInviteOut, error) {
-	return i.inviteNode(ctx, tx, by, in)
+// IssueJoinToken creates a single-use token with which a machine can join the mesh. It implements
+// [extension.PKI].
+func (i *Inventory) IssueJoinToken(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn, invitedBy string) (api.NodeInviteOut, error) {
+	return i.inviteNode(ctx, tx, invitedBy, in)
 }
 
 // listNodeLabels exposes each node's labels to IAM, so that grants can be scoped by label.

@@ -29,11 +29,12 @@ func pruneInvitations(ctx context.Context, run *extension.Run, _ string) (string
 //go:embed sql/prune_refused.sql
 var pruneRefusedMessagesSQL string
 
-// pruneRefusedMessages implements [extension.Extension.Prune].
+// pruneRefusedMessages deletes one batch of old records of rejected broker messages and reports whether more
+// may remain. It implements [extension.Extension.Prune].
 func pruneRefusedMessages(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	pruned, err := tx.Exec(ctx, pruneRefusedMessagesSQL, limits.Batch, limits.Refused, limits.RefusedCount)
 	if err != nil {
-		return false, fmt.Errorf("prune rejected messages: %w", err)
+		return false, fmt.Errorf("delete old records of rejected broker messages: %w", err)
 	}
 	return pruned.RowsAffected() == int64(limits.Batch), nil
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// maxReason is how long a reason to cordon or suspend a node may be, in bytes.
+// maxReason is the maximum length in bytes of the reason given for cordoning or suspending a node.
 const maxReason = 500
 
 // CheckReason rejects a reason that is too long to display in a table.
@@ -16,12 +16,13 @@ func CheckReason(reason string) error {
 	return nil
 }
 
-// FormatRestriction formats a cordon or suspension as "STATE by USER on DATE: REASON". It returns "" if by is empty.
-func FormatRestriction(state, by string, at time.Time, reason string) string {
-	if by == "" {
+// FormatRestriction formats a cordon or suspension as "STATE by OPERATOR on DATE: REASON". It returns "" if
+// operator is empty.
+func FormatRestriction(state, operator string, at time.Time, reason string) string {
+	if operator == "" {
 		return ""
 	}
-	text := fmt.Sprintf("%s by %s on %s", state, by, at.UTC().Format(time.DateOnly))
+	text := fmt.Sprintf("%s by %s on %s", state, operator, at.UTC().Format(time.DateOnly))
 	if reason != "" {
 		text += ": " + reason
 	}

@@ -28,14 +28,15 @@ UNION ALL SELECT '', document::text, 'declared', '' FROM mesh.foundation_resourc
 UNION ALL SELECT '', settings::text, 'declared', '' FROM assigned
 UNION ALL SELECT '', body::text, 'running', '' FROM mesh.reports`
 
-// listRegistryReferences implements [extension.Extension.References].
+// listRegistryReferences returns the registry content that manifests, assignments, reports and the foundation
+// use, so that retention keeps it. It implements [extension.Extension.References].
 func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL, schema.RegistryName)
 }
 
 // FreezeAssignments blocks every write to assignments until tx ends, so that no pin or setting can start
-// referring to registry content that is being deleted. Unlike [LockAssignments], it needs no cooperation from
-// the writer.
+// referring to registry content that is being deleted. It locks the table, whereas [LockAssignments] takes an
+// advisory lock that blocks only other callers of that function.
 func FreezeAssignments(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `LOCK TABLE mesh.assignments IN SHARE MODE`)
 	if err != nil {
@@ -54,11 +55,11 @@ func FreezeManifests(ctx context.Context, tx pgx.Tx) error {
 }
 
 // ForgetManifests deletes the database rows of manifests that were deleted from the registry, so that they
-// cannot be pinned. Each entry of deleted has the form "repository@digest".
-func ForgetManifests(ctx context.Context, tx pgx.Tx, deleted []string) error {
-	_, err := tx.Exec(ctx, `DELETE FROM mesh.manifest_documents WHERE 'modules/' || module || '@' || digest = ANY($1)`, deleted)
+// cannot be pinned. Each entry of deletedRefs has the form "repository@digest".
+func ForgetManifests(ctx context.Context, tx pgx.Tx, deletedRefs []string) error {
+	_, err := tx.Exec(ctx, `DELETE FROM mesh.manifest_documents WHERE 'modules/' || module || '@' || digest = ANY($1)`, deletedRefs)
 	if err != nil {
-		return fmt.Errorf("forget deleted manifests: %w", err)
+		return fmt.Errorf("delete database records of manifests removed from the registry: %w", err)
 	}
 	return nil
 }

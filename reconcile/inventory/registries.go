@@ -53,11 +53,11 @@ func (r Registry) asProvider() compose.InUse {
 func Registries(ctx context.Context, q Queryer) ([]Registry, error) {
 	rows, err := q.Query(ctx, `SELECT node, url, ca, fingerprint, in_use FROM mesh.registries ORDER BY node`)
 	if err != nil {
-		return nil, fmt.Errorf("read registries: %w", err)
+		return nil, fmt.Errorf("list the mesh's registries: %w", err)
 	}
 	registries, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Registry])
 	if err != nil {
-		return nil, fmt.Errorf("read registries: %w", err)
+		return nil, fmt.Errorf("list the mesh's registries: %w", err)
 	}
 	return registries, nil
 }
@@ -110,9 +110,9 @@ func UseRegistry(ctx context.Context, tx pgx.Tx, node string) error {
 	return nil
 }
 
-// dropRegistry deletes the record of a node's registry. It fails if the registry is active, since it may have
+// deleteRegistryRecord deletes the record of a node's registry. It fails if the registry is active, since it may have
 // the only copy of the artifacts, or if another node still pulls from it.
-func dropRegistry(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
+func deleteRegistryRecord(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	r, err := RegistryOf(ctx, tx, node)
 	if err != nil || r == nil {
 		return err
@@ -136,7 +136,7 @@ func dropRegistry(ctx context.Context, c *extension.Context, tx pgx.Tx, node str
 		}
 	}
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.registries WHERE node = $1`, node); err != nil {
-		return fmt.Errorf("delete registry of node %s: %w", node, err)
+		return fmt.Errorf("delete the record of the registry on node %s: %w", node, err)
 	}
 	return nil
 }

@@ -14,9 +14,9 @@ import (
 
 var errUnknownNode = errors.New("the mesh has no such node")
 
-// Report stores a node's report if it is newer than the stored one: it has a higher epoch or sequence, or is
-// the first of a new host session. If the node's platform, schema version or capabilities changed, it updates
-// the node and recomposes its declaration.
+// Report stores a node's report if it is newer than the stored one: it has a higher epoch or sequence number,
+// or is the first report since the host reconnected to the broker. If the node's platform, schema version or
+// capabilities changed, Report updates the node and recomposes its declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var platform string
 	var schemaVersion int
@@ -24,7 +24,7 @@ func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.
 	err := tx.QueryRow(ctx, `SELECT platform, schema, capabilities FROM mesh.nodes WHERE name = $1 FOR NO KEY UPDATE`, report.Node).
 		Scan(&platform, &schemaVersion, &capabilities)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("report of %s: %w", report.Node, errUnknownNode)
+		return fmt.Errorf("store report from node %s: %w", report.Node, errUnknownNode)
 	}
 	if err != nil {
 		return fmt.Errorf("lock node %s to store its report: %w", report.Node, err)
@@ -62,7 +62,8 @@ WHERE $10 OR (r.epoch, r.sequence) < (excluded.epoch, excluded.sequence)`,
 			return fmt.Errorf("update capabilities of node %s: %w", report.Node, err)
 		}
 		if slices.Contains(reported, schema.CapabilityTunnel) != slices.Contains(capabilities, schema.CapabilityTunnel) {
-			err = scheduleRecomposeOfNodeAndConsumers(ctx, c, tx, report.Node) // other nodes' declarations contain this node's private address
+			// Gaining or losing tunnel support changes the node's private address, which other nodes' declarations contain.
+			err = scheduleRecomposeOfNodeAndConsumers(ctx, c, tx, report.Node)
 		} else {
 			err = c.Desired.Invalidate(ctx, tx, report.Node)
 		}

@@ -19,11 +19,11 @@ func resetAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, res
 		`UPDATE mesh.accounts SET password_hash = NULL WHERE node = $1 AND name = 'node.' || $1`,
 	} {
 		if _, err := tx.Exec(ctx, sql, restore.Node); err != nil {
-			return fmt.Errorf("reset node %s: %w", restore.Node, err)
+			return fmt.Errorf("clear the reports and broker password of node %s after the restore: %w", restore.Node, err)
 		}
 	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = (digest = ANY($1)) IS NOT TRUE`, restore.Manifests); err != nil {
-		return fmt.Errorf("mark lost manifests: %w", err)
+		return fmt.Errorf("mark manifests that are missing from the backup as lost: %w", err)
 	}
 	return nil
 }

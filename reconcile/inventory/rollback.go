@@ -10,8 +10,8 @@ import (
 )
 
 // Restore replaces a node's assignments for a rollback and recomposes the affected nodes. manifests maps each
-// module to the digest to return to. If that is not the newest manifest, the module is pinned until a new one
-// is built.
+// module to the manifest digest to roll back to. A module rolled back to an older manifest stays pinned to it
+// until a new manifest is built.
 func Restore(ctx context.Context, c *extension.MethodContext, node string, assignments []api.Assignment, manifests map[string]string) error {
 	if err := LockAssignments(ctx, c.Tx); err != nil {
 		return err
@@ -21,19 +21,19 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 		return err
 	}
 	if !slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.Module == RegistryModule }) {
-		if err := dropRegistry(ctx, c.Context, c.Tx, node); err != nil {
+		if err := deleteRegistryRecord(ctx, c.Context, c.Tx, node); err != nil {
 			return err
 		}
 	}
 	if err := scheduleRecomposeOfNodeAndConsumers(ctx, c.Context, c.Tx, node); err != nil {
 		return err
 	}
-	kept := make([]string, len(assignments)) // these modules' assignments are updated, since deleting them would free their devices
+	kept := make([]string, len(assignments)) // modules to update in place; deleting and recreating an assignment would free its devices
 	for i, a := range assignments {
 		kept[i] = a.Module
 	}
 	if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.assignments WHERE node = $1 AND module <> ALL($2)`, node, kept); err != nil {
-		return fmt.Errorf("restore assignments of %s: %w", node, err)
+		return fmt.Errorf("roll back assignments on node %s: %w", node, err)
 	}
 	for _, a := range assignments {
 		target, latest := manifests[a.Module], newest[a.Module].Digest

@@ -16,8 +16,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// LocalData lists the data that a module would leave behind on a node: [compose.LocalData] of its manifest, and the
-// volumes that the host reports in use and the manifest does not name, such as an image's VOLUME.
+// LocalData lists the volumes and directories that a module would leave behind if it moved off a node. It
+// combines those in the manifest ([compose.LocalData]) with other volumes that the host reports in use, such
+// as a Dockerfile VOLUME.
 func LocalData(ctx context.Context, q Queryer, module, node string) ([]string, error) {
 	var digest string
 	err := q.QueryRow(ctx, `
@@ -25,7 +26,7 @@ SELECT coalesce((SELECT pinned FROM mesh.assignments WHERE module = $1 AND node 
 FROM mesh.nodes WHERE name = $2`,
 		module, node).Scan(&digest)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return nil, fmt.Errorf("read the manifest of %s on %s: %w", module, node, err)
+		return nil, fmt.Errorf("look up the manifest that module %s uses on node %s: %w", module, node, err)
 	}
 	if digest == "" { // the module has no manifest, or the node was removed from the mesh
 		return nil, nil
@@ -101,7 +102,8 @@ func providesMeshWide(provider compose.Manifest, provision string) bool {
 	return slices.ContainsFunc(provider.Document.Provides, func(p schema.Provision) bool { return p.Name == provision && p.Scope == "mesh" })
 }
 
-// checkCanForgetNode refuses to forget a node if a stateful module would then start elsewhere.
+// checkCanForgetNode returns an error if removing the node from the mesh would restart a stateful module on
+// another node, without its data.
 func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
@@ -122,12 +124,12 @@ func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, no
 	return nil
 }
 
-// markProvidersOfUnassignedConsumersNeeded adds to needed the stateful providers, as module@node, of consumers that have no node for
-// the moment because they are drained or being moved. If dropped, such a provider would be added again, empty,
-// on the consumer's next node.
-func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, needed map[string]bool) error {
+// markProvidersOfUnassignedConsumersNeeded protects stateful providers from removal while their consumers are
+// drained or being moved, by adding them to keepSet as "module@node". A removed provider would be recreated
+// without its data on the consumer's next node.
+func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, keepSet map[string]bool) error {
 	unused, err := queryAssignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
-		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(needed)))
+		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(keepSet)))
 	if err != nil || len(unused) == 0 {
 		return err
 	}
@@ -141,7 +143,7 @@ func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.
 			return err
 		}
 		if len(data) > 0 && providesForAnyConsumer(mesh, provider, consumers) {
-			needed[provider.Module+"@"+provider.Node] = true
+			keepSet[provider.Module+"@"+provider.Node] = true
 		}
 	}
 	return nil
@@ -163,7 +165,7 @@ func listDrainedOrUnplacedModules(ctx context.Context, c *extension.Context, tx 
 		reserved, err = c.Reservations.UnplacedModules(ctx, tx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list drained and reserved modules: %w", err)
+		return nil, fmt.Errorf("list modules that are drained or waiting for a node: %w", err)
 	}
 	return append(drained, reserved...), nil
 }

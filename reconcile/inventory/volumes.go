@@ -26,7 +26,7 @@ SELECT node, received_at, body->'inventory'->$2::text FROM mesh.reports WHERE $1
 	var text []byte
 	_, err = pgx.ForEachRow(rows, []any{&volume.Node, &volume.Reported, &text}, func() error {
 		var reported []schema.Volume
-		_ = json.Unmarshal(text, &reported) // one node's malformed volume list must not fail every plan
+		_ = json.Unmarshal(text, &reported) // ignore a malformed list, so that one node cannot break `mesh plan` for all nodes
 		for _, volume.Volume = range reported {
 			if volume.Name != "" && (filter.Module == "" || volume.Module == filter.Module) {
 				all = append(all, volume)

@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Backup writes a backup of the test mesh. node names the control-plane node and must have joined. Calling
-// restore stops the controller, recreates its database from the backup as the installer would, and starts the
-// controller again.
+// Backup writes a backup of the test mesh, with the given node, which must have joined, as the control-plane
+// node. The returned function stops the controller, recreates its database from the backup as the installer
+// would, and starts the controller again.
 func (m *Mesh) Backup(node string) (restore func()) {
 	m.T.Helper()
 	ctx := m.T.Context()

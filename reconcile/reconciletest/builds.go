@@ -62,9 +62,9 @@ func (m *Mesh) SetSourceError(module, state, problem string) {
 	}
 }
 
-// Manifest returns a valid manifest with one container, modified by change if that is not nil. Its recipe
-// hash is outdated unless [Current] is applied.
-func Manifest(module, version string, change func(*schema.Manifest)) schema.Manifest {
+// Manifest returns a valid manifest with one container. editFn, if not nil, can modify it. The recipe hash is
+// outdated, so the module needs a rebuild unless the manifest is passed to [Current].
+func Manifest(module, version string, editFn func(*schema.Manifest)) schema.Manifest {
 	image := Digest(module + version)
 	m := schema.Manifest{
 		Schema: 1, Module: module, Recipe: Digest("recipe"),
@@ -76,8 +76,8 @@ func Manifest(module, version string, change func(*schema.Manifest)) schema.Mani
 		},
 		Resources: []schema.Resource{{ID: "run", Type: "container", Image: schema.RegistryName + "/modules/" + module + "/server@" + image}},
 	}
-	if change != nil {
-		change(&m)
+	if editFn != nil {
+		editFn(&m)
 	}
 	return m
 }
@@ -143,9 +143,8 @@ type Builder struct {
 	conn *bus.Conn
 }
 
-// Builder starts a fake builder that calls build for each job and publishes the result, unless build returns
-// nil.
-func (m *Mesh) Builder(node string, build func(Work) *schema.Result) *Builder {
+// Builder starts a fake builder that calls buildFn for each job and publishes the result, unless it is nil.
+func (m *Mesh) Builder(node string, buildFn func(Work) *schema.Result) *Builder {
 	m.T.Helper()
 	b := &Builder{m: m, node: node, conn: m.Dial(node, bus.BuilderAccount)}
 	m.consumeQueue(b.conn, bus.Builds, func(d bus.Delivery) {
@@ -154,7 +153,7 @@ func (m *Mesh) Builder(node string, build func(Work) *schema.Result) *Builder {
 			m.T.Errorf("parse job: %v", err)
 			return
 		}
-		if r := build(Work{*job, b}); r != nil {
+		if r := buildFn(Work{*job, b}); r != nil {
 			r.ID = job.ID
 			b.Answer(*r)
 		}

@@ -56,15 +56,15 @@ func (n *Machine) AwaitKnown() {
 	Until(n.m.T, n.Name+" has reported", func() bool { return n.m.Node(n.Name).State != "never-heard" })
 }
 
-// Report creates an empty report with the next sequence number, lets change fill it in, and sends it to the
-// controller.
-func (n *Machine) Report(change func(*schema.Report)) {
+// Report creates an empty report with the next sequence number, calls fillFn to fill it in, and sends it to
+// the controller.
+func (n *Machine) Report(fillFn func(*schema.Report)) {
 	n.Sequence++
 	report := schema.Report{
 		Schema: 1, Node: n.Name, Epoch: 1, Sequence: n.Sequence, Resources: []schema.ResourceStatus{}, Capabilities: []string{},
 		Agent: schema.Agent{Version: "test", Schema: 1, Clock: time.Now().UTC(), Platform: "linux/amd64"},
 	}
-	change(&report)
+	fillFn(&report)
 	n.Send(report)
 }
 
@@ -73,8 +73,8 @@ func (n *Machine) Send(report schema.Report) {
 	n.m.Publish(n.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(n.Name), Type: "report"}, report)
 }
 
-// Listen consumes the node's declarations, verifies their signatures and passes them to handle.
-func (n *Machine) Listen(handle func(schema.Declaration)) {
+// Listen consumes the node's declarations, verifies their signatures and passes them to the handler.
+func (n *Machine) Listen(handler func(schema.Declaration)) {
 	public := n.m.Config.DeclarationKey.Public().(ed25519.PublicKey)
 	n.m.consumeQueue(n.conn, bus.DeclareQueue(n.Name), func(d bus.Delivery) {
 		declaration, err := schema.ParseDeclaration("declaration", d.Body)
@@ -82,10 +82,10 @@ func (n *Machine) Listen(handle func(schema.Declaration)) {
 			err = pki.VerifyDeclaration(public, *declaration)
 		}
 		if err != nil {
-			n.m.T.Errorf("declaration of %s: %v", n.Name, err)
+			n.m.T.Errorf("parse and verify declaration for node %s: %v", n.Name, err)
 			return
 		}
-		handle(*declaration)
+		handler(*declaration)
 	})
 }
 

@@ -51,8 +51,9 @@ type Mesh struct {
 	stop   func()
 }
 
-// New applies the configuration changes and starts a controller, which stops when the test ends.
-func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
+// New starts a controller that stops when the test ends. Each option can modify the default test
+// configuration first.
+func New(t testing.TB, options ...func(*reconcile.Config)) *Mesh {
 	t.Helper()
 	broker := testenv.CleanBroker(t)
 	m := &Mesh{T: t, Broker: broker, Config: reconcile.Config{
@@ -61,7 +62,7 @@ func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 		Admin:       bus.Admin{URL: broker.AdminURL, User: broker.User, Password: broker.Password},
 		RegistryKey: Key(t), Approvals: 1,
 	}}
-	for _, apply := range change {
+	for _, apply := range options {
 		apply(&m.Config)
 	}
 	m.Start()

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// credentialRow is the stored credential of one consumer for one provision. variant identifies the inputs it
-// was generated from; if they change, it is regenerated.
+// credentialRow is the stored credential of one consumer for one provision. Its variant field summarises the
+// inputs, such as the provider's address; the credential is regenerated when they change.
 type credentialRow struct {
 	provider, providerNode, variant string
 	credential                      schema.Sealed
@@ -30,20 +30,20 @@ SELECT provider, provider_node, variant, landing, request, version FROM mesh.cre
 WHERE consumer = $1 AND node = $2 AND provision = $3 FOR UPDATE`, consumer, node, provision).
 		Scan(&r.provider, &r.providerNode, &r.variant, &r.credential, &r.grant, &r.version)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return r, fmt.Errorf("read credential of %s for %s on %s: %w", consumer, provision, node, err)
+		return r, fmt.Errorf("read module %s's credential for provision %s on node %s: %w", consumer, provision, node, err)
 	}
 	return r, nil
 }
 
 // ensureCredential generates a consumer's credential unless the stored one is up to date. It returns the
 // provider nodes whose grants changed.
-func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipientNode, consumer string, binding compose.Binding) ([]string, error) {
-	before, err := readCredential(ctx, tx, consumer, to.node, binding.Provision)
+func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient recipientNode, consumer string, binding compose.Binding) ([]string, error) {
+	before, err := readCredential(ctx, tx, consumer, recipient.node, binding.Provision)
 	if err != nil {
 		return nil, err
 	}
 	if binding.Token {
-		return s.ensureRegistryCredential(ctx, tx, to, consumer, binding, before)
+		return s.ensureRegistryCredential(ctx, tx, recipient, consumer, binding, before)
 	}
 	provider, err := lockNodeAndReadSealingKey(ctx, tx, binding.Node)
 	if err != nil {
@@ -51,27 +51,27 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipientN
 	}
 	variant := binding.Host + ":" + strconv.Itoa(binding.Port) + binding.Grants
 	same := before.provider == binding.Module && before.providerNode == binding.Node && before.variant == variant
-	if same && before.credential.Recipient == to.fingerprint && before.grant != nil && before.grant.Recipient == provider.fingerprint {
+	if same && before.credential.Recipient == recipient.fingerprint && before.grant != nil && before.grant.Recipient == provider.fingerprint {
 		return nil, nil
 	}
-	user, password := accountName(consumer, to.node), generateSecret()
+	user, password := accountName(consumer, recipient.node), generateSecret()
 	credential := schema.Credential{Host: binding.Host, Port: binding.Port, User: user, Password: password, Database: user}
 	credential.URL = credential.ConnectionURL(binding.Provision)
 	grant := schema.Grant{
-		Schema: schema.Version, Consumer: consumer, Node: to.node, Provision: binding.Provision,
+		Schema: schema.Version, Consumer: consumer, Node: recipient.node, Provision: binding.Provision,
 		User: user, Password: password, Database: user,
 	}
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
-	if after.credential, err = s.sealAsJSON(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
+	if after.credential, err = s.sealAsJSON(recipient, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
 		return nil, err
 	}
-	name := "grant." + binding.Provision + "." + consumer + "." + to.node
+	name := "grant." + binding.Provision + "." + consumer + "." + recipient.node
 	sealed, err := s.sealAsJSON(provider, binding.Module, name, after.version, grant)
 	if err != nil {
 		return nil, err
 	}
 	after.grant = &sealed
-	if err := upsertCredential(ctx, tx, consumer, to.node, binding.Provision, after); err != nil {
+	if err := upsertCredential(ctx, tx, consumer, recipient.node, binding.Provision, after); err != nil {
 		return nil, err
 	}
 	changed := []string{binding.Node}
@@ -84,43 +84,43 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipientN
 // ensureRegistryCredential issues a consumer's token for the active registry unless the stored one is up to
 // date. No grant is sent to the registry, because the registry verifies the token's signature.
 func (s *Secrets) ensureRegistryCredential(
-	ctx context.Context, tx pgx.Tx, to recipientNode, consumer string, binding compose.Binding, before credentialRow,
+	ctx context.Context, tx pgx.Tx, recipient recipientNode, consumer string, binding compose.Binding, before credentialRow,
 ) ([]string, error) {
 	registry, err := inventory.RegistryInUse(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
 	if registry == nil || binding.Provision != schema.ConfigArtifactStore {
-		return nil, fmt.Errorf("create credential for %s: no active provider of %s", consumer, binding.Provision)
+		return nil, fmt.Errorf("create credential for module %s: provision %s has no active provider", consumer, binding.Provision)
 	}
 	credential := schema.Credential{URL: registry.URL, CA: registry.CA, Fingerprint: registry.Fingerprint}
 	encoded, err := schema.Canonical(credential)
 	if err != nil {
-		return nil, fmt.Errorf("create credential for %s: %w", consumer, err)
+		return nil, fmt.Errorf("encode registry credential for module %s: %w", consumer, err)
 	}
 	variant := schema.Digest(append(encoded, s.config.TokenKey...))
 	same := before.provider == binding.Module && before.providerNode == binding.Node
-	if same && before.variant == variant && before.credential.Recipient == to.fingerprint {
+	if same && before.variant == variant && before.credential.Recipient == recipient.fingerprint {
 		return nil, nil
 	}
-	credential.Password = s.config.Token(consumer+"/"+to.node, slices.Contains(s.config.Pushes, consumer))
+	credential.Password = s.config.Token(consumer+"/"+recipient.node, slices.Contains(s.config.Pushes, consumer))
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
-	if after.credential, err = s.sealAsJSON(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
+	if after.credential, err = s.sealAsJSON(recipient, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
 		return nil, err
 	}
 	var changed []string
-	if before.grant != nil { // the previous provider loses its grant
+	if before.grant != nil { // recompose the previous provider's node to remove its grant
 		changed = append(changed, before.providerNode)
 	}
-	return changed, upsertCredential(ctx, tx, consumer, to.node, binding.Provision, after)
+	return changed, upsertCredential(ctx, tx, consumer, recipient.node, binding.Provision, after)
 }
 
-func (s *Secrets) sealAsJSON(to recipientNode, module, name string, version int, document any) (schema.Sealed, error) {
+func (s *Secrets) sealAsJSON(recipient recipientNode, module, name string, version int, document any) (schema.Sealed, error) {
 	plaintext, err := schema.Canonical(document)
 	if err != nil {
-		return schema.Sealed{}, fmt.Errorf("seal %s of %s: %w", name, module, err)
+		return schema.Sealed{}, fmt.Errorf("encode secret %s for module %s: %w", name, module, err)
 	}
-	return s.sealValue(to, module, name, version, plaintext)
+	return s.sealValue(recipient, module, name, version, plaintext)
 }
 
 func upsertCredential(ctx context.Context, tx pgx.Tx, consumer, node, provision string, r credentialRow) error {
@@ -132,7 +132,7 @@ ON CONFLICT (consumer, node, provision) DO UPDATE SET provider = excluded.provid
   request = excluded.request, version = excluded.version, made_at = excluded.made_at`,
 		consumer, node, provision, r.provider, r.providerNode, r.variant, r.credential, r.grant, r.version)
 	if err != nil {
-		return fmt.Errorf("store credential of %s for %s on %s: %w", consumer, provision, node, err)
+		return fmt.Errorf("store module %s's credential for provision %s on node %s: %w", consumer, provision, node, err)
 	}
 	return nil
 }

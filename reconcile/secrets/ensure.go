@@ -13,8 +13,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Kept holds the sealed values needed to compose a node. Stale lists the other nodes that must be recomposed:
-// providers whose grants changed, and nodes that use one of this node's changed public keys.
+// Kept is the result of [Secrets.Ensure]: the sealed secrets, credentials and grants to put in one node's
+// declaration. Its Stale field lists the other nodes that must be recomposed: providers whose grants changed,
+// and nodes that use one of this node's changed public keys.
 type Kept struct {
 	Secrets       []compose.Secret
 	Credentials   []compose.Credential
@@ -24,19 +25,19 @@ type Kept struct {
 	Stale         []string
 }
 
-// Ensure generates the node's missing secrets, regenerates those sealed to an old key, deletes unused
-// credentials and returns the result.
+// Ensure generates the node's missing secrets, regenerates those sealed to an old key and deletes unused
+// credentials. It returns all sealed values that the node's declaration needs.
 func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (Kept, error) {
-	to, err := lockNodeAndReadSealingKey(ctx, tx, node)
+	recipient, err := lockNodeAndReadSealingKey(ctx, tx, node)
 	if err != nil {
 		return Kept{}, err
 	}
 	var result Kept
-	if result.ArtifactStore, err = s.ensureHostPullToken(ctx, tx, to); err != nil {
+	if result.ArtifactStore, err = s.ensureHostRegistryConfig(ctx, tx, recipient); err != nil {
 		return result, err
 	}
-	stale := map[string]bool{}
-	wanted, keyPairModules := map[string]bool{}, map[string]bool{}
+	nodesToRecompose := map[string]bool{}
+	usedCredentials, keyPairModules := map[string]bool{}, map[string]bool{}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
 		module := placed.Assignment.Module
 		manifest, _ := mesh.Manifest(placed.Assignment)
@@ -45,7 +46,7 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 			if document.OwnSecrets[name].Given {
 				continue
 			}
-			changed, err := s.ensureGeneratedSecret(ctx, tx, to, module, name, document.OwnSecrets[name])
+			changed, err := s.ensureGeneratedSecret(ctx, tx, recipient, module, name, document.OwnSecrets[name])
 			if err != nil {
 				return result, err
 			}
@@ -54,7 +55,7 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 			}
 			keyPairModules[module] = true
 			if changed {
-				if err := inventory.HoldNodesOf(ctx, tx, module, stale); err != nil {
+				if err := inventory.HoldNodesOf(ctx, tx, module, nodesToRecompose); err != nil {
 					return result, err
 				}
 			}
@@ -64,44 +65,44 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 			if !bound || !binding.Token && binding.Grants == "" {
 				continue
 			}
-			wanted[module+" "+provision] = true
-			changed, err := s.ensureCredential(ctx, tx, to, module, binding)
+			usedCredentials[module+" "+provision] = true
+			changed, err := s.ensureCredential(ctx, tx, recipient, module, binding)
 			if err != nil {
 				return result, err
 			}
 			for _, provider := range changed {
-				stale[provider] = true
+				nodesToRecompose[provider] = true
 			}
 		}
 	}
-	if err := deleteUnusedCredentials(ctx, tx, node, wanted, stale); err != nil {
+	if err := deleteUnusedCredentials(ctx, tx, node, usedCredentials, nodesToRecompose); err != nil {
 		return result, err
 	}
-	delete(stale, node)
-	result.Stale = slices.Sorted(maps.Keys(stale))
+	delete(nodesToRecompose, node)
+	result.Stale = slices.Sorted(maps.Keys(nodesToRecompose))
 	if result.PublicKeys, err = readPublicKeys(ctx, tx, slices.Sorted(maps.Keys(keyPairModules))); err != nil {
 		return result, err
 	}
 	return result, loadSealedSecretsInto(ctx, tx, node, &result)
 }
 
-// deleteUnusedCredentials deletes the node's credentials that are not in wanted, and adds their providers'
-// nodes to stale, the set of nodes to recompose. The query needs coalesce because an empty list is sent as
-// NULL, which would delete nothing.
-func deleteUnusedCredentials(ctx context.Context, tx pgx.Tx, node string, wanted, stale map[string]bool) error {
+// deleteUnusedCredentials deletes the node's credentials that are not in usedCredentials, and adds their
+// providers' nodes to nodesToRecompose. The query needs coalesce because an empty list is sent as NULL, which
+// would delete nothing.
+func deleteUnusedCredentials(ctx context.Context, tx pgx.Tx, node string, usedCredentials, nodesToRecompose map[string]bool) error {
 	rows, err := tx.Query(ctx, `
 DELETE FROM mesh.credentials WHERE node = $1 AND NOT (consumer || ' ' || provision = ANY(coalesce($2::text[], '{}')))
-RETURNING provider_node`, node, slices.Sorted(maps.Keys(wanted)))
+RETURNING provider_node`, node, slices.Sorted(maps.Keys(usedCredentials)))
 	if err != nil {
-		return fmt.Errorf("delete unused credentials of %s: %w", node, err)
+		return fmt.Errorf("delete unused credentials for node %s: %w", node, err)
 	}
 	providers, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("delete unused credentials of %s: %w", node, err)
+		return fmt.Errorf("delete unused credentials for node %s: %w", node, err)
 	}
 	for _, provider := range providers {
 		if provider != "" {
-			stale[provider] = true
+			nodesToRecompose[provider] = true
 		}
 	}
 	return nil
@@ -112,7 +113,7 @@ func loadSealedSecretsInto(ctx context.Context, tx pgx.Tx, node string, result *
 SELECT module, name, origin = 'given', recipient, info, sealed FROM mesh.secrets
 WHERE node = $1 AND module <> $2 ORDER BY module, name`, node, compose.FoundationModule)
 	if err != nil {
-		return fmt.Errorf("read secrets of %s: %w", node, err)
+		return fmt.Errorf("read module secrets for node %s: %w", node, err)
 	}
 	result.Secrets, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Secret, error) {
 		var s compose.Secret
@@ -120,13 +121,13 @@ WHERE node = $1 AND module <> $2 ORDER BY module, name`, node, compose.Foundatio
 		return s, err
 	})
 	if err != nil {
-		return fmt.Errorf("read secrets of %s: %w", node, err)
+		return fmt.Errorf("read module secrets for node %s: %w", node, err)
 	}
 	rows, err = tx.Query(ctx, `
 SELECT consumer, provision, provider, provider_node, landing FROM mesh.credentials
 WHERE node = $1 ORDER BY consumer, provision`, node)
 	if err != nil {
-		return fmt.Errorf("read credentials of %s: %w", node, err)
+		return fmt.Errorf("read credentials for the modules on node %s: %w", node, err)
 	}
 	result.Credentials, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Credential, error) {
 		var c compose.Credential
@@ -134,7 +135,7 @@ WHERE node = $1 ORDER BY consumer, provision`, node)
 		return c, err
 	})
 	if err != nil {
-		return fmt.Errorf("read credentials of %s: %w", node, err)
+		return fmt.Errorf("read credentials for the modules on node %s: %w", node, err)
 	}
 	rows, err = tx.Query(ctx, `
 SELECT provider, provision, consumer, node, request FROM mesh.credentials
@@ -142,7 +143,7 @@ WHERE provider_node = $1 AND request IS NOT NULL
   AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = consumer AND a.node = credentials.node)
 ORDER BY provider, consumer, node`, node)
 	if err != nil {
-		return fmt.Errorf("read grants of %s: %w", node, err)
+		return fmt.Errorf("read grants for the providers on node %s: %w", node, err)
 	}
 	result.Grants, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Grant, error) {
 		var g compose.Grant
@@ -150,7 +151,7 @@ ORDER BY provider, consumer, node`, node)
 		return g, err
 	})
 	if err != nil {
-		return fmt.Errorf("read grants of %s: %w", node, err)
+		return fmt.Errorf("read grants for the providers on node %s: %w", node, err)
 	}
 	return nil
 }

@@ -97,7 +97,7 @@ SELECT c.node, c.consumer, c.provision, $2, c.made_at, c.landing->>'recipient' =
 FROM mesh.credentials c JOIN mesh.nodes n ON n.name = c.node
 ORDER BY 1, 2, 3`, compose.FoundationModule, OriginGenerated)
 	if err != nil {
-		return api.SecretListOut{}, fmt.Errorf("read secrets: %w", err)
+		return api.SecretListOut{}, fmt.Errorf("list module secrets: %w", err)
 	}
 	secrets, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.SecretInfo, error) {
 		var s api.SecretInfo
@@ -105,7 +105,7 @@ ORDER BY 1, 2, 3`, compose.FoundationModule, OriginGenerated)
 		return s, err
 	})
 	if err != nil {
-		return api.SecretListOut{}, fmt.Errorf("read secrets: %w", err)
+		return api.SecretListOut{}, fmt.Errorf("list module secrets: %w", err)
 	}
 	if secrets == nil {
 		secrets = []api.SecretInfo{}

@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Put implements [extension.Secrets]. By default the value is stored in the database, encrypted with the
-// controller's key and with its name as associated data.
+// Put stores an extension's secret. Unless secret.Store names an external store, the value goes into the
+// database, encrypted with the controller's key and bound to the secret's name. It implements
+// [extension.Secrets].
 func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, value []byte) error {
 	if secret.Store != "" {
 		store, err := s.lookupExternalStore(secret)
@@ -36,7 +37,7 @@ func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, v
 	return nil
 }
 
-// Resolve implements [extension.Secrets].
+// Resolve returns the plaintext of a secret stored with [Secrets.Put]. It implements [extension.Secrets].
 func (s *Secrets) Resolve(ctx context.Context, secret extension.Secret) ([]byte, error) {
 	missing := &api.Error{Code: api.CodeNotFound, Message: "there is no secret " + secret.Name}
 	if secret.Store != "" {
@@ -69,15 +70,15 @@ func (s *Secrets) Resolve(ctx context.Context, secret extension.Secret) ([]byte,
 	return value, nil
 }
 
-// Delete implements [extension.Secrets].
+// Delete removes a secret stored with [Secrets.Put]. It implements [extension.Secrets].
 func (s *Secrets) Delete(ctx context.Context, tx pgx.Tx, secret extension.Secret) error {
 	if secret.Store != "" {
 		store, err := s.lookupExternalStore(secret)
 		if err != nil {
 			return err
 		}
-		// Delete from the external secret store only after the database commit. An orphan left by a crash is
-		// harmless, whereas a rollback could not restore a deleted secret.
+		// Delete from the external secret store only after tx commits, because rolling back tx could not
+		// restore the secret. A crash in between only leaves an unused secret behind.
 		s.host.AfterCommit(tx, func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 			defer cancel()
@@ -97,7 +98,7 @@ func (s *Secrets) Delete(ctx context.Context, tx pgx.Tx, secret extension.Secret
 func DeleteByPrefix(ctx context.Context, tx pgx.Tx, prefix string) error {
 	_, err := tx.Exec(ctx, `DELETE FROM mesh.kept_secrets WHERE starts_with(name, $1)`, prefix)
 	if err != nil {
-		return fmt.Errorf("delete secrets under %s: %w", prefix, err)
+		return fmt.Errorf("delete secrets whose names start with %s: %w", prefix, err)
 	}
 	return nil
 }

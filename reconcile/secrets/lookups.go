@@ -9,11 +9,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// SuppliedNames implements [extension.ModuleSecrets].
+// SuppliedNames returns the names of the operator-supplied secrets on a node, keyed by module. It implements
+// [extension.ModuleSecrets].
 func (*Secrets) SuppliedNames(ctx context.Context, q extension.Queryer, node string) (map[string][]string, error) {
 	rows, err := q.Query(ctx, `SELECT module, name FROM mesh.secrets WHERE node = $1 AND origin = 'given' ORDER BY module, name`, node)
 	if err != nil {
-		return nil, fmt.Errorf("read the secrets of %s: %w", node, err)
+		return nil, fmt.Errorf("list operator-supplied secrets on node %s: %w", node, err)
 	}
 	secrets := map[string][]string{}
 	var module, name string
@@ -24,12 +25,13 @@ func (*Secrets) SuppliedNames(ctx context.Context, q extension.Queryer, node str
 	return secrets, err
 }
 
-// IssuingNodes implements [extension.ModuleSecrets].
+// IssuingNodes returns the nodes whose providers hold a credential for one of the given modules on node. It
+// implements [extension.ModuleSecrets].
 func (*Secrets) IssuingNodes(ctx context.Context, q extension.Queryer, node string, modules []string) ([]string, error) {
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT provider_node FROM mesh.credentials WHERE node = $1 AND consumer = ANY($2) AND request IS NOT NULL`, node, modules)
 	if err != nil {
-		return nil, fmt.Errorf("list credential providers of %s: %w", node, err)
+		return nil, fmt.Errorf("list providers that issued credentials to modules on node %s: %w", node, err)
 	}
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

@@ -56,7 +56,7 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 		_, err = tx.Exec(ctx, `UPDATE mesh.credentials SET variant = '' WHERE consumer = $1 AND node = $2 AND provision = $3`, in.Module, in.Node, in.Name)
 	}
 	if err != nil {
-		return out, fmt.Errorf("rotate %s of %s on %s: %w", in.Name, in.Module, in.Node, err)
+		return out, fmt.Errorf("rotate secret %s for module %s on node %s: %w", in.Name, in.Module, in.Node, err)
 	}
 	ensured, err := s.Ensure(ctx, tx, mesh, in.Node)
 	if err != nil {

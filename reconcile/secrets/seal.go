@@ -26,8 +26,8 @@ const (
 // ErrNoNode is returned when sealing to a node that does not exist.
 var ErrNoNode = errors.New("no such node")
 
-// recipientNode holds a node's sealing key. lockNodeAndReadSealingKey locks the node's row, so the key cannot change until
-// the transaction ends.
+// recipientNode is a node and the public key that its secrets are encrypted to. The key cannot change during
+// the transaction, because lockNodeAndReadSealingKey locks the node's row.
 type recipientNode struct {
 	node, address, fingerprint string
 	key                        []byte
@@ -38,24 +38,24 @@ func lockNodeAndReadSealingKey(ctx context.Context, tx pgx.Tx, node string) (rec
 	err := tx.QueryRow(ctx, `SELECT address, fingerprint, sealing_key FROM mesh.nodes WHERE name = $1 FOR SHARE`, node).
 		Scan(&r.address, &r.fingerprint, &r.key)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return r, fmt.Errorf("seal for %s: %w", node, ErrNoNode)
+		return r, fmt.Errorf("read the public encryption key of node %s: %w", node, ErrNoNode)
 	}
 	if err != nil {
-		return r, fmt.Errorf("seal for %s: %w", node, err)
+		return r, fmt.Errorf("read the public encryption key of node %s: %w", node, err)
 	}
 	if pki.KeyFingerprint(r.key) != r.fingerprint {
-		return r, fmt.Errorf("seal for %s: the node's key does not match its fingerprint", node)
+		return r, fmt.Errorf("encrypt secret for node %s: the node's key does not match its fingerprint", node)
 	}
 	return r, nil
 }
 
-// sealValue encrypts plaintext to r and binds it to the mesh, node, key, module, name and version.
-// "<module>/<name>" is the ID of the resource that carries the value.
+// sealValue encrypts plaintext to the node's public key. The ciphertext is valid only for this mesh, node,
+// key, module, name and version. "<module>/<name>" is the ID of the resource that holds the value.
 func (s *Secrets) sealValue(r recipientNode, module, name string, version int, plaintext []byte) (schema.Sealed, error) {
 	info := pki.SealInfo(s.config.Mesh, r.node, r.fingerprint, module, name, strconv.Itoa(version))
 	sealed, err := pki.Seal(r.key, info, plaintext)
 	if err != nil {
-		return sealed, fmt.Errorf("seal %s of %s for %s: %w", name, module, r.node, err)
+		return sealed, fmt.Errorf("encrypt secret %s for module %s on node %s: %w", name, module, r.node, err)
 	}
 	return sealed, nil
 }
@@ -76,7 +76,8 @@ func generateKeyPair() (private, public string, err error) {
 	return base64.StdEncoding.EncodeToString(key.Bytes()), base64.StdEncoding.EncodeToString(key.PublicKey().Bytes()), nil
 }
 
-// accountName returns a consumer's user and database name. It fits PostgreSQL's identifier limit of 63 bytes.
+// accountName returns the user and database name for a consumer. A name over PostgreSQL's limit of 63 bytes
+// is truncated and ends in a hash.
 func accountName(consumer, node string) string {
 	name := consumer + "_" + node
 	if len(name) <= 63 {

@@ -18,8 +18,9 @@ type Config struct {
 	Mesh   string
 	Key    []byte   // 32-byte key that encrypts the secrets stored by extensions
 	Pushes []string // modules that are allowed to upload to the registry
-	// Token issues a token that all of the mesh's registries accept. It allows pulls, and also pushes if push
-	// is set. TokenKey identifies the signing key; changing it reissues all tokens.
+	// Token issues a token that all of the mesh's registries accept. The token allows pulling images and, if
+	// the push argument is true, uploading them. TokenKey identifies the key that signs tokens; changing it
+	// reissues all tokens.
 	Token    func(subject string, push bool) string
 	TokenKey string
 }
@@ -51,19 +52,19 @@ WHERE node = $1 AND module = $2 AND name = $3 FOR UPDATE`, node, module, name).
 		return r, false, nil
 	}
 	if err != nil {
-		return r, false, fmt.Errorf("read secret %s of %s on %s: %w", name, module, node, err)
+		return r, false, fmt.Errorf("read secret %s for module %s on node %s: %w", name, module, node, err)
 	}
 	return r, true, nil
 }
 
 // storeSecretVersion seals a value and stores it as the next version.
-func (s *Secrets) storeSecretVersion(ctx context.Context, tx pgx.Tx, to recipientNode, next secretRow, plaintext []byte) error {
+func (s *Secrets) storeSecretVersion(ctx context.Context, tx pgx.Tx, recipient recipientNode, next secretRow, plaintext []byte) error {
 	next.version++
 	field := "secret." + next.name
 	if next.module == compose.FoundationModule {
 		field = next.name
 	}
-	sealed, err := s.sealValue(to, next.module, field, next.version, plaintext)
+	sealed, err := s.sealValue(recipient, next.module, field, next.version, plaintext)
 	if err != nil {
 		return err
 	}
@@ -75,14 +76,14 @@ ON CONFLICT (node, module, name) DO UPDATE SET origin = excluded.origin, variant
   version = excluded.version, made_at = excluded.made_at`,
 		next.node, next.module, next.name, next.origin, next.variant, sealed.Recipient, sealed.Info, sealed.Data, next.version)
 	if err != nil {
-		return fmt.Errorf("store secret %s of %s on %s: %w", next.name, next.module, next.node, err)
+		return fmt.Errorf("store secret %s for module %s on node %s: %w", next.name, next.module, next.node, err)
 	}
 	return nil
 }
 
 // Give seals and stores an externally supplied secret, replacing any existing value.
 func (s *Secrets) Give(ctx context.Context, tx pgx.Tx, node, module, name string, value []byte) error {
-	to, err := lockNodeAndReadSealingKey(ctx, tx, node)
+	recipient, err := lockNodeAndReadSealingKey(ctx, tx, node)
 	if err != nil {
 		return err
 	}
@@ -91,18 +92,20 @@ func (s *Secrets) Give(ctx context.Context, tx pgx.Tx, node, module, name string
 		return err
 	}
 	before.origin, before.variant = OriginGiven, ""
-	return s.storeSecretVersion(ctx, tx, to, before, value)
+	return s.storeSecretVersion(ctx, tx, recipient, before, value)
 }
 
 // ensureGeneratedSecret generates a secret that is missing or sealed to an old key, and reports whether it
 // did so. For a key pair, the variant column holds the public key.
-func (s *Secrets) ensureGeneratedSecret(ctx context.Context, tx pgx.Tx, to recipientNode, module, name string, declared schema.OwnSecret) (bool, error) {
-	before, found, err := readAndLockSecret(ctx, tx, to.node, module, name)
+func (s *Secrets) ensureGeneratedSecret(
+	ctx context.Context, tx pgx.Tx, recipient recipientNode, module, name string, declared schema.OwnSecret,
+) (bool, error) {
+	before, found, err := readAndLockSecret(ctx, tx, recipient.node, module, name)
 	if err != nil {
 		return false, err
 	}
 	pair := declared.KeyPair != ""
-	if found && (before.origin == OriginGiven || before.sealed.Recipient == to.fingerprint) && pair == (before.variant != "") {
+	if found && (before.origin == OriginGiven || before.sealed.Recipient == recipient.fingerprint) && pair == (before.variant != "") {
 		return false, nil
 	}
 	value := generateSecret()
@@ -112,10 +115,11 @@ func (s *Secrets) ensureGeneratedSecret(ctx context.Context, tx pgx.Tx, to recip
 			return false, err
 		}
 	}
-	return true, s.storeSecretVersion(ctx, tx, to, before, []byte(value))
+	return true, s.storeSecretVersion(ctx, tx, recipient, before, []byte(value))
 }
 
-// readPublicKeys returns the modules' public keys from every node that can still unseal the private key.
+// readPublicKeys returns the public keys of the modules' key-pair secrets on all nodes. It omits a key pair
+// that its node can no longer decrypt, because the node's own key has changed.
 func readPublicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose.PublicKey, error) {
 	if len(modules) == 0 {
 		return nil, nil
@@ -124,32 +128,32 @@ func readPublicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose
 SELECT s.node, s.module, s.name, s.variant FROM mesh.secrets s JOIN mesh.nodes n ON n.name = s.node AND n.fingerprint = s.recipient
 WHERE s.module = ANY($1) AND s.variant <> '' ORDER BY s.node, s.module, s.name`, modules)
 	if err != nil {
-		return nil, fmt.Errorf("read public keys: %w", err)
+		return nil, fmt.Errorf("read the public keys of modules' key-pair secrets: %w", err)
 	}
 	keys, err := pgx.CollectRows(rows, pgx.RowToStructByPos[compose.PublicKey])
 	if err != nil {
-		return nil, fmt.Errorf("read public keys: %w", err)
+		return nil, fmt.Errorf("read the public keys of modules' key-pair secrets: %w", err)
 	}
 	return keys, nil
 }
 
-// ensureHostPullToken issues the host's registry token if needed, and returns the registry configuration for
-// its declaration.
-func (s *Secrets) ensureHostPullToken(ctx context.Context, tx pgx.Tx, to recipientNode) (*schema.ArtifactStore, error) {
+// ensureHostRegistryConfig returns the registry address and pull token to put in the node's declaration, or
+// nil if the mesh has no registry. It issues a new token if the stored one is missing or outdated.
+func (s *Secrets) ensureHostRegistryConfig(ctx context.Context, tx pgx.Tx, recipient recipientNode) (*schema.ArtifactStore, error) {
 	registry, err := inventory.RegistryInUse(ctx, tx)
 	if err != nil || registry == nil {
 		return nil, err
 	}
-	before, found, err := readAndLockSecret(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore)
+	before, found, err := readAndLockSecret(ctx, tx, recipient.node, compose.FoundationModule, schema.ConfigArtifactStore)
 	if err != nil {
 		return nil, err
 	}
-	if !found || before.variant != s.config.TokenKey || before.sealed.Recipient != to.fingerprint {
+	if !found || before.variant != s.config.TokenKey || before.sealed.Recipient != recipient.fingerprint {
 		before.origin, before.variant = OriginGenerated, s.config.TokenKey
-		if err := s.storeSecretVersion(ctx, tx, to, before, []byte(s.config.Token("host/"+to.node, false))); err != nil {
+		if err := s.storeSecretVersion(ctx, tx, recipient, before, []byte(s.config.Token("host/"+recipient.node, false))); err != nil {
 			return nil, err
 		}
-		if before, _, err = readAndLockSecret(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {
+		if before, _, err = readAndLockSecret(ctx, tx, recipient.node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {
 			return nil, err
 		}
 	}

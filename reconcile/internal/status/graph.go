@@ -34,7 +34,7 @@ func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer
 	for _, status := range statuses {
 		byName[status.Module] = status
 	}
-	used, err := inventory.RegistryInUse(ctx, q)
+	activeRegistry, err := inventory.RegistryInUse(ctx, q)
 	if err != nil {
 		return out, err
 	}
@@ -48,7 +48,7 @@ func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer
 		}
 		out.Modules = append(out.Modules, module)
 		for _, requirement := range part.Requires {
-			out.Edges = append(out.Edges, requirementEdge(deps, part.Name, requirement, used))
+			out.Edges = append(out.Edges, requirementEdge(deps, part.Name, requirement, activeRegistry))
 		}
 	}
 	for _, cycle := range deps.Cycles() {
@@ -76,9 +76,9 @@ func relatedModules(deps *graph.Graph, in api.GraphIn) []string {
 	return slices.Compact(shown)
 }
 
-func requirementEdge(deps *graph.Graph, module string, requirement schema.Requirement, used *inventory.Registry) api.GraphEdge {
+func requirementEdge(deps *graph.Graph, module string, requirement schema.Requirement, activeRegistry *inventory.Registry) api.GraphEdge {
 	e := api.GraphEdge{Module: module, Provision: requirement.Name, Optional: requirement.Optional, Providers: deps.Providers(requirement.Name)}
-	if len(e.Providers) == 0 && used != nil && requirement.Name == schema.ConfigArtifactStore {
+	if len(e.Providers) == 0 && activeRegistry != nil && requirement.Name == schema.ConfigArtifactStore {
 		e.Providers = []string{compose.FoundationModule}
 	}
 	switch len(e.Providers) {

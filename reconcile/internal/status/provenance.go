@@ -24,8 +24,8 @@ const (
 	provenanceConcurrency = 4
 )
 
-// verifyProvenance verifies the signed provenance of the manifest in each commit-to-node chain of `mesh
-// trace`, and sets the chain's Check field.
+// verifyProvenance verifies the signed provenance of each manifest that `mesh trace` found, and stores the
+// result in chains[i].Check.
 func (s *statusService) verifyProvenance(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) error {
 	keys, err := builds.SigningKeys(ctx, q)
 	if err != nil {
@@ -57,7 +57,8 @@ func (s *statusService) verifyProvenance(ctx context.Context, q inventory.Querye
 	return group.Wait()
 }
 
-// loadBuildRecord returns the stored record of the build that produced the provenance of a traced manifest.
+// loadBuildRecord returns the controller's record of the build that produced chain.Provenance, and when it
+// was recorded.
 func (s *statusService) loadBuildRecord(ctx context.Context, q inventory.Queryer, chain *api.TraceChain) (provenance.Build, time.Time, error) {
 	for _, build := range chain.Builds {
 		if build.Provenance != "" && build.Provenance == chain.Provenance {
@@ -103,7 +104,7 @@ func (c *provenanceVerifier) fetchAndVerify(module, digest string, record proven
 	out.Envelope = string(attached.Files[0].Data)
 	statement, key, err := provenance.Open(attached.Files[0].Data, c.keys, recorded)
 	if key.Builder != "" {
-		out.Builder, out.Key = key.Builder, publicPEM(key)
+		out.Builder, out.Key = key.Builder, encodePublicKeyPEM(key)
 	}
 	switch {
 	case errors.Is(err, provenance.ErrUnknownKey):
@@ -138,7 +139,7 @@ func copyProvenanceDetails(out *api.ProvenanceCheck, s provenance.Statement) {
 	}
 }
 
-func publicPEM(key provenance.Key) string {
+func encodePublicKeyPEM(key provenance.Key) string {
 	der, err := x509.MarshalPKIXPublicKey(key.Public)
 	if err != nil {
 		return "" // cannot happen for an ed25519 key

@@ -20,8 +20,9 @@ import (
 // too ambiguous.
 var hexPrefixPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 
-// traceDeployment follows a node, module, commit, digest or build from source to the nodes that run it. Node
-// and module names take precedence over hex prefixes.
+// traceDeployment implements `mesh trace`, which links a commit to its builds and to the nodes that run them.
+// in.Subject is a node, module, commit, digest or build ID. Node and module names take precedence over hex
+// prefixes.
 func (s *statusService) traceDeployment(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
 	out := api.TraceOut{Subject: in.Subject, Chains: []api.TraceChain{}}
 	if err := s.Delivery.Await(ctx, c, nil); err != nil {
@@ -85,8 +86,8 @@ func (t *deploymentTracer) moduleStatus(module string) *api.ModuleStatus {
 	return &t.modules[at]
 }
 
-// traceNode adds to out the commit, build and deployment state of each module on a node. It describes the
-// running manifest, or the declared one if none runs.
+// traceNode appends to out.Chains the commit, build and deployment state of each module on the node
+// out.Subject. It traces the running manifest, or the declared manifest if the module is not running.
 func (t *deploymentTracer) traceNode(ctx context.Context, out *api.TraceOut) error {
 	at := slices.IndexFunc(t.nodes, func(n api.Node) bool { return n.Name == out.Subject })
 	for _, on := range t.nodes[at].Modules {
@@ -176,8 +177,9 @@ func buildFieldMatchingPrefix(build api.Build, prefix string) string {
 	return "build"
 }
 
-// traceRepositoryHead handles a hex prefix that matches no module's commit or build. If it is the head of a
-// watched repository, that commit changed no module. Otherwise the result is a not-found error.
+// traceRepositoryHead handles a hex prefix that matches no module's commit or build. If the prefix matches
+// the head of a watched repository, it reports that the commit changed no module. Otherwise it returns a
+// not-found error.
 func (t *deploymentTracer) traceRepositoryHead(ctx context.Context, out *api.TraceOut, prefix string) error {
 	repositories, err := builds.Repositories(ctx, t.c.Store)
 	if err != nil {
@@ -199,7 +201,7 @@ func (t *deploymentTracer) traceRepositoryHead(ctx context.Context, out *api.Tra
 	}
 }
 
-// appendManifestTrace adds the commit, builds and per-node deployment state of one module's manifest to out.
+// appendManifestTrace appends to out.Chains the commit, builds and per-node deployment state of one manifest.
 func (t *deploymentTracer) appendManifestTrace(
 	ctx context.Context, out *api.TraceOut, module api.ModuleStatus, commit, digest string, matches []api.Build,
 ) error {
@@ -269,7 +271,7 @@ func (t *deploymentTracer) firstPushOfManifestByNode(ctx context.Context, module
 SELECT DISTINCT ON (node) node, generation, pushed_at, pushed_by FROM mesh.declarations
 WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, digest)
 	if err != nil {
-		return nil, fmt.Errorf("read declarations with %s: %w", module, err)
+		return nil, fmt.Errorf("list pushed declarations that include module %s: %w", module, err)
 	}
 	first := map[string]api.TraceNode{}
 	var on api.TraceNode
@@ -278,7 +280,7 @@ WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, diges
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read declarations with %s: %w", module, err)
+		return nil, fmt.Errorf("list pushed declarations that include module %s: %w", module, err)
 	}
 	return first, nil
 }

@@ -83,21 +83,21 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Cont
 	return d, err
 }
 
-// explanation accumulates the output of mesh why. Only the first suggested step is kept, because later steps
-// depend on it.
+// explanation accumulates the output of `mesh why`. Only the first suggested command is kept, because the
+// earliest problem must be fixed first.
 type explanation struct{ api.WhyOut }
 
-// addFact appends a line to the output of `mesh why`. If the line reports a problem, the command next is
-// suggested as the fix.
-func (e *explanation) addFact(fact api.Fact, next string) {
+// addFact appends a line to the output of `mesh why`. If the line reports a problem, fixCommand is suggested
+// to the user.
+func (e *explanation) addFact(fact api.Fact, fixCommand string) {
 	fact.OK = fact.Reason == ""
 	e.Facts = append(e.Facts, fact)
 	if !fact.OK {
-		e.suggestNextCommand(next)
+		e.suggestNextCommand(fixCommand)
 	}
 }
 
-func (e *explanation) suggestNextCommand(next string) { e.Next = cmp.Or(e.Next, next) }
+func (e *explanation) suggestNextCommand(command string) { e.Next = cmp.Or(e.Next, command) }
 
 func (d moduleDetails) buildExplanation() api.WhyOut {
 	var e explanation
@@ -119,7 +119,7 @@ func (d moduleDetails) buildExplanation() api.WhyOut {
 	return e.WhyOut
 }
 
-// explainSource adds the state of the module's source, and any problem with polling its repository.
+// explainSource adds to e the state of the module's source, and any problem with polling its repository.
 func (d moduleDetails) explainSource(e *explanation) {
 	m := d.module
 	if m.Commit != "" || m.Error != "" {
@@ -160,7 +160,7 @@ func (d moduleDetails) sourceRemedy() string {
 	return "mesh unassign " + m.Module + " --node " + m.Nodes[0] + ", or commit its folder again"
 }
 
-// explainBuild adds the outcome of the last build and the current manifest.
+// explainBuild adds to e the outcome of the module's last build and its current manifest.
 func (d moduleDetails) explainBuild(e *explanation) {
 	if b := d.last; b != nil {
 		id := b.ID[:12]
@@ -189,7 +189,7 @@ func (d moduleDetails) explainOutOfDate(e *explanation) {
 		next := "mesh build --behind"
 		switch {
 		case reason.Code == catalogue.Suspended:
-			next = "" // the module's previous reason for being behind already suggests the resume command
+			next = "" // an earlier iteration has already suggested the resume command
 		case d.module.Suspended != "" && d.repository != nil && d.repository.State == "suspended":
 			next = "mesh repo resume " + d.module.Repository
 		case d.module.Suspended != "":
@@ -202,8 +202,8 @@ func (d moduleDetails) explainOutOfDate(e *explanation) {
 // explainNode adds to the output of `mesh why` whether the module is declared, pushed and applied on a node.
 func (d moduleDetails) explainNode(e *explanation, node api.Node) {
 	name := d.module.Module
-	on := node.On(name)
-	if on == nil {
+	deployed := node.On(name)
+	if deployed == nil {
 		message, next := "not assigned to "+node.Name, "mesh assign "+name+" --node "+node.Name
 		if node.Cordoned != "" {
 			message, next = message+", which is "+node.Cordoned, "mesh node uncordon "+node.Name+", which also restores its drained modules"
@@ -211,22 +211,22 @@ func (d moduleDetails) explainNode(e *explanation, node api.Node) {
 		e.addFact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: message}, next)
 		return
 	}
-	for _, b := range on.Blocked {
+	for _, b := range deployed.Blocked {
 		e.addFact(api.Fact{Fact: "declared", Reason: b.Reason, Message: "held back from " + node.Name + ": " + b.Message},
 			cmp.Or(b.Remedy, "mesh plan "+node.Name))
 	}
-	if len(on.Blocked) > 0 && on.Running == "" {
+	if len(deployed.Blocked) > 0 && deployed.Running == "" {
 		return
 	}
-	if len(on.Blocked) == 0 {
-		declared := api.Fact{Fact: "declared", At: node.DeclaredAt, Message: node.Name + " should run " + cmp.Or(on.Declared, "none of it")}
-		if on.Pin != nil {
-			declared.Message += ": " + on.Pin.String() + "; mesh assign " + name + " --node " + node.Name + " --latest unpins it"
+	if len(deployed.Blocked) == 0 {
+		declared := api.Fact{Fact: "declared", At: node.DeclaredAt, Message: node.Name + " should run " + cmp.Or(deployed.Declared, "none of it")}
+		if deployed.Pin != nil {
+			declared.Message += ": " + deployed.Pin.String() + "; mesh assign " + name + " --node " + node.Name + " --latest unpins it"
 		}
 		e.addFact(declared, "")
 	}
 	pushed := api.Fact{Fact: "pushed", At: node.PushedAt, Message: fmt.Sprintf("pushed to %s in generation %d", node.Name, node.Pushed)}
-	if on.Told != on.Declared {
+	if deployed.Told != deployed.Declared {
 		pushed.Reason, pushed.Message = delivery.DeclarationChanged, "not pushed to "+node.Name+" yet"
 	} else if onlyConfigChanged(node) {
 		pushed.Reason = delivery.DeclarationChanged
@@ -238,41 +238,41 @@ func (d moduleDetails) explainNode(e *explanation, node api.Node) {
 		push = "mesh node resume " + node.Name + ", then " + push
 	}
 	e.addFact(pushed, push)
-	applied := describeAppliedState(node, *on)
+	applied := describeAppliedState(node, *deployed)
 	next := "mesh node show " + node.Name
 	switch {
 	case applied.Reason == delivery.Silent || applied.Reason == delivery.NeverHeard:
 		next = "check that mesh-host is running on " + node.Name + " and can reach the broker"
-	case applied.Reason != "" && node.Cause != "" && (on.Cause != "" || strings.HasPrefix(node.Cause, name+"/")): // this module caused the failure
+	case applied.Reason != "" && node.Cause != "" && (deployed.Cause != "" || strings.HasPrefix(node.Cause, name+"/")): // this module caused the failure
 		next = "correct it and commit, then mesh build --behind and mesh push " + node.Name
 	}
 	e.addFact(applied, next)
 }
 
 // describeAppliedState describes which version of a module a node runs, and the result of the last push.
-func describeAppliedState(node api.Node, on api.NodeModule) api.Fact {
-	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: notAppliedReason(node, on)}
-	running, verb := cmp.Or(on.Running, "none of it"), "runs"
+func describeAppliedState(node api.Node, deployed api.NodeModule) api.Fact {
+	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: notAppliedReason(node, deployed)}
+	running, verb := cmp.Or(deployed.Running, "none of it"), "runs"
 	if fact.Reason == delivery.Silent {
 		verb = "is unreachable; at its last report it ran"
 	}
 	fact.Message = fmt.Sprintf("%s %s %s", node.Name, verb, running)
 	switch {
-	case len(on.Partial) > 0:
+	case len(deployed.Partial) > 0:
 		fact.Message = fmt.Sprintf("%s %s part of %s (%s); the last complete release was %s",
-			node.Name, verb, on.Told, strings.Join(on.Partial, ", "), cmp.Or(on.Running, "none"))
-	case api.ApplyFailed(on.Outcome) && on.Running == on.Told:
+			node.Name, verb, deployed.Told, strings.Join(deployed.Partial, ", "), cmp.Or(deployed.Running, "none"))
+	case api.ApplyFailed(deployed.Outcome) && deployed.Running == deployed.Told:
 		fact.Message += " with its previous configuration"
 	case node.Applied == node.Pushed:
 		fact.Message += fmt.Sprintf(" (generation %d)", node.Applied)
 	}
 	switch {
-	case fact.Reason != "" && node.Cause != "" && on.Told == on.Declared:
-		fact.Message += "; last apply " + cmp.Or(on.Outcome, node.Outcome) + ": " + cmp.Or(on.Cause, node.Cause)
+	case fact.Reason != "" && node.Cause != "" && deployed.Told == deployed.Declared:
+		fact.Message += "; last apply " + cmp.Or(deployed.Outcome, node.Outcome) + ": " + cmp.Or(deployed.Cause, node.Cause)
 	case node.Applied < node.Pushed && !api.ApplyFailed(node.Outcome):
 		fact.Message += fmt.Sprintf("; generation %d is not applied yet", node.Pushed)
-	case fact.Reason == api.Failing && on.Cause != "":
-		fact.Message += "; failing: " + on.Cause
+	case fact.Reason == api.Failing && deployed.Cause != "":
+		fact.Message += "; failing: " + deployed.Cause
 	}
 	return fact
 }
@@ -286,15 +286,15 @@ func onlyConfigChanged(node api.Node) bool {
 
 // notAppliedReason returns a reason code if the node is unreachable or is not running the module as declared,
 // and "" otherwise.
-func notAppliedReason(node api.Node, on api.NodeModule) string {
+func notAppliedReason(node api.Node, deployed api.NodeModule) string {
 	switch {
 	case node.State == api.NodeSilent:
 		return delivery.Silent
 	case node.State == api.NodeNeverHeard:
 		return delivery.NeverHeard
-	case on.State == api.NodeModuleFailing:
+	case deployed.State == api.NodeModuleFailing:
 		return api.Failing
-	case on.Running != on.Declared || on.Outcome != "":
+	case deployed.Running != deployed.Declared || deployed.Outcome != "":
 		return delivery.NotApplied
 	}
 	return ""
