@@ -344,8 +344,13 @@ func (a *app) confirm(ctx context.Context, question string) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if strings.ToLower(strings.TrimSpace(answer)) != "y" {
+	if !isYes(answer) {
 		return &exitError{code: exitFailed, message: "nothing was changed", declined: true}
 	}
 	return nil
+}
+
+func isYes(answer string) bool {
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
 }
