@@ -41,8 +41,12 @@ func (a *app) repoCredentialCommand() *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch url := args[0]; {
-			case remove && files != credentialFiles{}, files.token != "" && files.key != "", (files.key == "") != (files.knownHost == ""):
+			case remove && files != credentialFiles{}, files.token != "" && files.key != "":
 				return usageError("specify only one of --token-file, --ssh-key with --known-hosts, or --remove")
+			case files.key != "" && files.knownHost == "":
+				return usageError("--ssh-key requires --known-hosts FILE, with the git server's host keys")
+			case files.key == "" && files.knownHost != "":
+				return usageError("--known-hosts requires --ssh-key FILE")
 			case remove:
 				return a.removeCredential(cmd, url)
 			case files == credentialFiles{}:
