@@ -132,6 +132,13 @@ func (p *logPrinter) followNodeLogs(ctx context.Context, client *apiclient.Clien
 	}
 }
 
+// logLine is one line of the output of mesh logs -f -o json.
+type logLine struct {
+	Node     string `json:"node"`
+	Resource string `json:"resource"`
+	Text     string `json:"text"`
+}
+
 // printNodeLogs prints one node's response and returns the cursors to resume from.
 func (p *logPrinter) printNodeLogs(c api.Command, out command.LogsOut) command.Cursors {
 	p.mu.Lock()
@@ -151,10 +158,14 @@ func (p *logPrinter) printNodeLogs(c api.Command, out command.LogsOut) command.C
 			p.printError(where + ": earlier lines were omitted because of the response size limit")
 		}
 		for line := range strings.Lines(log.Text) {
-			if p.prefix {
-				line = where + " | " + line
+			switch {
+			case p.output == "json":
+				_ = json.NewEncoder(p.stdout).Encode(logLine{c.Node, log.Resource, strings.TrimSuffix(line, "\n")})
+			case p.prefix:
+				fmt.Fprint(p.stdout, where+" | "+line)
+			default:
+				fmt.Fprint(p.stdout, line)
 			}
-			fmt.Fprint(p.stdout, line)
 		}
 	}
 	return cursors

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -62,5 +64,19 @@ func TestLogsReadAndFollow(t *testing.T) {
 		wantStderr("waiting for n2: its host is not connected", "mesh node ls", "timed out waiting for n2")
 	if took := time.Since(started); took < 2*time.Second {
 		t.Errorf("waited %s, want at least 2s", took)
+	}
+}
+
+func TestFollowedLogsPrintJSONLines(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	printer := &logPrinter{app: &app{stdout: &out, output: "json"}, prefix: true}
+	logs := command.LogsOut{Resources: []command.Log{{Resource: "app/web", Text: "one\ntwo\n"}, {Resource: "app/idle"}}}
+	printer.printNodeLogs(api.Command{Node: "n1", State: command.StateSucceeded}, logs)
+	const want = `{"node":"n1","resource":"app/web","text":"one"}
+{"node":"n1","resource":"app/web","text":"two"}
+`
+	if got := out.String(); got != want {
+		t.Errorf("output = %q, want %q", got, want)
 	}
 }
