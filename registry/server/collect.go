@@ -52,6 +52,8 @@ type garbageCollector struct {
 
 type collectRun struct {
 	id     int64
+	grace  time.Duration
+	dry    bool
 	done   chan struct{} // closed once result and err are set
 	result registry.Collected
 	err    error
@@ -79,7 +81,8 @@ func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		registry.Refuse(w, http.StatusBadRequest, "UNSUPPORTED", "grace must be a duration of at least "+registry.MinGrace.String())
 		return
 	}
-	run := c.startOrJoinRun(query.Get("run"), grace, query.Get("dry") == "1")
+	dry := query.Get("dry") == "1"
+	run := c.startOrJoinRun(query.Get("run"), grace, dry)
 	response := registry.Collection{ID: run.id, Running: true}
 	timer := time.NewTimer(collectWait)
 	defer timer.Stop()
@@ -92,6 +95,10 @@ func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-timer.C:
 	case <-r.Context().Done():
 		return
+	}
+	if run.grace != grace || run.dry != dry {
+		// The result belongs to a different request. With no ID, the client's next call starts its own collection.
+		response = registry.Collection{Running: true}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(response)
@@ -113,7 +120,7 @@ func (c *garbageCollector) startOrJoinRun(id string, grace time.Duration, dry bo
 		}
 	}
 	c.lastID++
-	run := &collectRun{id: c.lastID, done: make(chan struct{})}
+	run := &collectRun{id: c.lastID, grace: grace, dry: dry, done: make(chan struct{})}
 	c.last = run
 	c.running.Go(func() {
 		defer close(run.done)
