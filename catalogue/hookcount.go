@@ -43,7 +43,13 @@ func (b *webhookState) addCount(key webhookCountKey, c webhookCount) {
 		key.Subject = ""
 	}
 	if have, ok := b.counts[key]; ok {
-		c.n, c.first = c.n+have.n, have.first
+		c.n += have.n
+		if have.first.Before(c.first) {
+			c.first = have.first
+		}
+		if have.last.After(c.last) { // c is older if it is being restored after a failed flush
+			c.last = have.last
+		}
 	}
 	b.counts[key] = c
 }
