@@ -120,7 +120,7 @@ func listQuotas(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	return out, err
 }
 
-// setQuota replaces a tenant's quota, or removes it if the request has no limits. Existing reservations are
+// setQuota replaces a tenant's quota, or removes it if the request has no limits. Booked reservations are
 // not affected.
 func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (api.Quota, error) {
 	sql, args := `DELETE FROM mesh.quotas WHERE tenant = $1`, []any{in.Tenant}
@@ -131,6 +131,9 @@ func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (ap
 	_, err := c.Tx.Exec(ctx, sql, args...)
 	if err == nil {
 		err = recomposeNodesWithDeviceClaims(ctx, c.Context, c.Tx, "") // retry device claims that the old limit blocked
+	}
+	if err == nil {
+		err = scheduleReconcile(ctx, c.Context, c.Tx, time.Time{}) // a pending reservation may be within the quota now
 	}
 	if err == nil {
 		in.Used, err = reservedTotals(ctx, c.Tx, in.Tenant)

@@ -1,0 +1,21 @@
+package capacity_test
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func TestRaisingQuotaPlacesPendingReservation(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	mustCall(m, api.QuotaSet, api.Quota{Limits: map[string]int64{"gpu": 1}})
+	m.recordBuild("train", withGPUClaim(1))
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train", Replicas: new(1)})
+	m.recordBuild("train", withGPUClaim(2))
+	m.addNode("n1", 2, nil)
+	expectEqual(t, "nodes while over the quota", m.assignedNodes("train"), nil)
+	mustCall(m, api.QuotaSet, api.Quota{Limits: map[string]int64{"gpu": 2}})
+	m.Settle()
+	expectEqual(t, "nodes after raising the quota", m.assignedNodes("train"), []string{"n1"})
+}
