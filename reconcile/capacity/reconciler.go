@@ -176,6 +176,9 @@ func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r
 	if err != nil {
 		return err
 	}
+	if err := recordUsage(ctx, tx, r.ID); err != nil {
+		return err
+	}
 	amounts := r.effectiveAmounts(needs)
 	batch := &pgx.Batch{}
 	batch.Queue(`UPDATE mesh.allocations SET cpu = $2, memory = $3, disk = $4 WHERE reservation = $1`, r.ID, amounts.CPU, amounts.Memory, amounts.Disk)
