@@ -141,7 +141,7 @@ func Load(pathOrJSON string) (Config, error) {
 		return c, fmt.Errorf("configuration: placing: %q is neither pack nor spread", file.Placing)
 	}
 	var database, broker, admin schema.Credential
-	for path, into := range map[string]*schema.Credential{file.Database: &database, file.Broker: &broker, file.BrokerAdmin: &admin} {
+	for into, path := range map[*schema.Credential]string{&database: file.Database, &broker: file.Broker, &admin: file.BrokerAdmin} {
 		if err := readJSON(path, into); err != nil {
 			return c, err
 		}

@@ -74,4 +74,11 @@ func TestLoadControllerModuleConfig(t *testing.T) {
 	if pin := pki.ChainFingerprint(config.Certificate); pin != pki.Fingerprint(authority.Cert) {
 		t.Errorf("pin = %s, want the CA's fingerprint", pin)
 	}
+	t.Run("credentials share a file", func(t *testing.T) {
+		t.Parallel()
+		shared, err := reconcile.Load(strings.ReplaceAll(content, filepath.Join(dir, "broker-admin"), filepath.Join(dir, "broker")))
+		if err != nil || shared.Broker.URL != config.Broker.URL {
+			t.Errorf("Broker.URL = %q, %v, want %q", shared.Broker.URL, err, config.Broker.URL)
+		}
+	})
 }
