@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // Cut disconnects the machine from the network.
@@ -122,7 +124,7 @@ func (m *Machine) SetClock(offset time.Duration) error {
 		return m.notRunningError()
 	}
 	if offset != 0 {
-		return os.WriteFile(m.Path(clockFile), []byte(offset.String()+"\n"), 0o644)
+		return files.Write(m.Path(clockFile), []byte(offset.String()+"\n"), 0o644, files.KeepOwner)
 	}
 	if err := os.Remove(m.Path(clockFile)); !errors.Is(err, os.ErrNotExist) {
 		return err
