@@ -314,7 +314,8 @@ func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items 
 // processed item, and the error message of the last deletion that the registry refused.
 //
 // On shutdown it waits for the request in flight. If the request were cancelled, the registry could still
-// execute it after builds have resumed, and delete content that a build is reusing.
+// execute it after builds have resumed, and delete content that a build is reusing. That risk remains if
+// the registry stalls beyond batchLimit, because the transaction that blocks builds cannot stay open longer.
 func (s *retentionStep) deleteBatch(
 	shutdownCtx context.Context, items []pendingDeletion, modulesBeingBuilt []string,
 ) (itemStates []string, lastRefusal string, err error) {
