@@ -83,7 +83,8 @@ func TestDocsModuleExamplesAreValid(t *testing.T) {
 	}
 }
 
-// readSourceFiles returns the content of the repository's files with an extension, by path.
+// readSourceFiles reads every file in the repository that has the given extension, and returns the contents
+// by path.
 func readSourceFiles(t *testing.T, extension string) map[string]string {
 	t.Helper()
 	contents := map[string]string{}

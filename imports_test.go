@@ -34,7 +34,7 @@ var onlyImportedBy = []struct {
 	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "engines are used through one interface"},
 }
 
-// neverLinks lists forbidden direct and transitive dependencies.
+// neverLinks lists the packages that each package must not import, directly or indirectly.
 var neverLinks = []struct {
 	from      string
 	forbidden []string
@@ -147,8 +147,8 @@ func TestPlacementCannotDoIO(t *testing.T) {
 	}
 }
 
-// Package compose must not import I/O packages. Only direct imports are checked, because its CUE dependency
-// imports package net.
+// Package compose must not import I/O packages. Only direct imports are checked, because compose depends on
+// CUE, which imports net.
 func TestComposeCannotDoIO(t *testing.T) {
 	for _, imported := range listPackages(t)["reconcile/compose"].Imports {
 		if slices.Contains([]string{"os", "os/exec", "net", "net/http", "time", "math/rand", "math/rand/v2"}, imported) {

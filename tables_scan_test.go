@@ -12,13 +12,14 @@ import (
 	"testing"
 )
 
-// computed stands for a part of a string that is known only at run time.
+// computed is the placeholder that the SQL scanner substitutes for any non-constant part of a Go string
+// expression.
 const computed = "__computed__"
 
 // sqlText is a .sql file or a Go string expression, which may or may not be SQL.
 type sqlText struct{ file, text string }
 
-// packageDir returns the directory of the package that embeds or contains the text.
+// packageDir returns the directory of the Go package that the SQL text belongs to.
 func (s sqlText) packageDir() string {
 	return strings.TrimSuffix(strings.TrimSuffix(path.Dir(s.file), "/migrations"), "/sql")
 }
@@ -35,8 +36,8 @@ func (s sqlText) qualifyWithSchema(name string) string {
 	return "mesh." + name
 }
 
-// These patterns find the names of database objects in SQL; each captures one name or a list. SQL keywords
-// that are also common in error messages match only in upper case or next to other SQL.
+// These patterns capture the names of tables, views and functions in SQL strings. Words such as "from" and
+// "update" also occur in error messages, so they match only in upper case or as part of a longer SQL phrase.
 var (
 	creates = compileSQLPatterns(`(?i)CREATE (?:OR REPLACE |UNLOGGED |MATERIALIZED )?(?:TABLE|VIEW|FUNCTION|PROCEDURE) <name>`)
 	writes  = compileSQLPatterns(
@@ -77,8 +78,8 @@ func (s sqlText) findDatabaseObjectNames(patterns []*regexp.Regexp) (names []str
 	return names
 }
 
-// readSQL returns the .sql files and the strings of non-test Go files, with SQL comments, identifier quotes
-// and advisory lock names removed.
+// readSQL collects all text in tree that may be SQL: the .sql files, and the string literals in non-test Go
+// files. It strips SQL comments, identifier quotes and advisory lock names from the text.
 func readSQL(t *testing.T, tree fs.FS) (texts []sqlText) {
 	t.Helper()
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {

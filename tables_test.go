@@ -9,12 +9,12 @@ import (
 	"testing/fstest"
 )
 
-// tableLayer names a Go package and lists, separated by spaces, the database tables of other packages that it
-// may read.
+// tableLayer specifies which database tables of other packages the Go package pkg may read. reads is a
+// space-separated list of table names.
 type tableLayer struct{ pkg, reads string }
 
-// tableLayers orders the packages that share tables, lowest first. A package may read only the listed tables,
-// and the packages that create those tables must come before it. See docs/development/table-ownership.md.
+// tableLayers lists each package together with the other packages' tables that it may read. A package must
+// come after the packages whose tables it reads. See docs/development/table-ownership.md.
 var tableLayers = []tableLayer{
 	{"catalogue", ""},
 	{"reconcile/work", ""},
@@ -71,8 +71,8 @@ func TestTableOwnership(t *testing.T) {
 	}
 }
 
-// The order of tableLayers must agree with Go imports, so that reordering it cannot let a package read the
-// tables of a package that imports it.
+// In tableLayers, each package must come after the packages that it imports. Otherwise a low-level package
+// could be allowed to read a higher-level package's tables just by reordering the list.
 func TestTableLayersFollowImports(t *testing.T) {
 	t.Parallel()
 	all := listPackages(t)
@@ -140,7 +140,7 @@ func (c *tableOwnershipCheck) checkTableAccesses(s sqlText) {
 		case owner == "" || owner == s.packageDir():
 		case slices.Contains(written, name):
 			c.addViolation("%s writes %s", s.file, name)
-		case strings.HasPrefix(name, "catalogue.request_"): // the functions that the catalogue grants to the controller
+		case strings.HasPrefix(name, "catalogue.request_"): // allowed: the catalogue provides these SQL functions for the controller to call
 		case slices.Contains(called, name):
 			c.addViolation("%s calls %s", s.file, name)
 		default:
@@ -209,9 +209,9 @@ func TestOwnershipCheckFindsViolations(t *testing.T) {
 	}
 }
 
-// tableViolationsInSnippet returns the table ownership violations of source, placed in package mid of a fake
-// tree with the layers low, mid and top. source is treated as Go if it contains a double quote or "ctx", and
-// as a SQL migration otherwise.
+// tableViolationsInSnippet runs the table ownership check on a code snippet and returns the violations. It
+// creates three fake packages, "low", "mid" and "top", and puts the snippet in "mid". The snippet is treated
+// as Go if it contains a double quote or "ctx", and as a SQL migration otherwise.
 func tableViolationsInSnippet(t *testing.T, source string) string {
 	t.Helper()
 	file := "mid/migrations/0002.sql"

@@ -20,7 +20,8 @@ import (
 const nodesFile = "mesh-nodes"
 
 // loadBuildAccess decrypts the job's registry logins and build secrets, and registers them for redaction from
-// the build log. It also writes nodesFile. Registry calls that use the returned context send the logins.
+// the build log. It also writes the file of node addresses that build steps must not reach. The returned
+// context carries the logins for use by registry calls.
 func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error) {
 	if sealed, ok := r.job.Access[r.builder.Name]; ok {
 		if err := r.unsealLoginsAndSecrets(sealed); err != nil {

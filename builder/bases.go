@@ -32,7 +32,7 @@ func newBaseImages(r *buildRun, artifact string) *baseImages {
 
 func (b *baseImages) resolve(ctx context.Context, reference, platform string) (buildkit.Base, error) {
 	if strings.HasPrefix(reference, schema.RegistryName+"/") {
-		reference = strings.TrimSuffix(reference, ":latest") // BuildKit appends ":latest"; in the mesh's registry, no tag selects the newest build
+		reference = strings.TrimSuffix(reference, ":latest") // BuildKit adds ":latest", but the mesh's registry names the newest build by omitting the tag
 	}
 	key := [2]string{reference, platform}
 	if base, ok := b.resolved[key]; ok {
@@ -73,13 +73,13 @@ func (b *baseImages) storeImage(ctx context.Context, reference, platform string)
 		return stored, classifyUpstreamError(err)
 	}
 	if earlier, ok := b.digests[reference]; ok && earlier != stored.Upstream {
-		return stored, fault.Failed(ReasonUpstream, "build again", "the tag moved from %s to %s during the build", earlier, stored.Upstream)
+		return stored, fault.Failed(ReasonUpstream, "build again", "the base image's digest changed from %s to %s during the build", earlier, stored.Upstream)
 	}
 	b.digests[reference] = stored.Upstream
 	return stored, nil
 }
 
-func (b *baseImages) provenanceResources() (used []provenance.Resource) {
+func (b *baseImages) listImagesForProvenance() (used []provenance.Resource) {
 	for _, reference := range slices.Sorted(maps.Keys(b.digests)) {
 		used = append(used, provenance.Image(reference, b.digests[reference]))
 	}

@@ -111,7 +111,7 @@ func (r *buildRun) compileInBuildKit(ctx context.Context, s plan.Step, c toolcha
 		return j.Finish(c.Source)
 	}
 	r.logf(s.Name, "compiled in %s, %s", image.Name, image.Digest)
-	s.Artifact.Network = "" // locked packages still need downloading; the generated Dockerfile disables the network per step
+	s.Artifact.Network = "" // allow network access to download dependencies; the generated Dockerfile disables it for individual steps
 	sandbox := toolchain.Sandbox(func(ctx context.Context, dockerfile []byte, files []archive.Entry, dir string) error {
 		_, err := r.buildDockerfileIntoDir(ctx, s, dockerfile, files, dir)
 		var failure *fault.Error

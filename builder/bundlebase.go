@@ -63,8 +63,8 @@ func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *re
 	return err
 }
 
-// storeConfiguredBase copies the base image that module.json specifies to the mesh's registry, at the digest
-// that this build resolved, and returns the copy's reference.
+// storeConfiguredBase copies the bundle's base image, as set in module.json, into the mesh's registry. It
+// uses the digest resolved earlier in this build, and returns the copy's reference.
 func (r *buildRun) storeConfiguredBase(ctx context.Context, s plan.Step) (string, error) {
 	stored, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
 	if err != nil {
@@ -92,7 +92,7 @@ func (r *buildRun) toolchainImage(ctx context.Context, language string) (toolcha
 
 // baseRuntime describes the Node or Python interpreter in the base image that module.json sets for a bundle.
 type baseRuntime struct {
-	compile.Runtime // a field is set only if the base image differs from the toolchain
+	compile.Runtime // holds only the values in which the base image differs from the build toolchain
 	reference       string
 	installer       bool // the base image has pip or npm
 }

@@ -62,7 +62,7 @@ func TestWorkerCancelsRunningBuildAndContinues(t *testing.T) {
 	mesh.Settled()
 }
 
-// A build that is already published when it is cancelled is reported as built.
+// If a build is cancelled after it has published its artifacts, its outcome must still be "built".
 func TestCancelDuringAnnounceStillReportsBuilt(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newTestRig(t, "one", registrytest.Start(t))

@@ -20,8 +20,9 @@ func (b *Builder) cancelOnLowDiskSpace(parent context.Context) (ctx context.Cont
 	ctx, cancel := context.WithCancelCause(parent)
 	disks := []string{b.Work}
 	if b.Engine != nil {
-		// Ignore errors: a build that needs an unreachable engine fails later anyway. A remote engine's
-		// directory does not exist here, and checkFreeSpace skips it.
+		// Also watch the container engine's disk. If the engine is unreachable, carry on: a build that needs
+		// it fails later anyway. If the engine is remote, its data directory does not exist on this machine,
+		// and checkFreeSpace skips it.
 		if root, err := b.engineDataDir(ctx); err == nil {
 			disks = append(disks, root)
 		}

@@ -34,9 +34,9 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	}
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
-		// Web servers derive ETags from file modification times, so keep the times if the build uses the
-		// network and may not be reproducible anyway. A reproducibility check always resets them, because
-		// differing times would hide every other difference.
+		// Resetting file modification times makes an image reproducible, but breaks web servers that derive
+		// ETags from them. A build that uses the network may not be reproducible anyway, so it keeps the
+		// times. A reproducibility check always resets them, or they would hide every other difference.
 		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
 		image, err = build.Image(ctx, daemon, out)
 		return err
@@ -44,7 +44,7 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	if err != nil {
 		return nil, err
 	}
-	artifact := &stagedArtifact{layout: layout, used: bases.provenanceResources(), built: schema.Built{
+	artifact := &stagedArtifact{layout: layout, used: bases.listImagesForProvenance(), built: schema.Built{
 		Kind: schema.KindImage, Digest: image.Digest, Size: image.Size, MediaType: image.MediaType, Platforms: image.Platforms,
 		Bases: bases.digests, Toolchain: recipe.ImageFormat,
 	}}
@@ -76,11 +76,12 @@ func (r *buildRun) buildDockerfileIntoDir(
 	if err != nil {
 		return nil, err
 	}
-	return bases.provenanceResources(), nil
+	return bases.listImagesForProvenance(), nil
 }
 
-// runBuildKit prepares a Dockerfile build with the configured limits, secrets and network access, and
-// connects to the daemon. The export callback then runs the build. runBuildKit returns the base images used.
+// runBuildKit builds a Dockerfile with BuildKit and returns the base images used. It applies the configured
+// limits, secrets and network access, connects to the daemon, and then calls export, which must run the build
+// and collect its output.
 func (r *buildRun) runBuildKit(
 	ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error,
 ) (*baseImages, error) {

@@ -42,7 +42,7 @@ func (r *testRig) withBuildKit() *testRig {
 	return r
 }
 
-// grantSecrets seals build secrets into a job.
+// grantSecrets returns job with the given build secrets attached, encrypted for the builder under test.
 func (r *testRig) grantSecrets(job schema.Job, secrets map[string][]byte) schema.Job {
 	r.t.Helper()
 	return r.withSealedAccess(job, schema.BuildAccess{Secrets: secrets})

@@ -36,7 +36,8 @@ func (l *buildLog) addSecretToRedact(secret string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.secrets = append(l.secrets, secret)
-	// Longest first: replacing a secret that is part of another would expose the rest.
+	// Redact longer secrets first. If one secret contains another, redacting the shorter one first would
+	// leave the rest of the longer one visible.
 	slices.SortStableFunc(l.secrets, func(a, b string) int { return len(b) - len(a) })
 }
 
@@ -45,7 +46,8 @@ func (l *buildLog) addSecretToRedact(secret string) {
 const minToken = 8
 
 // addSecretPartsToRedact registers each line and each long word of a secret for redaction. A secret can be a
-// whole file, such as .npmrc, which would never match a single log line or a single value that a tool prints.
+// whole file, such as .npmrc. Tools usually print only one line or value from it, which a search for the
+// whole secret would miss.
 func (l *buildLog) addSecretPartsToRedact(secret string) {
 	for line := range strings.FieldsFuncSeq(secret, func(r rune) bool { return r == '\n' || r == '\r' }) {
 		l.addSecretToRedact(strings.TrimSpace(line))

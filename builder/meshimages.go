@@ -62,8 +62,8 @@ func (r *buildRun) findBaseImageCycle(ctx context.Context, module string, seen m
 	return nil, nil
 }
 
-// meshBuiltBaseImages returns the manifest's base and upstream images that were built in this mesh, as a map from
-// reference to the digest that was used.
+// meshBuiltBaseImages returns the base and upstream images of m that were themselves built in this mesh. It
+// maps each image reference to the digest that m's build used.
 func meshBuiltBaseImages(m *schema.Manifest) map[string]string {
 	found := map[string]string{}
 	add := func(reference, digest string) {
@@ -90,7 +90,7 @@ func (r *buildRun) findChangedBaseImage(ctx context.Context, m *schema.Manifest)
 		current, err := r.builder.Registry.ResolveUpstream(ctx, reference)
 		var missing *registry.UnpublishedError
 		switch {
-		case errors.As(err, &missing): // the base's module was removed; images built on it remain valid
+		case errors.As(err, &missing): // the module that built this base image was removed; that does not count as a change
 		case err != nil:
 			return "", err
 		case current != bases[reference]:

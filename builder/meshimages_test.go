@@ -69,8 +69,8 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 		t.Errorf("base = %s, want the newer SDK %s", got, newer.Manifest.Artifacts["image"].Digest)
 	}
 
-	// A build that finds its inputs unchanged moves the "newest" tag back to the job's current manifest, even
-	// if a later manifest was published.
+	// Revert the SDK and rebuild it against its first manifest. The outcome is "unchanged", but the build
+	// must still move the "newest" tag from the newer manifest back to the first.
 	repo.Write("sdk/sdk", "of sdk")
 	repo.Commit("the SDK as it was")
 	if result := r.build(newRebuildJob(repo, sdk)); result.Outcome != schema.OutcomeUnchanged {
@@ -114,8 +114,8 @@ func TestBuildRefusesImageCycles(t *testing.T) {
 		t.Errorf("the log does not name the toolchain image:\n%s", program.Log)
 	}
 
-	// The toolchain image derives from both modules, so compiling a bundle of either one in it would be a
-	// cycle.
+	// The toolchain image is built from the modules "sdk" and "toolchain". Using that image to compile either
+	// module would create a dependency cycle.
 	for _, module := range []string{"sdk", "toolchain"} {
 		repo.Write(module+"/package.json", shellProject["package.json"])
 		repo.Write(module+"/module.json", `{"name": "`+module+`", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)

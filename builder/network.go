@@ -29,7 +29,7 @@ type Network struct {
 const (
 	stepCABundle    = "/dev/mesh/ca-bundle.crt"
 	stepAptConfig   = "/dev/mesh/apt.conf"
-	stepCargoConfig = "/.cargo/config.toml" // cargo searches all parent directories; no environment variable can set its mirror
+	stepCargoConfig = "/.cargo/config.toml" // cargo's mirror can be set only in a file; cargo finds this one by searching parent directories up to /
 )
 
 // maxCABundle is the maximum size of the CA bundle. The bundle is passed to steps as a BuildKit secret, which

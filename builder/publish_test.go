@@ -76,7 +76,8 @@ func TestRebuildOfSameSourceIsUnchanged(t *testing.T) {
 	}
 }
 
-// The controller accepts a manifest only if its source matches the job, so a moved module must be rebuilt.
+// The controller accepts a manifest only if it names the same repository and path as the build job. A module
+// that moves must therefore be rebuilt, even if its files are unchanged.
 func TestMovedModuleIsRebuilt(t *testing.T) {
 	t.Parallel()
 	r := newTestRig(t, "one", registrytest.Start(t))
@@ -161,7 +162,7 @@ func TestSoakPublishIsAtomicUnderRequestFailures(t *testing.T) {
 			}
 		}
 		result := r.build(schema.Job{Repository: url})
-		done := front.countdown.Load() > 0 // publishing made fewer than n requests
+		done := front.countdown.Load() > 0 // true if publishing finished before the fault injected at request n
 		front.countdown.Store(1 << 40)
 		checkManifestsComplete(t, reg, direct)
 		if done {

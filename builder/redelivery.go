@@ -14,9 +14,9 @@ import (
 // DefaultGrace is the default for [Worker.Grace].
 const DefaultGrace = time.Minute
 
-// activeBuild is a worker's current build. It can outlive the AMQP delivery of its job: after an
-// acknowledgement timeout or a lost connection, the broker redelivers the job, and the worker reuses this
-// build.
+// activeBuild is the build that a worker is running. It keeps running after a lost broker connection or an
+// acknowledgement timeout. When the broker then redelivers the job, the worker continues this build instead
+// of starting another.
 type activeBuild struct {
 	id, body   string
 	cancel     context.CancelCauseFunc
@@ -29,8 +29,9 @@ type activeBuild struct {
 // this worker.
 var errDeliveryLost = errors.New("build abandoned: the broker requeued its job and did not redeliver it to this builder")
 
-// startOrResumeBuild returns the current build if d redelivers its job. Otherwise it stops that build and
-// starts a new one. Deliveries are handled sequentially, so it needs no lock.
+// startOrResumeBuild returns the build for the job in broker message d. If d is a redelivery of the job that
+// is already running, that build continues. Otherwise any running build is stopped and a new one starts. No
+// lock is needed, because messages are handled one at a time.
 func (w *Worker) startOrResumeBuild(ctx context.Context, d bus.Delivery) *activeBuild {
 	if active := w.current; active != nil && active.id == d.CorrelationID && active.body == string(d.Body) && active.graceTimer.Stop() {
 		active.graceTimer = nil
@@ -61,8 +62,8 @@ func (active *activeBuild) wait(ctx context.Context) error {
 	}
 }
 
-// requeueJobButKeepBuilding requeues the job but keeps its build for the grace period, in case the job is redelivered
-// to this worker.
+// requeueJobButKeepBuilding returns the job to the broker's queue without stopping the build. The build is
+// cancelled unless the broker redelivers the job to this worker within [Worker.Grace].
 func (w *Worker) requeueJobButKeepBuilding(active *activeBuild, cause error) error {
 	grace := w.Grace
 	if grace == 0 {

@@ -44,8 +44,8 @@ type buildRun struct {
 	networked map[string]bool // by artifact: whether a step had network access
 	plan      []plan.Step
 	staged    map[string]*stagedArtifact
-	// unchanged holds the module's published manifest if that was built from the same inputs as this build.
-	// Otherwise it is nil.
+	// unchanged is the module's already published manifest, if the build inputs have not changed since it was
+	// built. Otherwise it is nil.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases
 }

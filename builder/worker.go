@@ -20,9 +20,10 @@ import (
 // Dropping does not affect the log in the build result.
 const progressBuffer = 512
 
-// Worker consumes build jobs from the queue, one at a time. It acknowledges a job only after the broker has
-// confirmed the result, so the job of a crashed builder is redelivered. A build that exceeds the broker's
-// acknowledgement timeout keeps running and is reused for the redelivered job.
+// Worker consumes build jobs from the queue, one at a time. It acknowledges a job only after publishing its
+// result, so the broker redelivers the job if the builder crashes. The broker also redelivers a job that runs
+// past the acknowledgement timeout. In that case the worker continues the running build instead of starting
+// again.
 type Worker struct {
 	Builder *Builder
 	Bus     *bus.Conn
@@ -49,9 +50,9 @@ func (w *Worker) Run(ctx context.Context) error {
 	return w.Bus.Consume(ctx, bus.Builds, 1, w.handleDelivery)
 }
 
-// handleDelivery builds one job and publishes the result. ctx is cancelled when the delivery's channel
-// closes, after which the broker redelivers the job. The build continues meanwhile, but its result is
-// published only if this worker receives the job again within the grace period.
+// handleDelivery builds one job and publishes the result. If the AMQP channel closes, ctx is cancelled and
+// the broker redelivers the job, possibly to another worker. The build keeps running for a grace period. Its
+// result is published only if the job returns to this worker in that time.
 func (w *Worker) handleDelivery(ctx context.Context, d bus.Delivery) error {
 	active := w.startOrResumeBuild(ctx, d)
 	if active.wait(ctx) != nil {
@@ -157,7 +158,7 @@ func (s *progressSender) send(p schema.Progress) {
 	}
 }
 
-// close flushes the queued lines, so that no progress arrives after the result.
+// close flushes the queued log lines, so that none is sent after the build's result.
 func (s *progressSender) close() {
 	close(s.lines)
 	<-s.done

@@ -69,7 +69,8 @@ func TestResultHasJobIDForEachOutcome(t *testing.T) {
 	mesh.Settled()
 }
 
-// Results always go to the mesh's exchange, even if the job names a reply queue.
+// The builder always publishes build results to the usual broker exchange, even if the job's AMQP ReplyTo
+// names a queue.
 func TestWorkerIgnoresReplyTo(t *testing.T) {
 	mesh := buildertest.New(t)
 	if err := bus.Declare(t.Context(), mesh.Controller, bus.NodeTopology("elsewhere")); err != nil {

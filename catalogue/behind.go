@@ -52,8 +52,8 @@ type ManifestFacts struct {
 	Lost   bool // the manifest's artifacts are missing from the registry
 }
 
-// Moved describes an upstream image tag (Reference) that pointed to the digest Was when the module was built,
-// and points to the digest Now today.
+// Moved describes an upstream image tag that has changed since the module was built. Reference is the tag,
+// Was is its digest at build time, and Now is its current digest.
 type Moved struct{ Reference, Was, Now string }
 
 // BuildFacts describes a module's last finished build. Tree (the git tree hash of the source) and Recipe are
@@ -99,7 +99,7 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 	if manifest != nil && manifest.Lost {
 		reasons = append(reasons, Reason{ArtifactsLost, "built artifacts are missing from the registry; a rebuild with a different digest is a new release"})
 	}
-	if len(reasons) > 0 && failedOnSameInput(lastBuild, source, recipe) {
+	if len(reasons) > 0 && buildFailedOnSameSourceAndRecipe(lastBuild, source, recipe) {
 		message := fmt.Sprintf("build %s of the current source failed", lastBuild.ID)
 		if lastBuild.Message != "" {
 			message += ": " + lastBuild.Message
@@ -112,7 +112,7 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 	return reasons
 }
 
-func failedOnSameInput(build *BuildFacts, source SourceFacts, recipe string) bool {
+func buildFailedOnSameSourceAndRecipe(build *BuildFacts, source SourceFacts, recipe string) bool {
 	if build == nil || !build.Failed || build.Recipe != recipe {
 		return false
 	}
@@ -122,9 +122,9 @@ func failedOnSameInput(build *BuildFacts, source SourceFacts, recipe string) boo
 	return build.Commit != "" && build.Commit == source.Commit
 }
 
-// State returns the state to display for a module. The first that applies wins: source.State unless it is
-// [StateOK]; [StateSuspended]; then [StateFailed], [StateBehind] or [StateOK], according to the reasons from
-// [Behind].
+// State returns the state to display for a module. A problem with the module's source (source.State) takes
+// priority, followed by suspension. Otherwise the state depends on the reasons from [Behind]: [StateOK] if
+// there are none, [StateFailed] if the last build failed, and [StateBehind] for any other reason.
 func State(source SourceFacts, reasons []Reason) string {
 	switch {
 	case source.State != StateOK:
@@ -139,9 +139,9 @@ func State(source SourceFacts, reasons []Reason) string {
 	return StateBehind
 }
 
-// Buildable reports whether a request to build every out-of-date module includes a module with these reasons
-// from [Behind]. The module must be out of date and not suspended. Unless retry is set, its last build must
-// not have failed on the same source and recipe.
+// Buildable reports whether `mesh build --behind` should build a module, given the reasons that [Behind]
+// returned for it. The module must be out of date and not suspended. A module whose last build failed with
+// the same source and recipe is built only if retry is set.
 func Buildable(reasons []Reason, retry bool) bool {
 	return len(reasons) > 0 && !hasReasonCode(reasons, Suspended) && (retry || !hasReasonCode(reasons, LastBuildFailed))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// behindReasons calls catalogue.Behind on the recorded source, as the controller does.
+// behindReasons returns why a module needs a build, by comparing its catalogue entry with manifest.
 func (r *catalogueFixture) behindReasons(module string, manifest *catalogue.ManifestFacts) []catalogue.Reason {
 	r.t.Helper()
 	s := r.loadModuleSource(module)
@@ -351,7 +351,7 @@ func TestInvalidModuleFilesFailIndividually(t *testing.T) {
 		t.Errorf("invalid sources = %v, want 5, with m0 unaffected", invalid)
 	}
 
-	// A module keeps its name while its file is invalid, and recovers when the file is fixed.
+	// A module still owns its name while its module.json is invalid, and recovers when the file is fixed.
 	repo.Run("read-tree", hash)
 	repo.Write("modules/m0/module.json", "{")
 	repo.Run("add", "modules/m0")

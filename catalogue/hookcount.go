@@ -24,8 +24,8 @@ const (
 	// name a new repository URL in every request. Once the limit is reached, webhooks with new URLs are
 	// counted under an empty URL.
 	maxPendingCounts = 256
-	// maxUnmatchedRows limits the stored counters of webhooks that matched no watched repository. The newest
-	// are retained.
+	// maxUnmatchedRows is the maximum number of database rows that count incoming webhooks for repositories
+	// that are not watched. The newest rows are retained.
 	maxUnmatchedRows = 100
 	// webhookCountRetention is how long a counter is retained after its last update.
 	webhookCountRetention = "90 days"

@@ -39,12 +39,12 @@ const (
 	outcomeFailed       = "failed" // the database is unavailable or the server is busy
 )
 
-// webhookResult holds the HTTP response to an incoming webhook, and the outcome under which the webhook is
-// counted.
+// webhookResult holds the HTTP response to an incoming webhook, and the outcome to record in the webhook
+// statistics.
 type webhookResult struct {
 	status  int
 	outcome string
-	subject string // URL of the matched repository, or the URL from the payload
+	subject string // URL of the watched repository that the webhook is for; if none matches, the URL in the payload
 	text    string
 }
 
@@ -99,7 +99,7 @@ func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byt
 	if err == nil && len(body) == smallWebhookBytes {
 		ctx, cancel := context.WithTimeout(r.Context(), webhookTimeout/2)
 		defer cancel()
-		if !acquireSlot(ctx, s.hooks.largeBodySlots) {
+		if !acquireSemaphore(ctx, s.hooks.largeBodySlots) {
 			return nil, &webhookResult{http.StatusServiceUnavailable, outcomeFailed, "", "too many concurrent large webhooks; retry later"}
 		}
 		defer releaseSlot(s.hooks.largeBodySlots)

@@ -294,8 +294,8 @@ func TestWebhookToStandbyTriggersLeaderPoll(t *testing.T) {
 	second := startCatalogueOnDatabase(t, url, withLogBuffer(log)).startWebhookServer(log)
 	leader.addRepository(repo.URL(), "")
 	leader.waitForCommit(repo.URL(), first)
-	// The webhook secret is sealed only to the leading catalogue instance, which must reseal it to the
-	// standby instance.
+	// At first only the leading catalogue instance can decrypt the webhook secret. The leader must re-encrypt
+	// it for the standby instance.
 	second.eventually("both instances are registered", func() (bool, string) {
 		var n int
 		err := second.pool.QueryRow(t.Context(), `SELECT count(*) FROM catalogue.instances`).Scan(&n)

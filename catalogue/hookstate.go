@@ -22,8 +22,8 @@ const (
 	hookCacheTTL = time.Second
 	// minRefreshInterval is the minimum time between two webhook-triggered polls of a repository.
 	minRefreshInterval = 5 * time.Second
-	// hookFlushInterval is how often rate-limited poll requests and webhook counts are written to the
-	// database.
+	// hookFlushInterval is how often buffered webhook data is written to the database: request counts, and
+	// poll requests that the rate limit delayed.
 	hookFlushInterval = time.Second
 )
 
@@ -40,7 +40,7 @@ type repositoryWebhook struct {
 // limit, and counts not yet written to the database.
 type webhookState struct {
 	largeBodySlots chan struct{} // limits how many large bodies are read concurrently
-	dummySecret    string        // a webhook for an unknown repository is checked against this secret, so that rejecting it takes the usual time
+	dummySecret    string        // used to verify webhooks for unknown repositories, so that timing does not reveal which repositories exist
 
 	cacheMu  sync.Mutex // held while secrets are reloaded, so that concurrent webhooks share one query
 	loadedAt time.Time
@@ -59,8 +59,9 @@ func newWebhookState() *webhookState {
 	}
 }
 
-// repositoryLookupKey returns a map key shared by all URLs of a repository. It is case-insensitive because
-// some forges are. Repositories that differ only in case are distinguished by their webhook secrets.
+// repositoryLookupKey returns a map key shared by all URLs of a repository. The key is lowercased, because
+// some git hosting services ignore case. If two repositories then share a key, their webhook secrets tell
+// them apart.
 func repositoryLookupKey(u giturl.URL) string { return strings.ToLower(u.Key()) }
 
 // findWebhooks returns the webhook secrets of the repositories with the given URLs.
@@ -131,8 +132,8 @@ WHERE c.purpose = $1 ORDER BY r.id`, pki.RepositoryHook, s.config.Key.Fingerprin
 	return found, nil
 }
 
-// scheduleRepositoryPoll requests a poll of the repository, or defers it if the last request was less than
-// minRefreshInterval ago. Deferred requests are merged into one poll that follows all of them.
+// scheduleRepositoryPoll requests a poll of the repository, at most once per minRefreshInterval. Calls that
+// arrive sooner are merged into a single later poll.
 func (s *Service) scheduleRepositoryPoll(ctx context.Context, h repositoryWebhook) error {
 	b := s.hooks
 	b.mu.Lock()
@@ -143,7 +144,7 @@ func (s *Service) scheduleRepositoryPoll(ctx context.Context, h repositoryWebhoo
 	}
 	b.lastRefresh[h.repository] = time.Now()
 	b.mu.Unlock()
-	if err := s.storePollRequest(ctx, h); err != nil {
+	if err := s.requestRepositoryRefresh(ctx, h); err != nil {
 		b.mu.Lock()
 		delete(b.lastRefresh, h.repository)
 		b.mu.Unlock()
@@ -152,7 +153,7 @@ func (s *Service) scheduleRepositoryPoll(ctx context.Context, h repositoryWebhoo
 	return nil
 }
 
-func (s *Service) storePollRequest(ctx context.Context, h repositoryWebhook) error {
+func (s *Service) requestRepositoryRefresh(ctx context.Context, h repositoryWebhook) error {
 	s.log.Info("received push webhook", "repository", h.url)
 	if _, err := s.pool.Exec(ctx, `SELECT catalogue.request_refresh_repository($1)`, h.url); err != nil {
 		return fmt.Errorf("request a poll of repository %s: %w", h.url, err)
@@ -160,8 +161,8 @@ func (s *Service) storePollRequest(ctx context.Context, h repositoryWebhook) err
 	return nil
 }
 
-// flushWebhookStateLoop periodically writes rate-limited poll requests and webhook counts to the database,
-// until ctx is cancelled. It runs no queries while idle.
+// flushWebhookStateLoop periodically schedules the repository polls that rate limiting delayed, and saves the
+// webhook counters to the database. It runs until ctx is cancelled, and sends no queries while idle.
 func (s *Service) flushWebhookStateLoop(ctx context.Context) {
 	for backoff.Sleep(ctx, hookFlushInterval) {
 		for _, h := range s.hooks.takeDuePollRequests() {

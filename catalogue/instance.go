@@ -27,8 +27,9 @@ ON CONFLICT (fingerprint) DO UPDATE SET hooks_url = excluded.hooks_url, poll = e
 	return nil
 }
 
-// acquireLeadership blocks until it holds the leader lock on conn. While waiting, it renews this instance's
-// registration at every interval, so that a standby that only serves webhooks is not pruned as expired.
+// acquireLeadership blocks until it holds the leader lock on conn. A standby instance may wait here
+// indefinitely while it serves webhooks. It therefore renews its registration in the database at every
+// interval, because expired registrations are deleted.
 func (s *Service) acquireLeadership(ctx context.Context, conn *pgx.Conn, interval time.Duration) error {
 	if _, err := conn.Exec(ctx, `SELECT set_config('lock_timeout', $1, false)`, strconv.FormatInt(interval.Milliseconds(), 10)); err != nil {
 		return fmt.Errorf("set timeout for acquiring the catalogue leader lock: %w", err)

@@ -17,7 +17,7 @@ type Key struct {
 	Fingerprint     string
 }
 
-// NewKey generates a key without storing it.
+// NewKey generates a key pair for a catalogue instance. The key is not written to disk.
 func NewKey() (Key, error) {
 	private, public, err := pki.NewSealingKey()
 	return Key{private: private, Public: public, Fingerprint: pki.KeyFingerprint(public)}, err

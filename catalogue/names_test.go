@@ -155,7 +155,7 @@ func TestDeletedModuleIsOnlyMarkedRemoved(t *testing.T) {
 		t.Errorf("sources = %+v, want them unchanged", after)
 	}
 
-	// A deleted module that is added again owns its name again.
+	// Add the deleted module back: it must be accepted under its old name.
 	repo.Run("branch", "main")
 	repo.Run("symbolic-ref", "HEAD", "refs/heads/main")
 	repo.Write("modules/m0/module.json", moduleJSON("m0"))

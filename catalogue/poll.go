@@ -93,7 +93,7 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 }
 
 func (s *Service) lsRemote(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) (git.Head, error) {
-	if !acquireSlot(ctx, limits.lsRemote) {
+	if !acquireSemaphore(ctx, limits.lsRemote) {
 		return git.Head{}, ctx.Err()
 	}
 	defer releaseSlot(limits.lsRemote)
@@ -109,8 +109,8 @@ func (s *Service) shouldUpdateLastChecked(repo repository) bool {
 	return time.Since(repo.LastChecked) > 10*s.config.Poll || repo.Refresh.After(repo.LastChecked)
 }
 
-// recordUnchangedPoll handles a poll that found no new commit. It writes only to clear a failure or to update
-// stale timestamps.
+// recordUnchangedPoll handles a poll that found no new commit. It writes to the database only if the
+// repository was marked as failing or its last-checked time needs updating.
 func (s *Service) recordUnchangedPoll(ctx context.Context, repo repository) error {
 	if repo.State != StateOK {
 		return s.recordRepositoryState(ctx, repo, StateOK, "", false)
@@ -141,7 +141,7 @@ func (s *Service) recordPollFailure(ctx context.Context, repo repository, err er
 
 // fetchAndRecordCommit fetches the commit, parses its changed modules and records the result.
 func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) error {
-	if !acquireSlot(ctx, limits.fetch) {
+	if !acquireSemaphore(ctx, limits.fetch) {
 		return ctx.Err()
 	}
 	defer releaseSlot(limits.fetch)
@@ -175,9 +175,9 @@ type commitDiff struct {
 	meshFile     meshFile
 }
 
-// diffCommit parses the module.json of each module that differs from catalogue.sources. The result is valid
-// only while repo.Commit is the repository's recorded commit, which lockRepository checks before the result
-// is stored.
+// diffCommit compares a new commit with the modules stored in the catalogue.sources table, and parses the
+// module.json of each changed module. The result becomes stale if another commit is recorded in the meantime;
+// lockRepository checks for that before the result is stored.
 func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *source.Snapshot) (commitDiff, error) {
 	trees, err := s.loadModuleTreeHashes(ctx, repo.ID)
 	if err != nil {
@@ -315,7 +315,7 @@ func quotePathIfInvalidUTF8(dir string) string {
 	return strconv.Quote(dir)
 }
 
-func acquireSlot(ctx context.Context, slots chan struct{}) bool {
+func acquireSemaphore(ctx context.Context, slots chan struct{}) bool {
 	select {
 	case slots <- struct{}{}:
 		return true

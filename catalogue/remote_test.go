@@ -93,8 +93,8 @@ func TestTagsAndCommitsAsRefs(t *testing.T) {
 	r.waitForCommit(tagged, second)
 }
 
-// While a git credential is rotated, the repository's state identifies each kind of failure, recovery needs
-// no restart, and no token appears in the log or the database.
+// The test rotates a git credential. The repository's state must identify each kind of failure, the catalogue
+// must recover without a restart, and no token may appear in the log or the database.
 func TestCredentialRotation(t *testing.T) {
 	t.Parallel()
 	const old, rotated = "canary-old-token", "canary-new-token"

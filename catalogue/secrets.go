@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// loadCredential decrypts a repository's credential, or returns nil if it has none. It returns a [*git.Error]
-// if this instance cannot decrypt it.
+// loadCredential returns a repository's decrypted git credential, or nil if there is none. If this catalogue
+// instance cannot decrypt the credential, the error is a [*git.Error].
 func (s *Service) loadCredential(ctx context.Context, repo repository) (*git.Credential, error) {
 	var sealed schema.Sealed
 	err := s.pool.QueryRow(ctx, `
@@ -40,8 +40,8 @@ WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredentia
 	return &c, nil
 }
 
-// pendingSeal is a repository secret that a recipient has no copy of yet. Mine is the copy that this
-// catalogue instance can decrypt, and Public is the recipient's public key.
+// pendingSeal is a repository secret that still has to be encrypted for a recipient, such as a new builder.
+// Public is the recipient's public key. Mine is the secret as encrypted for this catalogue instance.
 type pendingSeal struct {
 	Repository int64
 	URL        string
@@ -77,14 +77,14 @@ ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 		return fmt.Errorf("list repository secrets to encrypt for new recipients: %w", err)
 	}
 	for _, m := range list {
-		if err := s.storeSecretCopyForRecipient(ctx, m); err != nil {
+		if err := s.reencryptSecretForRecipient(ctx, m); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Service) storeSecretCopyForRecipient(ctx context.Context, m pendingSeal) error {
+func (s *Service) reencryptSecretForRecipient(ctx context.Context, m pendingSeal) error {
 	plaintext, err := pki.OpenRepository(s.config.Key.private, m.Purpose, m.URL, m.Mine)
 	var sealed schema.Sealed
 	if err == nil {
@@ -94,7 +94,8 @@ func (s *Service) storeSecretCopyForRecipient(ctx context.Context, m pendingSeal
 		s.log.Warn("failed to seal repository secret to a new recipient", "repository", m.URL, "purpose", m.Purpose, "error", err)
 		return nil
 	}
-	// Lock the secret's row, so that a concurrent update cannot leave a copy of the old value behind.
+	// Store the newly encrypted copy only if the secret still has the version that was read. The row lock
+	// prevents the secret from changing during the insert.
 	_, err = s.pool.Exec(ctx, `
 WITH current AS (SELECT FROM catalogue.secrets WHERE repository_id = $1 AND purpose = $2 AND version = $3 FOR SHARE)
 INSERT INTO catalogue.sealed (repository_id, purpose, recipient, info, data) SELECT $1, $2, $4::text, $5::text, $6::bytea FROM current ON CONFLICT DO NOTHING`,

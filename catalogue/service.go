@@ -30,7 +30,7 @@ type Config struct {
 	Fetches      int           // maximum concurrent fetches; default 2, as each holds a commit in memory
 	// Source configures the git client.
 	Source source.Config
-	// Key decrypts repository secrets; see [LoadKey]. The default is an ephemeral key.
+	// Key decrypts repository secrets; see [LoadKey]. If it is unset, a temporary key is generated in memory.
 	Key Key
 	// HooksURL is the URL at which forges reach [Service.Hooks], or just the path [HooksPath] if the external
 	// hostname is unknown. It is empty if this instance does not serve webhooks.
@@ -111,7 +111,8 @@ func New(pool *store.Pool, config Config) (*Service, error) {
 	}, nil
 }
 
-// gitLimitsFor returns the concurrency limits for a repository's state.
+// gitLimitsFor returns the limits on concurrent git operations that apply to r. Healthy, new and failing
+// repositories each have their own limits.
 func (s *Service) gitLimitsFor(r repository) *gitLimits {
 	switch r.State {
 	case StateOK:
@@ -134,8 +135,8 @@ const (
 	maxReconnectDelay = 15 * time.Second
 )
 
-// Run campaigns for leadership and polls while it is the leader, reconnecting after errors. It returns nil
-// once ctx is cancelled.
+// Run waits to become the leader among the catalogue instances, and then polls the repositories. It
+// reconnects to the database after errors, and returns nil once ctx is cancelled.
 func (s *Service) Run(ctx context.Context) error {
 	defer s.git.Close()
 	var flusher sync.WaitGroup

@@ -90,8 +90,8 @@ func TestSilentServerTimesOut(t *testing.T) {
 	}
 }
 
-// The git servers of the failing and new repositories hang until the test ends. If those repositories shared
-// a concurrency limit with the healthy one, its commits would never be read.
+// Some repositories, newly added or already failing, have git servers that hang. They must not use up the
+// poll slots of a healthy repository, or its commits would never be read.
 func TestHangingServersDoNotBlockHealthyRepository(t *testing.T) {
 	t.Parallel()
 	var hangs atomic.Bool

@@ -76,7 +76,7 @@ type sourceChangePlanner struct {
 	commit  commit
 	rows    map[*sourceRow]bool // all loaded rows; true if the row must be written
 	deleted []int64
-	names   map[string]bool // module names for which the owning row must be chosen again
+	names   map[string]bool // module names to recheck, to decide which source directory owns each name
 	report  changeSummary
 }
 
@@ -101,7 +101,7 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChang
 		}
 	}
 	for _, dir := range removedPaths(sortedKeys(byPath), files) {
-		p.handleMissingFile(byPath[dir])
+		p.removeSourceRow(byPath[dir])
 	}
 	byName := map[string][]*sourceRow{}
 	for r := range p.rows {
@@ -115,8 +115,8 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChang
 	return p.collectChanges()
 }
 
-// removedPaths returns the previously recorded module directories whose module.json is gone. A module inside
-// an unchanged directory still exists, although it is not listed in files.
+// removedPaths returns the recorded module directories that no longer have a module.json. The files list
+// omits modules nested inside an unchanged directory, so those do not count as removed.
 func removedPaths(recorded []string, files []moduleFile) []string {
 	found, unchanged := map[string]bool{}, map[string]bool{}
 	for _, r := range files {
@@ -165,7 +165,7 @@ func (p *sourceChangePlanner) updateRowFromFile(r *sourceRow, file moduleFile) {
 	case r.Holder:
 		r.State = StateOK
 		p.report.Changed = append(p.report.Changed, r.Module)
-	default: // the row does not own the module name yet; resolveNameOwner decides whether it will
+	default: // this source does not own the module name; mark it as conflicting until resolveNameOwner picks the owner
 		r.State = StateConflict
 		r.Module = file.Module
 	}
@@ -179,8 +179,9 @@ func (p *sourceChangePlanner) moduleFilePath(moduleDir string) string {
 	return path.Join(moduleDir, source.FileName)
 }
 
-// handleMissingFile updates a row whose module.json no longer exists.
-func (p *sourceChangePlanner) handleMissingFile(r *sourceRow) {
+// removeSourceRow handles a source whose module.json no longer exists. If the source owns a module name, its
+// row is marked as removed. Otherwise the row is deleted.
+func (p *sourceChangePlanner) removeSourceRow(r *sourceRow) {
 	if r.Module != "" {
 		p.names[r.Module] = true
 	}
@@ -196,7 +197,7 @@ func (p *sourceChangePlanner) handleMissingFile(r *sourceRow) {
 		p.moduleFilePath(r.Path), p.commit.URL, shortHash(p.commit.Hash), source.FileName))
 }
 
-// markRemoved turns r into a tombstone for its module.
+// markRemoved marks the module in row r as removed, with message as the reason. The row itself is kept.
 func (p *sourceChangePlanner) markRemoved(r *sourceRow, message string) {
 	p.names[r.Module] = true
 	r.State, r.Error = StateRemoved, message
@@ -214,9 +215,9 @@ func (p *sourceChangePlanner) deleteRow(r *sourceRow) {
 	delete(p.rows, r)
 }
 
-// resolveNameOwner decides which row owns a module name. The current owner keeps it while its module.json
-// exists. Otherwise the oldest other row with that name takes over, preferring rows in the previous owner's
-// repository.
+// resolveNameOwner decides which module.json gets a module name when several declare it. Each element of rows
+// describes one such file. The current owner keeps the name until its file is removed. The oldest remaining
+// row then takes over, with preference for rows in the previous owner's repository.
 func (p *sourceChangePlanner) resolveNameOwner(name string, rows []*sourceRow) {
 	var holder *sourceRow
 	var claims []*sourceRow

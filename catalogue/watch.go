@@ -34,8 +34,8 @@ type watcher struct {
 // watchedRepo holds the file system watches of one repository.
 type watchedRepo struct {
 	root string // the repository directory passed to setDirectory
-	// target is the git directory, which may not exist yet. Its parent is watched only to detect its creation
-	// or removal.
+	// target is the git directory, which may not exist yet. The parent directory is watched too, but only to
+	// detect when target is created or removed.
 	target string
 	// directories maps each watched directory to its file info at the time the watch was added. syncWatches
 	// uses the info to detect a replaced directory.
@@ -184,8 +184,9 @@ func (w *watcher) unwatch(dir string) {
 	}
 }
 
-// refDirectories returns the directories to watch for ref changes: the git directory (for HEAD and
-// packed-refs), every directory below refs, and the parent, to detect a replaced repository.
+// refDirectories returns the directories to watch for ref changes. These are the git directory (for HEAD and
+// packed-refs) and every directory below refs. The repository's parent directory is included too, to detect
+// when the whole repository is replaced.
 func refDirectories(root string) (gitDir string, watchDirs map[string]fs.FileInfo) {
 	watchDirs = map[string]fs.FileInfo{}
 	add := func(name string) {

@@ -67,7 +67,7 @@ func TestRegistryAddressIsNotHardCoded(t *testing.T) {
 func TestMeshNeedsOnlyItsRegistryModule(t *testing.T) {
 	l := sharedMesh(t)
 	script := func(name string) {
-		if !t.Run(name, func(t *testing.T) { testMesh{t}.runScript(name) }) { // t.Run waits for the parallel script
+		if !t.Run(name, func(t *testing.T) { testMesh{t}.runScript(name) }) { // the script runs as a parallel subtest, so wrap it in t.Run to wait for it
 			t.FailNow()
 		}
 	}

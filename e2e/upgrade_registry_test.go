@@ -54,7 +54,8 @@ func (l testMesh) importRegistryImage(tag string) {
 	}
 }
 
-// The host must pull the new image from the old registry before it stops that registry.
+// The registry's new image is stored in the registry itself, so the host must pull the image before it stops
+// the old registry container.
 func TestRegistryUpgradesByBuildAndPush(t *testing.T) {
 	l := sharedMesh(t)
 	script := func(name string) {

@@ -90,8 +90,8 @@ func (l testMesh) runningImage(module string) string {
 	return l.onlyContainer(module).Config.Image
 }
 
-// upgradeAndVerify builds and pushes the modules that are behind. It checks that each image changes only with
-// the push, and that the new digest is in the registry.
+// upgradeAndVerify builds and pushes the out-of-date modules. It checks that each given module keeps running
+// its old image until the push, and afterwards runs a new image that is in the registry.
 func (l testMesh) upgradeAndVerify(modules ...string) {
 	l.t.Helper()
 	before := map[string]string{}

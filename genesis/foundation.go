@@ -57,9 +57,9 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 	return "registry, PostgreSQL and broker are running, supervised by the host", nil
 }
 
-// activeRegistry returns a client for the registry that the mesh currently uses, which may have moved to
-// another node since installation. It also returns the name of the registry's node, or "" before hand-over or
-// if the registry is not a module.
+// activeRegistry returns a client for the registry that the mesh currently uses, and the name of the node
+// that runs it. The registry may have moved since installation. The node name is "" if the installer has not
+// yet handed over to the controller, or if the registry is not deployed as a module.
 func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *registry.Client, _ error) {
 	if !in.layout().HandedOver() {
 		store, err := in.servers.RegistryClient()
@@ -121,8 +121,8 @@ func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
 	return "temporary registry at " + in.servers.PublishURL(), nil
 }
 
-// initFoundationConfig sets in.keys and builds in.servers. It copies the installer's options and ports, so
-// they must not change afterwards.
+// initFoundationConfig stores k in in.keys and initialises in.servers. in.servers gets a copy of the
+// installer's options and ports, so those must be final before this call.
 func (in *Installer) initFoundationConfig(k *keys.Set) {
 	in.keys = k
 	in.servers = servers.Foundation{

@@ -201,8 +201,9 @@ func (in *Installer) apiClient() *apiclient.Client {
 	})
 }
 
-// assignBuilder creates a builder account for this node, assigns the builder module and pushes. A later run
-// of the installer skips these steps, because another push would also deploy the operator's pending changes.
+// assignBuilder creates a builder account, assigns the builder module to this node and pushes the node's
+// declaration. Once that has succeeded, re-running the installer does not repeat it: a second push would also
+// deploy any changes that an operator has made since.
 func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()

@@ -34,9 +34,9 @@ type Installer struct {
 	// Foundation selects how the registry, PostgreSQL and the broker run: FoundationProcesses or
 	// FoundationContainers. The default is containers if their images were carried, and processes otherwise.
 	Foundation string
-	// Marks enables the cleanup of orphaned child processes: every child inherits an open marker file, by
-	// which the next installer run finds and terminates it. This affects all children of the current process,
-	// so set Marks only in a dedicated installer program.
+	// Marks lets the next installer run kill child processes that this run leaves behind. Each child inherits
+	// an open marker file, which identifies it later. This affects all children of the current process, so
+	// set Marks only in a dedicated installer program.
 	Marks bool
 	// Offline makes public image names, such as busybox:1.35, resolve to the images built from this machine's
 	// packages, so that they are not pulled from upstream. Installing from carried images implies it.

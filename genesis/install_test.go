@@ -86,8 +86,8 @@ func TestPreflightReportsEverythingAtOnce(t *testing.T) {
 	}
 }
 
-// A Mesh source checkout has subdirectories with the same names as those that the installer creates. Install
-// and uninstall must not overwrite or remove them.
+// A user might pass a Mesh source checkout as --dir. Its subdirectories have the same names as the ones that
+// the installer creates. Install must refuse, and uninstall must leave the checkout's files intact.
 func TestInstallAndUninstallLeaveUnrelatedFiles(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"genesis/install.go", "registry/registry.go", "programs/mine"} {

@@ -64,8 +64,8 @@ func (i *installation) readJournal() []journalEntry {
 	return records
 }
 
-// killInstallerInPhase runs the installer and kills it the given time after the phase starts. It reports whether the
-// phase was still in progress.
+// killInstallerInPhase runs the installer, waits for the phase to start, and kills the installer after a
+// further delay. It reports whether the phase was still in progress.
 func (i *installation) killInstallerInPhase(phase string, after time.Duration) bool {
 	i.t.Helper()
 	before := len(i.readJournal())
@@ -131,7 +131,7 @@ func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 			}
 			hits++
 		}
-		for tries := 0; hits == 0 && tries < 10; tries++ { // retry without delay if the phase always ended before the kill
+		for tries := 0; hits == 0 && tries < 10; tries++ { // every kill came after the phase had ended, so retry with an immediate kill
 			if i.killInstallerInPhase(phase, 0) {
 				hits++
 			}

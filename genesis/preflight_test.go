@@ -64,8 +64,8 @@ func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	}
 }
 
-// The invalid options include IP addresses that a socket can bind to although they do not belong to the
-// machine.
+// The cases include 0.0.0.0 and 224.0.0.1. Binding a socket to them succeeds, but they are not addresses of
+// this machine.
 func TestPreflightRejectsInvalidOptions(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")

@@ -23,7 +23,7 @@ import (
 
 // Restorer restores a mesh on a bare machine. It needs only a backup and its key.
 type Restorer struct {
-	Installer // Mesh, Node and the default Address come from the backup
+	Installer // its Mesh and Node fields, and the default for Address, are read from the backup
 	File      string
 	Key       archive.Key
 	// Plugins configures how the data of controller plugins is restored. It is needed only if the backup
@@ -100,7 +100,8 @@ func (r *Restorer) phases() []journal.Phase {
 	}
 }
 
-// checkBackupAndTarget verifies the backup, and checks that the directory and the ports it needs are free.
+// checkBackupAndTarget verifies the backup file. It also checks that the target directory holds no other
+// installation and that the ports of the restored mesh are free.
 func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	err := r.withBackupFile(func(file *os.File) error {
 		var err error
@@ -169,7 +170,8 @@ func (r *Restorer) backupPorts() []int {
 }
 
 // writeRestoreState saves the backup ID and the new epoch, so that an interrupted restore can resume. It also
-// restores the files that record the ports and the kind of foundation.
+// restores two settings from the backup: the installation's ports, and whether the foundation servers run as
+// containers or processes.
 func (r *Restorer) writeRestoreState() error {
 	if r.state.Backup == "" {
 		r.state = restoreState{Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now())}

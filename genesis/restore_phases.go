@@ -42,8 +42,9 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 	if _, err := r.servers.PrepareDatabase(ctx); err != nil {
 		return "", err
 	}
-	// If an interrupted restore already started the new epoch, keep its database. Reloading the backup would
-	// reuse a generation number that the host may have seen, and the host would reject the new declaration.
+	// An earlier, interrupted restore may have loaded the database and sent the host a declaration. In that
+	// case, keep the database. Reloading the backup would reset the generation counter, and the host would
+	// reject the next declaration as already seen.
 	if resumed, err := reconcile.Resumed(ctx, r.servers.ControllerDatabase().URL, r.state.Epoch); err != nil || resumed {
 		return "skipped: already loaded", err
 	}

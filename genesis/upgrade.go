@@ -28,7 +28,8 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	)
 }
 
-// ImportImages is like [Installer.Upgrade], but does not import Mesh's source code.
+// ImportImages imports the images and Go modules shipped with the installer into a running mesh. Unlike
+// [Installer.Upgrade], it does not import Mesh's source code.
 func (in *Installer) ImportImages(ctx context.Context) error {
 	return in.rerunPhases(ctx,
 		journal.Phase{Name: "carry", Run: in.importCarriedImagesAndGoModules},
@@ -71,8 +72,8 @@ func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) 
 		return "", err
 	}
 	defer client.Close()
-	// The suggested upgrade command must name the toolchain image by digest, because a builder keeps using
-	// the first image that a tag resolved to.
+	// Use the toolchain image's digest in the suggested upgrade command. A builder resolves each tag only
+	// once, so with a tag it would keep using the old image.
 	image := in.toolchains["go"]
 	if image == "" {
 		return "no Go toolchain was carried; builders need " + runtime.Version(), nil
@@ -81,7 +82,7 @@ func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	built, _ := client.Newest(ctx, controlplane.BuilderModule) // on error the Go version is unknown, which counts as too old
+	built, _ := client.Newest(ctx, controlplane.BuilderModule) // on error, the builder's Go version is left empty and treated as outdated
 	return goUpgradeAdvice(built.Artifacts["program"].Toolchain, runtime.Version(), in.Node, image+"@"+digest), nil
 }
 
@@ -93,8 +94,8 @@ func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string
 		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image)
 }
 
-// InstallationOf returns the directory of the installation whose Mesh source repository is at repoPath. It
-// returns false if repoPath belongs to no installed mesh.
+// InstallationOf returns the installation directory that contains repoPath. It returns false unless repoPath
+// is the git repository in which an installed mesh keeps Mesh's own source code.
 func InstallationOf(repoPath string) (dir string, ok bool) {
 	repoPath, err := filepath.Abs(repoPath)
 	if err != nil {

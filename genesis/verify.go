@@ -18,8 +18,9 @@ import (
 // component identifies a control plane container. The container has the same name as its artifact.
 type component struct{ module, artifact, node string }
 
-// controlPlaneComponents returns the parts of the control plane that run as containers and as processes. registryNode is
-// the node of the active registry module, or "" if the registry is a process.
+// controlPlaneComponents lists the control plane's components, split into containers and plain processes.
+// registryNode names the node that runs the registry's container, and is "" if the registry runs as a
+// process.
 func (in *Installer) controlPlaneComponents(registryNode string) (containers []component, processes []string) {
 	containers = []component{{"controller", "server", in.Node}, {"catalogue", "server", in.Node}, {controlplane.BuilderModule, "program", in.Node}}
 	if registryNode != "" {
@@ -50,8 +51,8 @@ func Verify(ctx context.Context, dir string, out io.Writer) error {
 	return err
 }
 
-// reportTimeout limits the wait for a fresh report from a node. Until one arrives, the controller's data
-// about a node that has just started may be stale.
+// reportTimeout limits the wait for a node's next status report. The wait is needed after the node starts,
+// because the controller may still hold an outdated report.
 const reportTimeout = 30 * time.Second
 
 // verifyImages checks that the image digest of each running control plane container exists in the mesh's

@@ -164,7 +164,7 @@ func (n *node) startContainer(module *schema.Module, id, image string, values ma
 	})
 }
 
-// writeFile writes a file at a declared path.
+// writeFile writes a file under the node's root directory.
 func (n *node) writeFile(declared string, text []byte) {
 	n.t.Helper()
 	name := filepath.Join(n.root, declared)

@@ -161,7 +161,8 @@ func TestExamplesCoverAllArtifactKinds(t *testing.T) {
 	}
 }
 
-// A binary that the mesh built has no embedded version, so its configuration supplies the commit.
+// A controller built by the mesh has no version compiled in, so its configuration must supply the git commit
+// as the version.
 func TestControllerConfigUsesCommitAsVersion(t *testing.T) {
 	t.Parallel()
 	controller := parseModules(t, ".")["controller"]

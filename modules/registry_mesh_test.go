@@ -129,7 +129,8 @@ type upstreamRegistry struct {
 	log       []string
 }
 
-// newUpstreamRegistry returns a registry that serves the image at the reference in module.json.
+// newUpstreamRegistry returns a fake external registry that serves the upstream image named in the registry
+// module's module.json.
 func newUpstreamRegistry(t *testing.T) *upstreamRegistry {
 	t.Helper()
 	o := &upstreamRegistry{Registry: registrytest.Start(t)}

@@ -36,7 +36,8 @@ import (
 
 const registryModule = "registry"
 
-// pushRegistryImage builds the mesh-registry image and imports it, as for an air-gapped mesh.
+// pushRegistryImage builds the image of the mesh-registry program and pushes it with client, as an air-gapped
+// installation does.
 func pushRegistryImage(t *testing.T, client *registry.Client) registry.Image {
 	t.Helper()
 	image, err := carried.Registry(testenv.Program(t, "../cmd/mesh-registry"))(t.Context(), t.TempDir())

@@ -104,8 +104,9 @@ func startResolver(t *testing.T, node string, lastOctet int) resolver {
 	return r
 }
 
-// Node names and their subdomains resolve to the private address if both nodes have one. Other names are
-// forwarded upstream, skipping the resolver's own address.
+// A node's name and its subdomains resolve to that node's private address, provided that the resolver's own
+// node has a private address too. Other names are forwarded to the upstream DNS servers, but never back to
+// the resolver itself.
 func TestResolverResolvesNodesAndForwardsOtherNames(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {

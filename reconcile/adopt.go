@@ -144,11 +144,11 @@ func recordInitialState(ctx context.Context, tx pgx.Tx, in AdoptInput) error {
 			return err
 		}
 	}
-	return watchRepository(ctx, tx, in.Repository)
+	return addRepositoryToCatalogue(ctx, tx, in.Repository)
 }
 
-// watchRepository asks the catalogue to watch the repository that the mesh was built from.
-func watchRepository(ctx context.Context, tx pgx.Tx, repository *api.RepositoryAddIn) error {
+// addRepositoryToCatalogue asks the catalogue to watch the repository that the mesh was built from.
+func addRepositoryToCatalogue(ctx context.Context, tx pgx.Tx, repository *api.RepositoryAddIn) error {
 	if repository == nil {
 		return nil
 	}
@@ -159,8 +159,8 @@ func watchRepository(ctx context.Context, tx pgx.Tx, repository *api.RepositoryA
 	return nil
 }
 
-// ensureFirstDeclaration composes the node's declaration and records it as generation 1. If one was already
-// pushed, it returns that instead.
+// ensureFirstDeclaration computes the node's declaration and records it as generation 1. If a declaration was
+// already pushed to the node, it returns that declaration instead.
 func ensureFirstDeclaration(ctx context.Context, tx pgx.Tx, in AdoptInput) (AdoptOutput, error) {
 	var out AdoptOutput
 	secretStore, node := in.Config.newSecretStore(), in.Node.Name

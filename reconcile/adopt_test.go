@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The installer's registry must appear in the first declaration. Older meshes stored the registry's address
-// only in declarations, from which a migration recovers it.
+// Adopt must put the address of the installed registry in the first declaration. Older meshes stored that
+// address nowhere else, so a database migration must be able to recover it from a declaration.
 func TestAdoptRecordsRegistry(t *testing.T) {
 	t.Parallel()
 	pool, err := store.Open(t.Context(), testenv.Database(t))

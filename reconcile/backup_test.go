@@ -154,7 +154,8 @@ RETURNING number`).Scan(&number); err != nil || number != 3 {
 	}
 }
 
-// In every backup, each node's recorded last push must match its newest declaration.
+// Backups are taken while pushes are running. Each must be a consistent snapshot: a node's recorded last push
+// must match its newest stored declaration.
 func TestBackupIsConsistentDuringPushes(t *testing.T) {
 	m := newMesh(t)
 	key := m.enableBackups()
@@ -211,8 +212,9 @@ JOIN (SELECT DISTINCT ON (node) node, generation, hash FROM mesh.declarations OR
 	}
 }
 
-// A node has applied generations newer than the backup. It must accept declarations from the restored mesh,
-// and then reject those from the old one.
+// A node receives more pushes after the backup is taken, so its generation is ahead of the restored database.
+// The node must still accept declarations from the restored controller, and from then on reject those from
+// the old controller.
 func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 	m := newMesh(t)
 	key := m.enableBackups()
@@ -258,7 +260,8 @@ func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 	if state := m.Node("n2").State; state != api.NodePushed && state != api.NodeBehind {
 		t.Errorf("n2 state = %s, want pushed or behind", state)
 	}
-	// The builder must get the new broker address, because the old broker may still be running.
+	// After a restore, the builder must get the new broker's address. Otherwise it could connect to the old
+	// broker, which may still be running.
 	var sealed schema.Sealed
 	var account schema.Credential
 	row := m.Pool.QueryRow(t.Context(), `SELECT recipient, info, sealed FROM mesh.secrets WHERE node = 'n1' AND module = 'builder' AND name = 'broker'`)

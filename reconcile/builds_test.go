@@ -45,7 +45,8 @@ func failedResult(job schema.Job, message string) *schema.Result {
 	}
 }
 
-// compileErrorResult returns the result of a build that read the given version and then failed.
+// compileErrorResult returns the result of a build that cloned the given version of the module but failed to
+// compile it.
 func compileErrorResult(job schema.Job, version, message string) *schema.Result {
 	r, built := failedResult(job, message), successfulBuildFunc(version)(job)
 	r.Module, r.Commit, r.Tree = built.Module, built.Commit, built.Tree
@@ -235,7 +236,7 @@ func TestForgedResultsAreRefusedAndRecorded(t *testing.T) {
 
 	unasked := buildResult(newManifest("web", "1", withCurrentRecipe)) // a result for a build that was never requested
 	builder.Answer(unasked)
-	elsewhere := buildResult(newManifest("controller", "9", withCurrentRecipe)) // names another module's source
+	elsewhere := buildResult(newManifest("controller", "9", withCurrentRecipe)) // a result with the requested build's ID but another module's source
 	elsewhere.ID = id
 	builder.Answer(elsewhere)
 	posing := buildResult(newManifest("web", "1", func(m *schema.Manifest) { // right source, wrong module name
@@ -478,8 +479,8 @@ func TestBuildNormalizesRepositoryAndPath(t *testing.T) {
 	}
 }
 
-// A build job for another Git ref must include the current manifest. The builder can then reuse it if the
-// source tree is identical, so that no node needs a push.
+// A job that builds a module from a different git ref must include the module's current manifest. If the
+// source tree is identical, the builder reuses that manifest, and no node needs a push.
 func TestJobForOtherRefIncludesCurrentManifest(t *testing.T) {
 	m := newMesh(t)
 	existing := newManifest("web", "1", withCurrentRecipe)

@@ -17,8 +17,8 @@ func cancelledResult(job schema.Job) *schema.Result {
 	return r
 }
 
-// startCancellableBuilder starts a fake builder that blocks on the given paths until cancelled, and builds
-// all others immediately.
+// startCancellableBuilder starts a fake builder. A build of a module at one of the given repository paths
+// blocks until it is cancelled. Other builds finish immediately.
 func (m *mesh) startCancellableBuilder(node string, started chan<- string, paths ...string) {
 	m.Builder(node, func(work reconciletest.Work) *schema.Result {
 		if work.Cancelled() {
@@ -133,7 +133,8 @@ func TestQueuedBuildIsJoinedOrSuperseded(t *testing.T) {
 	}
 }
 
-// A commit that arrives during a build needs a second build, whose success cancels the first.
+// A commit that arrives during a build gets a second build. If the second build succeeds while the first is
+// still running, the first is cancelled.
 func TestRunningBuildIsSupersededByNewerSuccess(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")

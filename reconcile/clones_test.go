@@ -13,7 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// hostSession is one machine that reports as a node, with its own sequence numbers.
+// hostSession simulates one machine that sends reports under a node's name. Each session numbers its reports
+// independently.
 type hostSession struct {
 	m       *mesh
 	node    string
@@ -21,7 +22,7 @@ type hostSession struct {
 	next    int64
 }
 
-// sendReport passes the session's next report to the controller.
+// sendReport sends the controller a host report from this machine, with the next sequence number.
 func (s *hostSession) sendReport(version string) {
 	s.m.t.Helper()
 	s.next++
@@ -37,7 +38,8 @@ func (s *hostSession) sendReport(version string) {
 	s.m.Transact(func(tx pgx.Tx) error { return inventory.Report(s.m.t.Context(), s.m.Host.Context(), tx, report) })
 }
 
-// clonedMessage returns the message of a node's Cloned reason, or "".
+// clonedMessage returns the status message that says several machines report as this node, or "" if there is
+// none.
 func (m *mesh) clonedMessage(node string) string {
 	m.t.Helper()
 	n := m.Node(node)
@@ -81,7 +83,7 @@ func TestClonedNodeIsDetected(t *testing.T) {
 		t.Errorf("node.cloned events = %d, %v; want 1", events, err)
 	}
 
-	// A node that two machines report as receives no declarations until it rejoins.
+	// Once two machines report under the same node name, that node receives no declarations until it rejoins.
 	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n2")
 	m.planAndPush("n2")

@@ -100,7 +100,8 @@ func TestExpiredCommandIsNotDelivered(t *testing.T) {
 	}
 	waitUntil(t, "the command expires", func() bool { return commandState(m, late) == command.StateExpired })
 
-	// The host connects late. It receives only the unexpired command, and only its first response counts.
+	// The host connects only now. It must receive just the command that has not expired, and the controller
+	// must ignore all but its first response.
 	conn := m.Dial("n1", bus.NodeAccount)
 	var seen atomic.Pointer[command.Order]
 	ctx, stop := context.WithCancel(t.Context())
@@ -126,8 +127,8 @@ func TestExpiredCommandIsNotDelivered(t *testing.T) {
 	}
 }
 
-// Responses to other nodes' commands are ignored. NUL bytes must not prevent storing a response, or it would
-// be redelivered forever.
+// The controller ignores a host's response to another node's command. It must also be able to store a
+// response that contains NUL bytes, or the broker would redeliver that response forever.
 func TestHostCanOnlyUpdateOwnCommands(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")

@@ -38,7 +38,8 @@ type File struct {
 	// Address is the hostname or IP address that other machines connect to. It must be the host part of an
 	// entry in Listen. If it is empty, no machine can join.
 	Address string `json:"address,omitempty"`
-	// Database and Broker are credential files ([schema.Credential]).
+	// Database and Broker are the paths of the JSON credential files ([schema.Credential]) for PostgreSQL and
+	// RabbitMQ.
 	Database string `json:"database"`
 	Broker   string `json:"broker"`
 	// BrokerAdmin is a credential file for the broker's management API: URL, user, password and, for TLS, the
@@ -51,7 +52,7 @@ type File struct {
 	Key            string            `json:"key"`
 	DeclarationKey string            `json:"declarationKey"`       // PEM, PKCS 8, ed25519
 	RegistryKey    string            `json:"registryKey"`          // PEM, PKCS 8, ed25519; signs registry tokens
-	Toolchains     map[string]string `json:"toolchains,omitempty"` // version by language; defaults to this binary's Go version
+	Toolchains     map[string]string `json:"toolchains,omitempty"` // toolchain version for each language; Go defaults to the version that built this binary
 	// UpstreamInterval is how often upstream image tags are polled. The default is "1h"; "0" disables
 	// polling.
 	UpstreamInterval string `json:"upstreamInterval,omitempty"`
@@ -138,7 +139,7 @@ func Load(pathOrJSON string) (Config, error) {
 	case "spread":
 		c.Scheduler.Weights = map[string]float64{placement.ScoreSpread: 1, placement.ScoreBinpack: 0}
 	default:
-		return c, fmt.Errorf("configuration: placing: %q is neither pack nor spread", file.Placing)
+		return c, fmt.Errorf("configuration: \"placing\" must be \"pack\" or \"spread\", got %q", file.Placing)
 	}
 	var database, broker, admin schema.Credential
 	for into, path := range map[*schema.Credential]string{&database: file.Database, &broker: file.Broker, &admin: file.BrokerAdmin} {
@@ -197,7 +198,7 @@ func (c Config) auditSinks() map[string]extension.AuditSinkFunc {
 	return extension.AuditSinks(parts)
 }
 
-// advertisedAddress returns the Listen entry whose host is Address, or "".
+// advertisedAddress returns the host:port in f.Listen whose host equals f.Address, or "" if there is none.
 func (f File) advertisedAddress() string {
 	for _, listen := range f.Listen {
 		if host, _, err := net.SplitHostPort(listen); err == nil && host == f.Address {

@@ -103,8 +103,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	statusExt := status.Extension(status.Config{
 		Mesh: config.Mesh, Version: config.Version, Builds: buildsExt, Delivery: deliveryExt, Registry: registriesExt.Client,
 	})
-	// Order matters: later extensions read data that earlier ones record. docs/development/plugins.md lists the same
-	// order.
+	// Order matters: an extension may read data written by those before it. Keep this order in sync with
+	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
@@ -132,8 +132,9 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 // Start migrates and starts the extensions and their workers.
 func (c *Controller) Start(ctx context.Context) error {
 	err := c.Host.Initialize(ctx)
-	// Save the SQL of the plugins' migrations, which backups need, even if Initialize failed: migrations that
-	// were applied stay in the database after the controller is rolled back.
+	// Backups need the SQL of every applied plugin migration. Record it even if Initialize failed, because
+	// any migrations that it applied remain in the database when the controller is rolled back to its
+	// previous version.
 	recordErr := backup.RecordPlugins(ctx, c.pool, c.config.Plugins)
 	if err == nil && recordErr != nil {
 		return errors.Join(recordErr, c.Host.Stop(context.WithoutCancel(ctx)))

@@ -186,7 +186,7 @@ func TestLostDeclarationIsRepublished(t *testing.T) {
 func TestForgedAndStaleReportsAreIgnored(t *testing.T) {
 	m := newMesh(t)
 	one, two := m.addNode("n1"), m.addNode("n2")
-	// n1 uses its own routing key to send a report for n2.
+	// Node n1 forges a report for n2, and sends it with n1's routing key.
 	forged := schema.Report{Schema: 1, Node: "n2", Epoch: 9, Sequence: 99, Seen: 7, Applied: 7, Resources: []schema.ResourceStatus{}, Capabilities: []string{},
 		Agent: schema.Agent{Version: "x", Schema: 1, Platform: "linux/amd64", Clock: fixedClock}}
 	one.Send(forged)
@@ -240,8 +240,8 @@ func TestFailedApplyIsReportedAndRetriedByPush(t *testing.T) {
 	}
 }
 
-// A host reports a refused generation without marking it as seen. A client waiting for the push must then
-// stop waiting, and the next push must create a new generation.
+// When a host refuses a declaration, its report sets Refused but does not advance Seen. A client waiting for
+// that push must still stop waiting, and the next push must create a new generation.
 func TestRefusedDeclarationIsReportedAndRetriedByPush(t *testing.T) {
 	m := newMesh(t)
 	n, first := m.pushWebToNewNode()
@@ -287,7 +287,7 @@ func TestWhyAndBehindWaitForComposition(t *testing.T) {
 		t.Fatalf("why = %+v, want no next step", why)
 	}
 
-	composing, err := m.Pool.Begin(t.Context()) // this transaction blocks composition
+	composing, err := m.Pool.Begin(t.Context()) // holds a row lock that keeps n1's declaration from being computed
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reportGPUs sends a report with a device /dev/gpuN for each number. It detects that the report is stored by
-// watching the device count, so each call must report a different number of GPUs from the previous call.
+// reportGPUs sends a node report with a device /dev/gpuN for each N in numbers. It then waits until the
+// stored device count matches, so consecutive calls must differ in how many GPUs they report.
 func (n *fakeHost) reportGPUs(numbers ...int) {
 	n.m.t.Helper()
 	var devices []string
@@ -40,8 +40,8 @@ func gpuManifest(module string, gpus int) schema.Manifest {
 	})
 }
 
-// pushAndExpectDevices pushes n1 and checks the devices of a module's container, and the device shortage
-// message if the module is held back.
+// pushAndExpectDevices pushes to node n1 and checks that the module's container has wantDevices. If
+// wantBlockedMessage is set, it also expects a module to be blocked for lack of devices, with that message.
 func (m *mesh) pushAndExpectDevices(module, wantDevices, wantBlockedMessage string) {
 	m.t.Helper()
 	blocked := m.planAndPush("n1").Blocked

@@ -33,8 +33,8 @@ var (
 	drawnProvisions = []string{"x", "y", compose.PrivateNetwork}
 )
 
-// meshMutator applies random changes to a mesh. Its methods named xxxStep and drawXxx return a function that
-// applies one change and describes it.
+// meshMutator applies random changes to a mesh. Methods whose names start with "draw" or end in "Step" each
+// return a function, which applies one change and returns its description.
 type meshMutator struct {
 	*mesh
 	keys     map[string]api.NodeAddIn
@@ -135,7 +135,7 @@ func TestChangesInvalidateAffectedNodes(t *testing.T) {
 func (c *meshMutator) checkDeclarationsUpToDate(t rapid.TB, changeDescription string) {
 	t.Helper()
 	c.waitComposed()
-	c.checkPartialAndFullLoadComposeAlike(t, changeDescription)
+	c.checkPartialLoadGivesSameDeclarations(t, changeDescription)
 	before := c.declarationsByNode()
 	c.Recompose(c.nodeNames()...)
 	c.waitComposed()
@@ -211,9 +211,10 @@ func diffLines(oldText, newText string) string {
 	return strings.Join(lines, "\n")
 }
 
-// checkPartialAndFullLoadComposeAlike verifies that inventory.MeshOf and inventory.Mesh yield the same declaration for each
-// node.
-func (c *meshMutator) checkPartialAndFullLoadComposeAlike(t rapid.TB, changeDescription string) {
+// checkPartialLoadGivesSameDeclarations checks that each node's declaration is the same whether it is
+// computed from the whole mesh (inventory.Mesh) or only from the part that affects the node
+// (inventory.MeshOf).
+func (c *meshMutator) checkPartialLoadGivesSameDeclarations(t rapid.TB, changeDescription string) {
 	whole, err := inventory.Mesh(c.t.Context(), c.Pool)
 	if err != nil {
 		t.Fatal(err)
@@ -508,7 +509,8 @@ func (c *meshMutator) unassignStep(in api.UnassignIn) func() (string, error) {
 	}
 }
 
-// drawChangeAssignmentsStep returns a step that randomly changes assignments as applying a mesh.json would.
+// drawChangeAssignmentsStep returns a test step that adds one random assignment and may remove another. The
+// step calls ChangeAssignments, the function used to apply a mesh.json.
 func (c *meshMutator) drawChangeAssignmentsStep(t *rapid.T) func() (string, error) {
 	put := []api.Assignment{{Module: drawModuleName(t), Node: drawNodeName(t), Origin: inventory.OriginHand}}
 	var remove []api.UnassignIn

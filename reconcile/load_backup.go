@@ -53,8 +53,9 @@ func CheckMigrations(summary archive.Summary) error {
 	return err
 }
 
-// migrationsAtBackup returns the migrations that recreate a backup's tables, by schema. As in a new controller,
-// the plugins' migrations follow the built-in ones.
+// migrationsAtBackup returns the migrations that had been applied when the backup was written, keyed by
+// database schema. Built-in migrations come before those of plugins, the order in which a new controller
+// applies them.
 func migrationsAtBackup(known map[string][]store.Migration, summary archive.Summary) (map[string][]store.Migration, error) {
 	atBackup := map[string][]store.Migration{}
 	var pluginMigrations []string
@@ -93,8 +94,9 @@ func hasMigrationOfExtension(migrations []store.Migration, extensionName string)
 // Databases holds connection URLs for the same database: one for each schema owner and one for the superuser.
 type Databases struct{ Controller, Catalogue, Superuser string }
 
-// LoadBackup recreates the schemas as of the backup, calls load in a transaction to fill the tables, and then
-// applies newer migrations. It can be repeated as long as the database is not in use yet.
+// LoadBackup restores the database from a backup. It recreates the PostgreSQL schemas at the backup's
+// migration version, calls load in a transaction to fill the tables, and then applies newer migrations. It is
+// safe to rerun as long as the database is not in use yet.
 func LoadBackup(ctx context.Context, databases Databases, summary archive.Summary, load func(context.Context, pgx.Tx) error) error {
 	known, err := knownMigrations()
 	if err != nil {
@@ -131,8 +133,8 @@ func LoadBackup(ctx context.Context, databases Databases, summary archive.Summar
 	return withPool(ctx, databases.Catalogue, catalogue.Migrate) // also grants the controller read access
 }
 
-// dropSchemas removes the leftovers of an interrupted restore. Otherwise newer migrations would count as
-// applied and would not run on the restored rows.
+// dropSchemas drops any database schemas that an interrupted restore left behind. They may record migrations
+// newer than the backup as already applied, so those migrations would never run on the restored rows.
 func dropSchemas(ctx context.Context, pool *store.Pool) error {
 	for _, name := range []string{extension.Schema, catalogue.Schema} {
 		if _, err := pool.Exec(ctx, `DROP SCHEMA IF EXISTS `+pgx.Identifier{name}.Sanitize()+` CASCADE`); err != nil {

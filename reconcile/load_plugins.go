@@ -20,7 +20,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// PluginOptions specifies how to restore plugins whose migrations a backup lists but does not contain.
+// PluginOptions specifies how to restore a plugin's tables when the backup names the plugin's migrations but
+// lacks their SQL.
 type PluginOptions struct {
 	// Migrations maps a plugin's name to the directory of its <nnnn>_<slug>.sql files. For a migration
 	// written as a Go function, <nnnn>_<slug>.func.sql holds the schema changes that the function makes, and
@@ -31,7 +32,8 @@ type PluginOptions struct {
 	Discard []string
 }
 
-// Apply returns a copy of a backup's summary with the options applied, for [CheckMigrations] and [LoadBackup].
+// Apply returns a copy of a backup's summary that omits the migrations of the plugins in o.Discard and uses
+// the migration files in o.Migrations. Pass the result to [CheckMigrations] and [LoadBackup].
 func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
 	if err := o.checkPluginNames(summary); err != nil {
 		return summary, err
@@ -65,8 +67,9 @@ func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
 	return out, nil
 }
 
-// checkPluginNames returns an error if the options name anything but a plugin in the backup. Naming a
-// built-in extension would bypass the check for migrations from a newer release.
+// checkPluginNames checks that every plugin name in the options refers to a plugin in the backup. Built-in
+// extensions are rejected, because naming one would bypass the check that refuses backups from a newer
+// release.
 func (o PluginOptions) checkPluginNames(summary archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
@@ -103,8 +106,8 @@ func readMigration(dir, name string) (script, checksum string, err error) {
 // migration's name.
 func goFuncMigrationChecksum(name string) string { return store.Migration{Name: name}.Checksum() }
 
-// pluginMigrationFromBackup rebuilds a plugin's migration with its original checksum, so that the restored controller
-// accepts it as applied.
+// pluginMigrationFromBackup reconstructs a plugin's database migration from the SQL stored in the backup. The
+// checksum matches the original's, so the restored controller recognises the migration as already applied.
 func pluginMigrationFromBackup(summary archive.Summary, name string) (store.Migration, error) {
 	script, ok := summary.PluginSQL[name]
 	if !ok {
@@ -133,8 +136,9 @@ func recordPluginSQL(ctx context.Context, tx pgx.Tx, summary archive.Summary) er
 	return nil
 }
 
-// dropPluginObjects removes the schemas and public tables that plugins' migrations created during an interrupted
-// load. pool must connect as the controller, which owns them.
+// dropPluginObjects cleans up after an interrupted restore. It drops the schemas that plugin migrations
+// created, and their tables in the public schema. pool must connect as the controller's database role, which
+// owns these objects.
 func dropPluginObjects(ctx context.Context, pool *store.Pool) error {
 	var script string
 	err := pool.QueryRow(ctx, `

@@ -95,8 +95,8 @@ func (m pluginTestMesh) restoreInPlace(file []byte, from archive.Summary, load f
 	return reconcile.LoadBackup(m.t.Context(), databases, from, func(ctx context.Context, tx pgx.Tx) error { return load(ctx, tx, entries) })
 }
 
-// startAndCheckPluginData starts a controller with the plugin, which verifies its migrations' checksums, and
-// checks the plugin's data.
+// startAndCheckPluginData restarts the controller with the shop plugin and checks that the plugin's data was
+// restored. Starting the controller also verifies the checksums of the plugin's migrations.
 func (m pluginTestMesh) startAndCheckPluginData() {
 	m.t.Helper()
 	m.restartWith(newShopTestPlugin())

@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A module's private key is sealed to its own node. The public key is sent to every node with that module,
-// until its node is forgotten.
+// A module has one key pair per node, and only that node can decrypt the private key. All nodes that run the
+// module receive each other's public keys. Removing a node from the mesh withdraws its public key.
 func TestModuleNodesSharePublicKeys(t *testing.T) {
 	m := newMesh(t)
 	one, two := m.addNode("n1", schema.CapabilityTunnel), m.addNode("n2", schema.CapabilityTunnel)

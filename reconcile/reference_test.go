@@ -56,7 +56,8 @@ func (s *jsonSchema) UnmarshalJSON(data []byte) error {
 // typeName returns the referenced Go type, such as "api.Node".
 func (s *jsonSchema) typeName() string { return strings.TrimPrefix(s.Ref, "#/components/schemas/") }
 
-// loadOpenAPI returns the methods by route and the schemas by Go type.
+// loadOpenAPI returns the OpenAPI document's operations, keyed by route, and its schemas, keyed by Go type
+// name.
 func loadOpenAPI(t *testing.T) (map[string]operation, map[string]jsonSchema) {
 	t.Helper()
 	host, err := newUnconfiguredExtensionHost()
@@ -81,7 +82,8 @@ func loadOpenAPI(t *testing.T) (map[string]operation, map[string]jsonSchema) {
 	return all, document.Components.Schemas
 }
 
-// structSource is the declaration of a Go struct, which supplies the comments that OpenAPI lacks.
+// structSource holds a Go struct's source declaration. The API reference takes its descriptions from the
+// comments there, because the OpenAPI document has none.
 type structSource struct {
 	doc    string
 	fields []*ast.Field
@@ -115,11 +117,11 @@ func parseStructs(t *testing.T, dir string, structsByName map[string]structSourc
 	}
 }
 
-// methodPage renders the methods, followed by the types that they link to.
+// methodPage renders the API reference page: the methods, followed by the types that they use.
 type methodPage struct {
 	schemas map[string]jsonSchema
 	sources map[string]structSource
-	linked  map[string]string // rendered types, by name
+	linked  map[string]string // Markdown for each type that the page links to, keyed by type name
 }
 
 func (p methodPage) renderMethod(route string, op operation) string {

@@ -29,7 +29,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// registryMesh is a mesh with a real initial registry, which contains the registry and builder modules.
+// registryMesh is a test mesh with a real registry server, to which the modules named "registry" and
+// "builder" are already published.
 type registryMesh struct {
 	*mesh
 	first *registrytest.Registry
@@ -55,7 +56,7 @@ func newRegistryMesh(t *testing.T) *registryMesh {
 			d.Secrets = map[string]string{"artifact-store": "/etc/builder/store.json"}
 		}),
 	} {
-		module.Artifacts = nil // no test pulls its image
+		module.Artifacts = nil // no test pulls these modules' images
 		r := buildResult(module)
 		var err error
 		if r.Digest, err = store.Client(t).PublishManifest(t.Context(), module, nil, nil); err != nil {
@@ -127,8 +128,8 @@ func (m *registryMesh) startRegistry(n *fakeHost, d schema.Declaration, dir stri
 	return stop
 }
 
-// deployRegistry issues credentials for the registry module, assigns and pushes it, and reports it as
-// applied.
+// deployRegistry issues credentials for the registry module, assigns the module to node n and pushes. The
+// fake host then reports the declaration as applied.
 func (m *registryMesh) deployRegistry(n *fakeHost) schema.Declaration {
 	m.t.Helper()
 	if out := mustCall(m.mesh, api.RegistryIssue, api.NodeRef{Node: n.Name}); out.InUse || out.Name != "registry@"+n.Name {
@@ -238,8 +239,8 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 		t.Fatalf("registry = %+v, want active with everything copied", moved)
 	}
 
-	// The builder keeps publishing to the old registry until its node receives a push. A plan must wait until
-	// the new build has been copied to the new registry.
+	// The builder keeps publishing to the old registry until its node receives a push. Planning a push must
+	// therefore wait until the build's artifacts have been copied to the new registry.
 	shop := m.publishArchive(old, "shop", "1")
 	m.runFakeBuild("n2", shop)
 	m.assign("shop", "n2")
@@ -300,7 +301,7 @@ func TestRegistryFailsOverToCopy(t *testing.T) {
 	if err := host.Resolve(t.Context(), "modules/web", web.Digest); err != nil {
 		t.Error(err)
 	}
-	// n3's declaration still names the lost registry. That must not block new builds.
+	// n3's declaration still points to the registry that went down. That must not block new builds.
 	m.runFakeBuild("n2", m.publishArchive(m.adminClient("registry@n3"), "blog", "1"))
 	waitUntil(t, "registry.follow has finished", func() bool {
 		var left int
@@ -334,8 +335,8 @@ func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
 	}
 }
 
-// A builder whose node has not received a push still publishes to the first registry. Its build must be
-// copied to the active registry.
+// The mesh switches registries twice without pushing to the builder's node, so the builder still publishes to
+// the original registry. Its artifacts must be copied from there to the active registry.
 func TestBuildIsCopiedAfterTwoRegistryMoves(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")
@@ -370,7 +371,8 @@ func TestRegistryMoveIsExclusiveAndCancellable(t *testing.T) {
 	if copied := m.waitForRegistryCopy("registry@n1"); copied.InUse {
 		t.Error("a cancelled move switched registries")
 	}
-	// A registry move with Lost set (the active registry is gone) cancels any unfinished move.
+	// Start a registry move to n3, then one to n1 that declares the active registry lost. The second move
+	// must cancel the first.
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
 	if cancelled := m.registryStatus("registry@n3"); cancelled.InUse || cancelled.Copy != nil {

@@ -27,8 +27,8 @@ type faultyRegistry struct {
 	requests atomic.Int64              // requests since the fault was set
 }
 
-// addFaultyRegistry registers a fault-injecting proxy in front of a test registry as a node's registry. If
-// node is empty, the proxy replaces the installer's registry.
+// addFaultyRegistry starts a fault-injecting proxy in front of store, and records the proxy as the registry
+// that runs on node. If node is empty, the proxy replaces the installer's registry.
 func (m *registryMesh) addFaultyRegistry(node string, store *registrytest.Registry) *faultyRegistry {
 	m.t.Helper()
 	f, front := &faultyRegistry{Registry: store}, registrytest.NewFront(m.t, store)
@@ -91,7 +91,8 @@ func (m *registryMesh) expectPullable(when string, store *registrytest.Registry,
 	}
 }
 
-// publishAndRecord pushes a module to the initial registry and makes it current.
+// publishAndRecord pushes a version of a module to the mesh's first registry, and records it as the module's
+// current manifest.
 func (m *registryMesh) publishAndRecord(module, version string) schema.Result {
 	m.t.Helper()
 	r, err := reconciletest.Publish(m.t.Context(), m.first.Client(m.t), module, version)
@@ -189,7 +190,7 @@ func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	m.waitForRegistryCopy("registry@n1")
 	const kills = 8
-	all := int(other.requests.Load()) * 9 / 10 // use 90%: cross-repository blob mounts make the request count vary
+	all := int(other.requests.Load()) * 9 / 10 // the number of requests per move varies, so plan kills only in the first 90%
 	after := 0                                 // number of restarts after the target registry became active
 	for i := range kills {
 		m.resetToInitialRegistry(other)
@@ -298,8 +299,8 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	}
 	m.expectPullable("after the switch", other.Registry, web, late)
 
-	// The stalled registry move can be retried. With Lost set, it finishes without copying the remaining
-	// content from the failed registry.
+	// The stalled registry move can be retried. Setting Lost declares the old registry permanently gone, so
+	// the move finishes without copying the remaining content.
 	expectAPIError(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "foundation", Use: true}, api.CodeConflict, "registry@n1", "--lost")
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
@@ -311,8 +312,8 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	}
 }
 
-// The mesh fails over to a third registry during a move from the first to the second. The interrupted move
-// must not resume when its registries recover.
+// While the mesh is moving from registry A to registry B, an outage forces it to switch to registry C. The
+// interrupted move to B must not resume when the outage ends.
 func TestUnfinishedMoveDoesNotUndoLaterMove(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")

@@ -29,15 +29,15 @@ type ResumeInput struct {
 	Address    string // new address of the control-plane node
 	Foundation []schema.Resource
 	Registry   inventory.Registry // the registry started by the installer
-	// Settings overrides the settings that depend on the new machine, such as addresses. It is keyed by
-	// module.
+	// Settings overrides module settings, such as addresses, that differ on the machine being restored to. It
+	// is keyed by module name, then by setting name.
 	Settings map[string]map[string]string
 	Given    []GivenSecret
 }
 
 // Resume puts a restored database into service. It starts a new epoch, updates the control-plane node to
-// match the new machine, and returns its declaration. That declaration has only the control-plane modules,
-// because the registry contains nothing else yet. Resume is idempotent.
+// match the machine being restored to, and returns that node's declaration. The declaration has only the
+// control-plane modules, because the registry contains nothing else yet. Resume is idempotent.
 func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 	err = withPool(ctx, in.Config.Database, func(ctx context.Context, pool *store.Pool) error {
 		return migrateAndTransactWithoutBroker(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
@@ -62,7 +62,7 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	if err := in.startEpoch(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
-	if err := in.recordNewMachine(ctx, tx); err != nil {
+	if err := in.recordRestoreTarget(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
 	out, err := in.recordControlPlaneDeclaration(ctx, tx)
@@ -83,9 +83,9 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 	return resumed, err
 }
 
-// startEpoch records the restore and runs the built-in extensions' AfterRestore hooks. They need only tx, so
-// the extensions can be unconfigured. Plugins are not compiled into the installer, so their hooks run later,
-// when the controller starts.
+// startEpoch records the restore under a new epoch and runs the built-in extensions' AfterRestore hooks. The
+// hooks use only tx, so the extensions need no configuration. This code runs in the installer, which contains
+// no plugins; plugin hooks run later, when the controller starts.
 func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
 	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
 	for _, m := range in.Backup.Held {
@@ -103,8 +103,9 @@ func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
 	})
 }
 
-// recordNewMachine stores the new machine's address, foundation resources, registry, settings and secrets.
-func (in ResumeInput) recordNewMachine(ctx context.Context, tx pgx.Tx) error {
+// recordRestoreTarget stores the address, foundation resources, registry, settings and secrets of the machine
+// being restored to.
+func (in ResumeInput) recordRestoreTarget(ctx context.Context, tx pgx.Tx) error {
 	node := in.Backup.Node
 	if err := inventory.SetAddress(ctx, tx, node, in.Address); err != nil {
 		return err
@@ -135,8 +136,8 @@ func (in ResumeInput) recordNewMachine(ctx context.Context, tx pgx.Tx) error {
 	return buildsExt.Readdress(ctx, tx, node)
 }
 
-// recordControlPlaneDeclaration signs and records a declaration limited to the foundation and the modules contained in
-// the backup.
+// recordControlPlaneDeclaration signs and stores the control-plane node's first declaration after a restore.
+// It includes only the foundation servers and the modules that the backup contains.
 func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.Tx) (AdoptOutput, error) {
 	var out AdoptOutput
 	node := in.Backup.Node
@@ -169,7 +170,8 @@ func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.
 	return out, delivery.Record(ctx, tx, out.Declaration, adoptedBy)
 }
 
-// filterModules returns a rehashed copy of a declaration with only the modules for which keep returns true.
+// filterModules returns a copy of declaration that has only the modules for which keep returns true. It
+// recomputes the copy's hash.
 func filterModules(declaration schema.Declaration, keep func(module string) bool) (schema.Declaration, error) {
 	declaration.Modules = maps.Clone(declaration.Modules)
 	maps.DeleteFunc(declaration.Modules, func(module, _ string) bool { return !keep(module) })

@@ -123,7 +123,7 @@ func TestRollbackRequiresMatchingPlanHash(t *testing.T) {
 	if on := m.nodeModule("n1", "site"); on.Pin != nil {
 		t.Errorf("a refused rollback has changed the assignments: %+v", on)
 	}
-	// Later assignments do not change the rollback's result, so its plan is still valid.
+	// The rollback discards the assignment made above, so the earlier plan for generation 1 is still valid.
 	if pushed := mustCall(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: plan.Plan.Hash}).Nodes[0]; pushed.State != "pushed" {
 		t.Errorf("rollback = %+v, want state pushed", pushed)
 	}

@@ -42,8 +42,8 @@ func TestDatabaseURLReachesTheEnvironmentSealed(t *testing.T) {
 		t.Errorf("changes after rotation = %+v, want %+v", got, want)
 	}
 
-	// Unassigning web deletes its credential. A rollback then generates a new one twice: once for the plan
-	// and once for the push.
+	// Unassigning web deletes its credential. Planning the rollback and performing it each generate a
+	// different new credential, but the plan's hash must still be accepted.
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "web", Node: "n1"})
 	m.planAndPush("n1")
 	back := api.RollbackIn{Node: "n1", To: d.Generation}

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// This checks the registry access of a leaked host or builder token. Broker permissions are tested in
-// internal/bus.
+// This test checks what a host's or a builder's token allows in the registry, to limit the damage if one
+// leaks. Broker permissions are tested in internal/bus.
 func TestRegistryTokenScopes(t *testing.T) {
 	m := newRegistryMesh(t)
 	n := m.addLoopbackNode("n1")
@@ -79,7 +79,8 @@ func TestRegistryTokenScopes(t *testing.T) {
 	}
 }
 
-// An operator with only mesh:nodes:read gets 403 from methods with any other action, before input validation.
+// An operator whose only permission is mesh:nodes:read gets 403 from every method that requires another
+// permission, even if the input is invalid.
 func TestOperatorTokenIsLimitedToItsActions(t *testing.T) {
 	m := newMesh(t)
 	server := httptest.NewServer(m.Handler())
@@ -120,7 +121,7 @@ func TestOperatorTokenIsLimitedToItsActions(t *testing.T) {
 	}
 	for path, method := range document.Paths {
 		if method.Post.Security != nil || method.Post.Own {
-			continue // these methods need no IAM action: the caller presents a join token or is the original requester
+			continue // needs no permission: the method takes a join token, or acts only on the caller's own requests
 		}
 		status, text := send(http.MethodPost, path)
 		if allowed := method.Post.Action == permission; allowed == (status == http.StatusForbidden) {

@@ -188,7 +188,8 @@ func TestGraphResolvesRequirements(t *testing.T) {
 	expectAPIError(m, api.ModuleGraph, api.GraphIn{Module: "none"}, api.CodeNotFound, "none")
 }
 
-// The registry is an ordinary module, so the graph shows it as the provider.
+// When the registry runs as a module, the dependency graph must show that module as the provider of
+// artifact-store.
 func TestRegistryModuleProvidesArtifactStore(t *testing.T) {
 	m := newMesh(t)
 	m.addNode("n1")

@@ -13,8 +13,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
-// A newer controller migrates the database, runs next to the old one and stops again, as in a failed upgrade.
-// Pushes through either must arrive once and in order, and the old controller must still restart.
+// This simulates a failed upgrade: a newer controller migrates the database, runs alongside the old
+// controller and then stops. Pushes from either controller must arrive once and in order, and the old
+// controller must be able to restart on the migrated database.
 func TestOldControllerWorksWithNewerSchema(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t)
@@ -65,8 +66,8 @@ ALTER TABLE mesh.declarations ADD COLUMN later int`}}
 var breakingDDL = regexp.MustCompile(`(?i)\b(DROP (TABLE|COLUMN|FUNCTION|VIEW)|RENAME (TO|COLUMN)|ALTER (COLUMN )?\w+ (SET DATA )?TYPE|SET NOT NULL|` +
 	`ADD COLUMN (IF NOT EXISTS )?\w+ [^,;]*NOT NULL(?:[^,;]*(?:DEFAULT|GENERATED))?)`)
 
-// contractNote matches the comment with which a migration declares that the schema it removes is no longer
-// used.
+// contractNote matches the "-- contracts:" comment of a migration that removes part of the database schema.
+// The comment names the migration since which that part has been unused.
 var contractNote = regexp.MustCompile(`(?m)^-- contracts: .+, unused since [a-z-]+/\d{4}_`)
 
 // Migrations must stay compatible with the previous release, which may run during an upgrade or after a

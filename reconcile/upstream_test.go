@@ -96,7 +96,8 @@ func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
 		t.Errorf("changes before rebuilding = %+v, want none", plan.Changes)
 	}
 
-	// A rebuild picks up the new digest although the source and recipe are unchanged.
+	// A rebuild must use the upstream image's new digest, although the module's source and build recipe are
+	// unchanged.
 	jobs := make(chan schema.Job, 1)
 	m.Builder("n2", func(w reconciletest.Work) *schema.Result {
 		jobs <- w.Job

@@ -52,8 +52,9 @@ const titleAnnotation = "org.opencontainers.image.title"
 // referrersAttempts limits retries when concurrent writers overwrite a referrers index.
 const referrersAttempts = 5
 
-// Attach pushes an attachment, adds it to its subject's referrers and returns its digest, which depends only
-// on the attachment and the subject. The subject need not exist yet. Attach is idempotent.
+// Attach uploads an attachment, such as an SBOM, and registers it as an OCI referrer of the manifest given by
+// to. That manifest need not exist yet. Attach returns the attachment's digest. It is idempotent: the same
+// arguments always give the same digest.
 func (c *Client) Attach(ctx context.Context, to Subject, a Attachment) (string, error) {
 	digest, err := c.attach(ctx, to, a)
 	if err != nil {
@@ -94,9 +95,10 @@ func (c *Client) attach(ctx context.Context, to Subject, a Attachment) (string, 
 	})
 }
 
-// addReferrer adds an attachment to the subject's referrers index. Registries have no compare-and-swap, so
-// addReferrer re-reads the index and retries if a concurrent writer has overwritten the entry. The entry can
-// still be lost after that check, but the attachment remains readable by digest.
+// addReferrer adds entry to the OCI referrers index that lists the attachments of the subject manifest.
+// Registries have no compare-and-swap, so a concurrent writer may overwrite the update. addReferrer therefore
+// re-reads the index and retries if entry is missing. A later overwrite goes unnoticed, but the attachment
+// can still be read by its digest.
 func (c *Client) addReferrer(ctx context.Context, to Subject, entry ociDescriptor) error {
 	for range referrersAttempts {
 		index, err := c.readReferrers(ctx, to.Repository, to.Digest)
@@ -125,10 +127,10 @@ type ociIndex struct {
 	Manifests     []ociDescriptor `json:"manifests"`
 }
 
-// supersededIndexDigests returns the digests of the previous versions of a referrers index, which stay
-// untagged in the registry until retention deletes them. [Client.addReferrer] only appends, so each old
-// version can be recomputed from a prefix of the current entries. It returns nil if d is not a referrers
-// index.
+// supersededIndexDigests returns the digests of all earlier versions of d, an OCI referrers index (the list
+// of a manifest's attachments). Those versions stay in the registry, untagged, until retention deletes them.
+// They can be recomputed from d, because [Client.addReferrer] only ever appends entries. The result is nil if
+// d is not a referrers index.
 func supersededIndexDigests(d rawManifest) ([]string, error) {
 	if d.mediaType != mediaTypeIndex {
 		return nil, nil
@@ -153,7 +155,8 @@ func supersededIndexDigests(d rawManifest) ([]string, error) {
 	return earlier, nil
 }
 
-// readReferrers returns a subject's referrers index, or an empty index if there is none.
+// readReferrers returns the OCI referrers index, which lists the attachments of the manifest with the given
+// digest. It returns an empty index if there is none.
 func (c *Client) readReferrers(ctx context.Context, repository, digest string) (ociIndex, error) {
 	index := ociIndex{SchemaVersion: 2, MediaType: mediaTypeIndex, Manifests: []ociDescriptor{}}
 	d, err := c.getRawManifest(ctx, repository, ReferrersTag(digest))

@@ -12,9 +12,11 @@ import (
 // buildahLabel is on every image that Podman built.
 const buildahLabel = "io.buildah.version"
 
-// podmanCleaner removes the mount points, and their parent directories, that Podman leaves in the layer of a
-// RUN step. Docker leaves none, so this makes both engines produce the same digest. If the base image has no
-// /run, the first RUN step's /run is kept, because the step may have created it on purpose.
+// podmanCleaner makes images built by Podman have the same digest as images built by Docker. Podman leaves
+// mount points and their parent directories in the layer of each RUN step, and the cleaner removes them.
+//
+// There is one exception: if the base image has no /run, that directory stays in the first RUN layer, because
+// the step itself may have created it.
 type podmanCleaner struct {
 	isRunLayer []bool // whether each layer comes from a RUN step; nil if Podman did not build the image
 	// lowerRunDir is the tar header of /run in the earlier layers. Podman adds /run to every RUN step's

@@ -20,8 +20,8 @@ import (
 // BundleImage describes an image that consists of a base and a bundle's tar as the top layer. That layer is
 // not compressed, so its digest equals the bundle's.
 type BundleImage struct {
-	Layer      string // path of the tar
-	Digest     string // digest of the tar
+	Layer      string // path of the bundle's tar file
+	Digest     string // digest of the tar file at Layer
 	Size       int64
 	Platform   string // "os/arch"
 	Base       string // reference of the base image; "" means scratch
@@ -41,7 +41,7 @@ type BundleImage struct {
 // BundleImage writes the image as an OCI layout into dir, for [Client.PushImageLayout]. The result is
 // reproducible: the same bundle and base always produce the same image.
 func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Image, error) {
-	if err := createLayoutDir(dir); err != nil {
+	if err := createOCILayoutDir(dir); err != nil {
 		return Image{}, err
 	}
 	platform, err := splitPlatform(b.Platform)

@@ -42,7 +42,7 @@ func (c *Client) PushChunk(ctx context.Context, repository, digest, session stri
 	return c.sendUploadRequest(ctx, r)
 }
 
-// sendUploadRequest sends one request of a chunked upload and returns the location for the next request.
+// sendUploadRequest sends one HTTP request of a chunked upload and returns the URL for the next one.
 func (c *Client) sendUploadRequest(ctx context.Context, r request) (string, error) {
 	response, err := c.sendOnce(ctx, r)
 	if err != nil {

@@ -129,7 +129,7 @@ func (c *Client) Close() {
 func parseBaseURL(text string) (*url.URL, error) {
 	base, err := url.Parse(text)
 	if err != nil || base.Scheme != "https" || base.Host == "" || base.User != nil || strings.Trim(base.Path, "/") != "" {
-		return nil, fmt.Errorf("registry address %q is not https://host:port", text)
+		return nil, fmt.Errorf("registry address %q must have the form https://host:port", text)
 	}
 	return &url.URL{Scheme: base.Scheme, Host: base.Host}, nil
 }
@@ -259,8 +259,9 @@ func readStatusError(response *http.Response) *StatusError {
 	return e
 }
 
-// isInsufficientScope reports whether a 401 response is for a valid token that lacks permission. RFC 6750
-// specifies 403 for this case, but the Distribution registry reports it only in the WWW-Authenticate header.
+// isInsufficientScope reports whether a 401 response means that the token is valid but lacks permission. RFC
+// 6750 specifies 403 for that, but the Distribution registry returns 401 and gives the reason in the
+// WWW-Authenticate header.
 func isInsufficientScope(response *http.Response) bool {
 	return response.StatusCode == http.StatusUnauthorized &&
 		strings.Contains(response.Header.Get("WWW-Authenticate"), `error="insufficient_scope"`)

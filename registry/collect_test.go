@@ -149,13 +149,13 @@ func TestRepublishAfterDelete(t *testing.T) {
 				t.Errorf("got %d modules, want 1", modules)
 			}
 		}
-		// Republish while the blobs are still on disk.
+		// Delete the manifests, and publish again before garbage collection has removed their blobs.
 		deleteAllManifests(t, client)
 		if err := client.Resolve(t.Context(), "modules/web", before); !registry.NotFound(err) {
 			t.Fatalf("Resolve after delete: error = %v, want not found", err)
 		}
 		publish(client)
-		// Republish after the blobs have been collected.
+		// Publishing the same content again must work after garbage collection has deleted its blobs.
 		deleteAllManifests(t, client)
 		if store.Process == nil {
 			store.Age(t, pastGrace)
@@ -204,8 +204,8 @@ func TestCollectKeepsReferencedAndRecentBlobs(t *testing.T) {
 		}
 	}
 	total := len(listStoredBlobs(t, store.Dir))
-	// The three unreferenced blobs include OCI's empty placeholder blob, which is always uploaded but
-	// referenced only by modules without layers.
+	// Expect three unreferenced blobs: the two pushed above, and OCI's empty placeholder blob. Publishing
+	// always uploads the placeholder, but only a module without layers references it.
 	if freed, err := runGC(t, client, grace, false); err != nil || freed != (registry.Collected{Young: 3}) {
 		t.Errorf("Collect = %+v, %v, want 3 young blobs and none freed", freed, err)
 	}
@@ -228,7 +228,8 @@ func TestCollectKeepsReferencedAndRecentBlobs(t *testing.T) {
 	}
 }
 
-// An untagged manifest is listed through its index, and is retained until it is deleted explicitly.
+// Contents must find an untagged manifest through the image index that refers to it. Garbage collection must
+// keep such a manifest until it is deleted explicitly.
 func TestCollectKeepsUntaggedManifests(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
@@ -283,8 +284,8 @@ func TestCollectAbortsOnUnreadableManifest(t *testing.T) {
 	}
 }
 
-// After a collection is interrupted at any deletion, retained content is intact, the next collection finishes
-// the job, and deleted content can be republished.
+// Garbage collection may be interrupted at any point. Content that is in use must stay intact, the next run
+// must finish the cleanup, and it must be possible to publish the deleted content again.
 func TestCollectSurvivesInterruption(t *testing.T) {
 	t.Parallel()
 	original := t.TempDir()

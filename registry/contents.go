@@ -22,7 +22,7 @@ type Blob struct {
 	Size   int64  `json:"size"`
 }
 
-// Content describes a manifest or index in a repository, and its references.
+// Content describes an OCI manifest or index in a registry repository, and the content that it refers to.
 type Content struct {
 	Repository   string
 	Digest       string
@@ -42,7 +42,8 @@ type Content struct {
 // Mesh uses this fallback because no release of Distribution has the referrers API.
 func ReferrersTag(digest string) string { return strings.Replace(digest, ":", "-", 1) }
 
-// digestFromReferrersTag returns the subject digest of a referrers tag, or "" for any other tag.
+// digestFromReferrersTag converts an OCI referrers tag, "sha256-<hex>", to the digest of the manifest whose
+// attachments it lists. It returns "" for any other tag.
 func digestFromReferrersTag(tag string) string {
 	if digest := strings.Replace(tag, "-", ":", 1); IsDigest(digest) {
 		return digest
@@ -186,8 +187,9 @@ func (c *Client) addUntaggedChildren(
 	return contents, dangling, nil
 }
 
-// digestFromContentTag returns the digest encoded in a tag of the form m-<hex>, or "" for any other tag. The
-// tag could point elsewhere, so trust the result only after reading a manifest with that digest.
+// digestFromContentTag converts a tag of the form m-<hex> to the digest sha256:<hex>. It returns "" for any
+// other tag. Tags are mutable, so the caller must not trust the result until it has read a manifest with that
+// digest.
 func digestFromContentTag(tag string) string {
 	if digest := "sha256:" + strings.TrimPrefix(tag, "m-"); ContentTag(digest) == tag && IsDigest(digest) {
 		return digest

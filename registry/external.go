@@ -163,8 +163,8 @@ func (t keepRetryAfter) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, readStatusError(response)
 }
 
-// requireTLS refuses to send credentials over plain HTTP, which go-containerregistry falls back to for
-// private addresses.
+// requireTLS refuses to send credentials over plain HTTP. It is needed because go-containerregistry falls
+// back to HTTP for registries on private addresses.
 type requireTLS struct{ next http.RoundTripper }
 
 func (t requireTLS) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -34,9 +34,12 @@ func fillDisk(t *testing.T, dir string) {
 	}
 }
 
-// The test publishes a module repeatedly, and fills the registry's disk at a different request each time. No
-// manifest may reference missing or truncated content, and a retry must succeed once there is space. Outside
-// `make soak`, only every fifth request is tried, except for archives.
+// The test publishes a module repeatedly. Each time, the registry's disk becomes full at a different HTTP
+// request. No manifest may reference missing or truncated content, and a retry must succeed once there is
+// space.
+//
+// `make soak` tries every request. A normal run does so only for archives, and tries every fifth request for
+// other artifacts.
 func TestSoakPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
 	for kind, start := range map[string]func(t testing.TB, dir string) *registrytest.Registry{
@@ -72,8 +75,8 @@ func TestSoakPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 	}
 }
 
-// publishOnFullDisk fills the disk at the given request, checks recovery, and reports whether the first
-// attempt failed.
+// publishOnFullDisk publishes a module, filling the registry's disk just before HTTP request number failing.
+// It checks that a retry succeeds once there is space, and reports whether the first attempt failed.
 func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publishScenario, failing int) bool {
 	front := registrytest.NewFront(t, store)
 	defer front.Close()
@@ -87,7 +90,7 @@ func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publishScen
 	if err != nil && !strings.Contains(err.Error(), "registry returned 5") {
 		t.Errorf("error = %v, want a 5xx status", err)
 	}
-	if store.Process == nil { // embedded registry only: Distribution 2.8 returns 500 for truncated content
+	if store.Process == nil { // skip the external docker-registry 2.8 process, which returns HTTP 500 for truncated content
 		checkIntegrity(t, store)
 	}
 	if removeErr := os.Remove(filepath.Join(store.Dir, "filler")); removeErr != nil {
@@ -120,8 +123,8 @@ func removeEmptyBlobs(t *testing.T, dir string) {
 	}
 }
 
-// The destination's disk fills up at different requests. Every visible manifest must be complete, and a retry
-// must finish the copy once there is space.
+// Each iteration fills the destination registry's disk at a later HTTP request of the copy. Every manifest
+// that the destination serves must be complete, and a retry must finish the copy once there is space.
 func TestSoakReplicateResumesAfterFullDisk(t *testing.T) {
 	t.Parallel()
 	from := registrytest.Start(t)

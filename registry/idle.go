@@ -53,7 +53,7 @@ func (t *idleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-// idleTimer is the idle timer of one request.
+// idleTimer cancels an HTTP request that transfers no data for too long.
 type idleTimer struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -66,8 +66,8 @@ func (w *idleTimer) stop() {
 	w.cancel(nil)
 }
 
-// errorOrStallCause returns the stall error if the timer fired, and err otherwise. The underlying transport
-// reports a stall as an ordinary cancellation.
+// errorOrStallCause returns an [ErrStalled] error if the idle timeout expired, and err otherwise. The HTTP
+// transport itself reports that timeout only as a cancelled context.
 func (w *idleTimer) errorOrStallCause(err error) error {
 	if stalled := context.Cause(w.ctx); errors.Is(stalled, ErrStalled) {
 		return stalled
@@ -75,8 +75,8 @@ func (w *idleTimer) errorOrStallCause(err error) error {
 	return err
 }
 
-// idleUpload times the gaps between the transport's reads of a request body. The timer stops at EOF, so the
-// server's processing time does not count.
+// idleUpload wraps a request body to detect a stalled upload: each read resets the idle timer. The timer
+// stops at EOF, so the server's processing time does not count.
 type idleUpload struct {
 	*idleTimer
 	body io.ReadCloser
@@ -96,7 +96,8 @@ func (u *idleUpload) Close() error {
 	return u.body.Close()
 }
 
-// idleDownload runs the idle timer only while a Read is blocked.
+// idleDownload wraps a response body with an idle timeout. The timer runs only during Read, so a slow caller
+// does not trigger it.
 type idleDownload struct {
 	*idleTimer
 	body io.ReadCloser

@@ -37,8 +37,8 @@ type Image struct {
 // registry garbage collectors delete untagged manifests.
 func ContentTag(digest string) string { return "m-" + strings.TrimPrefix(digest, "sha256:") }
 
-// getRawManifest reads a manifest or index and verifies it against the requested digest or, for a tag, the
-// digest that the registry reports.
+// getRawManifest reads a manifest or index and verifies its digest. If reference is a tag, the expected
+// digest is the one that the registry reports.
 func (c *Client) getRawManifest(ctx context.Context, repository, reference string) (rawManifest, error) {
 	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodGet, path: "/v2/" + repository + "/manifests/" + reference,
@@ -119,10 +119,10 @@ func (c *Client) PushImage(ctx context.Context, repository string, image v1.Imag
 
 // PushImageLayout pushes the one image or index of an OCI layout on disk.
 func (c *Client) PushImageLayout(ctx context.Context, repository, dir string) (Image, error) {
-	return c.pushLayout(ctx, dir, copyTarget{repository: repository})
+	return c.pushOCILayout(ctx, dir, copyTarget{repository: repository})
 }
 
-func (c *Client) pushLayout(ctx context.Context, dir string, to copyTarget) (Image, error) {
+func (c *Client) pushOCILayout(ctx context.Context, dir string, to copyTarget) (Image, error) {
 	from := layoutSource{dir}
 	root, err := from.rootDigest()
 	if err != nil {

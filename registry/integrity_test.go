@@ -156,8 +156,8 @@ func (w *integrityChecker) checkModuleArtifacts(repository, config string) {
 	}
 }
 
-// countUploads counts open upload sessions. It ignores the small hash state that Distribution leaves after a
-// cancelled upload.
+// countUploads counts the registry's open upload sessions. It ignores the partial-checksum files that the
+// Distribution registry leaves behind after a cancelled upload.
 func countUploads(t *testing.T, store *registrytest.Registry) (open int) {
 	t.Helper()
 	err := filepath.WalkDir(store.Dir, func(path string, d fs.DirEntry, err error) error {

@@ -82,7 +82,7 @@ func CheckLayout(dir string) error {
 	return nil
 }
 
-func createLayoutDir(dir string) error {
+func createOCILayoutDir(dir string) error {
 	return os.MkdirAll(filepath.Join(dir, "blobs", "sha256"), 0o755)
 }
 
@@ -148,7 +148,7 @@ func ociLayerType(t types.MediaType) (string, error) {
 func splitPlatform(platform string) (v1.Platform, error) {
 	os, arch, ok := strings.Cut(platform, "/")
 	if !ok || os == "" || arch == "" {
-		return v1.Platform{}, fmt.Errorf("platform %q is not os/arch", platform)
+		return v1.Platform{}, fmt.Errorf("platform %q must have the form os/arch", platform)
 	}
 	return v1.Platform{OS: os, Architecture: arch}, nil
 }

@@ -54,8 +54,7 @@ func ParseReference(text string) (Reference, error) {
 	return r, nil
 }
 
-// CarriedRepository returns the repository in the mesh's registry that holds the images imported under this
-// name.
+// CarriedRepository returns the repository in the mesh's registry where an image imported as r is stored.
 func (r Reference) CarriedRepository() string {
 	return "carried/" + strings.ReplaceAll(strings.ToLower(r.Host), ":", "_") + "/" + r.Path
 }
@@ -72,12 +71,12 @@ func (r Reference) digestOrTag() string {
 type Mirrored struct {
 	Image
 	Upstream string // digest the reference had at its source; differs from Image.Digest when platforms were dropped
-	Carried  bool   // the source was already in the mesh's registry, for example because it was imported
+	Carried  bool   // true if the image was copied from within the mesh's registry, for example after an import
 }
 
-// Mirror resolves an upstream reference and copies the image into a repository of the mesh. If platforms is
-// empty, it copies the platforms in [UpstreamOptions], or else all. An image imported under the same name
-// takes precedence over the external registry.
+// Mirror copies an external image into a repository of the mesh's registry. If an image was imported under
+// the same name, Mirror copies that one instead. The platforms to copy default to those in [UpstreamOptions];
+// if both lists are empty, all platforms are copied.
 func (c *Client) Mirror(ctx context.Context, reference string, platforms []string, repository string) (Mirrored, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
@@ -170,7 +169,7 @@ func (c *Client) PushLayout(ctx context.Context, dir, reference string) (Image, 
 	if err != nil {
 		return Image{}, err
 	}
-	image, err := c.pushLayout(ctx, dir, copyTarget{repository: r.CarriedRepository(), tag: r.Tag})
+	image, err := c.pushOCILayout(ctx, dir, copyTarget{repository: r.CarriedRepository(), tag: r.Tag})
 	if err != nil {
 		return Image{}, fmt.Errorf("import image %s: %w", reference, err)
 	}

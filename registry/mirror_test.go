@@ -49,8 +49,8 @@ func (w *externalRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.transport.RoundTrip(r)
 }
 
-// newMeshClient returns a client for the mesh's registry that uses this test registry for all external
-// images.
+// newMeshClient returns a client for the mesh's registry. The client's requests for external images all go to
+// w.
 func (w *externalRegistry) newMeshClient(t *testing.T, mesh *registrytest.Registry) *registry.Client {
 	t.Helper()
 	config := mesh.Config()

@@ -11,9 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NewestTag is the tag of a module's most recently published manifest. It is also the default tag in an image
-// reference of the form registry.mesh/modules/<module>/<artifact>, where it selects that artifact's most
-// recently published image.
+// NewestTag is the tag of a module's most recently published manifest. It is also the default tag for images
+// built in the mesh: registry.mesh/modules/<module>/<artifact> refers to the artifact's latest image.
 const NewestTag = "newest"
 
 // UnpublishedError means that a module's image has not been published yet.

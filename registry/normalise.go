@@ -29,7 +29,8 @@ type savedImage struct {
 	Layers   []string
 }
 
-// BuilderLabel marks an image with the builder's name while an engine builds it. Normalisation removes it.
+// BuilderLabel is a temporary image label that names the builder that created the image in Docker or Podman.
+// [Normalise] removes the label.
 const BuilderLabel = "mesh.builder"
 
 // Normalise converts an image saved by an engine into a reproducible OCI layout in dir. It sorts layer
@@ -52,7 +53,7 @@ func Normalise(saved, dir string, keep []string) (Image, error) {
 }
 
 func convertSavedImageToReproducibleLayout(f *os.File, dir string, keep []string) (Image, error) {
-	if err := createLayoutDir(dir); err != nil {
+	if err := createOCILayoutDir(dir); err != nil {
 		return Image{}, err
 	}
 	members, err := indexTar(f)

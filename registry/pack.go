@@ -16,12 +16,12 @@ type Piece struct {
 	Size       int64    `json:"size"`
 	MediaType  string   `json:"mediaType,omitempty"` // empty for a blob
 	Tags       []string `json:"tags,omitempty"`      // empty for a blob
-	From       string   `json:"from,omitempty"`      // for a blob that was already exported, the repository that Unpack mounts it from
+	From       string   `json:"from,omitempty"`      // set if the blob was already exported from another repository; names that repository
 }
 
-// Pack exports a published module, including its images and attachments, by passing every manifest and blob
-// to the callback. Each [Piece] precedes those that reference it, so they can be passed to [Client.Unpack] in
-// order. The reader is nil for a blob that was already exported.
+// Pack exports a published module, including its images and attachments. It calls the callback once per
+// manifest or blob, dependencies first, which is the order that [Client.Unpack] needs. The callback's reader
+// is nil for a blob that was already exported.
 func (c *Client) Pack(ctx context.Context, module, digest string, each func(Piece, io.Reader) error) error {
 	return c.NewPacker(each).Module(ctx, module, digest)
 }
@@ -137,8 +137,8 @@ func (p *Packer) exportBlob(ctx context.Context, repository string, blob Blob) e
 	return p.each(piece, body)
 }
 
-// Unpack uploads one manifest or blob that [Client.Pack] exported. It calls openContent for each upload
-// attempt, so never for a blob that the registry already has.
+// Unpack uploads one manifest or blob that [Client.Pack] exported. It calls openContent once per upload
+// attempt, and not at all if the registry already has the blob.
 func (c *Client) Unpack(ctx context.Context, piece Piece, openContent func() (io.ReadCloser, error)) error {
 	if piece.MediaType == "" {
 		if piece.From == "" {

@@ -40,8 +40,9 @@ func (c *Client) copyPlatformImage(ctx context.Context, reference, platform stri
 	if local, carried := from.(meshSource); carried {
 		to.mountFrom = local.repository
 	}
-	// For a multi-platform image, pin the requested platform's manifest. Its digest also exists in the
-	// upstream registry, whereas an index reduced to one platform would get a new digest.
+	// For a multi-platform image, pin the requested platform's manifest, whose digest is the same as in the
+	// upstream registry. Removing the other platforms from the index instead would produce a digest that is
+	// unknown upstream.
 	if types.MediaType(root.mediaType).IsIndex() {
 		wanted, err := splitPlatform(platform)
 		if err != nil {

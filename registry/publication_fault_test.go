@@ -21,7 +21,7 @@ import (
 type fault struct {
 	name         string
 	responseLost bool // the registry handled the request, but the client got no response
-	// embeddedOnly tests the fault against Mesh's embedded registry only. Set it if the fault's effect does
+	// embeddedOnly, if true, runs this case only against Mesh's embedded registry. Set it if the outcome does
 	// not depend on the registry implementation.
 	embeddedOnly bool
 	needsBody    bool
@@ -54,9 +54,9 @@ func (d *discardWriter) Header() http.Header         { return d.header }
 func (d *discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discardWriter) WriteHeader(int)             {}
 
-// forEachFault runs test for each combination of registry, publish scenario, fault and number of the request
-// to fail. It first publishes without faults to count the requests. Only `make soak` tries all combinations;
-// other runs try a fifth of them, chosen by a seed.
+// forEachFault runs test with one failing HTTP request at a time, for each registry, publish scenario and
+// kind of fault. It first publishes without faults to count the requests. Only `make soak` tries all
+// combinations; other runs try a fifth of them, chosen by a seed.
 func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int)) {
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		for name, prepare := range publications {
@@ -149,8 +149,8 @@ func TestSoakPublishRecoversFromSingleFault(t *testing.T) {
 	})
 }
 
-// If the registry goes down at any request, the publication fails, no manifest references missing content,
-// and a later retry succeeds.
+// The test takes the registry down at each request of a publication in turn. Publishing must fail without
+// leaving a manifest that refers to missing content, and a retry must succeed.
 func TestSoakPublishOutageLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
 	forEachFault(t, []fault{faults[0], faults[len(faults)-1]}, func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int) {

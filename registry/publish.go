@@ -42,7 +42,7 @@ type ociDescriptor struct {
 	MediaType    string            `json:"mediaType"`
 	Digest       string            `json:"digest"`
 	Size         int64             `json:"size"`
-	ArtifactType string            `json:"artifactType,omitempty"` // set only in index entries
+	ArtifactType string            `json:"artifactType,omitempty"` // set only if the descriptor is an entry of an OCI index
 	Annotations  map[string]string `json:"annotations,omitempty"`
 }
 

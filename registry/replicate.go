@@ -120,8 +120,8 @@ func (r *replicator) updateProgress(change func(*Replication)) {
 // sourceDamagedError reports referenced content that is missing or damaged in the source registry.
 type sourceDamagedError struct{ error }
 
-// copyRepository copies a repository's manifests, each before any index that lists it. If a manifest is
-// missing from the source, its index is reported as missing too.
+// copyRepository copies a repository's manifests, each before any image index that lists it. If the source
+// registry lacks a manifest, the indexes that list it are reported as missing too.
 func (r *replicator) copyRepository(ctx context.Context, repository string, contents []Content) error {
 	tags, err := r.to.Tags(ctx, repository)
 	if err != nil {
@@ -203,8 +203,9 @@ func (r *replicator) copyManifestAndBlobs(ctx context.Context, content Content, 
 	return nil
 }
 
-// damageErrorUnlessDeleted wraps cause in a sourceDamagedError. It returns nil if the manifest was deleted
-// from the source during the replication, since its parts are then expected to be missing.
+// damageErrorUnlessDeleted handles a manifest whose content could not be read from the source registry. If
+// the manifest has been deleted in the meantime, that is expected and it returns nil. Otherwise it wraps
+// cause in a sourceDamagedError.
 func (r *replicator) damageErrorUnlessDeleted(ctx context.Context, content Content, cause error) error {
 	err := r.from.Resolve(ctx, content.Repository, content.Digest)
 	if NotFound(err) {
@@ -216,9 +217,9 @@ func (r *replicator) damageErrorUnlessDeleted(ctx context.Context, content Conte
 	return sourceDamagedError{cause}
 }
 
-// missingTags returns the tags that the destination still needs for a manifest. The digest's [ContentTag] is
-// always required, because it protects the copy from garbage collection. Even a tag that the destination
-// lists (destTags) is read back, because a crash or a full disk may have corrupted it.
+// missingTags returns the tags of a manifest that must still be pushed to the destination registry. Every
+// manifest needs its [ContentTag], which protects it from garbage collection. destTags lists the
+// destination's existing tags. They are verified too, because a crash or a full disk may have corrupted them.
 func (r *replicator) missingTags(ctx context.Context, content Content, destTags []string) ([]string, error) {
 	var missing []string
 	contentTag := ContentTag(content.Digest)
@@ -242,16 +243,18 @@ func (r *replicator) missingTags(ctx context.Context, content Content, destTags 
 	return missing, nil
 }
 
-// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. HTTP 500 counts, because
-// the registry returns it for a tag file that a full disk left empty. A 500 with another cause is not hidden:
-// the push then fails too.
+// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. A full disk can leave a
+// tag's file empty, and the registry then returns HTTP 500, so that status counts too. If the 500 has another
+// cause, the push fails and reports it.
 func isMissingOrBrokenTag(err error) bool {
 	var status *StatusError
 	return NotFound(err) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
 }
 
-// shouldPushTag reports whether a mutable tag must be set in the destination. If the tag names an OCI
-// referrers index that differs between the registries, it merges the two indexes instead.
+// shouldPushTag reports whether a mutable tag must be set in the destination registry.
+//
+// The tag of an OCI referrers index is not overwritten. If the two registries have different indexes,
+// shouldPushTag merges the source's into the destination's and returns false.
 func (r *replicator) shouldPushTag(ctx context.Context, content Content, tag string, destTags []string) (bool, error) {
 	if _, found := slices.BinarySearch(destTags, tag); !found {
 		return true, nil

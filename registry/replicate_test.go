@@ -70,11 +70,12 @@ func TestReplicateCopiesEverything(t *testing.T) {
 	})
 }
 
-// replicationStride is the number of requests between the points at which a replication is interrupted.
+// Tests interrupt a replication at its Nth request, for increasing N. replicationStride is the step by which
+// N grows.
 var replicationStride = testenv.Scale(17, 1)
 
-// The destination goes down at different requests. Every visible manifest must be complete, and a retry must
-// finish the copy.
+// Each round takes the destination registry down at a different point in the copy. Every manifest that it
+// already has must be complete, and a retry must finish the copy.
 func TestSoakReplicateResumesAfterOutage(t *testing.T) {
 	t.Parallel()
 	from := registrytest.Start(t)

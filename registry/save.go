@@ -79,9 +79,11 @@ func (b *baseImage) writeDockerArchive(ctx context.Context, tag string, w io.Wri
 	return diffIDs, tw.Close()
 }
 
-// configForEngine returns the image config, adjusted for loading into a container engine. It embeds the tag
-// to make the image ID unique: otherwise two builders would share one image, and one could remove it while
-// the other loads it. It also adds the per-layer history entries that Podman requires, if they are missing.
+// configForEngine returns the image config, adjusted for loading into a container engine. It adds any missing
+// per-layer history entries, which Podman requires.
+//
+// It also writes the tag into the config, so that each tag has its own image ID. If two builders shared an
+// image ID, one could remove the image while the other was loading it.
 func (b *baseImage) configForEngine(tag string) ([]byte, error) {
 	var config map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(b.rawConfig))
@@ -102,7 +104,7 @@ func (b *baseImage) configForEngine(tag string) ([]byte, error) {
 	return json.Marshal(config)
 }
 
-// Inspect returns the result that [Client.Mirror] would return, without copying anything.
+// Inspect looks up an upstream image without copying it. It is a dry run of [Client.Mirror].
 func (c *Client) Inspect(ctx context.Context, reference string, platforms []string) (Mirrored, error) {
 	r, err := ParseReference(reference)
 	if err != nil {

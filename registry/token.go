@@ -137,8 +137,8 @@ func (c Claims) Allows(repository, action string) bool {
 	})
 }
 
-// MatchRepository reports whether a repository name matches a pattern. A "*" component matches exactly one
-// path component, or one or more if it is the last.
+// MatchRepository reports whether a repository name matches a pattern. A "*" in the pattern matches exactly
+// one path component, except that a final "*" matches one or more.
 func MatchRepository(pattern, repository string) bool {
 	want, have := strings.Split(pattern, "/"), strings.Split(repository, "/")
 	for i, component := range want {

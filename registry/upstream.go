@@ -58,7 +58,8 @@ type upstreamSource struct {
 	endpoints []externalRepository
 }
 
-// locateUpstream returns the source and the digest of an external image without pulling it.
+// locateUpstream resolves an external image to its digest without pulling it. It also returns an
+// upstreamSource from which the image can be read.
 func (c *Client) locateUpstream(ctx context.Context, r Reference) (upstreamSource, string, error) {
 	session := upstreamSessionFromContext(ctx)
 	endpoints, err := c.external.repositoriesToTry(r, session.Access)

@@ -65,8 +65,8 @@ func parseReferenceDefaultingToLatest(reference string) (Reference, error) {
 	return r, err
 }
 
-// platformsToCopy returns the explicitly named platforms, or else those in ctx's [UpstreamOptions] that the
-// image has.
+// platformsToCopy returns named if it is not empty. Otherwise it takes the default platforms from the
+// [UpstreamOptions] in ctx, and returns those that the image supports.
 func platformsToCopy(ctx context.Context, root rawManifest, named []string) []string {
 	if len(named) > 0 {
 		return named
@@ -96,9 +96,10 @@ func supportedPlatforms(root rawManifest, wanted []string) []string {
 
 // cacheUpstreamImage copies an external image into [UpstreamRepository] and returns the copy's digest.
 //
-// A registry rejects an index that lists images it does not have. So if only some platforms are copied, this
-// stores a filtered index, and the original index as a plain blob. Both name the original digest in their OCI
-// subject field, so they are retained for as long as a module manifest references that digest.
+// If only some platforms are copied, the registry would reject the original multi-platform index, because it
+// lists images that are missing. In that case, the function stores an index of only the copied platforms, and
+// saves the original index as a plain blob. Both are linked to the original digest by an OCI subject field,
+// so they are retained while any module manifest references that digest.
 func (c *Client) cacheUpstreamImage(ctx context.Context, from imageReader, root rawManifest, platforms []string) (_ string, err error) {
 	cached := root
 	if len(platforms) > 0 && types.MediaType(root.mediaType).IsIndex() {
@@ -137,7 +138,8 @@ func withOCISubject(index, subject rawManifest) (rawManifest, error) {
 	return rawManifest{mediaType: mediaTypeIndex, data: data}, err
 }
 
-// storeIndexAsBlob stores an index as a blob, with a manifest that protects it from garbage collection.
+// storeIndexAsBlob stores an upstream image index in the registry as a plain blob. It also pushes a manifest
+// that refers to the blob, so that garbage collection does not delete the blob.
 func (c *Client) storeIndexAsBlob(ctx context.Context, index rawManifest) error {
 	config := rawManifest{mediaType: emptyType, data: []byte("{}")}
 	layer := rawManifest{mediaType: mediaTypeUpstreamIndex, data: index.data}

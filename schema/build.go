@@ -25,7 +25,8 @@ type Job struct {
 	Current *CurrentManifest `json:"current,omitempty"`
 	// NoCache bypasses the layer and mount caches.
 	NoCache bool `json:"noCache,omitempty"`
-	// Access is a [BuildAccess] sealed to each builder that may get the job, by builder name.
+	// Access maps the name of each builder that may receive the job to a [BuildAccess] encrypted for that
+	// builder.
 	Access map[string]Sealed `json:"access,omitempty"`
 	// Platforms lists the os/arch pairs of the mesh's nodes. It is the default for upstream artifacts that
 	// specify no platforms.

@@ -11,9 +11,9 @@ const EnvFileCompose = "compose"
 // MaxContainerFile is the size limit, in bytes, of the file that [ContainerFile.Source] names.
 const MaxContainerFile = 512 << 10
 
-// ContainerFile is a file that the host puts in a container. Changing the file recreates the container. A
-// module.json sets either Source or Content; the builder reads the Source file into Data. A file with neither
-// Content nor Data is empty.
+// ContainerFile is a file that the host puts in a container. Changing the file recreates the container. In
+// module.json, set either Source (a file in the repository) or Content (inline text). The builder copies a
+// Source file's bytes into Data. If neither Content nor Data is set, the file is empty.
 type ContainerFile struct {
 	Target  string  `json:"target"`
 	Source  string  `json:"source,omitempty"`  // path of the file to copy, relative to the module's directory

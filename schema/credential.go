@@ -23,8 +23,8 @@ func (c Credential) ConnectionURL(provision string) string {
 		u.Path = "/" + c.Database
 	}
 	if provision == "postgresql" && c.CA == "" {
-		// Without a CA the server has no TLS, which is the postgres module's default. Disable TLS in the URL,
-		// because some clients, such as lib/pq, would otherwise require it.
+		// A credential without a CA certificate means that the server does not use TLS, which is the postgres
+		// module's default. Say so in the URL, because some clients, such as lib/pq, require TLS by default.
 		u.RawQuery = "sslmode=disable"
 	}
 	return u.String()

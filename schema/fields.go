@@ -137,9 +137,9 @@ func (c *checker) readTypeOrKindField(n *jsonNode, path, field, description stri
 }
 
 // unknownFieldMessage explains why a field is not allowed, and suggests the field that was probably intended.
-// The suggest callback rewrites the user's value in the syntax of the intended field, or returns "" if the
-// value needs no change. For the field "artifacts", it must return a single artifact definition, not a map of
-// them.
+// It calls suggest with that field's name to get an example value. suggest returns the user's value converted
+// to that field's syntax, or "" if no conversion is needed. For "artifacts", the example must be a single
+// artifact, not a map.
 func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string) string) string {
 	if renamed := renamedFields[f.goType][name]; renamed != "" {
 		return fmt.Sprintf("is called %q now; rename it", renamed)
@@ -213,13 +213,13 @@ func (f fieldSet) typesWithField(name string) []string {
 	var owners []string
 	for _, kind := range order {
 		if kind != f.kind && slices.Contains(table[kind], name) {
-			owners = append(owners, pluralize(kind))
+			owners = append(owners, pluralizeResourceType(kind))
 		}
 	}
 	return owners
 }
 
-func pluralize(kind string) string {
+func pluralizeResourceType(kind string) string {
 	if kind == TypeDirectory {
 		return "directories"
 	}

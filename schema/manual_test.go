@@ -55,7 +55,7 @@ type fieldPage struct {
 	t           *testing.T
 	definitions map[string]*ast.Field
 	objects     []string          // names of the CUE definitions to render; referenced definitions are appended while rendering
-	formats     map[string]string // allowed values, by title
+	formats     map[string]string // description of the values that each format allows, keyed by the format's title on the page
 	text        strings.Builder
 }
 
@@ -116,13 +116,14 @@ func (p *fieldPage) describeType(expr ast.Expr) string {
 		if e.Op == token.OR {
 			return p.describeType(e.X) + " or " + p.describeType(e.Y)
 		}
-		return p.describeType(e.X) // the other operands are constraints, which @expect describes
+		return p.describeType(e.X) // in "type & constraint", describe only the type; the @expect attribute documents the constraint
 	}
 	p.t.Fatalf("%s: cannot describe a %T", expr.Pos(), expr)
 	return ""
 }
 
-// describeNamedType returns a link to an object or format, and adds the link's target to the page.
+// describeNamedType returns a Markdown link to the documentation of the named CUE type, and ensures that the
+// generated page documents that type.
 func (p *fieldPage) describeNamedType(name string) string {
 	definition, title := p.definitions[name], definitionTitle(name)
 	if definition == nil || name == "#Text" || name == "#Count" { // self-explanatory types need no link
@@ -141,7 +142,8 @@ func (p *fieldPage) describeNamedType(name string) string {
 	return p.describeType(definition.Value)
 }
 
-// allowedValues returns a field's @expect text, or "" if its type already lists the alternatives.
+// allowedValues describes the valid values of a CUE field, using its @expect attribute. It returns "" if the
+// field's type already lists them.
 func allowedValues(field *ast.Field) string {
 	_, isLiteral := field.Value.(*ast.BasicLit)
 	if e, ok := field.Value.(*ast.BinaryExpr); isLiteral || ok && e.Op == token.OR {

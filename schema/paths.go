@@ -7,14 +7,15 @@ import (
 	"strings"
 )
 
-// Kinds of [OwnedPath], in addition to the resource types.
+// Kinds of [OwnedPath] for paths that do not belong to a resource. A resource's path has the resource's type
+// as its kind.
 const (
 	PathSecret = "secret"
 	PathGrants = "grants"
 )
 
-// OwnedPath is a path that Mesh manages on a node. It belongs to a resource (directory, file or archive), a
-// secret, or a provision that stores its grants there. Owner names that resource, secret or provision in
+// OwnedPath is a path that Mesh manages on a node. The path holds a resource (directory, file or archive), a
+// secret, or the credentials of a provision's consumers. Owner names the resource, secret or provision, for
 // error messages.
 type OwnedPath struct {
 	Path  string

@@ -53,7 +53,8 @@ func (r Reference) String() string {
 	return "${" + string(r.Kind) + "." + r.Name + "." + r.Field + "}"
 }
 
-// credentialFields are the fields of a provision that come from its sealed [Credential].
+// credentialFields lists the connection details of a required service whose values come from the encrypted
+// [Credential].
 var credentialFields = []string{"url", "user", "password", "database"}
 
 // SecretKey returns the key under which [Resource.Secrets] holds the referenced secret: "secret.NAME" for a

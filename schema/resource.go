@@ -127,11 +127,11 @@ type Limits struct {
 type Health struct {
 	HTTP     string   `json:"http,omitempty"`   // URL to request
 	Status   []int    `json:"status,omitempty"` // healthy HTTP status codes; the default is any 2xx
-	TCP      string   `json:"tcp,omitempty"`    // host:port that must accept a connection and, for a container, keep it open
+	TCP      string   `json:"tcp,omitempty"`    // host:port that must accept a connection; a container also fails the check if the connection closes at once
 	Exec     []string `json:"exec,omitempty"`   // command to run; exit code 0 means healthy
 	Interval int      `json:"interval,omitempty"`
 	Window   int      `json:"window,omitempty"`  // seconds that the container or service may take to become healthy
-	Timeout  int      `json:"timeout,omitempty"` // timeout of a single check
+	Timeout  int      `json:"timeout,omitempty"` // timeout of a single check, in seconds
 	Path     string   `json:"path,omitempty"`    // for containers: HTTP path, requested from the container directly
 	Port     int      `json:"port,omitempty"`    // container port to request Path from; default is the first published or exposed port
 	Disable  bool     `json:"disable,omitempty"` // for containers: ignore the image's HEALTHCHECK

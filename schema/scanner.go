@@ -255,8 +255,8 @@ func (s *scanner) scanValue(path string, depth int) (*jsonNode, error) {
 	return n, err
 }
 
-// checkNumber rejects numbers that canonical JSON cannot represent, which other parsers would read
-// differently.
+// checkNumber rejects numbers that canonical JSON cannot represent exactly, because JSON parsers would
+// disagree on their value.
 func (s *scanner) checkNumber(n *jsonNode, path string) {
 	value, err := strconv.ParseFloat(n.text, 64)
 	if err != nil {

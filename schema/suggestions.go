@@ -21,8 +21,8 @@ import (
 // maxSuggestionBytes limits the length of a suggestion in an error message.
 const maxSuggestionBytes = 300
 
-// suggestValue rewrites n as JSON with the expected structure s, for an error message to suggest. It returns
-// "" if n already has that structure or no conversion is known.
+// suggestValue returns corrected JSON to show in an error message, by converting the value n to the expected
+// structure s. It returns "" if n already has that structure or no conversion is known.
 func (c *checker) suggestValue(n *jsonNode, s *jsonShape) string {
 	if c.document != documentModule || s == nil || matchesShape(n, s) && n.key != "test" {
 		return ""
@@ -40,8 +40,9 @@ var fallbackExamples = map[reflect.Type]string{
 	reflect.TypeFor[Mount](): `for example {"source": "/srv/web", "target": "/data"}`,
 }
 
-// identifierFields are the JSON fields whose values are names. When the user writes a number for a name, the
-// error does not suggest quoting it, because a quoted number is still not a valid name.
+// identifierFields are the JSON fields that hold identifiers. For other string fields, the error for a
+// numeric value suggests adding quotes. These fields get no such hint, because "123" is not a valid
+// identifier either.
 var identifierFields = []string{"name", "kind", "type", "id"}
 
 func formatSuggestion(value any) string {
@@ -155,7 +156,8 @@ func splitCommandLine(line string) any {
 	return nil
 }
 
-// convertToStringMap accepts a list of NAME=value entries, or an object with scalar values.
+// convertToStringMap converts a JSON list of NAME=value entries, or an object with scalar values, to a map of
+// strings. It returns nil if that is not possible.
 func convertToStringMap(n *jsonNode) any {
 	values := map[string]any{}
 	for _, child := range n.children {

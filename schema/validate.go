@@ -91,7 +91,7 @@ func (c *checker) checkModule(m *Module) {
 	mc := moduleChecker{c, nil, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
 	c.checkArtifacts(m)
 	c.checkSourcePaths(m)
-	mc.checkAll()
+	mc.checkAllModuleFields()
 }
 
 func (c *checker) checkManifest(m *Manifest) { c.checkManifestAt(nil, m) }
@@ -105,7 +105,7 @@ func (c *checker) checkManifestAt(at jsonPath, m *Manifest) {
 		c.errs.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentManifest))
 	})
 	mc := moduleChecker{c, at, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
-	mc.checkAll()
+	mc.checkAllModuleFields()
 }
 
 // checkSourcePaths rejects source paths outside the module's directory. If module.json lists "inputs" (paths
@@ -165,7 +165,7 @@ func (c *checker) checkArtifacts(m *Module) {
 		switch baseArtifact, known := m.Artifacts[base]; {
 		case !known && base == BaseScratch:
 		case !known:
-			c.addError(jsonPath{"artifacts", name, "base"}, "unknown artifact %s%s", quote(base), c.didYouMeanClosest(base, sortedKeys(m.Artifacts)))
+			c.addError(jsonPath{"artifacts", name, "base"}, "unknown artifact %s%s", quote(base), c.suggestClosestName(base, sortedKeys(m.Artifacts)))
 		case slices.Contains(artifactKinds, baseArtifact.Kind) && baseArtifact.Kind != KindUpstream:
 			c.addError(jsonPath{"artifacts", name, "base"}, "a bundle's base must be an upstream artifact; %s is %s", quote(base), withArticle(baseArtifact.Kind))
 		}
@@ -179,7 +179,7 @@ func (c *checker) checkArtifacts(m *Module) {
 		switch {
 		case !known:
 			c.addError(jsonPath{"resources", i, "artifact"}, "resource %s names the artifact %s, which is not under \"artifacts\"%s",
-				quote(r.ID), quote(r.Artifact), c.didYouMeanClosest(r.Artifact, sortedKeys(m.Artifacts)))
+				quote(r.ID), quote(r.Artifact), c.suggestClosestName(r.Artifact, sortedKeys(m.Artifacts)))
 		case slices.Contains(artifactKinds, artifact.Kind) && allowedKinds[r.Type] != nil && !slices.Contains(allowedKinds[r.Type], artifact.Kind):
 			c.addError(jsonPath{"resources", i, "artifact"}, "%s requires an artifact of kind %s; %s is %s",
 				withArticle(r.Type), joinWithOr(allowedKinds[r.Type]), quote(r.Artifact), withArticle(artifact.Kind))
@@ -187,14 +187,14 @@ func (c *checker) checkArtifacts(m *Module) {
 	}
 }
 
-func (c *checker) didYouMeanClosest(name string, candidates []string) string {
+func (c *checker) suggestClosestName(name string, candidates []string) string {
 	if near := closestName(name, candidates); near != "" {
 		return fmt.Sprintf("; did you mean %q?", near)
 	}
 	return ""
 }
 
-func (mc moduleChecker) checkAll() {
+func (mc moduleChecker) checkAllModuleFields() {
 	required := make(map[string]bool)
 	for i, r := range mc.requires {
 		if required[r.Name] {
@@ -277,7 +277,7 @@ func (mc moduleChecker) checkSecrets(requiredProvisions map[string]bool) {
 		if !requiredProvisions[name] {
 			mc.addKeyError(at, "\"requires\" does not list %s: \"secrets\" sets the credential path of a required provision; "+
 				"declare other secrets under \"own-secrets\"%s",
-				quote(name), mc.didYouMeanClosest(name, sortedKeys(requiredProvisions)))
+				quote(name), mc.suggestClosestName(name, sortedKeys(requiredProvisions)))
 		}
 		mc.rejectTemplateReferences(at, mc.secrets[name])
 	}

@@ -61,13 +61,13 @@ func (mc moduleChecker) checkReferenceTarget(r Reference, requiredProvisions map
 	case RefSetting:
 		if _, known := mc.settings[r.Name]; !known {
 			return fmt.Errorf("%s: the module has no setting %s%s; write \"$${\" for a literal \"${\"",
-				truncate(r.String()), quote(r.Name), mc.didYouMeanClosest(r.Name, sortedKeys(mc.settings)))
+				truncate(r.String()), quote(r.Name), mc.suggestClosestName(r.Name, sortedKeys(mc.settings)))
 		}
 	case RefProvision:
 		provided := slices.ContainsFunc(mc.provides, func(p Provision) bool { return p.Name == r.Name })
 		if !requiredProvisions[r.Name] && (!provided || r.SecretKey() != "") {
 			return fmt.Errorf("%s: the module requires no provision %s%s",
-				truncate(r.String()), quote(r.Name), mc.didYouMeanClosest(r.Name, sortedKeys(requiredProvisions)))
+				truncate(r.String()), quote(r.Name), mc.suggestClosestName(r.Name, sortedKeys(requiredProvisions)))
 		}
 	case RefSecret:
 		_, secret := mc.secrets[r.Name]
@@ -80,7 +80,7 @@ func (mc moduleChecker) checkReferenceTarget(r Reference, requiredProvisions map
 		}
 		if !secret && !own {
 			return fmt.Errorf("%s: neither \"secrets\" nor \"own-secrets\" has %s%s", truncate(r.String()), quote(r.Name),
-				mc.didYouMeanClosest(r.Name, append(sortedKeys(mc.secrets), sortedKeys(mc.ownSecrets)...)))
+				mc.suggestClosestName(r.Name, append(sortedKeys(mc.secrets), sortedKeys(mc.ownSecrets)...)))
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ func (c *checker) checkResources(at jsonPath, resources []Resource) {
 		for field, list := range map[string][]string{"after": r.After, "restart-on": r.RestartOn} {
 			for j, id := range list {
 				if _, known := index[id]; !known {
-					c.addError(at.child(i, field, j), "no resource has the id %s%s", quote(id), c.didYouMeanClosest(id, ids))
+					c.addError(at.child(i, field, j), "no resource has the id %s%s", quote(id), c.suggestClosestName(id, ids))
 				} else if id == r.ID {
 					c.addError(at.child(i, field, j), "%s refers to itself", quote(id))
 				}
@@ -139,8 +139,9 @@ func (c *checker) checkPathConflicts(owned []OwnedPath, locations []jsonPath) {
 	}
 }
 
-// checkMounts rejects mounts of a single file that Mesh manages. The host updates such a file by renaming a
-// new file over it, so the container would keep seeing the old content.
+// checkMounts rejects a container mount whose source is a Mesh-managed file rather than a directory. The host
+// updates a file by renaming a new one over it. A bind mount stays attached to the old file, so the container
+// would never see the update.
 func (c *checker) checkMounts(at jsonPath, resources []Resource, owned []OwnedPath) {
 	files := make(map[string]string)
 	for _, p := range owned {

@@ -103,8 +103,9 @@ func (e *cueEngine) lookupDefinition(name string) cue.Value {
 	return v
 }
 
-// checkValues validates every object against its CUE definition. Selecting the definition in Go is faster
-// than using CUE disjunctions, and yields errors with a position.
+// checkValues validates every object in the document against its CUE definition. Go code chooses which
+// definition applies to each object. Letting CUE try every alternative would be slower, and its errors would
+// have no position.
 func (c *checker) checkValues() {
 	if c.root.rejected {
 		return
@@ -123,7 +124,8 @@ var checkedSeparately = map[reflect.Type]bool{
 	reflect.TypeFor[MeshPlacement](): true,
 }
 
-// definitionNameFor returns the name of the CUE definition for n, or "" if its type or kind is unknown.
+// definitionNameFor returns the name of the CUE definition that validates the JSON object n. It returns "" if
+// the object's "type" or "kind" field is missing or unrecognised.
 func definitionNameFor(n *jsonNode, s *jsonShape, doc documentKind) string {
 	switch s.goType {
 	case reflect.TypeFor[Resource]():
@@ -229,9 +231,10 @@ func (c *checker) checkRequiredFields(n *jsonNode, s *jsonShape, path string, de
 	}
 }
 
-// isIntendedAsField reports whether the user meant the JSON field child to be the named field, so that the
-// field should not be reported as missing. That covers the exact name, a rejected misspelling, and a rejected
-// equivalent from another document type, such as "image" for "artifact".
+// isIntendedAsField reports whether child looks like the user's attempt to write the field called name. It
+// may have that exact name, a misspelling of it, or the name that another document type uses ("image" instead
+// of "artifact"). A wrong name is already reported as an error, so the field need not also be reported as
+// missing.
 func isIntendedAsField(child *jsonNode, name string) bool {
 	if child.key == name {
 		return true
@@ -322,7 +325,7 @@ func (c *checker) addCUEError(err cueerrors.Error, base *jsonNode, path string, 
 		if e == nil && at.kind == '[' {
 			step = index
 		}
-		if at.kind != '"' { // if a string abbreviates an object, the error's path ends at that string
+		if at.kind != '"' { // an object written in string shorthand has no fields to descend into
 			path = appendJSONPath(path, step)
 			if exists {
 				at, exists = at.lookupPath(step)

@@ -35,7 +35,7 @@ type benchQueue interface {
 	Work(ctx context.Context, insertRows bool) (stop func(), err error)
 	// Left reports whether the database has any queued or running jobs.
 	Left(ctx context.Context) (bool, error)
-	// Size returns the size of the table and its indexes after a vacuum.
+	// Size returns the size of the job table and its indexes after a PostgreSQL VACUUM.
 	Size(ctx context.Context) (bytes int64, err error)
 	Close()
 }
@@ -56,7 +56,7 @@ func (r *runCounter) recordRun() {
 
 // result holds the measurements of one queue.
 type result struct {
-	drained, written, steady float64 // jobs per second: draining a backlog, draining with a write per job, and with concurrent enqueueing
+	drained, written, steady float64 // jobs per second when emptying a backlog; when each job also writes to the database; and while jobs keep arriving
 	p50, p99                 time.Duration
 	size                     int64
 }

@@ -39,7 +39,7 @@ func packDirectory(args ...string) error {
 	return err
 }
 
-// benchmarkPack compares packing and hashing a directory with tar and sha256sum.
+// benchmarkPack measures how fast this package packs and hashes dir, using tar and sha256sum as the baseline.
 func benchmarkPack(b *testing.B, dir string) {
 	var ours, tars testenv.Costs
 	for b.Loop() {

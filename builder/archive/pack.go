@@ -72,8 +72,8 @@ func newRefusedError(name, format string, args ...any) error {
 	return &Refused{Name: name, Why: fmt.Sprintf(format, args...)}
 }
 
-// Pack checks the entries against everything [Unpack] would refuse and writes them as one
-// deterministic tar. The order of entries does not matter.
+// Pack writes the entries as a deterministic tar, whatever their order. It returns an error for any entry
+// that [Unpack] would reject.
 func Pack(w io.Writer, entries []Entry) error { return validateAndPack(w, entries, true) }
 
 // PackContext is like [Pack], but allows names that differ only in case. Use it for a tar that a container

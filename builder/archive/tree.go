@@ -27,7 +27,8 @@ const (
 // Budget tracks an archive's entry count and total name length, to enforce [MaxEntries] and [MaxNames].
 type Budget struct{ entries, bytes int }
 
-// Take adds one entry to the totals. It returns a description of the limit that the entry exceeds, or "".
+// Take counts one archive entry against the budget. If that exceeds a limit, it returns a description of the
+// problem. Otherwise it returns "".
 func (b *Budget) Take(name, target string) string {
 	b.entries++
 	b.bytes += len(name) + len(target)

@@ -57,8 +57,8 @@ func Unpack(r io.Reader, dir string, limit int64, strip int) error {
 			return err
 		}
 	}
-	// Read the padding after the end marker, so that it counts against the limit and the caller's digest of r
-	// covers the whole stream.
+	// Read the padding at the end of the tar stream too. It must count against the size limit, and the caller
+	// may be hashing everything read from r.
 	_, err = io.Copy(io.Discard, limited)
 	return err
 }
@@ -139,7 +139,8 @@ func entryKindFromHeader(header *tar.Header) (Kind, error) {
 	return 0, newRefusedError(header.Name, "has unsupported entry type %q", header.Typeflag)
 }
 
-// stripComponents removes the leading path components. It returns "" if the entry should be skipped.
+// stripComponents removes the first u.strip components from a path, like tar --strip-components. It returns
+// "" if the entry should be skipped.
 func (u *unpacker) stripComponents(name string, kind Kind) (string, error) {
 	if name == "." {
 		return "", nil

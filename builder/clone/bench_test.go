@@ -47,7 +47,8 @@ func generateHistory(repo *testenv.Repo, files, size, commits int) {
 	repo.Run("repack", "--quiet", "-a", "-d")
 }
 
-// benchmarkClone compares cloning and packing in a child process with git clone --depth 1.
+// benchmarkClone measures a child process that clones and packs a repository, using `git clone --depth 1` as
+// the baseline.
 func benchmarkClone(b *testing.B, repo *testenv.Repo) {
 	url := repo.URL()
 	var ours, gits testenv.Costs

@@ -24,8 +24,8 @@ const (
 	ReasonUnreadable     = "RepositoryUnreadable"
 )
 
-// buildReasons maps reason codes of package git that would be ambiguous in a build result, such as TooLarge,
-// to more specific codes.
+// buildReasons translates package git's reason codes for use in a build result, where a code such as TooLarge
+// would not make clear that it refers to the repository.
 var buildReasons = map[git.Reason]string{
 	git.Unreachable: ReasonUnreachable, git.Invalid: ReasonAddress, git.TooLarge: ReasonTooLarge, git.Unreadable: ReasonUnreadable,
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// Request specifies the commit to fetch. From, if set, is a local directory to read instead of Repository,
-// and requires AllowLocal. Directory is the build directory and must exist.
+// Request specifies the commit to fetch. If the From field is set, the commit is read from that local
+// directory instead of from Repository; this requires AllowLocal. The Directory field names an existing
+// working directory for the build.
 type Request struct {
 	Repository string
 	From       string
@@ -71,7 +72,8 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 // read it. Larger repositories stay on disk.
 const memoryLimit = 96 << 20
 
-// fetchWithinLimit runs the callback with a git client that is limited to the unused part of [Request.Limit].
+// fetchWithinLimit calls fetch with a git client that may download at most [Request.Limit] bytes, minus the
+// bytes that earlier fetches downloaded.
 func (c *Clone) fetchWithinLimit(fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
 		Dir: c.request.Directory, SkipCleanup: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,

@@ -246,7 +246,8 @@ func (n treeNode) open() (io.ReadCloser, error) {
 	return blobReader{reader}, nil
 }
 
-// blobReader reports read errors as ReasonUnreadable, since corruption may be detected only while reading.
+// blobReader reads a git blob and gives read errors the reason ReasonUnreadable. A corrupt blob may open
+// successfully and fail only when it is read.
 type blobReader struct{ io.ReadCloser }
 
 func (c blobReader) Read(b []byte) (int, error) {

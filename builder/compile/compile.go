@@ -80,8 +80,8 @@ func Files() map[string]string {
 }
 
 // Detect returns the project files that exist in a directory, such as go.mod, each mapped to its language. It
-// ignores requirements.txt if there is another project file, because projects in other languages keep one for
-// their tools.
+// ignores requirements.txt if there is another project file, because non-Python projects often have a
+// requirements.txt just for their tooling.
 func Detect(exists func(name string) bool) map[string]string {
 	found := Files()
 	maps.DeleteFunc(found, func(file, _ string) bool { return !exists(file) })
@@ -194,7 +194,7 @@ type Step struct {
 	Args    []string
 	Env     []string
 	Network bool
-	Caches  bool // mount the caches writable instead of read-only
+	Caches  bool // if true, the step may write to the build caches; otherwise they are mounted read-only
 	// Apart, if true, runs the step outside the source directory, so that the tool does not load
 	// configuration or code from the project.
 	Apart   bool
@@ -230,12 +230,12 @@ type Options struct {
 	Runtime Runtime
 
 	Hermetic bool // set by "network": "none": download only hash-pinned packages, and run project code offline
-	Sandbox  bool // BuildKit runs the steps
+	Sandbox  bool // true if the compile steps run in BuildKit
 }
 
 // Runtime describes an image's Node or Python version and its C library.
 type Runtime struct {
-	Version string // Python's "3.13" or Node's "22"; empty if unknown
+	Version string // for example "3.13" for Python or "22" for Node; empty if unknown
 	Musl    bool
 }
 
@@ -246,7 +246,8 @@ func (o Options) allowsNetwork() bool { return o.Sandbox && !o.Hermetic }
 // it.
 func (o Options) usesDefaultBaseImage() bool { return o.Container && !o.OwnBase }
 
-// Plan calls [PlanWith] with only [Options.Package] set.
+// Plan returns the job that compiles a bundle. It is like [PlanWith] with only [Options.Package] set, but
+// fails if the job needs a sandbox.
 func Plan(name string, files []archive.Entry, pkg string, at Place) (*Job, error) {
 	j, err := PlanWith(name, files, Options{Package: pkg}, at)
 	if err == nil && j.NeedsSandbox != nil {
@@ -274,7 +275,8 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 		return nil, fault.Failed(need.Reason, `remove "network": "none", or `+need.Remedy, `%w, and the bundle sets "network": "none"`, need.Err)
 	}
 	if len(o.Secrets) > 0 && len(j.Steps) > 0 {
-		// Private packages need BuildKit, because without it all repositories share the download caches.
+		// A bundle with secrets may download private packages. Outside BuildKit, those would end up in
+		// download caches that all repositories share.
 		j.markNeedsBuildKit(ReasonSource, `vendor the private packages and remove "secrets"`, "the bundle uses build secrets")
 	}
 	if j.NeedsSandbox != nil && !o.Sandbox {

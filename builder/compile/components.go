@@ -26,7 +26,7 @@ type Component struct {
 	Namespace string
 	Name      string
 	Version   string
-	SHA256    string // hex; empty if unpinned, or if several files could satisfy the pin
+	SHA256    string // hex-encoded hash of the package file; empty if the lock file gives no hash or several
 	SHA512    string // hex-encoded hash of the package file; may be empty
 	BuildOnly bool   // used while building, and not in the bundle
 }
@@ -106,8 +106,8 @@ func hashToHex(text, prefix string) string {
 	return hex.EncodeToString(sum)
 }
 
-// listNPMLockDependencies lists the packages in npm's lock file. If a build script runs, it includes
-// development packages.
+// listNPMLockDependencies lists the packages in npm's lock file. Development dependencies are included only
+// if package.json has a build script.
 func listNPMLockDependencies(src sourceFiles, _ Product) ([]Component, error) {
 	name := npmLockFileName(src)
 	if !src.hasFile(name) {

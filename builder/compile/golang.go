@@ -21,8 +21,8 @@ var golang = language{
 	components: listGoDependencies,
 }
 
-// goEnvironment returns the fixed environment for go commands. No variable disables Go telemetry, but its
-// files are discarded with the compilation's temporary home directory.
+// goEnvironment returns the fixed environment for go commands. Go telemetry cannot be disabled by an
+// environment variable, but it writes to a temporary home directory that is deleted after the build.
 func goEnvironment(network bool, proxy, mode string) []string {
 	if proxy == "" {
 		proxy = "https://proxy.golang.org,direct"

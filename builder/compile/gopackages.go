@@ -98,8 +98,8 @@ func isExcludedFromGoWildcard(dir string) bool {
 	})
 }
 
-// checkImportsAndCGO follows the imports of the main packages that pattern selects. It fails if an imported
-// package is unavailable, or needs cgo while that is off.
+// checkImportsAndCGO checks every package imported by the main packages that match pattern. It fails if a
+// package is unavailable, or if one needs cgo and cgo is disabled.
 func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
 	files := goFilesByDirectory(p.tree)
 	if err := p.recordMainPackages(files, dir, pattern, cgo); err != nil {
@@ -119,7 +119,7 @@ func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
 			switch local := p.localPackageDir(imported); {
 			case len(files[local]) > 0 && p.isDirInLocalModule(local):
 				queue = append(queue, local)
-			case !p.isStdlibOrDependency(imported) && !slices.ContainsFunc(pathAndAncestors(local), p.tree.hasFile): // a symlinked parent may provide the package
+			case !p.isStdlibOrDependency(imported) && !slices.ContainsFunc(pathAndAncestors(local), p.tree.hasFile): // allow paths that may go through a symlink
 				return missingInputError("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
 					"package %s imports %s, which is neither in the bundle's source nor listed in go.sum", relativeGoPackagePattern(queue[0]), imported)
 			case !cgo && (imported == "github.com/mattn/go-sqlite3" || imported == "gorm.io/driver/sqlite"):
@@ -164,7 +164,8 @@ func (p *goProject) recordMainPackages(files map[string][]string, dir, pattern s
 	return fault.Failed(ReasonCompile, remedy, "compile %s: it has no main package", pattern)
 }
 
-// checkCompilesWithoutCGO fails if a package needs the files that the compiler skips without cgo.
+// checkCompilesWithoutCGO returns an error if a package cannot be built with cgo disabled. The compiler then
+// skips the files that import "C", so the package's other files must not depend on them.
 func (p *goProject) checkCompilesWithoutCGO(pkg goPackage) error {
 	if len(pkg.cgo) == 0 || pkg.opaque {
 		return nil

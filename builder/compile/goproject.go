@@ -18,15 +18,15 @@ import (
 type goProject struct {
 	tree     sourceFiles
 	local    map[string]string // directory of each module in the tree, by module path
-	known    []string          // modules that go.sum or vendor/ provides
+	known    []string          // paths of the Go modules listed in go.sum or vendor/
 	vendored bool
 	workFile string   // path of go.work; empty outside a workspace
 	mains    []string // directories of the selected main packages
 	warnings []string
 }
 
-// loadGoProject reads the Go module in dir and checks the packages that pattern selects. If dir is the source
-// root, go.work is used only when the module cannot be built on its own.
+// loadGoProject reads the Go module in dir and checks the packages that pattern selects. It uses the nearest
+// go.work, if any. A module at the root of tree is first tried without go.work.
 func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject, error) {
 	workDir, workspace := tree.nearestDirWith(dir, "go.work")
 	load := func(read func(*goProject) error) (*goProject, error) {
@@ -129,8 +129,8 @@ func isReplaceDirective(e modfile.Expr) bool {
 	return false
 }
 
-// addReplaceDirectives records the replace directives of a go.mod or go.work. It rejects a directory outside
-// the bundle's source, which would be read from the builder's machine.
+// addReplaceDirectives records the replace directives of a go.mod or go.work. It rejects a directive that
+// points outside the bundle's source, because Go would then read files from the builder's own machine.
 func (p *goProject) addReplaceDirectives(file string, replacements []*modfile.Replace) error {
 	if p.vendored {
 		return nil
@@ -184,7 +184,8 @@ func (p *goProject) localPackageDir(imported string) string {
 	return ""
 }
 
-// isDirInLocalModule reports whether a directory is in one of the project's modules, and not in a nested one.
+// isDirInLocalModule reports whether the nearest go.mod at or above dir belongs to one of the project's Go
+// modules.
 func (p *goProject) isDirInLocalModule(dir string) bool {
 	root, _ := p.tree.nearestDirWith(dir, "go.mod")
 	return slices.Contains(slices.Collect(maps.Values(p.local)), root)

@@ -22,8 +22,8 @@ const (
 
 var nodeLockFiles = []string{"npm-shrinkwrap.json", "package-lock.json", pnpmLock, yarnLock, "bun.lock", "bun.lockb"}
 
-// detectPackageManager returns the package manager whose lock file the project has. The "packageManager"
-// field of package.json decides if there is no lock file, or if both pnpm's and Yarn's exist.
+// detectPackageManager infers the project's package manager from its lock file. If the project has no lock
+// file, or has both a pnpm and a Yarn lock file, it consults the "packageManager" field of package.json.
 func (n *nodeProject) detectPackageManager() string {
 	named, _, _ := strings.Cut(n.rootPkg.Manager, "@")
 	switch {
@@ -249,8 +249,8 @@ func (n *nodeProject) configureYarn(lock []byte, at Place) packageManager {
 	if at.Proxy != "" {
 		m.env = append(m.env, "YARN_NPM_REGISTRY_SERVER="+at.Proxy, "YARN_UNSAFE_HTTP_WHITELIST="+hostnameFromURL(at.Proxy))
 	}
-	// Remove devDependencies only where that works: Yarn 2 and 3 need a plugin for it, and Yarn 4 would rerun
-	// the project's install scripts.
+	// Remove devDependencies, except in two cases: Yarn 2 and 3 need a plugin to do so, and Yarn 4 would
+	// rerun any install scripts that the project has.
 	if major != "2" && major != "3" && !n.hasInstallScript() {
 		m.prune = []string{"yarn", "workspaces", "focus", "--all", "--production"}
 	}

@@ -14,9 +14,12 @@ import (
 // any preceding shell separator and variable assignments; group 2 captures the script name.
 var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
 
-// startCommand returns the Procfile's command, or else scripts.start. A command that is only "npm run NAME"
-// or similar is replaced by that script's text, so that the application receives the stop signal. Other pnpm
-// and Yarn script calls are rewritten to use npm, because base images lack pnpm and current Yarn.
+// startCommand returns the command that starts the application: the one in the Procfile, or else
+// scripts.start in package.json.
+//
+// If the command merely runs a script, as "npm run NAME" does, the script's text is returned instead. The
+// stop signal then reaches the application rather than npm. Any remaining pnpm or Yarn script calls are
+// rewritten to use npm, because base images lack pnpm and current Yarn.
 func (n *nodeProject) startCommand() string {
 	command := cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start")
 	scripts := n.pkg.Scripts
@@ -89,8 +92,8 @@ func (n *nodeProject) refersToDevPackage(word string) bool {
 	return slices.ContainsFunc(pathAndAncestors(word), func(name string) bool { return n.pkg.Development[name] != "" })
 }
 
-// chooseEntrypoint returns a Product that holds only the container's start command, working directory and
-// environment.
+// chooseEntrypoint decides how a container starts the Node project. In the returned Product, it sets only the
+// fields for the start command, working directory and environment.
 func (n *nodeProject) chooseEntrypoint(exists func(file string) bool) Product {
 	dir := path.Join("/", AppDirectory, n.Dir)
 	main, unclear := n.pkg.mainFile()

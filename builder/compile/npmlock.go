@@ -28,7 +28,7 @@ type lockedV1 struct {
 }
 
 type lockedPackage struct {
-	Name      string `json:"name"` // set only if it differs from the directory name
+	Name      string `json:"name"` // package name; set only if it differs from the name of the package's directory
 	Version   string `json:"version"`
 	Resolved  string `json:"resolved"`
 	Integrity string `json:"integrity"`
@@ -59,19 +59,19 @@ func decodeNPMLock(src sourceFiles) (packageLock, error) {
 	}
 	if lock.Version < 2 {
 		lock.Packages = map[string]lockedPackage{}
-		lock.addNestedV1Packages("", lock.Tree)
+		lock.flattenV1DependencyTree("", lock.Tree)
 	}
 	return lock, nil
 }
 
-func (l packageLock) addNestedV1Packages(parent string, tree map[string]lockedV1) {
+func (l packageLock) flattenV1DependencyTree(parent string, tree map[string]lockedV1) {
 	for name, p := range tree {
 		packagePath := path.Join(parent, "node_modules", name)
 		l.Packages[packagePath] = lockedPackage{
 			Version: p.Version, Resolved: p.Resolved, Integrity: p.Integrity, Development: p.Dev,
 			Link: strings.Contains(p.Version, ":"), // a value such as "file:../x" or "npm:x@1" is a location or alias
 		}
-		l.addNestedV1Packages(packagePath, p.Dependencies)
+		l.flattenV1DependencyTree(packagePath, p.Dependencies)
 	}
 }
 
@@ -146,7 +146,7 @@ func (l packageLock) isBundled(packagePath string) bool {
 		return false
 	}
 	for outer, _, nested := cutLast(packagePath, "/node_modules/"); nested; outer, _, nested = cutLast(outer, "/node_modules/") {
-		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // matches the JSON value true, or a non-empty list of quoted names
+		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // the raw JSON has a 't' if it is true, and a quote if it is a non-empty list of names
 			return true
 		}
 	}

@@ -95,7 +95,7 @@ func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, 
 	var edges []dependencyEdge
 	for _, name := range slices.Sorted(maps.Keys(dependencies)) {
 		to := g[normalizePackageName(name)]
-		if to == nil { // not in the lock file: the "python" constraint, or a package that no supported Python version needs
+		if to == nil { // the lock file omits "python" itself, and packages needed only on unsupported Python versions
 			continue
 		}
 		alternatives, ok := dependencies[name].([]any)

@@ -40,8 +40,8 @@ func productFromBinaries(collected []archive.Entry, src sourceFiles, remedy, emp
 // programCall matches a shell command up to the program's arguments, such as "A=1 go run ./cmd/x".
 var programCall = regexp.MustCompile(`^(\w+=\S*\s+)*(exec\s+)?(go run\s+(-\S+\s+)*\S+|cargo run.*?(\s--\s|$)|\S+)\s*`)
 
-// warnIgnoredProcfileArguments warns that a bundle with a single executable starts without the arguments in
-// its Procfile. Passing them would change the start command of existing bundles.
+// warnIgnoredProcfileArguments adds a warning if the Procfile passes arguments to a bundle's only executable.
+// Mesh ignores those arguments, because using them would change how existing bundles start.
 func (j *Job) warnIgnoredProcfileArguments(src sourceFiles, o Options) {
 	if o.Container && !o.OwnStart && !o.OwnArgs && programCall.ReplaceAllString(procfileCommand(src), "") != "" {
 		j.Warnings = append(j.Warnings, `the Procfile's arguments are ignored because the bundle has one program; put them in the container's "command"`)

@@ -130,8 +130,8 @@ func (p *pythonProject) addRequirements(lines []string) {
 	}
 }
 
-// joinMissingPackageNames returns the comma-separated names of the required packages that no requirement line
-// mentions.
+// joinMissingPackageNames returns the comma-separated names of the pyproject.toml dependencies that are
+// missing from lines, a list of pip requirements.
 func (p *pythonProject) joinMissingPackageNames(lines []string) string {
 	missing := map[string]bool{}
 	for _, name := range p.required {
@@ -214,7 +214,8 @@ func (p *pythonProject) addPipSteps(j *Job, at Place) {
 	}
 	uncached := append(slices.Clone(env), "PIP_NO_CACHE_DIR=1")
 	collected, target := path.Join(at.Tmp, wheels), p.pipPlatformFlags()
-	// -I keeps the project's modules from shadowing those that pip imports.
+	// Run Python in isolated mode (-I), so that the project's files cannot shadow the Python modules that pip
+	// imports.
 	pip := slices.Concat([]string{"python3", "-I", "-m", "pip", "download", "--only-binary=:all:", "-d", collected}, target)
 	if p.allowsNetwork() && target == nil {
 		pip = []string{"python3", "-I", "-m", "pip", "wheel", "--prefer-binary", "-w", collected}

@@ -19,9 +19,11 @@ const packagesDirectory = ".packages"
 
 const pythonShebang = "#!/usr/bin/env python3\n"
 
-// arrangeProjectFiles returns the bundle's files, without dependencies, and its start command. The source
-// layout is kept, except in two cases where the files are rearranged to run as `python3 DIR`: bundles that
-// run outside a container and, for compatibility, container bundles that older Mesh releases could build.
+// arrangeProjectFiles returns the bundle's own files and its start command. It normally keeps the project's
+// directory layout.
+//
+// A bundle that runs outside a container is instead rearranged so that `python3 DIR` runs it. For
+// compatibility with older Mesh releases, so are some container bundles that set their own base image.
 func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
 	projectFiles := maps.Clone(p.src)
 	maps.DeleteFunc(projectFiles, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
@@ -147,7 +149,7 @@ func (p *pythonProject) startCommand() string {
 				return "python3 " + name
 			}
 		}
-		if scripts := slices.Collect(maps.Keys(p.consoleScripts())); len(scripts) == 1 { // precedence: __main__.py, a sole console script, other entry files
+		if scripts := slices.Collect(maps.Keys(p.consoleScripts())); len(scripts) == 1 { // a sole console script beats every entry file except __main__.py
 			return scripts[0]
 		}
 	}
@@ -158,7 +160,7 @@ func (p *pythonProject) startCommand() string {
 func launcherScript(name, target string) (string, error) {
 	m := entryPoint.FindStringSubmatch(strings.TrimSpace(target))
 	if m == nil {
-		return "", fault.Failed(ReasonSource, "", "pyproject.toml: script %s: %q is not module:function", name, target)
+		return "", fault.Failed(ReasonSource, "", "pyproject.toml: script %s: entry point %q must have the form module:function", name, target)
 	}
 	return "import sys\nimport " + m[1] + "\n\nsys.exit(" + m[1] + "." + m[2] + "())\n", nil
 }

@@ -72,8 +72,8 @@ func normalizePackageName(name string) string {
 	return nameSeparators.ReplaceAllString(strings.ToLower(name), "-")
 }
 
-// unconditionalPackageName returns the package name in a requirement line, or "" if the line has an
-// environment marker.
+// unconditionalPackageName returns the package name in a pip requirement line. It returns "" if the
+// requirement is conditional, as in `colorama; os_name == "nt"`.
 func unconditionalPackageName(requirement string) string {
 	if strings.Contains(requirement, ";") {
 		return ""

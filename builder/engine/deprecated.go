@@ -63,7 +63,7 @@ func (e *Engine) Build(ctx context.Context, spec BuildSpec, log func(string)) er
 	return nil
 }
 
-// Findings is the result of [Engine.Probe].
+// Findings lists the isolation features that a container engine lacks, as detected by [Engine.Probe].
 type Findings struct {
 	Engine string // name and version, such as "Docker 20.10.24"
 	Lacks  []Lack

@@ -118,8 +118,8 @@ func (e *Engine) Load(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
-// contextReader fails reads once its context is cancelled, except that it passes io.EOF through. Aborting a
-// complete upload would be pointless, because the container engine may load the image anyway.
+// contextReader aborts an image upload by failing reads once ctx is cancelled. It still returns io.EOF at the
+// end of the data: the upload is then complete, and the container engine may load the image anyway.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -149,7 +149,7 @@ func (e *Engine) Has(ctx context.Context, image string) (bool, error) {
 // for removal by [Engine.Clear].
 func (e *Engine) Label() string { return fmt.Sprintf("%s=%q", Label, e.owner) }
 
-func (e *Engine) ownerFilter() client.Filters {
+func (e *Engine) ownerLabelFilter() client.Filters {
 	return client.Filters{}.Add("label", Label+"="+e.owner)
 }
 
@@ -187,10 +187,11 @@ func (e *Engine) Clear(ctx context.Context) error {
 	}
 }
 
-// removeDanglingImages removes this builder's untagged images and returns how many it found. It skips images
-// in use, since a build step can still be running without appearing in the container list.
+// removeDanglingImages removes this builder's untagged images and returns how many it found. It ignores
+// "image is in use" errors. A running build step can hold an image even when the engine lists no container
+// for it.
 func (e *Engine) removeDanglingImages(ctx context.Context) (int, error) {
-	images, err := e.listImages(ctx, e.ownerFilter().Add("dangling", "true"))
+	images, err := e.listImages(ctx, e.ownerLabelFilter().Add("dangling", "true"))
 	if err != nil {
 		return 0, err
 	}
@@ -217,7 +218,7 @@ func (e *Engine) listImages(ctx context.Context, filters client.Filters) ([]imag
 
 // removeContainers removes this builder's containers and returns how many it found.
 func (e *Engine) removeContainers(ctx context.Context) (int, error) {
-	containers, err := e.api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: e.ownerFilter()})
+	containers, err := e.api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: e.ownerLabelFilter()})
 	if err != nil {
 		return 0, fmt.Errorf("list containers: %w", err)
 	}
@@ -299,8 +300,9 @@ func (e *Engine) Sweep(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Forget removes an uninstalled builder's objects from the container engine, including the images that
-// earlier releases created to test the engine's isolation.
+// Forget removes this builder's containers, images and temporary volumes from the engine when the builder is
+// uninstalled. It also removes the probe images that older Mesh releases created to test the engine's
+// isolation.
 func (e *Engine) Forget(ctx context.Context) error {
 	return errors.Join(e.Sweep(ctx), (&Engine{api: e.api, owner: e.owner + ".probe"}).Sweep(ctx))
 }
@@ -316,8 +318,8 @@ func (e *Engine) removeContainer(ctx context.Context, id string) error {
 // cancelGrace is how long to wait for the engine's response after the caller has cancelled.
 const cancelGrace = 3 * time.Second
 
-// withDelayedCancel returns a context whose cancellation lags behind that of ctx by cancelGrace. The returned
-// function cancels it immediately.
+// withDelayedCancel returns a context that is cancelled cancelGrace after ctx is. Calling release cancels it
+// immediately.
 func withDelayedCancel(ctx context.Context) (delayed context.Context, release func()) {
 	delayed, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cancelGrace, cancel) })

@@ -111,8 +111,9 @@ func (e *Engine) createContainer(ctx context.Context, spec RunSpec) (string, err
 	return res.ID, nil
 }
 
-// startAndWait starts the container, streams its log until it exits and checks its exit status. ContainerWait
-// is called last, because Podman misses an exit that happens while it sets up the wait.
+// startAndWait starts the container, streams its log and checks its exit status. It calls ContainerWait only
+// after the log has ended, because of a race in Podman: if the container exits just as ContainerWait begins,
+// Podman misses the exit.
 func (e *Engine) startAndWait(ctx context.Context, id string, log func(string)) error {
 	if _, err := e.api.ContainerStart(ctx, id, client.ContainerStartOptions{}); err != nil {
 		return fmt.Errorf("start container: %w", err)

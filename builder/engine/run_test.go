@@ -57,8 +57,9 @@ func busyboxImageTar(t *testing.T, tag string) io.Reader {
 	return &image
 }
 
-// startDelayedWaitProxy simulates a busy engine. It sends the response headers of a wait request at once, but
-// forwards the request only after the container has exited.
+// startDelayedWaitProxy starts a proxy that simulates a busy container engine. For a "wait for container" API
+// request, it returns the response headers at once, but forwards the request to the engine only after the
+// container has exited.
 func startDelayedWaitProxy(t *testing.T, address string) string {
 	t.Helper()
 	api, err := client.New(client.WithHost(address))
@@ -119,7 +120,7 @@ func TestExpireVolume(t *testing.T) {
 			if err := e.ExpireVolume(t.Context(), name, step.age); err != nil {
 				t.Fatal(err)
 			}
-			found, err := e.api.VolumeList(t.Context(), client.VolumeListOptions{Filters: e.ownerFilter()})
+			found, err := e.api.VolumeList(t.Context(), client.VolumeListOptions{Filters: e.ownerLabelFilter()})
 			if err != nil || len(found.Items) != step.left {
 				t.Errorf("maximum age %s: %d volumes remain, %v; want %d", step.age, len(found.Items), err, step.left)
 			}
@@ -141,7 +142,8 @@ func (r eofHookReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// If ctx is cancelled after the upload, the image exists when Load returns, so the caller can remove it.
+// Once the image is uploaded, Load must wait for the engine to finish even if ctx is cancelled. Otherwise the
+// image could appear after the caller has cleaned up.
 func TestLoadCompletesIfCancelledAfterUpload(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {

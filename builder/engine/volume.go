@@ -17,7 +17,8 @@ func (e *Engine) MakeVolume(ctx context.Context) (string, error) {
 	var suffix [6]byte
 	_, _ = rand.Read(suffix[:])
 	name := "mesh-work-" + e.owner + "-" + hex.EncodeToString(suffix[:])
-	// The engine creates the volume even if the request is cancelled, so let the request finish and the caller clean up.
+	// The container engine creates the volume even if the request is cancelled. Wait for the request to
+	// finish, so that the caller can then remove the volume.
 	createCtx, cancel := withDelayedCancel(ctx)
 	defer cancel()
 	_, err := e.api.VolumeCreate(createCtx, client.VolumeCreateOptions{Name: name, Labels: map[string]string{Label: e.owner}})
@@ -62,7 +63,7 @@ func (e *Engine) ExpireVolume(ctx context.Context, name string, maxAge time.Dura
 
 // sweepVolumes removes leftover temporary volumes. Cache volumes have no label, so they remain.
 func (e *Engine) sweepVolumes(ctx context.Context) error {
-	found, err := e.api.VolumeList(ctx, client.VolumeListOptions{Filters: e.ownerFilter()})
+	found, err := e.api.VolumeList(ctx, client.VolumeListOptions{Filters: e.ownerLabelFilter()})
 	if err != nil {
 		return fmt.Errorf("list volumes: %w", err)
 	}

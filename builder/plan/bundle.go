@@ -59,7 +59,7 @@ func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 		return a.Language, err
 	}
 	languages := compile.Detect(func(file string) bool {
-		return m.isVisibleToBuildOrAncestor(joinRepoPath(dir, file)) && m.Files.Exists(joinRepoPath(dir, file))
+		return m.isOrContainsBuildInput(joinRepoPath(dir, file)) && m.Files.Exists(joinRepoPath(dir, file))
 	})
 	found := slices.Sorted(maps.Keys(languages))
 	if len(found) == 1 {
@@ -68,24 +68,24 @@ func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 	all := strings.Join(slices.Sorted(maps.Keys(compile.Files())), ", ")
 	if len(found) == 0 {
 		return "", fault.Failed(ReasonLanguage, `add one of these files, or set "language"`,
-			"bundle %s: cannot detect the language: %s has none of %s", name, displayDir(dir), all)
+			"bundle %s: cannot detect the language: %s has none of %s", name, dirOrDot(dir), all)
 	}
 	return "", fault.Failed(ReasonLanguage, `set "language"`,
-		"bundle %s: %s has project files of several languages: %s", name, displayDir(dir), strings.Join(found, ", "))
+		"bundle %s: %s has project files of several languages: %s", name, dirOrDot(dir), strings.Join(found, ", "))
 }
 
 // Bundle is the input of a bundle's compilation.
 type Bundle struct {
 	Source  []archive.Entry
 	Options compile.Options
-	// Job is a preliminary compile plan with placeholder paths, which assumes that BuildKit is not used.
-	// Inspect it, but do not run it.
+	// Job shows how the bundle would be compiled without BuildKit. Its paths are placeholders, so it can be
+	// inspected but not run.
 	Job *compile.Job
 }
 
-// Bundle selects and checks the source files of a bundle. If module.json lists "inputs", it selects those
-// paths and the module's directory. Otherwise it selects the bundle's "path", or the whole module directory
-// if a local dependency is outside that path.
+// Bundle selects and checks the source files of a bundle. By default it selects the files under the bundle's
+// "path". If the project has a local dependency outside that path, it selects the whole module directory. If
+// module.json lists "inputs", it selects the module directory and those paths.
 func (m Module) Bundle(s Step) (Bundle, error) {
 	if len(m.Inputs) > 0 {
 		return m.loadBundleFromRoot("", s)

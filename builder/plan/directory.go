@@ -25,7 +25,7 @@ const maxRead = 16 << 20
 // directory implements [Files] for a directory on disk.
 type directory struct {
 	root  string
-	names map[string]bool // true for files and links, false for their parent directories
+	names map[string]bool // every known path; the value is true for a file or symlink and false for a directory
 	lfs   map[string]bool // files tracked by Git LFS
 }
 

@@ -227,7 +227,8 @@ func startLineNumber(at []parser.Range) int {
 	return max(at[0].Start.Line, 1)
 }
 
-// dockerfileError adds a line number and a reason to an error that has none.
+// dockerfileError converts err to a [fault.Error] that names the Dockerfile line. If err is already a
+// fault.Error, it is returned unchanged.
 func dockerfileError(at []parser.Range, err error) error {
 	var known *fault.Error
 	if errors.As(err, &known) {

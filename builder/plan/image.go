@@ -68,7 +68,8 @@ func (m Module) Image(s Step) (*Image, error) {
 	return image, archive.CheckContext(image.Context)
 }
 
-// checkNetworkAndSecretsAllowed verifies that the artifact permits the downloads and secrets that the Dockerfile requires.
+// checkNetworkAndSecretsAllowed returns an error if the Dockerfile downloads a URL or requires a secret that
+// the artifact's entry in module.json does not allow.
 func (d *Dockerfile) checkNetworkAndSecretsAllowed(a schema.Artifact) error {
 	if a.Network == schema.NetworkNone && len(d.urls) > 0 {
 		return fault.Failed(ReasonNetworkOff, RemedyNetworkNone, "Dockerfile line %d: ADD %s needs a network", d.urls[0].line, d.urls[0].name)
@@ -101,8 +102,8 @@ func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error)
 	return matcher, nil
 }
 
-// checkImage validates an image artifact, and checks that the files its Dockerfile copies exist. In a real
-// build, BuildKit reports missing files.
+// checkImage validates an image artifact without building it, and checks that the files its Dockerfile copies
+// exist.
 func (m Module) checkImage(s Step) error {
 	image, err := m.Image(s)
 	if err != nil {
@@ -120,7 +121,7 @@ func (m Module) checkImage(s Step) error {
 		return nil
 	}
 	return fault.Failed(ReasonImage, `commit it and check .dockerignore and "context"; list paths outside the module under "inputs"`,
-		"not found in the build context %s: %s", displayDir(s.Context), strings.Join(missing, "; "))
+		"not found in the build context %s: %s", dirOrDot(s.Context), strings.Join(missing, "; "))
 }
 
 // copySourceMayExist returns false only if a COPY source is definitely missing from the build context. It
@@ -171,7 +172,7 @@ func (i *Image) emptyContextWarnings(s Step) []string {
 		if path.Join("/", source.name) == "/" {
 			return []string{fmt.Sprintf(`Dockerfile line %d copies the build context %s, which contains only Dockerfiles; `+
 				`set "context": "." to copy the module's directory`,
-				source.line, displayDir(s.Context))}
+				source.line, dirOrDot(s.Context))}
 		}
 	}
 	return nil

@@ -54,16 +54,16 @@ func (m Module) isVisibleToBuild(name string) bool {
 	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(name, root) })
 }
 
-// isVisibleToBuildOrAncestor reports whether a build may read a path. If module.json lists "inputs", it also accepts
-// the parent directories of readable paths.
-func (m Module) isVisibleToBuildOrAncestor(name string) bool {
+// isOrContainsBuildInput reports whether a build may read a path. If module.json lists "inputs", the parent
+// directories of readable paths also count.
+func (m Module) isOrContainsBuildInput(name string) bool {
 	return m.isVisibleToBuild(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(root, name) })
 }
 
 // resolvePath converts a module-relative path from module.json to a repository-relative path.
 func (m Module) resolvePath(errorPrefix, field, name string) (string, error) {
 	full := joinRepoPath(m.Path, name)
-	if path.IsAbs(name) || !m.isVisibleToBuildOrAncestor(full) {
+	if path.IsAbs(name) || !m.isOrContainsBuildInput(full) {
 		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", errorPrefix, field, name)
 	}
 	if full != "" && !m.Files.Exists(full) {
@@ -87,9 +87,9 @@ func (m Module) CheckInputs() error {
 // repository's root.
 func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 
-// Entries lists the files under dir that belong to the module or its "inputs", with names relative to dir. A
-// symbolic link that points outside dir, but still into the module or its inputs, is replaced by its target's
-// content.
+// Entries lists the files under dir that the build may read: those in the module's directory or its "inputs".
+// Names are relative to dir. If a symbolic link points to such a file outside dir, the entry holds the file's
+// content instead of the link.
 func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.listUnignoredEntries(dir, nil) }
 
 func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
@@ -121,7 +121,7 @@ func (m Module) followLink(name string) (string, error) {
 			return name, err
 		}
 		target := joinRepoPath(path.Dir(name), entry.Target)
-		if path.IsAbs(entry.Target) || !m.isVisibleToBuildOrAncestor(target) {
+		if path.IsAbs(entry.Target) || !m.isOrContainsBuildInput(target) {
 			return "", fault.Failed(ReasonArchive, remedyInputs, "%q: is a link to %q, which leads outside the module", name, entry.Target)
 		}
 		if target != "" && !m.Files.Exists(target) {
@@ -144,8 +144,8 @@ func (m Module) readFile(name string) ([]byte, error) {
 	return m.Files.Read(name)
 }
 
-// listFiles returns the files at or under a path that a build may read, with names relative to the
-// repository's root.
+// listFiles returns the files at or under the path name, omitting any that the module's build is not allowed
+// to read. The returned names are relative to the repository's root.
 func (m Module) listFiles(name string) (all []archive.Entry, err error) {
 	roots := []string{name}
 	if !m.isVisibleToBuild(name) {
@@ -222,10 +222,11 @@ func (l *fileLister) addPathAs(repoPath, entryName string, depth int) error {
 	return nil
 }
 
-// linkEscapes reports whether a link points out of the listed directory, or at a file that the listing omits.
+// linkEscapes reports whether a symbolic link points outside the directory being listed, or to a path that
+// the build may not read.
 func (l *fileLister) linkEscapes(full, relative, target string) bool {
 	resolved := joinRepoPath(path.Dir(full), target)
-	return isWithinDir(joinRepoPath(path.Dir(relative), target), "..") || !l.isVisibleToBuildOrAncestor(resolved)
+	return isWithinDir(joinRepoPath(path.Dir(relative), target), "..") || !l.isOrContainsBuildInput(resolved)
 }
 
 func (l *fileLister) addLinkTarget(link, name string, depth int) error {
@@ -247,8 +248,8 @@ func (l *fileLister) isIgnored(name string) (bool, error) {
 	return ignored, nil
 }
 
-// addUnignoredParentDir adds the nearest parent directory of an ignored file that is not ignored itself. For
-// example, the .dockerignore pattern log/* must leave an empty log directory.
+// addUnignoredParentDir is called for a file that .dockerignore excludes. It adds the nearest parent
+// directory that is not excluded. For example, the pattern log/* must leave an empty log directory.
 func (l *fileLister) addUnignoredParentDir(name string) {
 	for dir := path.Dir(name); dir != "." && dir != "/"; dir = path.Dir(dir) {
 		if ignored, _ := l.isIgnored(dir); !ignored {

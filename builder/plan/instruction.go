@@ -43,13 +43,13 @@ func (d *Dockerfile) evaluateInstruction(s *stage, command instructions.Command)
 		return s.addExposedPorts(c.Ports, expand)
 	case *instructions.CopyCommand:
 		if c.From != "" {
-			return d.evaluateFromFlag(s, c.From, c.Location())
+			return d.evaluateCopyOrMountSource(s, c.From, c.Location())
 		}
 		return d.recordCopySources(c, c.SourcePaths, c.Chmod, expand)
 	case *instructions.AddCommand:
 		return d.recordCopySources(c, c.SourcePaths, c.Chmod, expand)
 	case *instructions.RunCommand:
-		return d.evaluateRun(s, c, expand)
+		return d.evaluateRunInstruction(s, c, expand)
 	case instructions.SupportsSingleWordExpansion:
 		return c.Expand(expand)
 	}
@@ -115,7 +115,7 @@ func (s *stage) addExposedPorts(words []string, expand instructions.SingleWordEx
 	return nil
 }
 
-func (d *Dockerfile) evaluateFromFlag(s *stage, from string, at []parser.Range) error {
+func (d *Dockerfile) evaluateCopyOrMountSource(s *stage, from string, at []parser.Range) error {
 	if index, err := strconv.Atoi(from); err == nil {
 		if index < 0 || index >= s.index {
 			return fmt.Errorf("from=%d is not an earlier stage", index)
@@ -153,7 +153,7 @@ func (d *Dockerfile) recordCopySources(command instructions.Command, paths []str
 	return nil
 }
 
-func (d *Dockerfile) evaluateRun(s *stage, c *instructions.RunCommand, expand instructions.SingleWordExpander) error {
+func (d *Dockerfile) evaluateRunInstruction(s *stage, c *instructions.RunCommand, expand instructions.SingleWordExpander) error {
 	switch {
 	case instructions.GetNetwork(c) == instructions.NetworkHost:
 		return errors.New("RUN --network=host is not allowed: steps cannot use the builder's network")
@@ -183,7 +183,7 @@ func (d *Dockerfile) evaluateRun(s *stage, c *instructions.RunCommand, expand in
 func (d *Dockerfile) evaluateMount(s *stage, mount *instructions.Mount, at []parser.Range) error {
 	switch {
 	case mount.From != "":
-		return d.evaluateFromFlag(s, mount.From, at)
+		return d.evaluateCopyOrMountSource(s, mount.From, at)
 	case mount.Type == instructions.MountTypeBind:
 		d.sources = append(d.sources, lineDependency{startLineNumber(at), mount.Source})
 	case mount.Type == instructions.MountTypeSecret:

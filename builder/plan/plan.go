@@ -64,20 +64,20 @@ type Step struct {
 	Context    string // an image's build context directory
 }
 
-// String describes the artifact's source.
+// String describes what the step builds its artifact from: a directory, a Dockerfile or an upstream image.
 func (s Step) String() string {
 	switch s.Artifact.Kind {
 	case schema.KindUpstream:
 		return s.Artifact.Reference
 	case schema.KindBundle:
-		return s.Language + " in " + displayDir(s.Path)
+		return s.Language + " in " + dirOrDot(s.Path)
 	case schema.KindImage:
-		return s.Dockerfile + " with context " + displayDir(s.Context)
+		return s.Dockerfile + " with context " + dirOrDot(s.Context)
 	}
-	return displayDir(s.Path)
+	return dirOrDot(s.Path)
 }
 
-func displayDir(dir string) string {
+func dirOrDot(dir string) string {
 	if dir == "" {
 		return "."
 	}
@@ -95,11 +95,13 @@ func (m Module) Steps() ([]Step, error) {
 		}
 		steps = append(steps, s)
 	}
-	slices.SortStableFunc(steps, func(a, b Step) int { return buildOrder(a.Artifact.Kind) - buildOrder(b.Artifact.Kind) })
+	slices.SortStableFunc(steps, func(a, b Step) int {
+		return buildOrderOfArtifactKind(a.Artifact.Kind) - buildOrderOfArtifactKind(b.Artifact.Kind)
+	})
 	return steps, nil
 }
 
-func buildOrder(kind string) int {
+func buildOrderOfArtifactKind(kind string) int {
 	return slices.Index([]string{schema.KindUpstream, schema.KindArchive, schema.KindBundle, schema.KindImage}, kind)
 }
 

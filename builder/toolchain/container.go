@@ -31,7 +31,7 @@ type Container struct {
 	Image    string // public or mesh-built image, such as "docker.io/library/golang:1.26@sha256:…"
 	Proxy    string // package mirror URL; "" uses the language's default
 	Private  string // GOPRIVATE: Go modules to fetch from their repositories
-	CABundle string // CA bundle file for downloads; "" uses the image's
+	CABundle string // CA bundle file for downloads; "" uses the toolchain image's CAs
 	Limits   engine.Limits
 	Log      *slog.Logger // nil disables logging
 
@@ -88,9 +88,9 @@ func (c *Container) pathVariable() string {
 	return "PATH=" + strings.Join(append(slices.Clone(compile.Path(c.Language)), "/usr/bin", "/bin"), ":")
 }
 
-// Version implements [Toolchain]. The first call loads the toolchain image from the mesh's registry, which
-// gives all builders the same digest. If this mesh built the image, every call switches to its newest build,
-// which later Compile calls then use.
+// Version returns the toolchain's version. The first call loads the toolchain image from the mesh's registry,
+// so that all builders use the same image. If the image is built from one of the mesh's modules, every call
+// also checks for a newer build and selects it for later Compile calls.
 func (c *Container) Version(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -270,7 +270,8 @@ func (c *Container) runSteps(ctx context.Context, job Compilation, at compile.Pl
 	return nil
 }
 
-// writeInputTar writes a tar file with the source and the other initial content of the compilation's volume.
+// writeInputTar writes the tar file that populates the build container's volume. It contains the source
+// files, empty working directories and the CA bundle, if any.
 func (c *Container) writeInputTar(name string, source []archive.Entry) error {
 	all := make([]archive.Entry, 0, len(source)+5)
 	for _, e := range source {

@@ -2,8 +2,9 @@ package toolchain
 
 import "regexp"
 
-// stepOutput forwards a step's output and records the line that best explains a failure: the first one with a
-// source position or the word "error", or else the last.
+// stepOutput forwards a build step's output and saves one line as the error message in case the step fails.
+// It saves the first line that contains a source position or the word "error". If no line does, it saves the
+// last line.
 type stepOutput struct {
 	log        func(line string)
 	summary    string
@@ -13,8 +14,8 @@ type stepOutput struct {
 // compilerError matches typical compiler diagnostics.
 var compilerError = regexp.MustCompile(`(?i):\d+: |\berror\b`)
 
-// maxSummary is the longest line that fits in an error message. Longer lines are skipped instead of
-// truncated, because a truncated secret would escape the later redaction.
+// maxSummary is the maximum length of an output line quoted in an error message. Longer lines are skipped.
+// Truncating one could cut a secret in half, and redaction would then fail to recognise the secret.
 const maxSummary = 300
 
 func (o *stepOutput) writeLine(line string) {

@@ -30,8 +30,8 @@ type process struct {
 	network bool
 }
 
-// networkIsolation returns the attributes that start a process in a new network namespace, inside a user
-// namespace for non-root users. It returns nil if the machine does not allow that.
+// networkIsolation returns the attributes that start a process in a new network namespace. For a non-root
+// user, they also create a user namespace. It returns nil if the machine does not allow these namespaces.
 var networkIsolation = sync.OnceValue(func() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	if os.Getuid() != 0 {
@@ -90,7 +90,8 @@ func (p process) run(ctx context.Context, log func(string)) error {
 // container engines.
 const signalExitBase = 128
 
-// exitStatus returns the status that a container engine would report for the process.
+// exitStatus returns the process's exit code, or 128 plus the signal number if a signal killed it. Container
+// engines use the same convention.
 func exitStatus(exit *exec.ExitError) int64 {
 	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return signalExitBase + int64(status.Signal())
@@ -98,8 +99,8 @@ func exitStatus(exit *exec.ExitError) int64 {
 	return int64(exit.ExitCode())
 }
 
-// markName is the environment variable that identifies a step's processes. Children inherit it even if they
-// change their process group or session.
+// markName is the environment variable that identifies the processes of one compile step. Children inherit
+// it, so they can be found even if they change their process group or session.
 const markName = "MESH_STEP"
 
 // killProcessesWithEnvMarker kills every process whose environment contains the given NAME=value entry. It

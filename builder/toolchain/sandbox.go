@@ -20,7 +20,7 @@ func PlanSandboxed(t Toolchain, language string, c Compilation) (*compile.Job, e
 	case *Container:
 		at.Proxy, at.Private = t.Proxy, t.Private
 	}
-	options := c.options()
+	options := c.compileOptions()
 	options.Sandbox = true
 	return compile.PlanWith(language, c.Source, options, at)
 }

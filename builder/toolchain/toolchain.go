@@ -28,7 +28,7 @@ type Compilation struct {
 	Options compile.Options
 }
 
-func (c Compilation) options() compile.Options {
+func (c Compilation) compileOptions() compile.Options {
 	options := c.Options
 	options.Package, options.Sandbox = cmp.Or(c.Package, options.Package), false
 	return options
@@ -37,7 +37,7 @@ func (c Compilation) options() compile.Options {
 // planWithoutBuildKit plans the compilation for a local or container toolchain. It fails if the project needs
 // BuildKit.
 func (c Compilation) planWithoutBuildKit(language string, at compile.Place) (*compile.Job, error) {
-	j, err := compile.PlanWith(language, c.Source, c.options(), at)
+	j, err := compile.PlanWith(language, c.Source, c.compileOptions(), at)
 	if err != nil {
 		return nil, err
 	}

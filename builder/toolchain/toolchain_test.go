@@ -166,8 +166,8 @@ func TestUntrustedHostRefusesProjectCode(t *testing.T) {
 	}
 }
 
-// The fetch step has a network and can write to shared caches, so a project must not be able to make the
-// package manager run its code there.
+// The dependency download step has network access and can write to shared caches. It must therefore never run
+// code from the project being built.
 func TestFetchStepRunsNoProjectCode(t *testing.T) {
 	t.Parallel()
 	emptyIndex := httptest.NewServer(http.NotFoundHandler())

@@ -86,9 +86,9 @@ type Closure struct {
 // Edge identifies a requirement by the module that has it and the name of the required provision.
 type Edge struct{ Module, Provision string }
 
-// Closure resolves the requirements of modules transitively. bindings maps a provision to its provider.
-// Without a binding, Closure prefers a provider listed in modules, and otherwise uses the graph's provider if
-// there is exactly one. An optional requirement is resolved only by a binding or a listed module.
+// Closure returns the given modules with their transitive dependencies. For each required provision, it
+// chooses the provider named in bindings, or else a provider among the given modules. Failing that, it uses
+// the only provider in the graph, unless there are several or the requirement is optional.
 func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
 	w := &dependencyWalker{graph: g, bindings: bindings, requested: map[string]bool{}, visited: map[string]bool{}}
 	w.closure.Bound = map[Edge]string{}
@@ -174,7 +174,7 @@ func (g *Graph) Dependents(module string) []string {
 		at := queue[0]
 		queue = queue[1:]
 		for name, m := range g.modules {
-			if !dependents[name] && requiresAny(m, g.modules[at].Provides) {
+			if !dependents[name] && requiresAnyProvision(m, g.modules[at].Provides) {
 				dependents[name] = true
 				queue = append(queue, name)
 			}
@@ -183,7 +183,7 @@ func (g *Graph) Dependents(module string) []string {
 	return slices.Sorted(maps.Keys(dependents))
 }
 
-func requiresAny(m Module, provided []schema.Provision) bool {
+func requiresAnyProvision(m Module, provided []schema.Provision) bool {
 	for _, r := range m.Requires {
 		for _, p := range provided {
 			if p.Name == r.Name {

@@ -34,7 +34,7 @@ type Notice struct {
 
 // Errors returned by [Read]. They are safe to show to an unauthenticated sender.
 var (
-	ErrUnsigned  = errors.New("webhook has no signature; configure the webhook secret in the forge")
+	ErrUnsigned  = errors.New("webhook has no signature; set the webhook secret in the repository's settings on your Git server")
 	ErrMalformed = errors.New("webhook payload has no repository URL")
 )
 

@@ -49,14 +49,14 @@ func (c *Client) Close() { c.git.Close() }
 // LsRemote resolves ref in the repository at address; see [git.Client.LsRemote].
 func (c *Client) LsRemote(ctx context.Context, address, ref string, credential *git.Credential) (git.Head, error) {
 	head, err := c.git.LsRemote(ctx, address, ref, credential)
-	c.metrics.lsRemote.WithLabelValues(outcomeLabel(err)).Inc()
+	c.metrics.lsRemote.WithLabelValues(metricLabelForError(err)).Inc()
 	return head, err
 }
 
 // Fetch fetches the commit that ref points to; see [git.Client.Fetch]. The caller must close the snapshot.
 func (c *Client) Fetch(ctx context.Context, address, ref string, credential *git.Credential) (*Snapshot, error) {
 	commit, err := c.git.Fetch(ctx, address, ref, credential)
-	c.metrics.fetch.WithLabelValues(outcomeLabel(err)).Inc()
+	c.metrics.fetch.WithLabelValues(metricLabelForError(err)).Inc()
 	if err != nil {
 		return nil, err
 	}

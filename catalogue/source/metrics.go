@@ -32,7 +32,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	return m
 }
 
-func outcomeLabel(err error) string {
+func metricLabelForError(err error) string {
 	if err == nil {
 		return "ok"
 	}

@@ -19,9 +19,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BenchmarkImageRebuild times mesh-builder's rebuild after a one-line change against git clone, buildctl and
-// an image push. Each side has its own BuildKit daemon and registry. The "of-buildctl" metric is the ratio of
-// the two times, and should be at most 1.25.
+// BenchmarkImageRebuild measures how long mesh-builder takes to rebuild an image after a one-line change. The
+// baseline does the same with git clone, buildctl and an image push, using a separate BuildKit daemon and
+// registry. The "of-buildctl" metric is mesh-builder's time divided by the baseline's, and should be at most
+// 1.25.
 func BenchmarkImageRebuild(b *testing.B) {
 	repo := busyboxRepo(b, "RUN /busybox head -c 50000000 /dev/urandom > /dependencies\nCOPY src /src\nRUN /busybox cat /src/* > /program\n")
 	for i := range 200 {

@@ -217,9 +217,11 @@ func (o *options) acquireWorkDir() error {
 	}
 }
 
-// containerOwnerName returns the name that marks this builder's objects in the container engine, so that it
-// cleans up only its own. Concurrent `mesh-builder build` runs all default to the hostname, so each appends a
-// hash of its working directory. The dot in that suffix prevents a clash with another builder's name.
+// containerOwnerName returns the owner name that this builder puts on the objects it creates in the container
+// engine, so that it cleans up only its own. This is normally the builder's name.
+//
+// Manual `mesh-builder build` runs on one machine share a default name, the hostname. To tell them apart,
+// each appends a dot and a hash of its working directory.
 func (o *options) containerOwnerName() string {
 	if !o.manual {
 		return o.name

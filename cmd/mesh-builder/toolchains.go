@@ -20,7 +20,7 @@ import (
 func (o *options) findToolchains(ctx context.Context, b *builder.Builder, log *slog.Logger) (map[string]toolchain.Toolchain, error) {
 	found := map[string]toolchain.Toolchain{}
 	owner := o.name
-	if o.manual { // `mesh-builder build` runs share images and caches with each other, but not with the node's builder service
+	if o.manual { // manual builds (`mesh-builder build`) keep their images and caches separate from the builder service's
 		owner += ".hand"
 	}
 	switch o.toolchain {
@@ -68,8 +68,8 @@ func (o *options) packageRegistryURL(language string) string {
 	return o.registries[language]
 }
 
-// cacheDirs returns a language's cache directories by name. They are in the working directory, except for
-// manual builds, which share them in the user's cache directory.
+// cacheDirs returns the paths of a language's caches, keyed by cache name. They are normally in the builder's
+// working directory. Manual builds (`mesh-builder build`) share caches in the user's cache directory instead.
 func (o *options) cacheDirs(language string) map[string]string {
 	root := filepath.Join(o.work, builder.Caches)
 	if o.manual {

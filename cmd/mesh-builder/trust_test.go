@@ -95,8 +95,8 @@ func (f *brokerProxy) forward(conn net.Conn) {
 	f.open = append(f.open, client)
 	f.mu.Unlock()
 	defer client.Close()
-	// A TLS 1.3 client may reject the certificate after the server's handshake, so count only clients that
-	// send data.
+	// In TLS 1.3, a successful handshake on the server side does not prove that the client trusts the
+	// certificate. So count a connection as accepted only once the client sends data.
 	first := make([]byte, 8)
 	if _, err := io.ReadFull(client, first); err != nil {
 		return
@@ -151,8 +151,8 @@ func eventually(t *testing.T, p *builderProcess, name string, done func() bool) 
 	testenv.Eventually(t, buildertest.Patience, name, done, p.log.String)
 }
 
-// mustBuild requests a build and waits until it succeeds and is acknowledged. Dropping the connection any
-// earlier would redeliver the job.
+// mustBuild requests a build and waits until it has succeeded and the builder has acknowledged the job. The
+// test can then drop the broker connection without causing a redelivery.
 func (l *builderFixture) mustBuild(t *testing.T, id string, p *builderProcess) {
 	t.Helper()
 	l.Order(schema.Job{ID: id, Repository: l.repo.URL(), Path: "m"})
@@ -217,8 +217,8 @@ func (p *builderProcess) listenAddress(t *testing.T, name string) string {
 	return line.Address
 }
 
-// readiness returns the builder's response to /readyz.
-func readiness(t *testing.T, p *builderProcess) (status int, text string) {
+// fetchReadyz returns the builder's response to /readyz.
+func fetchReadyz(t *testing.T, p *builderProcess) (status int, text string) {
 	t.Helper()
 	response, err := http.Get("http://" + p.listenAddress(t, "metrics") + "/readyz")
 	if err != nil {
@@ -247,7 +247,7 @@ func TestBuilderWithWrongPasswordIsNotReady(t *testing.T) {
 	p := startBuilder(t, "run", "022", nil, "--broker-credential", file, "--store-credential", l.store,
 		"--work", t.TempDir(), "--name", "one", "--listen-metrics", "127.0.0.1:0")
 	eventually(t, p, "/readyz reports the rejected password", func() bool {
-		status, text := readiness(t, p)
+		status, text := fetchReadyz(t, p)
 		return status == http.StatusServiceUnavailable && strings.Contains(text, "password not allowed")
 	})
 	if strings.Contains(p.log.String(), wrong) {
@@ -256,7 +256,7 @@ func TestBuilderWithWrongPasswordIsNotReady(t *testing.T) {
 
 	replaceCredential(t, file, schema.Credential{URL: issued, Fingerprint: l.Fingerprint})
 	l.mustBuild(t, "issued", p)
-	if status, text := readiness(t, p); status != http.StatusOK || text != "ok: accepting builds\n" {
+	if status, text := fetchReadyz(t, p); status != http.StatusOK || text != "ok: accepting builds\n" {
 		t.Errorf("/readyz with a valid credential = %d %q, want 200 and accepting builds", status, text)
 	}
 }

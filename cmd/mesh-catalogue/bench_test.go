@@ -63,20 +63,20 @@ type catalogueBench struct {
 	*testing.B
 	program *program
 	conn    *pgx.Conn
-	metrics map[string]float64 // by unit; reported last because b.Loop discards earlier metrics
+	metrics map[string]float64 // keyed by unit; reported at the end, because b.Loop discards metrics reported before it starts
 }
 
 // measureIdlePoll measures one polling interval in which no repository has a new commit.
 func (c *catalogueBench) measureIdlePoll() {
-	polls, spent, wrote := c.counter("mesh_git_ls_remote_total"), c.cpuTime(), c.writeTransactions()
+	polls, spent, wrote := c.counter("mesh_git_ls_remote_total"), c.cpuTime(), c.writeTransactionCount()
 	time.Sleep(benchPoll)
 	c.metrics["ls-remotes/tick"] = c.counter("mesh_git_ls_remote_total") - polls
 	c.metrics["cpu-ms/tick"] = (c.cpuTime() - spent).Seconds() * 1000
-	c.metrics["writes/tick"] = c.writeTransactions() - wrote
+	c.metrics["writes/tick"] = c.writeTransactionCount() - wrote
 }
 
-// measureCommits measures the time from a refresh request until a one-module change is recorded, relative to
-// git clone.
+// measureCommits measures how long the catalogue takes to record a commit that changes one module. It
+// compares that with the time of a shallow git clone.
 func (c *catalogueBench) measureCommits(large *testenv.Repo, url string) {
 	fetched, parsed := c.counter("mesh_git_fetch_total"), c.counter("mesh_catalogue_parsed_total")
 	spent, took, git := c.cpuTime(), time.Duration(0), time.Duration(0)
@@ -121,9 +121,9 @@ func (c *catalogueBench) counter(name string) float64 {
 	return sum
 }
 
-// writeTransactions returns PostgreSQL's transaction ID counter, which only writes advance. No other test
-// shares the server, so an increase counts only this benchmark's writes.
-func (c *catalogueBench) writeTransactions() (n float64) {
+// writeTransactionCount returns PostgreSQL's transaction ID counter, which increases by one for each
+// transaction that writes. The benchmark has its own server, so other tests do not affect the count.
+func (c *catalogueBench) writeTransactionCount() (n float64) {
 	if err := c.conn.QueryRow(c.Context(), `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::float`).Scan(&n); err != nil {
 		c.Fatal(err)
 	}
@@ -151,8 +151,8 @@ func (c *catalogueBench) waitForSQL(description string, timeout time.Duration, s
 	}
 }
 
-// createRepositories returns the large repository and all URLs, the large one's first. The small repositories
-// share an object store, like forks on a git server.
+// createRepositories creates one large git repository and many small ones. urls lists them all, starting with
+// the large one. The small repositories share an object store, like forks on a git server.
 func createRepositories(b *testing.B) (large *testenv.Repo, urls []string) {
 	large, store := testenv.Git(b), testenv.Git(b)
 	large.Import(func(stream *bufio.Writer) {

@@ -40,7 +40,7 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&o.root, "root", "", "directory to use as the node's filesystem root (default: /, with state in /var/lib/mesh/host)")
+	flags.StringVar(&o.root, "root", "", "put the node's files under this directory and host state in its state/ (default: / and /var/lib/mesh/host)")
 	flags.StringVar(&o.name, "name", "", "name of this node in the mesh")
 	flags.StringVar(&o.config, "config", "", "configuration file (default: config.json in the state directory)")
 	run := &cobra.Command{
@@ -160,13 +160,13 @@ func (o *options) runHost(cmd *cobra.Command, _ []string) error {
 	}
 	err := o.serveNode(cmd.Context())
 	if errors.Is(err, host.ErrHandover) {
-		return o.startUpgradeGuard()
+		return o.startUpgradeWatchdog()
 	}
 	return err
 }
 
-// serveNode switches to the mesh-host binary that the latest upgrade selected, if any, and runs the host
-// until it is stopped or hands over to a newer version.
+// serveNode runs the host until it is stopped or hands over to a newer version. If an earlier upgrade
+// installed a different mesh-host binary, serveNode execs that binary instead.
 func (o *options) serveNode(ctx context.Context) error {
 	config, err := o.loadConfig()
 	if err != nil {
@@ -242,7 +242,7 @@ func (o *options) readStatusWithoutDaemon(ctx context.Context) (schema.Report, e
 }
 
 func (o *options) printPlan(cmd *cobra.Command, _ []string) error {
-	steps, err := o.planSteps(cmd.Context())
+	steps, err := o.computePlan(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -255,7 +255,7 @@ func (o *options) printPlan(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-func (o *options) planSteps(ctx context.Context) (planSteps []host.Step, err error) {
+func (o *options) computePlan(ctx context.Context) (computePlan []host.Step, err error) {
 	method, body := http.MethodGet, []byte(nil)
 	if o.file != "" {
 		method = http.MethodPost
@@ -263,9 +263,9 @@ func (o *options) planSteps(ctx context.Context) (planSteps []host.Step, err err
 			return nil, err
 		}
 	}
-	err = host.CallControlSocket(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &planSteps)
+	err = host.CallControlSocket(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &computePlan)
 	if !errors.Is(err, host.ErrNotRunning) {
-		return planSteps, err
+		return computePlan, err
 	}
 	h, err := o.openHost()
 	if err != nil {
@@ -313,10 +313,10 @@ func (o *options) applyDeclaration(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return reportOutcome(cmd.OutOrStdout(), outcome, cause)
+	return printApplyOutcomeOrFail(cmd.OutOrStdout(), outcome, cause)
 }
 
-func reportOutcome(w io.Writer, outcome, cause string) error {
+func printApplyOutcomeOrFail(w io.Writer, outcome, cause string) error {
 	if outcome != host.OutcomeApplied {
 		return fmt.Errorf("%s: %s", outcome, cause)
 	}
@@ -336,7 +336,7 @@ func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 			return fmt.Errorf("generation %d was superseded by generation %d before its result was reported", generation, r.Seen)
 		}
 		if r.Outcome != "" {
-			return reportOutcome(cmd.OutOrStdout(), r.Outcome, r.Cause)
+			return printApplyOutcomeOrFail(cmd.OutOrStdout(), r.Outcome, r.Cause)
 		}
 		if !backoff.Sleep(cmd.Context(), 200*time.Millisecond) {
 			return cmd.Context().Err()

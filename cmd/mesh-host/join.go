@@ -114,7 +114,8 @@ func (o *options) startJoinedHost(cmd *cobra.Command, joined *join.Joined) error
 		return err
 	}
 	if err := o.startDetached(cmd); err != nil {
-		// A service manager may have restarted the host first, which also counts as success.
+		// The start may have failed because a service manager had already restarted the host. Ignore the
+		// error if a host is running.
 		waiting, cancel := context.WithTimeout(cmd.Context(), serviceRestartTimeout)
 		defer cancel()
 		if host.WaitRunning(waiting, o.layout()) != nil {

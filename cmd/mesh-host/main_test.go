@@ -62,7 +62,8 @@ func check(t testing.TB, err error) {
 // meshHost runs mesh-host with a strict umask and returns its output.
 func meshHost(t testing.TB, args ...string) (string, error) {
 	t.Helper()
-	// Use env, because the shell drops variables whose names contain dashes.
+	// Set asHostEnv with env(1). Its name contains dashes, so the shell would drop it from an inherited
+	// environment.
 	cmd := exec.Command("sh", append([]string{"-c", `umask 077; exec env ` + asHostEnv + `=1 "$0" "$@"`, os.Args[0]}, args...)...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err

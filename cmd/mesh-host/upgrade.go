@@ -21,9 +21,9 @@ func openLog(layout host.Layout) (*os.File, error) {
 	return os.OpenFile(layout.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 }
 
-// startUpgradeGuard starts a watchdog process from the current binary, which rolls the upgrade back if the
-// new binary fails. The caller must have closed the Host.
-func (o *options) startUpgradeGuard() error {
+// startUpgradeWatchdog starts the old (currently running) mesh-host binary as a watchdog process. The
+// watchdog rolls the upgrade back if the new binary fails. The caller must have closed the Host.
+func (o *options) startUpgradeWatchdog() error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -39,8 +39,8 @@ func (o *options) startUpgradeGuard() error {
 	return nil
 }
 
-// runUpgradeGuard keeps a host running until the new version has reported or the previous version is
-// restored.
+// runUpgradeGuard supervises a host upgrade. It keeps a host process running until either the new version has
+// sent its first report or the previous version is restored.
 func (o *options) runUpgradeGuard(cmd *cobra.Command, _ []string) error {
 	self, err := os.Executable()
 	if err != nil {

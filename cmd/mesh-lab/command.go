@@ -59,12 +59,12 @@ func rootCommand() *cobra.Command {
 	}
 	run := machineCommand("run MACHINE [COMMAND…]", "Run a command or a shell on a machine", "run m2 docker ps -a", cobra.MinimumNArgs(1), runOnMachine)
 	clock := machineCommand("clock MACHINE OFFSET", "Set a machine's clock ahead or back by OFFSET; 0 restores the real time",
-		"clock m2 -90s", cobra.ExactArgs(2), setClock)
+		"clock m2 -90s", cobra.ExactArgs(2), setMachineClockOffset)
 	for _, cmd := range []*cobra.Command{run, clock} {
 		cmd.Flags().SetInterspersed(false) // arguments after MACHINE are not parsed as flags
 	}
 	root.AddCommand(
-		upCommand(&name), downCommand(&name), meshCommand(&name), statusCommand(&name), run,
+		upCommand(&name), downCommand(&name), installMeshCommand(&name), statusCommand(&name), run,
 		withOutsideTarget(&name, machineCommand("cut MACHINE|outside",
 			"Disconnect a machine from the network; 'cut outside' disconnects the whole lab from external networks", "cut m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Cut(ctx) }), (*lab.Lab).CutOutside),
@@ -129,7 +129,7 @@ func downCommand(name *string) *cobra.Command {
 	}
 }
 
-func meshCommand(name *string) *cobra.Command {
+func installMeshCommand(name *string) *cobra.Command {
 	return &cobra.Command{
 		Use:     "mesh [-- FLAG…]",
 		Short:   "Install a mesh on the lab's first machine, m1, and join the others to it; flags after -- are passed to 'mesh-genesis install'",
@@ -226,7 +226,7 @@ func killProgramOrMachine(ctx context.Context, m *lab.Machine, program []string)
 	return m.Signal(ctx, "KILL", program[0])
 }
 
-func setClock(_ context.Context, m *lab.Machine, rest []string) error {
+func setMachineClockOffset(_ context.Context, m *lab.Machine, rest []string) error {
 	offset, err := time.ParseDuration(rest[0])
 	if err != nil {
 		return errors.New("invalid clock offset: use a duration such as +2h, -90s or 0")

@@ -88,9 +88,9 @@ func (a *app) setCommandName(cmd *cobra.Command) {
 	a.commandName = strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), "mesh"))
 }
 
-// flagError converts a flag parsing error to a usage error. Cobra parses flags first, so the flags of a
-// misspelt subcommand are reported as unknown by its parent. In that case flagError reports the unknown
-// subcommand instead.
+// flagError converts a flag parsing error to a usage error. If the user misspells a subcommand, Cobra parses
+// the flags against the parent command and reports an unknown flag. In that case flagError reports the
+// unknown subcommand instead.
 func (a *app) flagError(cmd *cobra.Command, err error) error {
 	a.setCommandName(cmd)
 	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {

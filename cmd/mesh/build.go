@@ -47,8 +47,8 @@ func (a *app) buildCommand() *cobra.Command {
 }
 
 func parseBuildArgs(in *api.BuildRequestIn, args []string) error {
-	// Tell module names from a repository URL: a URL always contains ':', '/' or '.', and a module name never
-	// does.
+	// The first argument is a module name or a repository URL. A URL always contains ':', '/' or '.', and a
+	// module name never does.
 	named := len(args) > 0 && !strings.ContainsAny(args[0], ":/.")
 	switch {
 	case in.Behind && len(args) > 0:
@@ -96,7 +96,7 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 	for i, build := range requested.Builds {
 		ids[i] = build.ID
 		if build.Joined {
-			fmt.Fprintf(a.stderr, "%s is already queued or building; waiting for that build\n", buildDisplayName(build))
+			fmt.Fprintf(a.stderr, "%s is already queued or building; waiting for that build\n", displayNameForBuild(build))
 		}
 	}
 	last, err := a.watchBuilds(ctx, client, ids, func(name string, progress schema.Progress) {
@@ -165,7 +165,7 @@ func buildSucceeded(state string) bool {
 	return state == string(schema.OutcomeBuilt) || state == string(schema.OutcomeUnchanged)
 }
 
-func buildFinished(build api.Build) bool { return !build.Ended.IsZero() }
+func isBuildFinished(build api.Build) bool { return !build.Ended.IsZero() }
 
 // stillRunningInterval is how long builds may show no progress before a "still running" line is printed.
 const stillRunningInterval = 20 * time.Second
@@ -177,20 +177,20 @@ func (a *app) watchBuilds(
 	printed := map[string]bool{}
 	lastOutput := time.Now()
 	trackProgress := func(name string, progress schema.Progress) {
-		if progress.Line == "" { // only a phase change postpones the "still running" message, because log lines may not be printed
+		if progress.Line == "" { // count only phase changes as output, because log lines may be hidden from the user
 			lastOutput = time.Now()
 		}
 		onProgress(name, progress)
 	}
 	return a.followBuilds(ctx, client, ids, trackProgress, func(build api.Build) {
 		switch {
-		case buildFinished(build) && !printed[build.ID]:
+		case isBuildFinished(build) && !printed[build.ID]:
 			printed[build.ID] = true
 			a.printBuildResult(build)
-		case !buildFinished(build) && !build.Started.IsZero() && time.Since(lastOutput) > stillRunningInterval:
+		case !isBuildFinished(build) && !build.Started.IsZero() && time.Since(lastOutput) > stillRunningInterval:
 			lastOutput = time.Now()
 			fmt.Fprintf(a.stderr, "  %s  %-12s still running after %s\n",
-				lastOutput.Format(time.TimeOnly), buildDisplayName(build), time.Since(build.Started).Round(time.Second))
+				lastOutput.Format(time.TimeOnly), displayNameForBuild(build), time.Since(build.Started).Round(time.Second))
 		}
 	})
 }
@@ -213,14 +213,14 @@ func (a *app) followBuilds(ctx context.Context, client *apiclient.Client, ids []
 		}
 		last = update
 		for _, build := range update.Builds {
-			names[build.ID] = buildDisplayName(build)
+			names[build.ID] = displayNameForBuild(build)
 		}
 		for _, progress := range update.Progress {
 			onProgress(names[progress.ID], progress)
 		}
 		unfinished := 0
 		for _, build := range update.Builds {
-			if !buildFinished(build) {
+			if !isBuildFinished(build) {
 				unfinished++
 			}
 			onState(build)
@@ -239,7 +239,7 @@ func (a *app) printPhase(name string, progress schema.Progress) {
 	fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, label)
 }
 
-func buildDisplayName(build api.Build) string {
+func displayNameForBuild(build api.Build) string {
 	switch {
 	case build.Module != "":
 		return build.Module
@@ -255,9 +255,9 @@ func (a *app) printBuildResult(build api.Build) {
 		return
 	}
 	line := fmt.Sprintf("%-9s %-14s %s in %s",
-		build.State, buildDisplayName(build), orDash(shortHashes(build.Digest)), formatElapsed(build.Started, build.Ended))
+		build.State, displayNameForBuild(build), orDash(shortHashes(build.Digest)), formatElapsed(build.Started, build.Ended))
 	if build.Error != nil {
-		line = fmt.Sprintf("%-9s %-14s %s: %s", build.State, buildDisplayName(build), build.Error.Reason, firstLine(build.Error.Message))
+		line = fmt.Sprintf("%-9s %-14s %s: %s", build.State, displayNameForBuild(build), build.Error.Reason, firstLine(build.Error.Message))
 	}
 	fmt.Fprintln(a.stdout, line)
 	if build.Moved {

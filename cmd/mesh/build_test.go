@@ -80,7 +80,7 @@ func TestBuildByRepositoryAndPath(t *testing.T) {
 	}
 }
 
-// triggerWriter calls a function whenever a write contains text.
+// triggerWriter calls a function whenever the written data contains the string in its text field.
 type triggerWriter struct {
 	text string
 	call func()

@@ -13,7 +13,7 @@ func (a *app) builderCommand() *cobra.Command {
 	in := api.NodeRef{}
 	issue := &cobra.Command{
 		Use:     "issue --node NODE",
-		Short:   "Create a broker account for the builder on a node, and encrypt its credential for that node",
+		Short:   "Create the broker account that a node's builder uses to receive build jobs",
 		Example: "  mesh builder issue --node n2",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

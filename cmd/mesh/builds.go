@@ -57,7 +57,7 @@ func (a *app) buildLogsCommand() *cobra.Command {
 			}
 			return a.showBuild(cmd, args[0], func(out api.BuildShowOut) {
 				fmt.Fprint(a.stdout, out.Log)
-				if !buildFinished(out.Build) {
+				if !isBuildFinished(out.Build) {
 					fmt.Fprintf(a.stderr, "build %s is %s; use -f to follow its log\n", shortID(out.Build.ID), out.Build.State)
 				}
 			})
@@ -67,14 +67,14 @@ func (a *app) buildLogsCommand() *cobra.Command {
 	return command
 }
 
-// followLog streams a build's log. The stream omits lines written before the controller instance started
-// listening for build progress; those lines appear in the stored log once the build has finished.
+// followLog streams a build's log. If the controller started during the build, the stream lacks the earlier
+// lines. They appear in the stored log once the build has finished.
 func (a *app) followLog(ctx context.Context, client *apiclient.Client, id string) error {
 	shown, err := api.BuildShow.Do(ctx, client, api.BuildShowIn{ID: id, Open: true})
 	if err != nil {
 		return err
 	}
-	if buildFinished(shown.Build) {
+	if isBuildFinished(shown.Build) {
 		return a.printResult(shown, func() { fmt.Fprint(a.stdout, shown.Log) })
 	}
 	last, err := a.followBuilds(ctx, client, []string{shown.Build.ID}, func(_ string, progress schema.Progress) {
@@ -114,7 +114,7 @@ func (a *app) buildCancelCommand() *cobra.Command {
 				}
 				return a.printResult(last, func() {
 					for _, b := range last.Builds {
-						fmt.Fprintf(a.stdout, "build %s of %s: %s\n", shortID(b.ID), buildDisplayName(b), b.State)
+						fmt.Fprintf(a.stdout, "build %s of %s: %s\n", shortID(b.ID), displayNameForBuild(b), b.State)
 					}
 				})
 			})
@@ -134,7 +134,7 @@ func (a *app) printBuilds(builds []api.Build) {
 			note = b.Error.Reason + ": " + firstLine(b.Error.Message)
 		}
 		rows = append(rows, []string{
-			shortID(b.ID), buildDisplayName(b), b.State, shortID(b.Digest), shortID(b.Commit), timeAgo(b.Requested),
+			shortID(b.ID), displayNameForBuild(b), b.State, shortID(b.Digest), shortID(b.Commit), timeAgo(b.Requested),
 			formatElapsed(b.Started, b.Ended), orDash(b.Builder), note,
 		})
 	}

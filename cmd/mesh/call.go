@@ -61,7 +61,8 @@ func requestBodyFromArgs(args []string) ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// extensionLookupTimeout limits how long help and unknown commands wait for the controller.
+// extensionLookupTimeout limits the wait for the controller's list of extension commands. The CLI fetches
+// that list to print help or to resolve a command that is not built in.
 const extensionLookupTimeout = 2 * time.Second
 
 // addExtensionCommands adds the commands of the controller's extensions, unless args select a built-in

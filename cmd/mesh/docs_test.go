@@ -78,7 +78,7 @@ func TestQuickStartMatchesCLIOutput(t *testing.T) {
 	now := time.Now()
 	for command, show := range map[string]func(a *app){
 		"behind": func(a *app) {
-			a.printBehind(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}, Modules: []api.ModuleStatus{{
+			a.printOutOfDateModulesAndNodes(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}, Modules: []api.ModuleStatus{{
 				Module: "uploads", Commit: second, BuiltFrom: first,
 				Reasons: []api.Reason{{Message: "source changed from commit " + first + " to " + second}},
 			}}})

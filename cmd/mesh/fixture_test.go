@@ -142,7 +142,8 @@ func (o *operator) runWithInput(ctx context.Context, stdin string, stderrCopy io
 	return result{t: o.t, command: "mesh " + strings.Join(args, " "), code: code, stdout: stdout.String(), stderr: stderr.String()}
 }
 
-// runWithStdout runs a command whose output is read while it runs.
+// runWithStdout runs a command and streams its output to stdout, so that the test can read it before the
+// command exits.
 func (o *operator) runWithStdout(ctx context.Context, stdout io.Writer, args ...string) result {
 	var stderr bytes.Buffer
 	code := run(ctx, args, strings.NewReader(""), stdout, &stderr, o.getenv)

@@ -21,8 +21,9 @@ func (a *app) parseResourceTarget(name, node string) api.Target {
 	return api.Target{Module: module, Resource: resource, Node: node, Within: int(a.timeout / time.Second)}
 }
 
-// awaitCommands waits for hosts to finish the commands and calls onDone for each. It reports unreachable
-// hosts immediately. If ctx is done, it cancels the commands that have not started.
+// awaitCommands waits for hosts to finish the submitted commands, and calls onDone for each finished command.
+// If a host is unreachable, it prints a warning and keeps waiting. If ctx is done, it cancels the commands
+// that have not started.
 func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submitted api.CommandsOut, onDone func(api.Command)) error {
 	var ids []string
 	for _, c := range submitted.Commands {

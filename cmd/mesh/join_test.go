@@ -182,7 +182,8 @@ func TestJoinErrorsIncludeRemedy(t *testing.T) {
 	refused("a name with a dot", forged(func(t *api.JoinToken) { t.Node = "n2.x" }), `node name "n2.x" must match`)
 	refused("a controller that is not there", forged(func(t *api.JoinToken) { t.URL = "https://127.0.0.1:1" }),
 		"cannot reach the controller", "hint: check that this machine can reach that address")
-	// "i/o timeout" is the command's own deadline; the kernel would give up only after minutes.
+	// "i/o timeout" shows that the join command enforced its own deadline. The kernel's connect timeout would
+	// take minutes.
 	blackhole := "https://" + testenv.Blackhole(t)
 	refused("an address that drops packets", forged(func(t *api.JoinToken) { t.URL = blackhole }), "cannot reach the controller", "i/o timeout")
 
@@ -227,7 +228,8 @@ func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
 	}
 }
 
-// A service manager may restart the host before join does.
+// `mesh-host join` stops the host and starts it again. Rejoining must also work if a service manager restarts
+// the host first.
 func TestRejoinUnderServiceManager(t *testing.T) {
 	j := newJoinableMesh(t, "127.0.0.1")
 	machine := j.newHostMachine()
@@ -254,7 +256,8 @@ func TestRejoinUnderServiceManager(t *testing.T) {
 	machine.run(j.invite("n2", "--rejoin")...).wantExit(0).wantStdout("the controller is receiving this node's reports")
 }
 
-// dropJoinResponses discards the response to a fully processed join request while onJoinResponse is set.
+// dropJoinResponses simulates a lost response. While onJoinResponse is set, the controller processes each
+// join request, but the connection is aborted before the client gets a reply.
 func (j *joinableMesh) dropJoinResponses(handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		onResponse := j.onJoinResponse.Load()

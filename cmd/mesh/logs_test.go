@@ -46,7 +46,8 @@ func TestLogsReadAndFollow(t *testing.T) {
 	c.run("logs", "app/none").wantExit(exitFailed).wantStderr(`module app has no resource "none"`, "daemon, web")
 	c.run("logs", "other").wantExit(exitFailed).wantStderr("module other is not deployed on any node")
 
-	// n1 never responds, which must not delay n2's logs. A module without resources has no logs.
+	// Add node n1, which never responds to log requests; n2's logs must still be printed. Also add a module
+	// without containers or services, for which `mesh logs` must fail.
 	startFakeHost(c.Join("n1"), applySucceeds)
 	c.Hold(builtResult("empty", "1", func(m *schema.Manifest) { m.Resources = []schema.Resource{} }))
 	c.run("assign", "app", "--node", "n1").wantExit(exitDone)

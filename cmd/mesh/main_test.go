@@ -16,7 +16,8 @@ func TestMain(m *testing.M) {
 	testscript.Main(leakChecker{testenv.Wrap(m)}, map[string]func(){"mesh": main})
 }
 
-// leakChecker checks for leaked goroutines like testenv.Run, which cannot be combined with testscript.Main.
+// leakChecker runs the tests and then checks for leaked goroutines. Other packages use testenv.Run for this,
+// but that cannot be combined with testscript.Main.
 type leakChecker struct{ inner testscript.TestingM }
 
 func (t leakChecker) Run() int {

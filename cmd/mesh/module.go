@@ -82,9 +82,9 @@ func (a *app) checkModules(args []string) error {
 	return nil
 }
 
-// defaultModuleDir returns the module directory to use when none is given, normally ".". If "." has a Docker
-// Compose file, it searches up to the repository root for a module.json, because `mesh module import` may
-// have written it in a parent.
+// defaultModuleDir returns the module directory to use when none is given, normally ".". For a Docker Compose
+// project, `mesh module import` may have written module.json to a parent directory. So if "." has a Compose
+// file, the parents are searched too, up to the repository root.
 func defaultModuleDir() string {
 	here, err := os.Getwd()
 	if err != nil || composefile.Find(".") == "" {
@@ -101,8 +101,8 @@ func defaultModuleDir() string {
 	return "."
 }
 
-// checkModule validates a module.json as the catalogue would, and the files it references as the builder
-// would. path is the file or its directory.
+// checkModule validates a module.json and the files that it references, using the same checks as the
+// catalogue and the builder. path is the module.json file or its directory.
 func checkModule(path string) moduleCheckResult {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		path = filepath.Join(path, moduleFile)

@@ -21,8 +21,8 @@ func (a *app) nodePruneCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune NODE | prune --all --reason TEXT",
 		Short: "Remove unused container images and unpacked archives from nodes",
-		Long: "Remove images and archives that only earlier declarations needed. If the mesh has other operators,\n" +
-			"--all waits for approval from one of them (see 'mesh batch').",
+		Long: "Remove the container images and unpacked archives that a node no longer uses. With --all, pruning\n" +
+			"waits until another operator approves it, if the mesh has one (see 'mesh batch').",
 		Example: "  mesh node prune n1\n  mesh node prune --all --reason \"disks are filling up\"",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

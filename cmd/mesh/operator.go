@@ -144,7 +144,7 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 			return err
 		}
 		out := os.Stdout
-		if path != "-" { // create the file before requesting the token, which would be lost if the file could not be created
+		if path != "-" { // create the file first: the token is returned only once, so a later failure would lose it
 			if out, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
 				return err
 			}

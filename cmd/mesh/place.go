@@ -37,7 +37,7 @@ func (w *requirementFlags) anySet(command *cobra.Command) bool {
 // requirementAnnotation marks the flags that belong to requirementFlags.
 const requirementAnnotation = "needed"
 
-func (w *requirementFlags) addTo(command *cobra.Command, withSpreadFlag bool) {
+func (w *requirementFlags) addFlagsToCommand(command *cobra.Command, withSpreadFlag bool) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.StringVar(&w.Project, "project", "", "project name to record with the reservation, for use by controller plugins")
 	f.StringArrayVar(&w.where, "where", nil, "use only nodes with this label, as LABEL=VALUE; may be repeated")
@@ -166,7 +166,7 @@ func (a *app) placeCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.PlacementPut, in, func(out api.PlaceOut) { a.printPlacementResult(in, out) })
 		},
 	}
-	w.addTo(command, true)
+	w.addFlagsToCommand(command, true)
 	addRelocateFlag(command, &in.RelocateStateful)
 	command.Flags().IntVar(&replicas, "replicas", 0,
 		"number of replicas to run; 0 removes them all (if omitted, a new placement gets 1 and an existing placement keeps its count)")

@@ -71,8 +71,8 @@ func (a *app) printPlan(plan api.PlanOut) {
 	}
 }
 
-// printPlanSummary prints the short form of a plan that is used with --yes: each node's number of changes,
-// interruptions and warnings.
+// printPlanSummary prints each node's number of changes, interruptions and warnings. With --yes, it is shown
+// instead of the full plan.
 func (a *app) printPlanSummary(plan api.PlanOut) {
 	for _, node := range plan.Nodes {
 		fmt.Fprintln(a.stdout, planTitle(node))
@@ -80,8 +80,8 @@ func (a *app) printPlanSummary(plan api.PlanOut) {
 	}
 }
 
-// printPlanWarnings prints a node's interrupted resources, warnings and held-back modules. They are shown
-// even with --yes.
+// printPlanWarnings prints the resources that a push to the node would interrupt, followed by the plan's
+// warnings and held-back modules. They are shown even with --yes.
 func (a *app) printPlanWarnings(node api.NodePlan) {
 	var interrupted []string
 	for _, change := range node.Changes {
@@ -98,7 +98,7 @@ func (a *app) printPlanWarnings(node api.NodePlan) {
 			fmt.Fprintf(a.stdout, "           %s\n", warning.Remedy)
 		}
 	}
-	a.printBlocked(node.Blocked)
+	a.printHeldBackModules(node.Blocked)
 }
 
 func planTitle(node api.NodePlan) string {
@@ -109,7 +109,7 @@ func planTitle(node api.NodePlan) string {
 	return title
 }
 
-func (a *app) printBlocked(blocked []api.Blocked) {
+func (a *app) printHeldBackModules(blocked []api.Blocked) {
 	for _, b := range blocked {
 		fmt.Fprintf(a.stdout, "  ! %s is held back: %s\n", b.Module, b.Message)
 		if b.Remedy != "" {

@@ -313,7 +313,8 @@ func TestBuildFromPrivateHTTPRepository(t *testing.T) {
 	p.commit("second")
 	p.buildAndVerify()
 
-	// The catalogue reports a changed token and an outage, and recovers without a restart.
+	// The git server first rejects the token and then goes down. The catalogue must report both failures, and
+	// recover without a restart.
 	read := p.waitForState(f.url, "ok").LastSuccess
 	f.token.Store(second)
 	p.waitForState(f.url, "AuthenticationFailed")

@@ -93,9 +93,9 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	return a.pushWaves(ctx, client, plan, size)
 }
 
-// excludeUnpushableNodes removes from the plan the nodes that are suspended or waiting in a rollout, and
-// prints a notice for each. If the user listed the nodes instead of passing --behind, it returns an error
-// rather than skip a node.
+// excludeUnpushableNodes handles nodes that cannot be pushed to because they are suspended or part of an
+// unfinished rollout. With --behind, it drops them from the plan and prints a warning for each. If the user
+// named such a node explicitly, it returns an error.
 func (a *app) excludeUnpushableNodes(plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
 	var rest api.PlanOut
 	for _, node := range plan.Nodes {
@@ -119,8 +119,8 @@ func (a *app) excludeUnpushableNodes(plan api.PlanOut, rollouts map[string]strin
 	return rest, nil
 }
 
-// splitHeldBackNodes separates the nodes that a push would change from those whose remaining changes are all
-// held back.
+// splitHeldBackNodes splits a plan in two. behind has the nodes that a push would change. held has the nodes
+// with nothing to push, because all their pending changes are blocked.
 func splitHeldBackNodes(plan api.PlanOut) (behind, held api.PlanOut) {
 	for _, node := range plan.Nodes {
 		if node.Behind {
@@ -195,7 +195,7 @@ func (a *app) printPushResults(nodes []api.NodePush) {
 	}
 	printTable(a.stdout, "nothing was pushed", []string{"NODE", "GENERATION", "STATE", "NOTE"}, rows)
 	for _, n := range nodes {
-		a.printBlocked(n.Blocked)
+		a.printHeldBackModules(n.Blocked)
 	}
 }
 

@@ -62,8 +62,9 @@ func (a *app) registryListCommand() *cobra.Command {
 	}
 }
 
-// describeCopyStatus summarizes the progress of copying artifacts into registry r. A copy whose source is r
-// itself means that `mesh registry move --lost` switched to r without copying.
+// describeCopyStatus summarizes the progress of copying artifacts into registry r. If r.Copy.From names r
+// itself, nothing was copied: the old registry was gone, and the operator switched to r with `mesh registry
+// move --lost`.
 func describeCopyStatus(r api.Registry) string {
 	c := r.Copy
 	switch {
@@ -137,7 +138,7 @@ func addTargetRegistryFlag(command *cobra.Command, to *string) {
 		"node that runs the target registry, or \"foundation\" for the registry that mesh-genesis installed (required)")
 	command.Args = func(cmd *cobra.Command, args []string) error {
 		if *to == "" {
-			return errors.New("--to is missing")
+			return errors.New("--to is required: name the node that runs the target registry, or \"foundation\"")
 		}
 		return cobra.NoArgs(cmd, args)
 	}

@@ -23,7 +23,7 @@ func (a *app) repoCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.URL = args[0]
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.watchRepository(ctx, client, in) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.addRepository(ctx, client, in) })
 		},
 	}
 	add.Flags().StringVar(&in.Ref, "ref", "", "branch, tag or full git ref to watch (default: the remote's HEAD)")
@@ -71,8 +71,8 @@ func (a *app) repoCommand() *cobra.Command {
 	return command
 }
 
-// watchRepository adds a repository and prints the result of its first poll.
-func (a *app) watchRepository(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn) error {
+// addRepository adds a repository to the catalogue and prints the result of its first poll.
+func (a *app) addRepository(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn) error {
 	if err := a.confirmRefChange(ctx, client, in); err != nil {
 		return err
 	}

@@ -124,7 +124,7 @@ func (a *app) readSecretLine(ctx context.Context, file string) (string, error) {
 }
 
 // pinnedHostKeys returns the keys that a known_hosts file lists for the server at url, in authorized_keys
-// format. Package knownhosts matches hashed names, patterns and ports.
+// format. It supports known_hosts entries with hashed names, wildcards and ports.
 func pinnedHostKeys(file, url string) ([]string, error) {
 	u, err := giturl.Parse(url)
 	if err != nil {

@@ -43,7 +43,7 @@ func (a *app) reservationCommand() *cobra.Command {
 			})
 		},
 	}
-	w.addTo(create, false)
+	w.addFlagsToCommand(create, false)
 	create.Flags().StringVar(&w.Tenant, "tenant", "", "tenant that owns the reservation")
 	create.Flags().StringVar(&w.Pool, "pool", "", "node pool to reserve capacity in (see 'mesh pool ls')")
 	create.Flags().IntVar(&w.Gang, "gang", 0, "number of nodes to reserve as a group; nothing is reserved until all of them are available")

@@ -129,7 +129,7 @@ func (a *app) printRetentionPlan(plan api.Retention) {
 	var rows [][]string
 	for _, r := range p.Repositories {
 		if r.Goes+r.Waits == 0 {
-			continue // nothing to delete in this repository, so only -o json lists it
+			continue // omit repositories with nothing to delete; the JSON output still lists them
 		}
 		why := make([]string, 0, len(r.Why))
 		for _, reason := range slices.Sorted(maps.Keys(r.Why)) {

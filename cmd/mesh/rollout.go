@@ -23,7 +23,7 @@ func (a *app) rolloutCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.RolloutList, api.None{}, func(out api.RolloutListOut) {
 				rows := [][]string{}
 				for _, r := range out.Rollouts {
-					rows = append(rows, []string{r.ID, r.State, rolloutProgress(r), r.By, timeAgo(r.Created), orDash(explainRolloutState(r))})
+					rows = append(rows, []string{r.ID, r.State, formatRolloutProgress(r), r.By, timeAgo(r.Created), orDash(explainRolloutState(r))})
 				}
 				printTable(a.stdout, "no rollouts", []string{"ROLLOUT", "STATE", "APPLIED", "BY", "BEGAN", "NOTE"}, rows)
 			})
@@ -58,7 +58,7 @@ func (a *app) rolloutActionCommand(verb, short string, call api.Call[api.Rollout
 	}
 }
 
-func rolloutProgress(r api.Rollout) string {
+func formatRolloutProgress(r api.Rollout) string {
 	applied := 0
 	for _, node := range r.Nodes {
 		if node.State == api.NodeApplied {
@@ -108,7 +108,7 @@ func (a *app) printRollout(r api.Rollout) {
 	for _, node := range r.Nodes {
 		waves = max(waves, node.Wave)
 	}
-	fmt.Fprintf(a.stdout, "rollout %s is %s: %s nodes in %s\n", r.ID, r.State, rolloutProgress(r), pluralize(waves, "wave"))
+	fmt.Fprintf(a.stdout, "rollout %s is %s: %s nodes in %s\n", r.ID, r.State, formatRolloutProgress(r), pluralize(waves, "wave"))
 	if r.State == api.RolloutRunning {
 		fmt.Fprintln(a.stderr, "the rollout continues in the background; follow it with mesh rollout ls or mesh events -f")
 	}

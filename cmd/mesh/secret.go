@@ -47,7 +47,7 @@ func (a *app) secretCommand() *cobra.Command {
 	give.Flags().StringVar(&file, "file", "", "read the secret's value from this file instead of standard input")
 	list := &cobra.Command{
 		Use:     "ls",
-		Short:   "List module secrets and how and when each was created, without their values",
+		Short:   "List module secrets with their origin and creation time; values are never shown",
 		Example: "  mesh secret ls",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

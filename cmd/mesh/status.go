@@ -150,7 +150,7 @@ func (a *app) behindCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if err := a.printResult(behind, func() { a.printBehind(behind) }); err != nil {
+				if err := a.printResult(behind, func() { a.printOutOfDateModulesAndNodes(behind) }); err != nil {
 					return err
 				}
 				if len(behind.Modules) == 0 && behind.Catalogue.State == api.CatalogueOK {
@@ -171,7 +171,7 @@ func (a *app) behindCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) printBehind(behind api.BehindOut) {
+func (a *app) printOutOfDateModulesAndNodes(behind api.BehindOut) {
 	defer a.printBrokenModules(behind.Broken)
 	defer a.printMeshJSONDifferences(behind.State)
 	a.warnIfCatalogueDown(behind.Catalogue)
@@ -213,8 +213,8 @@ func (a *app) warnIfCatalogueDown(c api.Catalogue) {
 	}
 }
 
-// printBrokenModules lists the modules whose source cannot be built. They are printed separately because they
-// are not in the list of modules that are behind.
+// printBrokenModules prints the modules that cannot be built, with their errors. They do not count as behind,
+// so the list of modules that need a build omits them.
 func (a *app) printBrokenModules(broken []api.ModuleStatus) {
 	for _, m := range broken {
 		fmt.Fprintf(a.stderr, "%s is %s: %s\n", m.Module, m.State, firstLine(m.Error))

@@ -37,7 +37,8 @@ func sanitizeIfTerminal(stream io.Writer) io.Writer {
 	return stream
 }
 
-// unsanitizedWriter undoes sanitizeIfTerminal, for output that must be passed through, as in mesh exec.
+// unsanitizedWriter removes the control-character filter that sanitizeIfTerminal adds. Use it for output that
+// must reach the terminal unchanged, such as that of `mesh exec`.
 func unsanitizedWriter(stream io.Writer) io.Writer {
 	if t, ok := stream.(sanitizingWriter); ok {
 		return t.Writer

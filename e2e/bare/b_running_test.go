@@ -16,7 +16,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// With --verify, the builder builds each module twice from scratch.
+// The builder must produce the same manifests as the installer's initial build. --verify forces it to build
+// from scratch.
 func TestBuilderReproducesInitBuild(t *testing.T) {
 	m := sharedMachine(t)
 	m.runMesh("behind", "--exit-code")
@@ -186,8 +187,9 @@ func (m machine) connectDatabase() *pgx.Conn {
 	return conn
 }
 
-// An image ID has the same format as a manifest digest, but verification must not confuse them. The test
-// pauses the host, and replaces the controller's digest in the stored report with its image ID.
+// An image ID looks like a manifest digest, but `mesh-genesis verify` must not accept one for the other. The
+// test pauses the host and edits the node's stored report, so that it lists the controller container's image
+// ID as the digest.
 func TestVerifyRejectsImageID(t *testing.T) {
 	m := sharedMachine(t)
 	_, current := m.declarations()
@@ -245,7 +247,7 @@ func TestAirGappedMeshSurvivesPowerCut(t *testing.T) {
 	if verified := m.verifiedComponents(); len(verified) != 6 {
 		t.Errorf("verified components = %v, want 6", verified)
 	}
-	m.buildDockerfile("rebooted")
+	m.commitAndBuildDockerfileModule("rebooted")
 	m.commitArchiveModule()
 	m.runMesh("build", "--behind")
 	m.runMesh("assign", "alone", "--node", "n1")

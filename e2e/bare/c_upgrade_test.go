@@ -97,7 +97,7 @@ func TestAirGappedUpgradeKeepsTheServersImages(t *testing.T) {
 	if got, err := m.installerRegistryClient().ResolveUpstream(t.Context(), carried.InstalledPostgres); got != want {
 		t.Errorf("%s = %s, %v, want %s", carried.InstalledPostgres, got, err, want)
 	}
-	m.buildDockerfile("upgraded")
+	m.commitAndBuildDockerfileModule("upgraded")
 }
 
 // runningImages returns the images of the running containers, one per line.

@@ -36,8 +36,8 @@ func (m machine) installResult() (manifests map[string]string, fields string) {
 	return manifests, string(text)
 }
 
-// The test reinstalls the mesh from the machine's system packages and a checkout. The result must match the
-// installation from the carried directory.
+// The shared mesh was installed from the files shipped with the installer (the carried directory). This test
+// reinstalls it from system packages and a source checkout, and expects the same result.
 func TestSoakCarriedAndLocalInstallsAreIdentical(t *testing.T) {
 	m := sharedMachine(t)
 	manifests, fields := m.installResult()

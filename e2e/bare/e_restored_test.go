@@ -28,7 +28,7 @@ func TestRestoreOnAirGappedMachine(t *testing.T) {
 	if verified := m.verifiedComponents(); len(verified) != 6 {
 		t.Errorf("verified components = %v, want 6", verified)
 	}
-	m.buildDockerfile("restored")
+	m.commitAndBuildDockerfileModule("restored")
 	m.runMesh("build", "networking") // rebuild the module, because the backup does not contain its artifacts
 	if behind := m.runMesh("behind"); strings.Contains(behind, "networking ") {
 		t.Errorf("networking is still behind after its build:\n%s", behind)

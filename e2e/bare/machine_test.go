@@ -127,7 +127,8 @@ func shareGoCache(ctx context.Context, m *lab.Machine) error {
 	return testenv.ShareGoCache(ctx, "n1", func(args ...string) *exec.Cmd { return m.Command(ctx, "docker", args...) })
 }
 
-// hidePrograms hides Go and hiddenPaths on the machine.
+// hidePrograms mounts over the Go toolchain and every path in hiddenPaths, so that those programs appear not
+// to be installed on the machine.
 func hidePrograms(ctx context.Context, m *lab.Machine) error {
 	compiler, err := exec.LookPath("go")
 	if err != nil {
@@ -151,7 +152,7 @@ func runCommand(cmd *exec.Cmd) error {
 	return nil
 }
 
-// runGenesis runs the carried mesh-genesis on the machine.
+// runGenesis runs the mesh-genesis binary from carriedDir on the machine.
 func (m machine) runGenesis(args ...string) (string, error) {
 	out, err := m.m1.Command(m.Context(), carriedDir+"/mesh-genesis", append(args, "--dir", installation)...).CombinedOutput()
 	return string(out), err
@@ -218,8 +219,9 @@ func (m machine) waitFor(description string, condition func() bool) {
 	testenv.Eventually(m, waitTimeout, description, condition)
 }
 
-// buildDockerfile commits a new module whose Dockerfile only BuildKit accepts, and builds it.
-func (m machine) buildDockerfile(name string) {
+// commitAndBuildDockerfileModule commits a new module and builds it. Its Dockerfile uses a feature that
+// requires BuildKit.
+func (m machine) commitAndBuildDockerfileModule(name string) {
 	m.Helper()
 	git, err := shared.Lab.Machine("git")
 	if err != nil {

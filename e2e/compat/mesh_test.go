@@ -20,7 +20,7 @@ type installation struct {
 	t      *testing.T
 	dir    string
 	engine string
-	apps   string   // the repository's work tree
+	apps   string   // work tree of the git repository that holds the test modules
 	tools  checkout // the version of the command-line programs in use
 }
 
@@ -40,7 +40,7 @@ func installRelease(t *testing.T) *installation {
 	t.Setenv("MESH_CONTEXT", filepath.Join(in.dir, "operator.json"))
 	t.Setenv("DOCKER_HOST", in.engine)
 	t.Cleanup(func() {
-		in.tools = currentCheckout(t)
+		in.tools = buildCurrentCheckout(t)
 		in.runGenesis("uninstall", "--yes")
 	})
 	in.runGenesis("install", "--node", node, "--engine", in.engine, "--foundation", "processes")
@@ -84,7 +84,8 @@ func (in *installation) writeAppFile(name, content string) {
 	must(in.t, os.WriteFile(path, []byte(content), 0o644))
 }
 
-// commitAndPushApps commits and pushes the work tree, and waits until the catalogue has read it.
+// commitAndPushApps runs git commit and git push in the test's application repository, and waits until the
+// catalogue has read the commit.
 func (in *installation) commitAndPushApps() {
 	in.t.Helper()
 	mustRun(in.t, in.apps, "git", "add", "--all")

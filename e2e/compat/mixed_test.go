@@ -19,7 +19,7 @@ func TestMixedVersionsWorkTogether(t *testing.T) {
 	in.runMesh("push", node)
 	oldHost, oldController := in.versions()
 	oldBuilder := in.containerIDsAndStartTimes("builder")
-	next := currentCheckout(t)
+	next := buildCurrentCheckout(t)
 	mustRun(t, string(next), next.program("mesh-genesis"), "upgrade", "--dir", in.dir)
 	in.runMesh("repo", "refresh")
 

@@ -45,8 +45,8 @@ func releasedCheckout(t *testing.T) checkout {
 	return checkout(dir)
 }
 
-// currentCheckout returns this checkout with up-to-date programs.
-func currentCheckout(t *testing.T) checkout {
+// buildCurrentCheckout runs `make build` in the source tree under test and returns that tree.
+func buildCurrentCheckout(t *testing.T) checkout {
 	t.Helper()
 	mustRun(t, repositoryRoot(t), "make", "build")
 	return checkout(repositoryRoot(t))

@@ -25,7 +25,7 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	key, backup := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
 	in.runShell(fmt.Sprintf("mesh backup key >'%s'; mesh backup -o '%s'", key, backup))
 
-	in.tools = currentCheckout(t)
+	in.tools = buildCurrentCheckout(t)
 	in.runDocumentedUpgrade()
 	assertEqual(t, "containers after the upgrade", in.containerIDsAndStartTimes(applications...), containers)
 	assertEqual(t, "state after the upgrade", applicationState(t, in.runMesh("export")), applicationState(t, state))
@@ -44,12 +44,13 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	in.runGenesis("restore", "--engine", in.engine, "--file", backup, "--key-file", key)
 	assertEqual(t, "state after the restore", applicationState(t, in.runMesh("export")), applicationState(t, state))
 	in.shareGoCache()
-	// The backup restores the last release's control plane, so revert the modules to their commit from before the upgrade.
+	// The restored control plane runs the previous Mesh release. Revert the application modules to the commit
+	// that they had before the upgrade, to match.
 	mustRun(t, in.apps, "git", "reset", "--quiet", "--hard", "HEAD~")
 	in.serveAppsRepository()
 	in.runMesh("repo", "refresh")
-	// Unpin the module: the last release's backups omit application images, so its pinned manifest was not
-	// restored.
+	// Backups written by the previous Mesh release omit application images, so the version that this module
+	// is pinned to was not restored. Unpin the module.
 	in.runMesh("assign", "pinned", "--node", node, "--latest")
 	in.deploy(applications...)
 	assertEqual(t, "secrets after the restore", in.applicationSecrets(), secrets)

@@ -193,8 +193,8 @@ func (f fleet) listBuilds(module string) []api.Build {
 	return slices.DeleteFunc(listed.Builds, func(b api.Build) bool { return b.Module != module })
 }
 
-// isLatestBuildOnMachine reports whether the module's latest build is on m. A build that was just requested may not
-// be listed yet.
+// isLatestBuildOnMachine reports whether the builder on machine m took the module's latest build. A build
+// that was just requested may not be listed yet.
 func (f fleet) isLatestBuildOnMachine(m *lab.Machine, module string) bool {
 	f.Helper()
 	all := f.listBuilds(module)

@@ -9,7 +9,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// reservedNodes returns the sorted nodes of a module's reservations, and the reason of the last pending one.
+// reservedNodes returns the sorted names of the nodes reserved for a module. If any reservations are still
+// pending, it also returns why the last one is waiting.
 func (f fleet) reservedNodes(module string) (nodes []string, pendingReason string) {
 	f.Helper()
 	var listed api.ReservationListOut

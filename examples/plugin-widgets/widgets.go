@@ -42,7 +42,7 @@ type PokeOut struct {
 // Poke creates a widget. Call it with Poke.At(ID).Do(ctx, client, in).
 var Poke = api.Call[PokeIn, PokeOut]{Group: "widgets", Method: "poke", Action: "mesh:acme:poke", Kind: api.Mutation}
 
-// CountIn names a tenant.
+// CountIn is a request to count a tenant's widgets.
 type CountIn struct {
 	TenantID string `json:"tenantId"`
 }
@@ -67,7 +67,7 @@ func Plugin() extension.Extension {
 				}, handleCreateWidget),
 				extension.Handle(Count, extension.Options{
 					Resources: extension.On("tenant", func(in CountIn) string { return in.TenantID }),
-				}, handleCount),
+				}, handleWidgetCount),
 			}
 		},
 		Reconcilers: []extension.Reconciler{{
@@ -116,7 +116,7 @@ func handleCreateWidget(ctx context.Context, c *extension.MethodContext, in Poke
 	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.TenantID, time.Time{})
 }
 
-func handleCount(ctx context.Context, c *extension.MethodContext, in CountIn) (CountOut, error) {
+func handleWidgetCount(ctx context.Context, c *extension.MethodContext, in CountIn) (CountOut, error) {
 	var out CountOut
 	row := c.Tx.QueryRow(ctx, `SELECT coalesce(max(widgets), 0) FROM mesh.plg_acme_counts WHERE tenant = $1`, in.TenantID)
 	if err := row.Scan(&out.Widgets); err != nil {
@@ -125,8 +125,8 @@ func handleCount(ctx context.Context, c *extension.MethodContext, in CountIn) (C
 	return out, nil
 }
 
-// publishRestoreEvent notifies subscribers that widgets created after the backup no longer exist. The plugin's tables
-// are backed up and restored without any code here.
+// publishRestoreEvent runs after a restore from backup. It notifies subscribers that widgets created since
+// the backup no longer exist. Mesh itself backs up and restores the plugin's tables.
 func publishRestoreEvent(ctx context.Context, c *extension.Context, tx pgx.Tx, restore extension.Restore) error {
 	return c.Events.Publish(ctx, tx, extension.Event{
 		Type: "acme.widgets-restored", Subject: extension.Resource{Type: "backup", ID: restore.Backup},

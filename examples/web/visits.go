@@ -15,7 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// credential is the file that Mesh writes for a required provision.
+// credential is the content of the file in which Mesh passes the database's connection details to this
+// module.
 type credential struct {
 	URL      string `json:"url"`
 	Host     string `json:"host"`

@@ -14,8 +14,9 @@ type cgroup struct {
 	name string
 }
 
-// cgroupForStateDir returns the cgroup of the daemon whose state is in dir. Its name contains the directory's
-// inode, which is stable across restarts and, unlike the path, unique among mount namespaces.
+// cgroupForStateDir returns the cgroup of the daemon whose state is in dir. The cgroup is named after dir's
+// inode number, which is stable across restarts. The path would not do, because daemons in different mount
+// namespaces can use the same path.
 func cgroupForStateDir(dir string) (cgroup, error) {
 	var stat syscall.Stat_t
 	err := syscall.Stat(dir, &stat)

@@ -27,8 +27,8 @@ func requestNetworkAttach(id, namespacePath string) error {
 	return sendControlRequest(id, unix.UnixRights(int(file.Fd())))
 }
 
-// sendControlRequest asks buildkitd's supervising process to attach a network namespace to the traffic relay.
-// unixRights carries the namespace's file descriptor. If it is nil, the namespace is detached instead.
+// sendControlRequest asks buildkitd's supervising process to start or stop relaying a network namespace's
+// traffic. To start, pass the namespace's file descriptor in unixRights. To stop, pass nil.
 func sendControlRequest(namespaceID string, unixRights []byte) error {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(sandboxDir, controlFile)})
 	if err != nil {

@@ -1,8 +1,9 @@
 // Package buildkitd runs BuildKit's daemon with a confined network, a bounded cache and a process limit.
 //
-// One program plays three roles. The supervisor ([Daemon.Run]) stays in the machine's namespaces and relays
-// traffic. It starts itself as the init process of new PID, mount and network namespaces, which runs
-// buildkitd. buildkitd starts it as a CNI plugin for each step's network. See docs/design/builds.md.
+// The same executable runs in three roles. As the supervisor ([Daemon.Run]), it stays in the machine's
+// namespaces and relays traffic. As the init process of new PID, mount and network namespaces, it is started
+// by the supervisor and runs buildkitd. As a CNI plugin, it is started by buildkitd to set up each build
+// step's network. See docs/design/builds.md.
 package buildkitd
 
 import (
@@ -56,8 +57,8 @@ func RunHelper() (ran bool, err error) {
 	return false, nil
 }
 
-// Run runs the daemon until it exits or ctx is cancelled. It changes the working directory to d.Dir, because
-// the absolute path of a socket there may exceed the kernel's limit.
+// Run runs the daemon until it exits or ctx is cancelled. It changes the working directory to d.Dir so that
+// it can use relative socket paths; absolute ones may exceed the kernel's length limit.
 func (d Daemon) Run(ctx context.Context) error {
 	if os.Geteuid() != 0 {
 		return errors.New("running buildkitd requires root")
@@ -96,7 +97,7 @@ func (d Daemon) Run(ctx context.Context) error {
 // runSandbox runs buildkitd under an init process in new namespaces. If init or this process dies, the kernel
 // kills every build step and releases every mount.
 func runSandbox(ctx context.Context, program string) error {
-	runtime.LockOSThread() // Pdeathsig is bound to the thread that starts the child
+	runtime.LockOSThread() // the kernel sends Pdeathsig when the thread that started the child exits, so keep that thread alive
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", program)
 	cmd.Args[0], cmd.Stdout, cmd.Stderr = initName, os.Stdout, os.Stderr

@@ -29,7 +29,7 @@ func runInit(program string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
-	if err := mountSandbox(program); err != nil {
+	if err := setUpPrivateMounts(program); err != nil {
 		return err
 	}
 	// buildkitd itself downloads the URLs in Dockerfile ADD instructions, so it gets the same filtered
@@ -65,9 +65,10 @@ func reapChildrenUntilExit(daemonPID int) error {
 	}
 }
 
-// mountSandbox gives the daemon a private /run and /var/lib, because runc, CNI and buildkitd write to fixed
-// paths there. Otherwise daemons would collide and leave files behind.
-func mountSandbox(program string) error {
+// setUpPrivateMounts gives buildkitd its own /run and /var/lib. runc, CNI and buildkitd write to fixed paths
+// there, so sharing those directories would make two buildkitd instances collide and leave files on the
+// machine.
+func setUpPrivateMounts(program string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -116,9 +117,9 @@ func (m mount) createTarget() error {
 	return errors.Join(os.MkdirAll(filepath.Dir(m.target), 0o700), os.WriteFile(m.target, nil, 0o600))
 }
 
-// populateEtcWithSymlinks fills buildkitd's private /etc with links to the machine's files, but links
-// resolv.conf to the relay's version. Simply bind-mounting over resolv.conf would not work: the mount
-// disappears when a DHCP client replaces the file.
+// populateEtcWithSymlinks fills buildkitd's private /etc with links to the machine's /etc files. The
+// exception is resolv.conf, which must direct DNS queries to the network relay. A bind mount over just that
+// file would not work: the mount disappears when a DHCP client replaces the file.
 func populateEtcWithSymlinks() error {
 	entries, err := os.ReadDir(machineEtc)
 	if err != nil {
@@ -127,7 +128,7 @@ func populateEtcWithSymlinks() error {
 	for _, entry := range entries {
 		target := filepath.Join(machineEtc, entry.Name())
 		if link, err := os.Readlink(target); err == nil {
-			target = link // reuse a symlink's own target, because it may be relative to /etc
+			target = link // copy a symlink instead of linking to it, so that a relative target still resolves from /etc
 		}
 		if entry.Name() == resolvFile {
 			continue

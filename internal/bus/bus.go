@@ -39,7 +39,8 @@ import (
 	"time"
 )
 
-// MaxBody is the maximum message size in bytes. Larger content is referenced by digest.
+// MaxBody is the maximum message size in bytes. Larger content belongs in the registry, with only its digest
+// in the message.
 const MaxBody = 16 << 20
 
 // DefaultMaxBackoff is the default limit of the delay between connection attempts.
@@ -104,7 +105,8 @@ func (c Config) Check() error {
 	return nil
 }
 
-// Conn is a pair of broker connections that reconnect automatically. It is safe for concurrent use.
+// Conn holds two connections to the broker, one for publishing and one for consuming. Both reconnect
+// automatically. It is safe for concurrent use.
 type Conn struct {
 	config     Config
 	user       string

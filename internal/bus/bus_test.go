@@ -238,7 +238,8 @@ func TestDialRejectsWrongFingerprint(t *testing.T) {
 	})
 }
 
-// A credential that is replaced, as `mesh builder issue` does, is used without a restart.
+// After its broker password changes, as with `mesh builder issue`, a client reconnects with the new password
+// without being restarted.
 func TestReconnectUsesRenewedCredential(t *testing.T) {
 	m := sharedMesh(t)
 	broker := m.BrokerInfo
@@ -421,7 +422,7 @@ func TestDeleteAccountClosesConnections(t *testing.T) {
 		}
 		return nil
 	})
-	// The client reconnects once the account exists again, as after a rejoin.
+	// Recreate the deleted account, as happens when a node rejoins the mesh. The client must then reconnect.
 	must(t, m.admin.PutAccount(timeoutContext(t), bus.BuilderAccount(node, "builder's "+node)))
 	must(t, builder.WaitReady(timeoutContext(t)))
 }

@@ -133,7 +133,7 @@ func (c *Conn) runSubscription(ctx context.Context, s *session, sub *subscriptio
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-delayed.nextDue():
-			if err := delayed.requeueDue(time.Now()); err != nil {
+			if err := delayed.requeueDueMessages(time.Now()); err != nil {
 				return err
 			}
 		case d, open := <-deliveries:
@@ -203,7 +203,7 @@ func (h *delayedRequeues) nextDue() <-chan time.Time {
 	return h.timer.C
 }
 
-func (h *delayedRequeues) requeueDue(now time.Time) error {
+func (h *delayedRequeues) requeueDueMessages(now time.Time) error {
 	var pending []delayedMessage
 	for _, m := range h.messages {
 		if m.until.After(now) {
@@ -217,7 +217,7 @@ func (h *delayedRequeues) requeueDue(now time.Time) error {
 	return nil
 }
 
-// resetTimer sets the timer to the earliest deadline.
+// resetTimer sets the timer to fire when the next delayed message is due to be requeued.
 func (h *delayedRequeues) resetTimer() {
 	if h.timer != nil {
 		h.timer.Stop()

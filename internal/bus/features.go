@@ -5,13 +5,15 @@ import (
 	"strings"
 )
 
-// FeatureApplications is advertised by builders that use BuildKit. Builders without this feature reject the
-// build request and module.json fields that were added along with BuildKit support.
+// FeatureApplications is advertised by builders that use BuildKit. BuildKit support added new fields to build
+// requests and to module.json, and builders without this feature reject those fields.
 const FeatureApplications = "applications"
 
-// WithFeatures appends feature names to a connection name, for use as [Config.Name]. Features are advertised
-// this way because it needs no broker permission and older controllers ignore it. The name also disappears
-// with the connection, so a client that is rolled back stops advertising.
+// WithFeatures appends the features that a client supports to its broker connection name, for use as
+// [Config.Name].
+//
+// Setting a connection name needs no broker permission, and older controllers ignore the suffix. The name
+// also lasts only as long as the connection, so no stale feature list remains if the client is downgraded.
 func WithFeatures(name string, features ...string) string {
 	return strings.Join(append([]string{name}, features...), " +")
 }

@@ -78,8 +78,8 @@ func (l *reconnector) sessionIDAndAddress() (session, address string) {
 	return l.current.name, address
 }
 
-// waitSession waits for an open session. With requireUnblocked, it also waits until publishing is not
-// blocked.
+// waitSession waits for an open broker connection. If requireUnblocked is true, it also waits while the
+// broker is blocking publishers, for example because of low memory.
 func (l *reconnector) waitSession(ctx context.Context, requireUnblocked bool) (*session, error) {
 	for {
 		l.mu.Lock()
@@ -134,7 +134,7 @@ const logRepeatInterval = 10 * time.Minute
 // logThrottle records when each error was last logged, so that a long outage does not flood the log.
 type logThrottle map[string]time.Time
 
-// maxThrottledErrors limits the size of a logThrottle.
+// maxThrottledErrors is the maximum number of distinct error messages that a logThrottle tracks.
 const maxThrottledErrors = 16
 
 // shouldLog reports whether err has not been logged recently, and if so records it as logged.
@@ -155,7 +155,7 @@ func (r logThrottle) shouldLog(err error, now time.Time) bool {
 	return true
 }
 
-// runSession connects, waits until the connection closes, and returns the reason.
+// runSession connects to the broker, waits until the connection closes, and returns the error that closed it.
 func (l *reconnector) runSession(ctx context.Context) error {
 	config, err := l.config.withCurrentCredentials()
 	if err != nil {
@@ -342,8 +342,8 @@ func (l *reconnector) withRetry(ctx context.Context, requireUnblocked bool, fn f
 	}
 }
 
-// waitSessionReplaced waits until the closed session s is no longer current. It returns immediately if s is
-// open.
+// waitSessionReplaced waits until the reconnector has discarded the closed broker connection s. It returns
+// immediately if s is still open.
 func (l *reconnector) waitSessionReplaced(ctx context.Context, s *session) {
 	select {
 	case <-s.done:

@@ -228,7 +228,7 @@ func TestRequestStaysQueuedUntilResultIsConfirmed(t *testing.T) {
 	must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "1"}))
 	mustReceive(t, built)
 	broker.Control(t, "set_vm_memory_high_watermark", "absolute", "1")
-	// The broker accepts the first message after an alarm, and then blocks the connection.
+	// During a resource alarm, RabbitMQ accepts one more message before it blocks the connection.
 	progress := bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("1")}
 	if err := builder.Publish(timeoutContext(t), progress); !errors.Is(err, bus.ErrUnrouted) {
 		t.Errorf("progress without a listener: err = %v, want ErrUnrouted", err)

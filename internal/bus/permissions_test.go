@@ -410,7 +410,8 @@ func TestRepliesDropsOtherClientsResults(t *testing.T) {
 	for _, client := range clients {
 		must(t, bus.Declare(timeoutContext(t), m.controller, bus.ReplyTopology(client)))
 	}
-	// With no consumers yet, both queues receive both results.
+	// Every build result goes to every reply queue. Neither client is consuming yet, so each queue collects
+	// both clients' results.
 	startFakeBuilder(t, dial(t, m.BrokerInfo, m.builderURL(t, m.addNode(t))), "")
 	for _, client := range clients {
 		must(t, m.controller.Publish(timeoutContext(t), bus.Message{

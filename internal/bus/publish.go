@@ -10,7 +10,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// maxPublishers limits the number of unconfirmed messages on one connection.
+// maxPublishers limits the concurrent publish calls on one connection. Each waits for the broker to confirm
+// its message.
 const maxPublishers = 32
 
 // Message is a message to publish. Its Body is JSON.

@@ -8,8 +8,9 @@ import (
 // replyBuffer is the number of messages buffered for each build's listener.
 const replyBuffer = 1024
 
-// Replies consumes one client's reply queue. That queue receives every build result, so Replies dispatches by
-// correlation ID and drops messages that have no listener.
+// Replies consumes one client's reply queue. The queue receives the results of all builds, including other
+// clients'. Replies passes each message to the listener for its correlation ID, and drops it if there is
+// none.
 type Replies struct {
 	conn     *Conn
 	client   string

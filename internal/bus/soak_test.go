@@ -20,7 +20,7 @@ func TestSoakReconnectDoesNotLeakOrFloodLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	go func() { // accept and close, so that each attempt's error has a different local port
+	go func() { // close every connection at once; the client's errors then differ in their port numbers
 		for {
 			conn, err := listener.Accept()
 			if err != nil {

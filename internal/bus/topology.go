@@ -9,7 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// The exchanges. Both are topic exchanges.
+// Names of the two RabbitMQ exchanges that Mesh uses. Both are topic exchanges.
 const (
 	Orders  = "mesh.orders" // only the controller publishes to this exchange
 	Answers = "mesh"        // builders and hosts publish to this exchange
@@ -19,7 +19,7 @@ const (
 const (
 	Builds          = "builds"           // read by every builder
 	BuildsDead      = "builds.dead"      // requests that failed too often; read by the controller
-	BuildsCancelled = "builds.cancelled" // has no consumer; its bindings record which builds are cancelled (see KeyBuildCancelled)
+	BuildsCancelled = "builds.cancelled" // never consumed; a build is marked as cancelled by binding its KeyBuildCancelled to this queue
 	BuildResults    = "build-results"    // read by the controller
 	Reports         = "reports"          // read by the controller
 )
@@ -40,10 +40,11 @@ const ReplyExpiry = 10 * time.Minute
 // KeyBuildProgress returns the routing key for a build's progress messages on the [Answers] exchange.
 func KeyBuildProgress(id string) string { return "build.progress." + id }
 
-// KeyBuildCancelled returns the routing key that a builder publishes to, on the [Answers] exchange, to check
-// whether a build is cancelled. The controller binds the [BuildsCancelled] queue to the key of each cancelled
-// build, so the publish succeeds for those and fails with [ErrUnrouted] otherwise. Builders cannot receive a
-// reply, because they may read only the build queue.
+// KeyBuildCancelled returns the routing key with which a builder checks whether a build is cancelled.
+//
+// Builders may read only the build queue, so the controller cannot send them a message. Instead, it cancels a
+// build by binding the [BuildsCancelled] queue to this key on the [Answers] exchange. The builder publishes
+// to the key: success means that the build is cancelled, and [ErrUnrouted] that it is not.
 func KeyBuildCancelled(id string) string { return KeyBuildProgress(id) + ".cancelled" }
 
 // KeyReport returns the routing key for a node's reports on the [Answers] exchange.
@@ -86,12 +87,14 @@ func MeshTopology() Topology {
 				"x-delivery-limit":          int64(DeliveryLimit),
 				"x-dead-letter-exchange":    Orders,
 				"x-dead-letter-routing-key": KeyBuildDead,
-				// Remove a dead request only after the dead-letter queue has confirmed it.
+				// When dead-lettering a build request, keep it in this queue until the dead-letter queue
+				// confirms receipt.
 				"x-dead-letter-strategy": "at-least-once",
 				"x-overflow":             "reject-publish",
 			}},
-			// Builders publish here only to learn whether a cancellation binding exists, so the queue
-			// discards the messages.
+			// A build is cancelled by adding a binding for it to this queue. A builder detects that by
+			// publishing a probe message and seeing whether the broker can route it. Nothing reads the
+			// probes, so the queue discards them.
 			{Name: BuildsCancelled, Args: map[string]any{"x-max-length": int64(1), "x-overflow": "drop-head"}},
 			{Name: BuildResults, Bindings: []Binding{{Answers, KeyBuildResult}}},
 			{Name: Reports, Bindings: []Binding{{Answers, "report.#"}}},
@@ -109,8 +112,9 @@ func NodeTopology(node string) Topology {
 	}}
 }
 
-// ReplyTopology returns a client's reply queue. It expires when unused, because quorum queues cannot be
-// exclusive or auto-delete. Use [Conn.Bind] to add a build's progress messages.
+// ReplyTopology returns the queue on which a client receives build results. To receive a build's progress
+// messages there too, call [Conn.Bind]. The queue expires after a period without use, because RabbitMQ cannot
+// delete a quorum queue automatically when its client disconnects.
 func ReplyTopology(client string) Topology {
 	return Topology{Queues: []Queue{{
 		Name: ReplyQueue(client), Bindings: []Binding{{Answers, KeyBuildResult}},
@@ -156,7 +160,8 @@ func Undeclare(ctx context.Context, c *Conn, t Topology) error {
 	return nil
 }
 
-// untrackTopology stops redeclaring the topology with the same queues as t. The caller must hold c.mu.
+// untrackTopology removes t from the topologies that are declared again after each reconnect. Topologies are
+// compared by their queue names. The caller must hold c.mu.
 func (c *Conn) untrackTopology(t Topology) {
 	names := func(t Topology) []string {
 		var names []string
@@ -176,8 +181,8 @@ func (c *Conn) redeclareTopologies(ctx context.Context, s *session) error {
 	c.mu.Lock()
 	topologies := slices.Clone(c.topologies)
 	c.mu.Unlock()
-	// Declare topologies with exchanges first, because bindings need them. The list may be out of order: a
-	// repeated Declare moves its topology to the end.
+	// Declare the topologies that contain exchanges first, because a queue can be bound only to an existing
+	// exchange. The stored order does not guarantee this: calling Declare again moves a topology to the end.
 	slices.SortStableFunc(topologies, func(a, b Topology) int { return len(b.Exchanges) - len(a.Exchanges) })
 	for _, t := range topologies {
 		if err := s.withChannel(ctx, t.declare); err != nil {

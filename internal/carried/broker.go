@@ -12,7 +12,8 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// BrokerReference is the public image that [Broker] replaces on Debian 12.
+// BrokerReference is the public RabbitMQ image for Debian 12's RabbitMQ version. [Broker] assembles a local
+// substitute for it.
 const BrokerReference = "docker.io/library/rabbitmq:3.10-management"
 
 //go:embed broker-entrypoint.sh
@@ -68,10 +69,10 @@ func brokerImageFiles(ctx context.Context) (imageFiles, error) {
 	for _, name := range []string{"erl", "erlc", "escript", "epmd"} {
 		t.addLink("usr/bin/"+name, "../lib/erlang/bin/"+name)
 	}
-	t.addText("etc/rabbitmq/enabled_plugins", "[rabbitmq_management,rabbitmq_prometheus].\n", 0o644)
+	t.addTextFile("etc/rabbitmq/enabled_plugins", "[rabbitmq_management,rabbitmq_prometheus].\n", 0o644)
 	t.addDir("etc/rabbitmq/conf.d", 0o755)
 	t.addDir("var/lib/rabbitmq", 0o755)
 	t.addDir("var/log/rabbitmq", 0o777)
-	t.addText("usr/bin/docker-entrypoint.sh", brokerEntrypoint, 0o755)
+	t.addTextFile("usr/bin/docker-entrypoint.sh", brokerEntrypoint, 0o755)
 	return t, t.addShell(ctx)
 }

@@ -12,7 +12,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// BusyboxReference is the public image that [Busybox] replaces.
+// BusyboxReference is the name of the public BusyBox image. [Busybox] assembles a local substitute for it.
 const BusyboxReference = "docker.io/library/busybox:1.35"
 
 // Busybox assembles a BusyBox image from Debian's busybox-static package.

@@ -182,7 +182,8 @@ func checkShellGitAndCgo(t *testing.T, image carried.Image, reference string) {
 	}
 }
 
-// Building a program that imports net/http must compile only the program's own package.
+// checkPrecompiledStdlib checks that the Go toolchain image has a precompiled standard library: building a
+// program that imports net/http must compile only the program's own package.
 func checkPrecompiledStdlib(t *testing.T, reference string) {
 	t.Helper()
 	cache, dir := toolchain.CachePath("build"), t.TempDir()

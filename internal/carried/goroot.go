@@ -46,8 +46,8 @@ func (t imageFiles) addGoRoot(root, relative string) error {
 	return nil
 }
 
-// checkGoCanCompile compiles a small program with exactly the GOROOT that the image will have, so that an incomplete
-// toolchain fails the installation and not the first build.
+// checkGoCanCompile compiles a small program with exactly the GOROOT files that the image will have. Missing
+// files are then detected during installation instead of at the first build.
 func (t imageFiles) checkGoCanCompile(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "mesh-goroot-")
 	if err != nil {

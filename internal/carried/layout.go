@@ -37,7 +37,7 @@ func (t imageFiles) addFile(name, from string, mode int64) {
 	t[cleanPath(name)] = entry{from: from, mode: mode}
 }
 
-func (t imageFiles) addText(name, text string, mode int64) {
+func (t imageFiles) addTextFile(name, text string, mode int64) {
 	t[cleanPath(name)] = entry{text: []byte(text), mode: mode}
 }
 func (t imageFiles) addLink(name, to string)        { t[cleanPath(name)] = entry{link: to, mode: 0o777} }
@@ -59,7 +59,8 @@ func (t imageFiles) addLocalFile(name string) error {
 	return nil
 }
 
-// mergedUsrPath returns the path of a machine's file in an image, where bin, lib, lib64 and sbin are links into usr.
+// mergedUsrPath converts a path on this machine to its path in an image, such as /bin/sh to usr/bin/sh. In
+// the image, bin, lib, lib64 and sbin are symlinks into usr.
 func mergedUsrPath(name string) string {
 	at := cleanPath(name)
 	for _, dir := range []string{"bin/", "lib/", "lib64/", "sbin/"} {
@@ -77,7 +78,8 @@ func normalizedFileMode(info os.FileInfo) int64 {
 	return 0o644
 }
 
-// newBaseImageFiles returns the files that the images share: the merged-/usr links and the user accounts.
+// newBaseImageFiles returns the files that every assembled image starts with: symlinks such as /bin ->
+// usr/bin, and /etc/passwd and /etc/group entries for root and the given accounts.
 func newBaseImageFiles(accounts ...string) imageFiles {
 	t := imageFiles{}
 	for _, dir := range []string{"bin", "lib", "lib64", "sbin"} {
@@ -89,8 +91,8 @@ func newBaseImageFiles(accounts ...string) imageFiles {
 		passwd += account + ":x:999:999:" + account + ":/var/lib/" + account + ":/bin/sh\n"
 		group += account + ":x:999:\n"
 	}
-	t.addText("etc/passwd", passwd+"nobody:x:65534:65534:nobody:/:/bin/false\n", 0o644)
-	t.addText("etc/group", group+"nogroup:x:65534:\n", 0o644)
+	t.addTextFile("etc/passwd", passwd+"nobody:x:65534:65534:nobody:/:/bin/false\n", 0o644)
+	t.addTextFile("etc/group", group+"nogroup:x:65534:\n", 0o644)
 	t.addDir("root", 0o700)
 	t.addDir("tmp", 0o1777)
 	return t

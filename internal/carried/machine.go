@@ -80,7 +80,7 @@ func (t imageFiles) addCACertificates() error {
 	const bundle = "/etc/ssl/certs/ca-certificates.crt"
 	text, err := os.ReadFile(bundle)
 	if err == nil {
-		t.addText(bundle, string(text), 0o644)
+		t.addTextFile(bundle, string(text), 0o644)
 	}
 	if os.IsNotExist(err) {
 		return nil

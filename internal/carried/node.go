@@ -11,8 +11,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// NodeReference names the public image for which [Node] assembles a substitute. It has no tag; Node appends
-// the major version.
+// NodeReference is the name of the official Node.js image, without a tag. [Node] assembles a local substitute
+// for that image and tags it with the Node.js major version.
 const NodeReference = "docker.io/library/node"
 
 // Node assembles an image from the `node` in PATH, with npm and a shell for npm scripts.

@@ -71,6 +71,6 @@ func postgresImageFiles(ctx context.Context, majorVersion string) (imageFiles, e
 	}
 	t.addDir("var/lib/postgresql", 0o755)
 	t.addDir("var/run/postgresql", 0o1777)
-	t.addText("usr/bin/docker-entrypoint.sh", postgresEntrypoint, 0o755)
+	t.addTextFile("usr/bin/docker-entrypoint.sh", postgresEntrypoint, 0o755)
 	return t, t.addShell(ctx)
 }

@@ -12,11 +12,11 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// PythonReference names the public image for which [Python] assembles a substitute. It has no tag; Python
-// appends a version such as 3.11.
+// PythonReference is the name, without a tag, of the public Python image. The [Python] function builds a
+// local substitute for that image and tags it with a version such as 3.11.
 const PythonReference = "docker.io/library/python"
 
-// debianPython is an absolute path, because another Python may come first on PATH.
+// debianPython is the path of Debian's Python interpreter. A PATH lookup could find a different Python.
 const debianPython = "/usr/bin/python3"
 
 // Python assembles an image from Debian's Python and pip packages.
@@ -95,8 +95,8 @@ func (t imageFiles) addPythonBytecode(version string) {
 		}
 		source, err := os.Stat(e.from)
 		if err == nil && int64(binary.LittleEndian.Uint32(code[timeStart:])) == source.ModTime().Unix() {
-			clear(code[timeStart:timeEnd]) // must match the source file's modification time, which is zero in the image
-			t.addText(name, string(code), 0o644)
+			clear(code[timeStart:timeEnd]) // Python uses a .pyc only if this timestamp equals the .py file's mtime, which is zero in the image
+			t.addTextFile(name, string(code), 0o644)
 		}
 	}
 }

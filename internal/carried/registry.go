@@ -8,7 +8,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// RegistryReference is the public image that [Registry] replaces.
+// RegistryReference is the name of the public mesh-registry image. [Registry] assembles a local substitute
+// for it.
 const RegistryReference = "ghcr.io/mesh-control/mesh-registry:1"
 
 // Registry returns a function that assembles an image containing only the static mesh-registry executable at

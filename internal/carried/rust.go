@@ -14,8 +14,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// RustReference names the public image for which [Rust] assembles a substitute. It has no tag; Rust appends a
-// version such as 1.63.
+// RustReference is the name of the official Rust image, without a tag. [Rust] assembles a local substitute
+// under this name, tagged with a version such as 1.63.
 const RustReference = "docker.io/library/rust"
 
 // unneededForRust matches files that the Rust image omits: the parts of gcc that linking does not use, the
@@ -66,8 +66,8 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-// addRustToolchain adds cargo, rustc and the standard library in the sysroot's layout. It returns the
-// programs' local paths.
+// addRustToolchain copies cargo, rustc and the standard library into the image from sysroot, this machine's
+// Rust installation. It returns the paths of the copied programs on this machine.
 func (t imageFiles) addRustToolchain(ctx context.Context, sysroot string) ([]string, error) {
 	prefix := "usr/local"
 	if sysroot == "/usr" {
@@ -102,7 +102,7 @@ func (t imageFiles) addRustToolchain(ctx context.Context, sysroot string) ([]str
 func (t imageFiles) addLinker(ctx context.Context) ([]string, error) {
 	out, err := commandOutput(ctx, "cc", "-print-libgcc-file-name")
 	if err != nil {
-		return nil, fmt.Errorf("locate libgcc: %w; apt-get install gcc libc6-dev", err)
+		return nil, fmt.Errorf("locate libgcc: %w; install it with: apt-get install gcc libc6-dev", err)
 	}
 	programs, err := t.addLocalDir(filepath.Dir(strings.TrimSpace(out)), unneededForRust.MatchString)
 	if err != nil {

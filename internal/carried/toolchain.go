@@ -15,8 +15,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// ToolchainReference names the public Go image for which [Toolchain] assembles a substitute. It has no tag;
-// Toolchain appends a version such as 1.26.
+// ToolchainReference is the name of the official Go image, without a tag. [Toolchain] assembles a local
+// substitute under this name, tagged with a version such as 1.26.
 const ToolchainReference = "docker.io/library/golang"
 
 // buildCache is the path of GOCACHE in a builder's toolchain containers.
@@ -115,7 +115,7 @@ func (t imageFiles) addStdlibCache(ctx context.Context) error {
 		imagePath := func(file string) string {
 			return path.Join(buildCache, filepath.Base(filepath.Dir(file)), filepath.Base(file))
 		}
-		t.addText(imagePath(records[0]), text, 0o644)
+		t.addTextFile(imagePath(records[0]), text, 0o644)
 		t.addFile(imagePath(archive), archive, 0o644)
 	}
 	return nil

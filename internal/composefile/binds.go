@@ -16,8 +16,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// importBind converts a bind mount. A small source file is embedded in the container resource, with the
-// target path and permissions from fileSpec. docs/guides/compose.md lists the rules for every kind of source.
+// importBind converts a Compose bind mount. If it mounts a single small file, that file is embedded in the
+// container resource, with the target path and permissions from fileSpec. See docs/guides/compose.md for the
+// other cases.
 func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolumeConfig, fileSpec schema.ContainerFile) {
 	m := schema.Mount{Target: v.Target, ReadOnly: v.ReadOnly}
 	source := realPath(v.Source)
@@ -54,9 +55,9 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 	c.resource.Mounts = append(c.resource.Mounts, m)
 }
 
-// shouldCreateBindSource reports whether a bind mount's source is created as a directory if it is missing on
-// the node. Unlike Docker Compose, it excludes sockets and paths that are files on this machine: a directory
-// would block the real socket or file.
+// shouldCreateBindSource reports whether the node should create a bind mount's missing source path as a
+// directory. Unlike Docker Compose, it does not do so for a socket, or for a path that is a file on this
+// machine. The directory would prevent the real socket or file from being created later.
 func shouldCreateBindSource(v types.ServiceVolumeConfig) bool {
 	return v.Bind != nil && bool(v.Bind.CreateHostPath) && filepath.Ext(v.Source) != ".sock" && (!exists(v.Source) || isDirectory(v.Source))
 }
@@ -86,7 +87,8 @@ func isSmallEnoughToEmbed(file string) bool {
 	return err == nil && info.Size() <= schema.MaxContainerFile
 }
 
-// configExtensions lists the extensions of configuration files, which applications read but do not write.
+// configExtensions lists the file name extensions that mark a configuration file. Applications are assumed
+// not to write to such files.
 var configExtensions = []string{".conf", ".config", ".cnf", ".env", ".sh", ".sql", ".template", ".pem", ".crt", ".key"}
 
 // isWritableDataFile reports whether a file is mounted writable and looks like data rather than

@@ -26,8 +26,8 @@ func (c *containerConverter) importEnvironment() {
 	}
 }
 
-// replaceMarkersWithSecretReferences replaces each variable name between two NUL bytes with ${secret.NAME},
-// and declares that given secret.
+// replaceMarkersWithSecretReferences replaces each marker (a variable name between two NUL bytes) with
+// ${secret.NAME}. It also declares NAME in the module as a secret that the operator must supply.
 func (c *converter) replaceMarkersWithSecretReferences(marked string) string {
 	parts := escapeReferences(strings.Split(marked, "\x00"))
 	for i := 1; i < len(parts); i += 2 {

@@ -32,7 +32,7 @@ func mustMarshalJSON(t testing.TB, value any) []byte {
 // tree maps file names to contents.
 type tree map[string]string
 
-// write creates the files in dir, which becomes a git repository if they include .gitignore.
+// write creates the files in dir. If one of them is .gitignore, it also makes dir a git repository.
 func (files tree) write(t testing.TB, dir string) string {
 	t.Helper()
 	for name, content := range files {

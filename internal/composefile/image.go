@@ -29,8 +29,9 @@ func (c *converter) importImage(s types.ServiceConfig) string {
 	return name
 }
 
-// serviceThatBuildsImage returns the service that builds the image that s runs, or s if there is no other. A
-// service can name an image that another service builds; that image cannot be pulled from a registry.
+// serviceThatBuildsImage handles Compose files in which one service builds an image and another uses it by
+// name. Such an image cannot be pulled from a registry. If s uses one, it returns the service that builds it;
+// otherwise it returns s.
 func (c *converter) serviceThatBuildsImage(s types.ServiceConfig) types.ServiceConfig {
 	if s.Build != nil {
 		return s

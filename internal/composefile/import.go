@@ -26,7 +26,8 @@ type Result struct {
 	// Dir is the directory in which module.json belongs: the Compose file's, or the
 	// nearest parent that contains every build context and mounted project file.
 	Dir string
-	// Files are inline Dockerfiles to write into Dir, by name.
+	// Files holds the Dockerfiles that the Compose file defines inline, keyed by file name. The caller writes
+	// them into Dir.
 	Files map[string]string
 	Notes []Note
 }
@@ -64,7 +65,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 	return &Result{Module: c.module, Dir: dir, Files: c.generated, Notes: c.notes}, nil
 }
 
-// converter holds the module under construction.
+// converter builds a Mesh module from a Docker Compose project.
 type converter struct {
 	*project
 	services   []types.ServiceConfig // the services that `docker compose up` starts, sorted by name
@@ -102,7 +103,7 @@ func (c *converter) collectEnabledServices() {
 			continue
 		}
 		c.services = append(c.services, s)
-		if slugify(name) == name { // reserve the name as this service's resource ID, because other containers use it as a DNS name
+		if slugify(name) == name { // the name is a valid resource ID; reserve it now, so that the service keeps its DNS name
 			c.serviceResourceID(name)
 		}
 	}

@@ -66,8 +66,9 @@ func sampleValue(of reflect.Type) string {
 	return cmp.Or(byKind[of.Kind()], "2")
 }
 
-// Setting any key must change the module, or cause a warning or an error that names the key. The
-// test does not read handledKeys, so it also finds a key that is listed there and then ignored.
+// The importer must not silently ignore any Compose file key. Setting a key must either change the imported
+// module, or cause a warning or error that names the key. The test checks behaviour instead of trusting the
+// handledKeys list.
 func TestEveryKeyIsImportedOrReported(t *testing.T) {
 	t.Parallel()
 	for _, owner := range keyOwners {

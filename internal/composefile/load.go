@@ -22,8 +22,9 @@ type project struct {
 	repository repository
 	variables  variables
 	scanned    map[string]bool
-	// parentPaths lists the paths that were written as "../x" in the Compose files. Loading makes them
-	// absolute, so they would otherwise be mistaken for paths on the node.
+	// parentPaths lists the paths that were written as "../x" in the Compose files. The Compose loader makes
+	// them absolute. This list distinguishes them from paths written as absolute, which refer to the node's
+	// files.
 	parentPaths []string
 }
 

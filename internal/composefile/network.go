@@ -36,8 +36,8 @@ func (c *containerConverter) importNetworks() {
 	}
 }
 
-// networkName returns the name of a network on the node. A network with an explicit name is
-// shared with other modules that use it, as it is between Compose projects.
+// networkName returns the name that a Compose network gets on the node. If the Compose file names the network
+// explicitly, all modules that use that name share the network, as Compose projects do.
 func (c *converter) networkName(key string) string {
 	network := c.Networks[key]
 	if network.Driver != "" && network.Driver != "bridge" {
@@ -102,8 +102,8 @@ func (c *containerConverter) importPorts() {
 	}
 }
 
-// chooseHostPort returns the first port that the project does not use, counting from the start
-// of the published range or from the container's port.
+// chooseHostPort picks a port on the node that the Compose project does not already use. It searches upwards
+// from the start of p's published port range, or from the container port if p has no range.
 func (c *converter) chooseHostPort(p types.ServicePortConfig) int {
 	used := map[string]bool{}
 	for _, s := range c.services {

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// moduleRoot returns the nearest directory that contains the Compose file and the project files that it uses.
-// It ignores paths outside the repository; those are reported when their build or mount is imported.
+// moduleRoot returns the deepest directory that contains both the Compose file and every local path named in
+// that file. Paths outside the repository are ignored here; the code that converts builds and mounts reports
+// them.
 func (c *converter) moduleRoot() string {
 	root := c.dir
 	for _, name := range c.referencedLocalPaths() {

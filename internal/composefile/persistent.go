@@ -24,8 +24,9 @@ func (c *converter) persistentNodePath(name string) string {
 	return schema.Escape(path.Join("/var/lib/mesh", c.Name, "project", relative))
 }
 
-// collectPersistentDirectories lists the mounted project directories that cannot be read-only
-// archives, because they are written to or have content that is not committed.
+// collectPersistentDirectories fills c.persistent with the bind-mounted project directories that must be
+// persistent directories on the node. These cannot be deployed as read-only archives, because containers
+// write to them or their content is not committed to git.
 func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	var readOnly []string
 	for _, s := range c.services {
@@ -43,7 +44,7 @@ func (c *converter) collectPersistentDirectories(ctx context.Context) {
 			}
 		}
 	}
-	for _, dir := range readOnly { // a read-only mount with a persistent subdirectory must be persistent too, to show the writes there
+	for _, dir := range readOnly { // make a read-only mount persistent if a subdirectory is, or the mount would not see writes to that subdirectory
 		if slices.ContainsFunc(c.persistent, func(written string) bool { return isWithinDir(written, dir) }) {
 			c.persistent = append(c.persistent, dir)
 		}
@@ -51,9 +52,9 @@ func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	slices.Sort(c.persistent)
 }
 
-// missingMountPoints returns the directories inside a read-only bind mount, such as node_modules, that serve
-// as mount points but are not committed. The module must create them, because the engine cannot create a
-// directory in a read-only mount.
+// missingMountPoints finds the volumes nested inside the read-only bind mount outer, such as
+// /app/node_modules inside /app, and returns their mount point directories that Git would not store. The
+// module must supply those directories, because the engine cannot create them in a read-only mount.
 func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfig, outer types.ServiceVolumeConfig) []string {
 	var missing []string
 	for _, inner := range s.Volumes {
@@ -66,7 +67,8 @@ func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfi
 	return missing
 }
 
-// persistentParent returns the outermost persistent directory that contains the given path, or "".
+// persistentParent returns the outermost directory in c.persistent that contains the path name, or "". Those
+// are the mounted project directories whose contents persist on the node.
 func (c *converter) persistentParent(name string) string {
 	for _, dir := range c.persistent {
 		if isWithinDir(name, dir) {
@@ -76,8 +78,8 @@ func (c *converter) persistentParent(name string) string {
 	return ""
 }
 
-// addPersistentDirectory adds the resources that create dir on the node, with its committed files, before the
-// container starts.
+// addPersistentDirectory adds resources that create dir on the node before the container starts, and fill it
+// with the files that are committed under dir in Git.
 func (c *containerConverter) addPersistentDirectory(ctx context.Context, dir string) {
 	relative, _ := c.moduleRelativePath(dir)
 	r := schema.Resource{ID: c.ids.uniqueName("directory "+relative, slugify("dir-"+relative)), Type: schema.TypeDirectory, Path: c.persistentNodePath(dir)}
@@ -96,8 +98,9 @@ func (c *containerConverter) addPersistentDirectory(ctx context.Context, dir str
 
 var numericUser = regexp.MustCompile(`^[1-9]\d*(:\d+)?$`)
 
-// directoryOwnerAndMode returns the owner and mode that let containers write to dir on the node. The owner is
-// the numeric user of a service that mounts it writable, or else the local directory's owner.
+// directoryOwnerAndMode returns the owner and mode that let containers write to dir on the node. If a Compose
+// service mounts dir read-write and has a numeric user, that user is the owner. Otherwise the owner of the
+// local directory is used.
 func (c *converter) directoryOwnerAndMode(dir string) (owner, mode string) {
 	if info, err := os.Stat(dir); err == nil {
 		if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 {

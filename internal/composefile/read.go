@@ -58,8 +58,9 @@ func (p *project) readCompose(file string) ([]byte, error) {
 	return text, nil
 }
 
-// checkDocumentAndIncludes checks a YAML document and the files that it includes or extends, resolving their
-// paths against dir. compose-go would read those files without a size limit and with less helpful errors.
+// checkDocumentAndIncludes checks a Compose YAML document and the files that it includes or extends. Relative
+// paths start at dir. It runs before the compose-go library loads these files, because that library has no
+// size limit and gives less helpful errors.
 func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string) error {
 	p.warnOfValuesChangedByYAML(document, file)
 	var referenced, envFiles []string
@@ -119,7 +120,8 @@ func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
 	return list
 }
 
-// warnOfValuesChangedByYAML warns of unquoted values that YAML changes, such as 1.10 and 0022.
+// warnOfValuesChangedByYAML warns about unquoted values that YAML parses as numbers and so alters. For
+// example, 1.10 becomes 1.1.
 func (p *project) warnOfValuesChangedByYAML(document *yaml.Node, file string) {
 	for section, mapping := range mappingEntries(document) {
 		if !slices.Contains([]string{"environment", "args", "labels"}, section.Value) {

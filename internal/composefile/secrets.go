@@ -10,16 +10,17 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// secretSource is where Compose reads a secret's value. Equal sources share one secret.
+// secretSource is where Docker Compose reads a secret's value. Compose secrets with the same source are
+// imported as a single Mesh secret.
 type secretSource struct {
 	file     string
 	variable string
 	external string
-	env      bool // true for an env_file, whose secret must be written to a file on the node
+	env      bool // true if the secret comes from a Compose env_file, and so must be written to a file on the node
 }
 
-// declareGivenSecret adds a given secret to the module and returns its name. It also adds a warning with the
-// `mesh secret give` command that supplies the value.
+// declareGivenSecret declares a secret whose value the operator must supply, and returns its name. It also
+// adds a warning that shows the `mesh secret give` command to run.
 func (c *converter) declareGivenSecret(keyPath, preferredName string, from secretSource) string {
 	name := c.secretNames.uniqueName(fmt.Sprintf("%#v", from), slugify(preferredName))
 	if _, declared := c.module.OwnSecrets[name]; declared {

@@ -45,7 +45,7 @@ func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 		container := &containerConverter{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
 		container.importProcessOptions()
 		container.importPrivileges()
-		container.importLimits()
+		container.convertResourceLimits()
 		container.importDependencies()
 		container.importRestartPolicy()
 		container.importHealthCheck()
@@ -104,7 +104,7 @@ func (c *containerConverter) importPrivileges() {
 // defaultCPUPeriod is Docker's default cpu_period, in microseconds.
 const defaultCPUPeriod = 100_000
 
-func (c *containerConverter) importLimits() {
+func (c *containerConverter) convertResourceLimits() {
 	s, r := c.service, &c.resource
 	limits := schema.Limits{Memory: max(0, int64(s.MemLimit)), CPUs: float64(s.CPUS), PIDs: max(0, s.PidsLimit)}
 	if s.CPUQuota > 0 {

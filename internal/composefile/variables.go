@@ -23,10 +23,12 @@ type variables struct {
 	// private is true for each variable that looks like a password or token and comes from a git-ignored
 	// .env.
 	private map[string]bool
-	// tagged is a second copy of the project, loaded with a random suffix on each secret variable's value.
-	// The suffix distinguishes an interpolated secret from a literal with the same text.
+	// tagged is a second copy of the Compose project, loaded with a random suffix appended to each secret
+	// variable's value. The suffix shows where a secret was substituted, even if the same text also appears
+	// literally in the file.
 	tagged *types.Project
-	// mark replaces each secret value and its random suffix with the variable's name between two NUL bytes.
+	// mark finds the suffixed secret values in text from the tagged project. It replaces each with the marker
+	// "\x00NAME\x00", where NAME is the variable's name.
 	mark *strings.Replacer
 }
 
@@ -93,8 +95,8 @@ func (p *project) interpolateVariables(text string, lookup template.Mapping) (st
 	return result, nil
 }
 
-// reloadWithTaggedSecrets loads the project again with a random suffix on each secret variable's value, to
-// find where the secrets are interpolated. It stores the result in p.variables.
+// reloadWithTaggedSecrets reveals where the Compose file uses secret variables. It appends a random marker to
+// each secret's value, loads the project again, and stores that copy in p.variables.
 func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.ConfigDetails, configure func(*loader.Options)) (err error) {
 	v := &p.variables
 	details.Environment = maps.Clone(details.Environment)
@@ -112,7 +114,7 @@ func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.Con
 		o.Interpolate.Substitute, o.SkipConsistencyCheck = template.Substitute, true
 	})
 	if err != nil {
-		return fmt.Errorf("%s; this field cannot hold a secret, but uses a variable from the git-ignored .env that is named like one: rename it",
+		return fmt.Errorf("%s; this field cannot hold a secret, and the name of its variable in the git-ignored .env suggests a secret: rename the variable",
 			strings.ReplaceAll(v.mark.Replace(err.Error()), "\x00", ""))
 	}
 	return nil

@@ -83,8 +83,9 @@ func (c *containerConverter) importVolume(m mount) {
 	c.resource.Mounts = append(c.resource.Mounts, schema.Mount{Volume: name, Target: m.Target, ReadOnly: m.ReadOnly, Disposable: disposable})
 }
 
-// checkVolume fails the import if a named volume is external or uses a custom driver or driver options,
-// because its data would be missing. It returns true for a tmpfs volume, whose data need not persist.
+// checkVolume records an import error if a named volume is external or uses a custom driver or driver
+// options. Mesh would replace such a volume with an empty one. A tmpfs volume is the exception: it is
+// accepted and reported as disposable.
 func (c *converter) checkVolume(key string) (disposable bool) {
 	const remedy = "an empty volume would replace its data; mount the data on the node and use that path, or remove this key to start empty"
 	switch v, where := c.Volumes[key], "volumes."+key; {

@@ -106,8 +106,8 @@ func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 	var text []byte
 	for _, document := range documents {
 		for _, n := range mappingEntries(document) {
-			// The YAML encoder alters empty values, as in {a: }, and some folded strings. Use forms that it
-			// preserves.
+			// Empty values, as in {a: }, and some folded strings change when the YAML is re-encoded. To avoid
+			// that, write them as an explicit null and as double-quoted strings.
 			if n.ShortTag() == "!!null" && n.Kind == yaml.ScalarNode {
 				n.Value = "null"
 			} else if n.Style == yaml.FoldedStyle {
@@ -123,7 +123,7 @@ func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 	return text, nil
 }
 
-// mappingEntries iterates over the keys and values of every mapping in a node, at any depth.
+// mappingEntries iterates over the keys and values of every mapping in the YAML tree n, at any depth.
 func mappingEntries(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
 	return func(yield func(key, value *yaml.Node) bool) { walkEntries(n, yield) }
 }

@@ -16,14 +16,15 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// syncedFingerprints maps each path to the fingerprint of the content that the last Sync wrote. During a
-// Sync, a changing path has both its old and new fingerprints, so that an interrupted Sync can be resumed or
-// reversed. The map is stored beside the directory, where the container cannot change it.
+// syncedFingerprints maps each path to a fingerprint of the content that the last Sync wrote there. While a
+// Sync is changing a path, the map lists both the old and the new fingerprint, so that an interrupted Sync
+// can be resumed or reversed. The map is saved outside the synced directory, because a container may have
+// write access to that directory.
 type syncedFingerprints map[string][]string
 
-// Sync applies the changes in fromDir since the last Sync to toDir. New files get the owner of toDir. If a
-// file changed on both sides, Sync fails before it changes anything. The first Sync keeps every file that it
-// finds in toDir, so existing data can be copied there beforehand.
+// Sync updates toDir with the changes made in fromDir since the last call. New files get the owner of toDir.
+// If a file changed in both directories, Sync fails without changing anything. The first call keeps every
+// file already in toDir, so existing data can be copied there beforehand.
 func Sync(fromDir, toDir string) error {
 	if err := syncDirectory(fromDir, filepath.Clean(toDir)); err != nil {
 		return fmt.Errorf("sync module files into directory %s: %w", toDir, err)
@@ -37,7 +38,7 @@ func syncDirectory(from, to string) error {
 		return err
 	}
 	defer source.Close()
-	target, err := openTarget(to)
+	target, err := openTargetDir(to)
 	if err != nil {
 		return err
 	}
@@ -58,8 +59,8 @@ func syncDirectory(from, to string) error {
 		return err
 	}
 	for name, sum := range sourceSums {
-		// Record unchanged paths as synced now. Otherwise a retry after an interruption would report
-		// preserved files as conflicts.
+		// Before copying anything, record the paths that need no change as synced. Otherwise, if this sync is
+		// interrupted, the retry would report files that it deliberately left alone as conflicts.
 		if _, changing := slices.BinarySearch(changed, name); !changing {
 			synced[name] = []string{sum}
 		}

@@ -23,7 +23,7 @@ type targetDir struct {
 	uid, gid int
 }
 
-func openTarget(dir string) (*targetDir, error) {
+func openTargetDir(dir string) (*targetDir, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// busyTimeout limits the retries on ETXTBSY. That error occurs when a concurrently forked child process
-// inherits the descriptor used to write the binary. It lasts until the child calls exec: milliseconds, or
-// longer on a loaded machine.
+// busyTimeout limits the retries when executing a newly written binary fails with ETXTBSY. A child process
+// that was forked during the write inherits the open file, which keeps the binary busy until that child calls
+// exec. That takes milliseconds, or longer on a loaded machine.
 const busyTimeout = 5 * time.Second
 
 // RetryWhileTextBusy calls run, which executes a binary that may just have been written. It retries for up to five

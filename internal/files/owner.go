@@ -15,8 +15,8 @@ type Owner struct{ UID, GID int }
 // KeepOwner leaves a file's user and group unchanged.
 var KeepOwner = Owner{-1, -1}
 
-// ParseOwner parses "user" or "user:group", as names or numbers. The group defaults to a named user's primary
-// group, or to the same number as a numeric user.
+// ParseOwner parses "user" or "user:group", as names or numbers. If the group is omitted, a user name implies
+// that user's primary group, and a numeric UID implies the GID with the same number.
 func ParseOwner(text string) (Owner, error) {
 	if text == "" {
 		return KeepOwner, nil

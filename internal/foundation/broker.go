@@ -42,7 +42,8 @@ type Broker struct {
 // a builder acknowledges a build request only when the build has finished.
 const DefaultConsumerTimeout = 24 * time.Hour
 
-// maxMessage is the broker's message size limit in bytes. Larger content is referenced by digest.
+// maxMessage is the broker's message size limit in bytes. Larger content belongs in the registry, with only
+// its digest in the message.
 const maxMessage = 16 << 20
 
 // BrokerBin returns the program directory of the newest installed RabbitMQ.
@@ -191,7 +192,7 @@ func (b Broker) ReadConsumerTimeout(ctx context.Context) (time.Duration, error) 
 // WaitReady waits until RabbitMQ accepts connections on every address and the administrator can log in to the
 // management API.
 func (b Broker) WaitReady(ctx context.Context) error {
-	return poll(ctx, "RabbitMQ on port "+strconv.Itoa(b.AMQPSPort), func(ctx context.Context) error {
+	return retryUntilSuccess(ctx, "RabbitMQ on port "+strconv.Itoa(b.AMQPSPort), func(ctx context.Context) error {
 		if err := b.checkManagementLogin(ctx); err != nil {
 			return err
 		}

@@ -135,8 +135,9 @@ func extractNumbers(path string) []int {
 	return all
 }
 
-// poll calls fn until it succeeds. If ctx is done first, the returned error includes fn's last error.
-func poll(ctx context.Context, description string, fn func(context.Context) error) error {
+// retryUntilSuccess calls fn until it returns nil. If ctx is done first, the returned error includes fn's
+// last error.
+func retryUntilSuccess(ctx context.Context, description string, fn func(context.Context) error) error {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {

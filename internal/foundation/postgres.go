@@ -167,7 +167,7 @@ func (p Postgres) WaitReady(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return poll(ctx, "PostgreSQL on port "+strconv.Itoa(p.Port), func(ctx context.Context) error {
+	return retryUntilSuccess(ctx, "PostgreSQL on port "+strconv.Itoa(p.Port), func(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_isready"),
 			"--host="+p.listenAddresses()[0], "--port="+strconv.Itoa(p.Port), "--dbname=postgres")
 		cmd.Env = baseEnvironment(p.Dir)

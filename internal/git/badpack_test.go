@@ -344,7 +344,7 @@ func TestCompressionBombDoesNotFillDisk(t *testing.T) {
 
 func TestDeadlineInterruptsLargeObject(t *testing.T) {
 	t.Parallel()
-	const size = 32 << 10 // MiB
+	const size = 32 << 10 // the object's size in MiB (32 GiB)
 	var f packBuilder
 	f.addCompressed(plumbing.BlobObject, 0, size<<20, compressedZeros(t, size))
 	url, dir := servePack(t, f.addCommit(t, plumbing.ZeroHash), f.encodePack()), t.TempDir()

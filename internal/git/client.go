@@ -44,7 +44,8 @@ type Client struct {
 
 const packDirPrefix = "fetch-"
 
-// New creates a client and removes packs that an earlier process left in its directory.
+// New creates a Git client. Unless config.SkipCleanup is set, it removes temporary pack files left by an
+// earlier process.
 func New(config Config) (*Client, error) {
 	if config.MemoryBytes == 0 {
 		config.MemoryBytes = 64 << 20
@@ -94,8 +95,8 @@ func removeStalePacks(dir string) error {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Head is a resolved ref: its full name and 40-digit commit hash. For a commit that was requested by hash and
-// that no ref points to, Ref is empty until the commit is fetched.
+// Head is a resolved git ref: its full name and 40-digit commit hash. If the caller requested a commit by
+// hash and no ref points to it, Ref stays empty until the commit is fetched.
 type Head struct {
 	Ref    string
 	Commit string

@@ -134,8 +134,8 @@ func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchReq
 	return openCommit(address, wanted, advertisedTips(advertised), objects, remove)
 }
 
-// newUploadPackRequest requests only the wanted commit or, if it cannot be requested directly, all branches
-// and tags.
+// newUploadPackRequest builds a git fetch request for the wanted commit. If the server cannot be asked for
+// that commit directly, the request is for all branches and tags.
 func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef) (*packp.UploadPackRequest, error) {
 	request := packp.NewUploadPackRequestFromCapabilities(advertised.Capabilities)
 	if wanted.want.IsZero() {
@@ -154,8 +154,8 @@ func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef) (*packp
 	return request, request.Capabilities.Set(capability.Shallow)
 }
 
-// openCommit looks up the requested commit in objects. If the request has no ref name, it uses the name of a
-// branch or tag that contains the commit.
+// openCommit looks up wanted.Commit in objects. If wanted.Ref is empty, it fills in the name of a branch or
+// tag that contains the commit.
 func openCommit(
 	address string, wanted resolvedRef, tips map[string]plumbing.Hash, objects storer.EncodedObjectStorer, remove func() error,
 ) (*Commit, error) {

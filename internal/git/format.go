@@ -7,8 +7,8 @@ import (
 	formats "github.com/go-git/go-git/v5/plumbing/format/config"
 )
 
-// sha256Message is the error text for a SHA-256 repository. Do not change it: package gitserve sends it to
-// clients, and other Mesh versions recognise the error by this text.
+// sha256Message is the error text for an unsupported repository that uses SHA-256 object IDs. Do not change
+// it: package gitserve sends it to clients, and other Mesh versions recognise the error by this text.
 const sha256Message = "its objects are named by SHA-256, and only SHA-1 can be read"
 
 // isSHA256Message reports whether an error message indicates that the remote is a SHA-256 repository.

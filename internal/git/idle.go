@@ -17,8 +17,8 @@ type idleTimer struct {
 	cancel  context.CancelCauseFunc
 }
 
-// startIdleTimer returns a context that is cancelled when the timer expires, with the error to report as its
-// cause.
+// startIdleTimer returns a context that is cancelled if no data arrives within the idle timeout. The
+// context's cause is then a timeout error that names address.
 func (c *Client) startIdleTimer(ctx context.Context, address string) (context.Context, *idleTimer) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	t := &idleTimer{timeout: c.config.IdleTimeout, cancel: cancel}

@@ -59,8 +59,8 @@ type packedObject struct {
 	deltas  []*packedObject // deltas that use this object as their base
 }
 
-// unpackToStore reads a streamed pack into memory. It returns errStoreFull if the objects do not fit, or if
-// more than maxBytes would be spilled to files.
+// unpackToStore unpacks a streamed git pack into an in-memory store, which keeps large objects in temporary
+// files. It returns errStoreFull if the store's memory limit is reached or those files would exceed maxBytes.
 func unpackToStore(ctx context.Context, address string, maxBytes int64, source io.Reader, memory *objectStore) error {
 	u := &unpacker{
 		ctx: ctx, address: address, pack: newPackReader(source), memory: memory,
@@ -261,13 +261,14 @@ func (u *unpacker) indexObject(object *packedObject) error {
 	return nil
 }
 
-// reserveBytes charges an object's size against the limits before it is unpacked.
+// reserveBytes subtracts a git object's size from the remaining memory or disk budget before the object is
+// unpacked. It fails if the object does not fit.
 func (u *unpacker) reserveBytes(kind plumbing.ObjectType, size int64) error {
 	if u.memory != nil && !u.shouldSpillToFile(kind, size) {
 		return u.memory.reserveMemory(size)
 	}
 	if u.memory != nil {
-		if err := u.memory.reserveMemory(0); err != nil { // a spilled object still has overhead in memory
+		if err := u.memory.reserveMemory(0); err != nil { // an object stored in a file still uses memory for its map entries
 			return err
 		}
 	}
@@ -341,7 +342,8 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 		if u.baseBytes += int64(len(base)); u.baseBytes > maxBaseBytes {
 			return Errorf(TooLarge, "%s: resolving deltas exceeds the memory limit", u.address)
 		}
-		// Apply deltas without dependents first, so that bases are released early.
+		// Order the stack so that the deltas with the fewest dependent deltas are applied first. This lets
+		// their base object be freed from memory sooner.
 		slices.SortStableFunc(parent.deltas, func(a, b *packedObject) int { return cmp.Compare(len(b.deltas), len(a.deltas)) })
 		for i, delta := range parent.deltas {
 			stack = append(stack, pendingDelta{delta, root.kind, base, i == 0})
@@ -373,7 +375,8 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 	return nil
 }
 
-// storeDeltaResult stores the result of a delta, spilling it to a file if it is large.
+// storeDeltaResult stores a git object that was reconstructed from a delta. A large object goes to a file
+// instead of memory.
 func (u *unpacker) storeDeltaResult(object *packedObject, resolved *resolvedObject) error {
 	if !u.shouldSpillToFile(resolved.kind, resolved.size) {
 		return u.enqueueHash(object, resolved)
@@ -384,8 +387,9 @@ func (u *unpacker) storeDeltaResult(object *packedObject, resolved *resolvedObje
 	})
 }
 
-// takeRefDeltas removes and returns the pending deltas that name object by hash as their base. It returns
-// early if no deltas are pending, to avoid reading object.hash while the hashing goroutine may be writing it.
+// takeRefDeltas removes and returns the unresolved git deltas whose base is object, matched by hash. The
+// early return avoids a data race: while there are no such deltas at all, another goroutine may still be
+// computing object.hash.
 func (u *unpacker) takeRefDeltas(object *packedObject) []*packedObject {
 	if len(u.refDeltas) == 0 {
 		return nil
@@ -404,7 +408,7 @@ func (u *unpacker) applyDelta(d pendingDelta) (*resolvedObject, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.delta.content = nil // only the result is needed from here on
+	d.delta.content = nil // free the cached delta, which is applied only once
 	// A delta starts with the sizes of its base and its result.
 	base, n := binary.Uvarint(delta)
 	size, m := binary.Uvarint(delta[max(n, 0):])

@@ -36,7 +36,7 @@ func TestDiskAndMemoryStorageMatch(t *testing.T) {
 		t.Fatalf("the pack has no chains of deltas:\n%s", out)
 	}
 	small, large := newClient(t, git.Config{MemoryBytes: 1}), newClient(t, git.Config{})
-	for _, ref := range []string{"main", deep} { // a shallow fetch, and one of the whole history
+	for _, ref := range []string{"main", deep} { // fetching main is shallow; fetching the older commit needs the whole history
 		onDisk, err := small.Fetch(t.Context(), repo.URL(), ref, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -17,8 +17,10 @@ import (
 var ErrNoInput = errors.New("no such file or directory in the commit; inputs are paths from the repository's root")
 
 // SourceHash hashes all source files of a module. tree is the git hash of the module's directory, and inputs
-// are additional paths in the root tree. Without inputs it returns tree. The catalogue and the builder must
-// compute the same value, or the module stays behind after every build.
+// lists the other repository paths that its build reads. If there are none, the result is tree.
+//
+// The catalogue and the builder must compute the same hash. Otherwise the module would always appear to need
+// a rebuild.
 func SourceHash(objects storer.EncodedObjectStorer, root plumbing.Hash, tree string, inputs []string) (string, error) {
 	if len(inputs) == 0 {
 		return tree, nil
@@ -34,8 +36,8 @@ func SourceHash(objects storer.EncodedObjectStorer, root plumbing.Hash, tree str
 	return plumbing.ComputeHash(plumbing.BlobObject, listing).String(), nil
 }
 
-// findInput returns the entry at a path. For a path inside a submodule it returns the
-// submodule's entry, because the catalogue does not fetch submodules.
+// findInput returns the git tree entry for one of a module's "inputs" paths. If the path is inside a
+// submodule, it returns the entry of the submodule itself, because the catalogue does not fetch submodules.
 func findInput(objects storer.EncodedObjectStorer, root plumbing.Hash, input string) (object.TreeEntry, error) {
 	entry := object.TreeEntry{Mode: filemode.Dir, Hash: root}
 	for name := range strings.SplitSeq(path.Clean(input), "/") {

@@ -48,8 +48,8 @@ func linkedGitDirectory(dir string) string {
 	return readPathFile(dir, filepath.Join(dir, ".git"), "gitdir:", "")
 }
 
-// readPathFile returns the path that follows prefix in file, resolved against dir. It returns fallback if the
-// file is unreadable or lacks the prefix.
+// readPathFile reads a file that contains a prefix and a path, such as "gitdir: ../x", and returns the path.
+// A relative path starts at dir. It returns fallback if the file is unreadable or lacks the prefix.
 func readPathFile(dir, file, prefix, fallback string) string {
 	data, err := os.ReadFile(file)
 	if err != nil {

@@ -14,8 +14,9 @@ import (
 
 var errStoreFull = errors.New("pack objects exceed the memory limit")
 
-// objectStore holds unpacked objects in a limited amount of memory, and large blobs in files. A malicious
-// pack can expand a few bytes to gigabytes, so an object's declared size is reserved before it is read.
+// objectStore holds unpacked git objects in memory, except for large blobs, which go to files. A small
+// malicious pack can expand to gigabytes, so each object's declared size is checked against the memory limit
+// before the object is read.
 type objectStore struct {
 	*memory.Storage
 	remaining int64  // unused bytes of the memory limit
@@ -40,7 +41,8 @@ func (o *objectStore) reserveMemory(size int64) error {
 	return nil
 }
 
-// createSpillFile creates the file for the object at a pack offset.
+// createSpillFile creates a file for a git object that is too large to keep in memory. The file is named
+// after the object's offset in the pack.
 func (o *objectStore) createSpillFile(offset int64) (*os.File, error) {
 	if err := os.MkdirAll(o.dir, 0o700); err != nil {
 		return nil, err

@@ -41,7 +41,8 @@ func newPackReader(source io.Reader) *packReader {
 	return p
 }
 
-// countingReader reads the pack's source and updates bytesRead and eof.
+// countingReader reads from a packReader's underlying stream, and records the number of bytes read and
+// whether the stream has ended.
 type countingReader struct{ *packReader }
 
 func (c countingReader) Read(b []byte) (int, error) {
@@ -116,8 +117,8 @@ func (p *packReader) nextEntry() (objectHeader, error) {
 	return e, nil
 }
 
-// readBaseDistance reads the distance from an offset delta back to its base. Each continuation byte adds one
-// before shifting, so that every number has a single encoding.
+// readBaseDistance reads how many bytes before an offset delta its base object starts. The number is in git's
+// varint format, which adds one to the value before each 7-bit shift.
 func (p *packReader) readBaseDistance() (int64, error) {
 	b, err := p.in.ReadByte()
 	n := int64(b & 0x7f)
@@ -154,7 +155,8 @@ const (
 	zlibChecksum = 4
 )
 
-// inflateObject calls consume to read size bytes from p.inflater, and checks that the object ends there.
+// inflateObject decompresses the next object in the pack. The consume callback must read exactly size bytes
+// from p.inflater. It is an error if the object is longer.
 func (p *packReader) inflateObject(size int64, consume func() error) error {
 	_, err := p.in.Discard(zlibHeader)
 	if err == nil {

@@ -13,8 +13,9 @@ func patchDelta(base, commands []byte, size int) ([]byte, error) {
 		if command&0x80 == 0 {
 			commands = commands[min(length, len(commands)):]
 		} else {
-			// A copy command is followed by up to four offset bytes and three length bytes. Its low seven
-			// bits say which are present; the others are zero.
+			// In a git delta, a copy opcode is followed by up to four offset bytes and three length bytes.
+			// The opcode's low seven bits specify which of those bytes are present; absent bytes count as
+			// zero.
 			var numbers [7]int
 			for i := range numbers {
 				if command>>i&1 == 0 {

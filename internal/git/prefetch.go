@@ -53,7 +53,8 @@ func (a *prefetchReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Close waits for the background reader to exit. The caller must close the source first.
+// Close waits for the read-ahead goroutine to exit. The caller must close the underlying reader first, to
+// unblock that goroutine.
 func (a *prefetchReader) Close() error {
 	close(a.empty)
 	for range a.full { //nolint:revive // drain the channel

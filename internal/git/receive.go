@@ -25,15 +25,16 @@ func (c *Client) receivePack(ctx context.Context, address string, pack io.Reader
 		return nil, nil, fmt.Errorf("create directory for git packfiles: %w", err)
 	}
 	remove := func() error { return os.RemoveAll(dir) }
-	objects, closeFiles, err := c.unpackOrIndex(ctx, address, pack, dir)
+	objects, closeFiles, err := c.storePackObjects(ctx, address, pack, dir)
 	if err != nil {
 		return nil, nil, errors.Join(err, remove())
 	}
 	return objects, func() error { return errors.Join(closeFiles(), remove()) }, nil
 }
 
-// unpackOrIndex returns the objects of a pack and a function that closes the files opened in dir.
-func (c *Client) unpackOrIndex(ctx context.Context, address string, pack io.Reader, dir string) (storer.EncodedObjectStorer, func() error, error) {
+// storePackObjects reads a git pack into an object store. It unpacks the objects into memory if they fit, and
+// otherwise indexes the pack on disk in dir. The returned function closes the store.
+func (c *Client) storePackObjects(ctx context.Context, address string, pack io.Reader, dir string) (storer.EncodedObjectStorer, func() error, error) {
 	spool, err := os.Create(filepath.Join(dir, "pack"))
 	if err != nil {
 		return nil, nil, fmt.Errorf("create pack file: %w", err)
@@ -90,7 +91,7 @@ func (c *limitedPackReader) Read(p []byte) (int, error) {
 	n, err := c.reader.Read(p)
 	c.received(n)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = io.EOF // packReader reports the truncation
+		err = io.EOF // leave it to packReader to report that the pack is truncated
 	}
 	c.remaining -= int64(n)
 	if c.remaining < 0 {

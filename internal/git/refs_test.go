@@ -140,7 +140,7 @@ func TestFetchRetriesWhenRefMoves(t *testing.T) {
 	repo.Write("file", "1")
 	old := repo.Commit("old")
 	var moves atomic.Int32
-	moves.Store(2) // covers the first fetch attempt's two HTTP requests: the ref listing and the pack
+	moves.Store(2) // rewrite the branch only during the first fetch attempt, which makes two HTTP requests
 	url := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if left := moves.Add(-1); r.Method == http.MethodPost && left >= 0 {
 			repo.Run("commit", "--quiet", "--amend", "--message", fmt.Sprint("new ", left))

@@ -11,9 +11,9 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/transport"
 )
 
-// resolvedRef is a [Head] plus the hash to request from the server, in the want field. For an annotated tag
-// that is the hash of the tag object, because a server may refuse a request for the tagged commit. The hash
-// is zero if no ref points to the commit.
+// resolvedRef is a [Head] that is ready to fetch. Its want field is the hash to request from the git server,
+// or zero if no ref points to the commit. For an annotated tag, want is the hash of the tag object, because a
+// server may refuse a request for the tagged commit.
 type resolvedRef struct {
 	Head
 	want plumbing.Hash
@@ -37,7 +37,7 @@ func resolveRef(advertised *packp.AdvRefs, address, ref string) (resolvedRef, er
 	case ref == "", ref == "HEAD":
 		return resolveHead(advertised, address)
 	case commitHashPattern.MatchString(ref):
-		return resolveCommit(advertised, ref), nil
+		return findRefForCommit(advertised, ref), nil
 	}
 	for _, name := range candidateRefNames(ref) {
 		if tip, ok := advertised.References[name]; ok {
@@ -56,8 +56,8 @@ func peelAdvertisedRef(advertised *packp.AdvRefs, name string, tip plumbing.Hash
 	return resolvedRef{Head: Head{Ref: name, Commit: commit.String()}, want: tip}
 }
 
-// resolveCommit finds the first ref, in [compareRefNames] order, that points to commit.
-func resolveCommit(advertised *packp.AdvRefs, commit string) resolvedRef {
+// findRefForCommit returns a ref that points to commit. If there are several, [compareRefNames] decides.
+func findRefForCommit(advertised *packp.AdvRefs, commit string) resolvedRef {
 	names := make([]string, 0, len(advertised.References))
 	for name, tip := range advertised.References {
 		if peelAdvertisedRef(advertised, name, tip).Commit == commit {
@@ -89,8 +89,8 @@ func compareRefNames(a, b string) int {
 	return strings.Compare(rank(a), rank(b))
 }
 
-// resolveHead resolves the remote's HEAD to a branch. If HEAD is detached or the server does not advertise
-// its target, the ref is looked up by commit.
+// resolveHead resolves the remote's HEAD to a branch. If HEAD is detached or the server does not name its
+// branch, it looks for a ref that points to the same commit as HEAD.
 func resolveHead(advertised *packp.AdvRefs, address string) (resolvedRef, error) {
 	for _, symref := range advertised.Capabilities.Get(capability.SymRef) {
 		name, target, _ := strings.Cut(symref, ":")
@@ -101,5 +101,5 @@ func resolveHead(advertised *packp.AdvRefs, address string) (resolvedRef, error)
 	if advertised.Head == nil {
 		return resolvedRef{}, Errorf(RefNotFound, "%s: HEAD points to a branch that does not exist; specify the branch to follow", address)
 	}
-	return resolveCommit(advertised, advertised.Head.String()), nil
+	return findRefForCommit(advertised, advertised.Head.String()), nil
 }

@@ -22,7 +22,7 @@ func TestSSHAuthenticationAndHostKeyPinning(t *testing.T) {
 	url := server.URL("repo.git")
 	for ref, want := range map[string]git.Head{
 		"":     {Ref: "refs/heads/main", Commit: second},
-		"v1":   {Ref: "refs/tags/v1", Commit: first}, // over SSH, the tag object must be requested
+		"v1":   {Ref: "refs/tags/v1", Commit: first}, // over SSH, the client must fetch an annotated tag by the tag's hash, not the commit's
 		first:  {Ref: "refs/tags/v1", Commit: first},
 		second: {Ref: "refs/heads/main", Commit: second},
 	} {

@@ -76,7 +76,7 @@ func (i *Image) loadManifestsAndBlobs() error {
 	if errors.Is(noLayout, fs.ErrNotExist) && noList != nil {
 		return errors.New("no index.json or manifest.json: expected an OCI layout or the output of docker save")
 	}
-	if err := i.readLayout(); err == nil || noList != nil {
+	if err := i.readOCILayout(); err == nil || noList != nil {
 		return err
 	}
 	i.Documents, i.Blobs = nil, nil
@@ -101,7 +101,7 @@ func (i *Image) readJSON(name string, into any) ([]byte, error) {
 	return data, nil
 }
 
-func (i *Image) readLayout() error {
+func (i *Image) readOCILayout() error {
 	var index oci.Index
 	if _, err := i.readJSON(oci.ImageIndexFile, &index); err != nil {
 		return err

@@ -31,7 +31,8 @@ func (m *Machine) setLinkState(ctx context.Context, state string) error {
 	return m.lab.net.runInNamespace(ctx, netns, "ip", "link", "set", m.vethName(), state)
 }
 
-// CutOutside blocks the lab's traffic to everything except the lab and the real machine.
+// CutOutside disconnects the lab from outside networks. Its machines can still reach each other and the
+// computer that runs the lab.
 func (l *Lab) CutOutside(ctx context.Context) error {
 	netns, _ := l.net.findNamespace()
 	if l.net.commandSucceeds(ctx, netns, "iptables", l.net.blockOutsideRule().iptablesArgs("-C")...) {
@@ -74,8 +75,9 @@ func (m *Machine) Signal(ctx context.Context, signal, program string) error {
 	return nil
 }
 
-// resumeNsenterProcesses sends SIGCONT to each nsenter that targets this machine. nsenter stops itself when
-// its child stops, and runs outside the machine, so it misses a SIGCONT sent inside.
+// resumeNsenterProcesses sends SIGCONT to the nsenter processes that run commands in this machine. When a
+// command is paused, its nsenter parent pauses too. nsenter runs outside the machine, so resuming the
+// machine's processes does not resume it.
 func (m *Machine) resumeNsenterProcesses() {
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, name := range names {

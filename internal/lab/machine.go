@@ -96,9 +96,8 @@ func (m *Machine) Start(ctx context.Context) error {
 	return m.startLocked(ctx)
 }
 
-// startLocked implements Start; the caller must hold the lab's lock. A partly booted machine is killed and
-// booted again: the process that was starting it must have died, so the machine could wait forever for its
-// network.
+// startLocked implements Start; the caller must hold the lab's lock. If an earlier Start was interrupted, the
+// machine may be stuck waiting for its network, so a partly booted machine is killed and booted again.
 func (m *Machine) startLocked(ctx context.Context) error {
 	if exists(m.Path("/run/booted")) {
 		return nil
@@ -129,7 +128,8 @@ func (m *Machine) startLocked(ctx context.Context) error {
 		Setsid:     true,
 		Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 	}
-	// The pipe closes when this process exits. With Config.Owned, init then stops the machine.
+	// This pipe closes when the current process exits. If Config.Owned is set, the machine's init process
+	// reacts by stopping the machine.
 	control, err := init.StdinPipe()
 	if err != nil {
 		return err
@@ -152,14 +152,16 @@ func (m *Machine) startLocked(ctx context.Context) error {
 	return nil
 }
 
-// initScriptPath returns the path of the machine's init script, which also identifies its init process.
+// initScriptPath returns the path of the machine's init script. The lab finds the init process by searching
+// process command lines for this path.
 func (m *Machine) initScriptPath() string { return filepath.Join(m.dir, "first") }
 func (m *Machine) consoleLogPath() string { return filepath.Join(m.dir, "console.log") }
 
 // vethName returns the name of the machine's interface on the bridge.
 func (m *Machine) vethName() string { return m.lab.net.bridgeName() + m.Name }
 
-// attachNetwork connects the machine to the bridge and sends its addresses to init.
+// attachNetwork connects the machine to the lab's network bridge. It then writes the machine's IP addresses
+// to control, for the machine's init process to configure.
 func (m *Machine) attachNetwork(ctx context.Context, pid int, control io.Writer) error {
 	n := m.lab.net
 	netns, found := n.findNamespace()

@@ -161,7 +161,8 @@ func (n network) forwardingRules() []rule {
 	}
 }
 
-// blockOutsideRule drops traffic to everything except the lab and the real machine.
+// blockOutsideRule returns the iptables rule that cuts the lab off from the outside. Lab machines can still
+// reach each other and the machine that runs the lab.
 func (n network) blockOutsideRule() rule {
 	return rule{"filter", "FORWARD", []string{"-i", n.bridgeName(), "!", "-o", n.bridgeName(), "-j", "DROP"}}
 }
@@ -184,7 +185,7 @@ func (n network) remove(ctx context.Context) error {
 	if n.commandSucceeds(ctx, netns, "ip", "link", "show", n.bridgeName()) {
 		return n.runInNamespace(ctx, netns, "ip", "link", "delete", n.bridgeName())
 	}
-	return ctx.Err() // report cancellation: it makes the commands above fail as if the network were already gone
+	return ctx.Err() // the check above also fails if ctx is cancelled; do not mistake that for a removed bridge
 }
 
 // sharesNamespaceWithOtherLab reports whether another lab has its bridge in the same namespace.

@@ -28,8 +28,8 @@ func (m *Machine) Kill() error {
 	return nil
 }
 
-// initPID returns the PID of the machine's init in this process's namespace, or 0 if the machine is not
-// running.
+// initPID returns the PID of the machine's init process as seen from outside the machine, or 0 if the machine
+// is not running.
 func (m *Machine) initPID() int {
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, name := range names {
@@ -59,8 +59,9 @@ func isNamespaceInit(status string) bool {
 	return strings.HasSuffix(ids, "\t1")
 }
 
-// Path returns the path at which this process can access a file of the running machine. Absolute symlinks
-// resolve outside the machine.
+// Path converts a path inside the running simulated machine to one that this process can open, under
+// /proc/PID/root. Beware that absolute symlinks resolve against this process's root, not the simulated
+// machine's.
 func (m *Machine) Path(name string) string {
 	return filepath.Join("/proc", strconv.Itoa(m.initPID()), "root", name)
 }

@@ -12,8 +12,9 @@ import (
 // ErrHeld means that another process holds the lock.
 var ErrHeld = errors.New("another process holds it")
 
-// retryTimeout is how long Exclusive retries a held lock. A lock can briefly outlive a killed process,
-// because a child that it had just forked keeps the file descriptor until exec.
+// retryTimeout is how long Exclusive waits for a lock that is already held. A lock can stay held briefly
+// after its owner is killed. If the owner was just starting a child process, the child shares the lock's file
+// descriptor until it calls exec.
 const retryTimeout = 2 * time.Second
 
 // Exclusive locks the file at path, creating it if necessary. The lock lasts until the returned file is
@@ -44,7 +45,7 @@ func tryLock(path string) (*os.File, error) {
 	}
 	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) //nolint:gosec // file descriptors are small integers
 	if err == nil {
-		err = checkSameFile(file, path)
+		err = checkFileStillAtPath(file, path)
 	}
 	if err != nil {
 		file.Close()
@@ -53,7 +54,7 @@ func tryLock(path string) (*os.File, error) {
 	return file, nil
 }
 
-func checkSameFile(file *os.File, path string) error {
+func checkFileStillAtPath(file *os.File, path string) error {
 	opened, err := file.Stat()
 	if err != nil {
 		return err

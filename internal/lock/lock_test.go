@@ -33,8 +33,8 @@ func TestExclusiveAllowsOneHolder(t *testing.T) {
 	_ = second.Close()
 }
 
-// A duplicated descriptor keeps the lock briefly after its holder closes it, as a child does between fork and
-// exec.
+// A forked child inherits the lock's file descriptor until it calls exec. The lock can therefore stay held
+// briefly after the parent closes the file, and Exclusive must wait. The test simulates the child with dup.
 func TestExclusiveWaitsForInheritedDescriptor(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")

@@ -25,15 +25,15 @@ func TestEveryEnvironmentVariableIsDocumented(t *testing.T) {
 
 func TestEveryEventIsDocumented(t *testing.T) {
 	lines := sourceLines(t, "Event", "Type", ` = "`)
-	events := []string{"rollout.resumed"} // published instead of rollout.running
+	events := []string{"rollout.resumed"} // listed explicitly, because the source search below does not find it
 	for _, name := range findAll(`(?:Event\{\s*Type: +|publish\w*Event\([^"\n]*|\bevent[\w., ]* = )"([a-z]+\.[a-z-]*)"`, lines) {
 		subject, isPrefix := strings.CutSuffix(name, ".")
 		if !isPrefix {
 			events = append(events, name)
 			continue
 		}
-		// This event name is completed at run time with a state constant such as api.BatchApproved, so add
-		// one event per state.
+		// name is only a prefix, such as "batch.". The code appends a state constant such as
+		// api.BatchApproved at run time, so add one event name per state.
 		for _, state := range findAll(`\t`+strings.ToUpper(subject[:1])+subject[1:]+`\w+ += "([a-z]+)"`, lines) {
 			events = append(events, name+state)
 		}

@@ -6,9 +6,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// accountSealInfo returns the HPKE info string that binds a sealed broker account to its mesh, node and
-// recipient key. The version is left empty, because each join creates a new account and delivers it
-// immediately.
+// accountSealInfo returns the HPKE info string for encrypting a node's broker account. The string ties the
+// ciphertext to one mesh, node and recipient key. It omits the secret version, because each join creates a
+// new account and delivers it immediately.
 func accountSealInfo(mesh, node, recipient string) string {
 	return SealInfo(mesh, node, recipient, "node", "broker", "")
 }

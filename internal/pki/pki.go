@@ -91,12 +91,12 @@ func LoadCA(certPEM, keyPEM []byte) (*CA, error) {
 
 // PEM returns the CA's certificate and private key.
 func (ca *CA) PEM() (certPEM, keyPEM []byte, err error) {
-	keyPEM, err = encodeKey(ca.key)
+	keyPEM, err = encodePrivateKeyPEM(ca.key)
 	return encodeCertificate(ca.Cert.Raw), keyPEM, err
 }
 
-// Issue creates a server and client certificate with common name cn, valid for hosts (DNS names and IP
-// addresses). certPEM contains the new certificate followed by the CA's.
+// Issue creates a certificate for both server and client authentication, with common name cn, valid for hosts
+// (DNS names and IP addresses). certPEM contains the new certificate followed by the CA's.
 func (ca *CA) Issue(cn string, hosts []string) (certPEM, keyPEM []byte, err error) {
 	return ca.issueCertificate(cn, hosts, leafValidity)
 }
@@ -129,7 +129,7 @@ func (ca *CA) issueCertificate(cn string, hosts []string, validity time.Duration
 	if err != nil {
 		return nil, nil, fmt.Errorf("issue certificate with common name %s: %w", cn, err)
 	}
-	keyPEM, err = encodeKey(key)
+	keyPEM, err = encodePrivateKeyPEM(key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("issue certificate with common name %s: %w", cn, err)
 	}
@@ -154,7 +154,7 @@ func encodeCertificate(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-func encodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
+func encodePrivateKeyPEM(key *ecdsa.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func FingerprintPEM(text []byte) (string, error) {
 }
 
 // ChainFingerprint returns the [Fingerprint] of the last certificate in a PEM chain, or "" if there is none.
-// In a server's chain that is the CA, whose fingerprint stays valid when the server's key is replaced.
+// A server's chain ends with its CA, so the result does not change when the server gets a new key.
 func ChainFingerprint(chain []byte) string {
 	pin := ""
 	for {

@@ -38,7 +38,7 @@ func (ca *CA) Renew(cert *x509.Certificate, now time.Time) (chainPEM []byte, err
 	if ca, err = ca.Renewed(now); err != nil {
 		return nil, err
 	}
-	renewed, err := ca.reissue(cert, ca.Cert, now)
+	renewed, err := ca.reissueCertificate(cert, ca.Cert, now)
 	if err != nil {
 		return nil, err
 	}
@@ -50,11 +50,11 @@ func (ca *CA) Renewed(now time.Time) (*CA, error) {
 	if !RenewalDue(ca.Cert, now) {
 		return ca, nil
 	}
-	cert, err := ca.reissue(ca.Cert, ca.Cert, now)
+	cert, err := ca.reissueCertificate(ca.Cert, ca.Cert, now)
 	return &CA{Cert: cert, key: ca.key}, err
 }
 
-func (ca *CA) reissue(cert, issuer *x509.Certificate, now time.Time) (*x509.Certificate, error) {
+func (ca *CA) reissueCertificate(cert, issuer *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, fmt.Errorf("generate certificate serial number: %w", err)
@@ -71,8 +71,8 @@ func (ca *CA) reissue(cert, issuer *x509.Certificate, now time.Time) (*x509.Cert
 	return x509.ParseCertificate(der)
 }
 
-// ServerCertificate holds a server's certificate chain. It renews the chain automatically if the keys passed
-// to [NewServerCertificate] include the CA's.
+// ServerCertificate holds a server's certificate chain. It renews the chain automatically if
+// [NewServerCertificate] was given the CA's private key.
 type ServerCertificate struct {
 	ca  *CA // nil if the CA's key was not provided
 	key any

@@ -15,9 +15,9 @@ const (
 	year = 365 * day
 )
 
-// issueWithAge returns a server chain that was issued the given time ago, with the server's and the CA's
-// keys.
-func issueWithAge(t *testing.T, ca *pki.CA, ago time.Duration) (chain, keys []byte) {
+// issueBackdatedCertificate returns a server certificate chain that is backdated by ago, and the private keys
+// of the server and the CA.
+func issueBackdatedCertificate(t *testing.T, ca *pki.CA, ago time.Duration) (chain, keys []byte) {
 	t.Helper()
 	chain, key, err := ca.Issue("server", []string{"127.0.0.1", pki.ControllerName})
 	if err != nil {
@@ -52,7 +52,7 @@ func handshake(t *testing.T, chain, keys []byte, client *tls.Config) error {
 func TestExpiredServerCertificateRenewsWithSamePins(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	chain, keys := issueWithAge(t, ca, 3*year)
+	chain, keys := issueBackdatedCertificate(t, ca, 3*year)
 	pin, err := pki.FingerprintPEM(chain)
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestExpiredServerCertificateRenewsWithSamePins(t *testing.T) {
 func TestCertificateExpiresWithoutCAKey(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	chain, keys := issueWithAge(t, ca, 3*year)
+	chain, keys := issueBackdatedCertificate(t, ca, 3*year)
 	_, caKey, err := ca.PEM()
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestCertificateExpiresWithoutCAKey(t *testing.T) {
 func TestCertificateRenewsBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	chain, keys := issueWithAge(t, ca, 0)
+	chain, keys := issueBackdatedCertificate(t, ca, 0)
 	served, err := pki.NewServerCertificate(chain, keys)
 	if err != nil {
 		t.Fatal(err)

@@ -17,8 +17,9 @@ const (
 
 const repositorySeal = "mesh-repository/1"
 
-// SealRepository encrypts a repository's secret to a public key. The result is bound to the purpose, the
-// repository's URL, the key and the secret's version.
+// SealRepository encrypts a git repository's secret to a public key. The encryption authenticates the
+// purpose, repository URL, key fingerprint and version, so the ciphertext cannot be passed off as another
+// secret.
 func SealRepository(public []byte, purpose, url string, version int64, plaintext []byte) (schema.Sealed, error) {
 	info := strings.Join([]string{repositorySeal, purpose, url, KeyFingerprint(public), strconv.FormatInt(version, 10)}, "\n")
 	return Seal(public, info, plaintext)

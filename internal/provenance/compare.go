@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Differences compares a statement, signed by the builder named signer, with the mesh's record of the build.
-// It returns one description per mismatch.
+// Differences compares a provenance statement with the controller's record of the same build, and returns one
+// description per mismatch. signer is the name of the builder that signed the statement.
 func Differences(s Statement, signer string, record Build) []string {
 	var found []string
 	compare := func(field, stated, recorded string) {
@@ -27,10 +27,10 @@ func Differences(s Statement, signer string, record Build) []string {
 	if signer != record.Builder {
 		found = append(found, fmt.Sprintf("the provenance was signed by builder %s, but the build record names %s", signer, record.Builder))
 	}
-	return append(found, subjectDifferences(s, record)...)
+	return append(found, diffSubjectsWithBuildRecord(s, record)...)
 }
 
-func subjectDifferences(s Statement, record Build) []string {
+func diffSubjectsWithBuildRecord(s Statement, record Build) []string {
 	stated := map[string]string{}
 	var found []string
 	for _, subject := range s.Subject {

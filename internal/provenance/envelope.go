@@ -75,8 +75,8 @@ func Open(envelope []byte, keys []Key, recorded time.Time) (Statement, Key, erro
 	return s, key, nil
 }
 
-// verifySignatures returns the first key with a valid signature. Key IDs are not signed, so they only select
-// which known key to try.
+// verifySignatures returns the first trusted key that has validly signed message. The key IDs in the envelope
+// could be forged, so they are used only to choose which of keys to verify with.
 func verifySignatures(e dsse.Envelope, message []byte, keys []Key) (Key, error) {
 	claimedBuilder := ""
 	for _, signature := range e.Signatures {

@@ -35,8 +35,8 @@ type Statement struct {
 	Predicate     Predicate  `json:"predicate"`
 }
 
-// Resource is an in-toto ResourceDescriptor. Digests are hex, by algorithm: sha256, or
-// gitCommit for a commit.
+// Resource identifies a build input or output, in the format of an in-toto ResourceDescriptor. Digest maps an
+// algorithm name ("sha256" or "gitCommit") to a hex hash.
 type Resource struct {
 	Name      string            `json:"name,omitempty"`
 	URI       string            `json:"uri,omitempty"`
@@ -68,7 +68,8 @@ type ExternalParameters struct {
 	Recipe     string `json:"recipe"` // recipe hash
 }
 
-// InternalParameters are the parameters that the builder determined.
+// InternalParameters are the build inputs that the builder determined itself, as opposed to those in the
+// build request.
 type InternalParameters struct {
 	Tree       string            `json:"tree"`                 // hash of the module's source tree
 	Toolchains map[string]string `json:"toolchains,omitempty"` // versions by language

@@ -14,7 +14,7 @@ import (
 // Reason is a code with its meaning and remedy.
 type Reason struct{ Code, Meaning, Remedy string }
 
-// Group lists the reasons for one kind of problem.
+// Group is a titled list of related reason codes.
 type Group struct {
 	Title   string
 	Where   string // where the codes appear in command output, in Markdown

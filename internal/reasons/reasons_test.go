@@ -13,7 +13,8 @@ import (
 
 func TestReasonsPage(t *testing.T) { golden.Check(t, "../../docs/reference/reasons.md", Page()) }
 
-// declared locates the const blocks that define each group's codes, by file and the name of one constant.
+// declared lists where each group's reason codes are defined. A const block is identified by its file and the
+// name of one constant in it.
 var declared = []struct {
 	group Group
 	in    []struct{ file, name string }

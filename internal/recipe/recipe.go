@@ -25,16 +25,19 @@ import (
 // covers only one kind of artifact, such as [ImageFormat].
 const Version = "2"
 
-// Go is the key of the Go toolchain in the map passed to [For]. The value is the output of `go env
-// GOVERSION`, which equals runtime.Version() in the programs that it compiles.
+// Go is the key of the Go toolchain in the map passed to [For]. Its value is the toolchain's version as
+// printed by `go env GOVERSION`. Programs built with that toolchain return the same string from
+// runtime.Version.
 const Go = "go"
 
-// Images is the key under which [ImageFormat] is stored in a map of toolchain versions by language.
+// Images is the key for Dockerfile builds in a map from language to toolchain version. Its value in that map
+// is [ImageFormat].
 const Images = "dockerfile"
 
-// ImageFormat is recorded as the toolchain version of images built with BuildKit; images from Docker's
-// classic builder have none. Change it when the same Dockerfile would produce a different image. It is
-// excluded from a manifest's recipe hash, which older controllers must be able to compute.
+// ImageFormat versions the way that Mesh builds images from Dockerfiles. Change it when the same Dockerfile
+// would produce a different image. Each image built with BuildKit records it as its toolchain version.
+//
+// It is not part of a manifest's recipe hash, so that older controllers can still compute that hash.
 const ImageFormat = "buildkit-1"
 
 // For returns the recipe hash, "sha256:<hex>", for the given toolchain versions by language.

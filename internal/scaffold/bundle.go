@@ -55,8 +55,8 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 
 var usesSQLite = regexp.MustCompile(`"(github\.com/mattn/go-sqlite3|gorm\.io/driver/sqlite)"`)
 
-// selectMainPackage sets the artifact's "package" to the Go main package or Rust crate to build, unless that
-// is the project's root.
+// selectMainPackage finds the Go main package or Rust crate to build. If it is in a subdirectory, its path
+// becomes the artifact's "package" field.
 func (p *project) selectMainPackage(language, command string) {
 	var found []string
 	if language == compile.Go {
@@ -179,8 +179,8 @@ func (p *project) addMissingBuildSettings() error {
 	}
 }
 
-// addBuildInputs adds missingPath to the module's "inputs", or the files of the enclosing Go workspace if
-// missingPath is empty. It reports whether it added any.
+// addBuildInputs adds missingPath to the "inputs" list in module.json. If missingPath is empty, it adds the
+// files of the enclosing Go workspace instead. It reports whether the list grew.
 func (p *project) addBuildInputs(missingPath string) bool {
 	dir, err := filepath.Abs(p.dir)
 	root := findUpwards(dir, ".git")

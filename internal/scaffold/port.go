@@ -33,9 +33,9 @@ func firstMatchingPort(text string, patterns ...*regexp.Regexp) int {
 	return 0
 }
 
-// publishDetectedPort publishes the listening port found in the start command or the source code. If it finds
-// none, it publishes the default port without a health check, because a wrong check would roll back a working
-// program.
+// publishDetectedPort makes the generated module publish the port that the program listens on, as found in
+// its start command or source code. If no port is found, it publishes the default port and adds no health
+// check. A check on the wrong port would make the host roll back a working program.
 func (p *project) publishDetectedPort(command, source string) {
 	port := firstMatchingPort(command, commandPort)
 	fromCommand := port != 0 || readsPort.MatchString(command)

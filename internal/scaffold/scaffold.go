@@ -74,9 +74,9 @@ func (p *project) setModuleArtifactAndContainer() {
 	p.Module.Artifacts, p.Module.Resources = map[string]schema.Artifact{server: p.artifact}, []schema.Resource{p.container}
 }
 
-// otherProjects maps project file patterns to languages that bundles do not support. These files are checked
-// before package.json, because a Ruby or PHP project, for example, often has a package.json only for its
-// front-end assets.
+// otherProjects detects projects that cannot be built as bundles. It maps a file name pattern to the
+// project's language. These files are checked before package.json, because a Ruby or PHP project, for
+// example, often has a package.json only for its front-end assets.
 var otherProjects = map[string]string{
 	"Gemfile": "Ruby", "composer.json": "PHP", "pom.xml": "Java", "build.gradle*": "Java", "build.sbt": "Scala", "mix.exs": "Elixir",
 	"*.csproj": ".NET", "*.fsproj": ".NET", "*.sln": ".NET", "project.clj": "Clojure", "deps.edn": "Clojure",
@@ -146,7 +146,8 @@ func (p *project) glob(patterns ...string) (found []string) {
 	return found
 }
 
-// Limits, in bytes, on the source code that is searched for ports and file names.
+// Limits, in bytes, on how much of a project's source code is scanned to guess the ports and files that it
+// uses.
 const (
 	maxFile    = 1 << 20
 	maxSources = 4 << 20

@@ -37,7 +37,8 @@ func Embedded(files fs.ReadFileFS, owner string) []Migration {
 
 var migrationName = regexp.MustCompile(`^([a-z][a-z0-9-]{0,63})/(\d{4})_[a-z0-9][a-z0-9_-]{0,95}$`)
 
-// Owner returns the part of the name before the slash, or "" if the name is malformed.
+// Owner returns the component that the migration belongs to, such as "inventory" for "inventory/0001_nodes".
+// It returns "" if the name is malformed.
 func (m Migration) Owner() string {
 	if parts := migrationName.FindStringSubmatch(m.Name); parts != nil {
 		return parts[1]
@@ -45,8 +46,8 @@ func (m Migration) Owner() string {
 	return ""
 }
 
-// CheckMigrations checks names, numbers and bodies of the whole list and reports every
-// problem at once. It needs no database.
+// CheckMigrations validates each migration's name, sequence number and body, and reports all problems
+// together. It needs no database.
 func CheckMigrations(migrations []Migration) error {
 	var problems []error
 	last := map[string]int{}

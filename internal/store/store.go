@@ -53,16 +53,16 @@ func Open(ctx context.Context, url string) (*Pool, error) {
 	config.HealthCheckPeriod = 15 * time.Second
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
-		return nil, fmt.Errorf("open database %s: %w", redactedAddress(config), err)
+		return nil, fmt.Errorf("open database %s: %w", addressWithoutPassword(config), err)
 	}
 	if err := pool.Ping(ctx); err != nil {
 		pool.Close()
-		return nil, fmt.Errorf("open database %s: %w", redactedAddress(config), err)
+		return nil, fmt.Errorf("open database %s: %w", addressWithoutPassword(config), err)
 	}
 	return &Pool{Pool: pool}, nil
 }
 
-func redactedAddress(config *pgxpool.Config) string {
+func addressWithoutPassword(config *pgxpool.Config) string {
 	c := config.ConnConfig
 	return fmt.Sprintf("%s@%s:%d/%s", c.User, c.Host, c.Port, c.Database)
 }

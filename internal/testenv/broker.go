@@ -22,7 +22,7 @@ type BrokerInfo struct {
 	Password    string
 	Fingerprint string // fingerprint of the broker's TLS certificate
 	Host        string // host:port of URL
-	CA          string // PEM certificate of the issuing CA
+	CA          string // the broker's host:port
 }
 
 // Broker returns the RabbitMQ server that the tests of this binary share, so use unique node and client

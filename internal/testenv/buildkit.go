@@ -57,7 +57,7 @@ func StartBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
 // Buildctl returns the path of BuildKit's own client.
 func Buildctl(t testing.TB) string {
 	t.Helper()
-	return buildKitProgram(t, "buildctl")
+	return pathToBuildKitBinary(t, "buildctl")
 }
 
 // ServeOutside serves HTTP in another network namespace, which builds can reach, and returns the URL.
@@ -72,7 +72,7 @@ func ServeOutside(t testing.TB, handler http.Handler) string {
 	return server.URL
 }
 
-func buildKitProgram(t testing.TB, name string) string {
+func pathToBuildKitBinary(t testing.TB, name string) string {
 	t.Helper()
 	skipShort(t)
 	program, err := pinned.Program(t.Context(), name, os.Stderr)
@@ -85,7 +85,7 @@ func newBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
 	if os.Geteuid() != 0 {
 		t.Skip("buildkitd requires root")
 	}
-	program := buildKitProgram(t, "buildkitd")
+	program := pathToBuildKitBinary(t, "buildkitd")
 	dir, err := servers.tempDir("buildkit")
 	must(t, err)
 	if options.Dir != "" { // reach Dir through a symlink, to stay within the length limit of Unix socket paths

@@ -105,8 +105,8 @@ func RunChildIfRequested(handlers map[string]func(args ...string) error) {
 	os.Exit(0)
 }
 
-// Child returns a command that re-executes the test binary to run the named handler passed to
-// [RunChildIfRequested].
+// Child returns a command that runs the test binary as a subprocess. name selects the function that it runs,
+// from those passed to [RunChildIfRequested].
 func Child(t testing.TB, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	program, err := os.Executable()

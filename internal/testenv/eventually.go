@@ -37,7 +37,8 @@ func Eventually(t testing.TB, timeout time.Duration, description string, conditi
 func Poll(timeout time.Duration, condition func() bool) bool {
 	start := time.Now()
 	for {
-		// Read the clock first, so that a stalled process checks once more after the deadline.
+		// Read the clock before checking the condition, so that the final check always starts after the
+		// deadline, even if the test process was paused.
 		expired := time.Since(start) >= timeout
 		if condition() {
 			return true

@@ -23,7 +23,8 @@ type Neighbour struct {
 
 var neighbours atomic.Int32
 
-// StartNeighbour creates a Neighbour and removes it after the test. It requires root.
+// StartNeighbour creates a network namespace that simulates a second machine, and removes it after the test.
+// It requires root.
 func StartNeighbour(t testing.TB) *Neighbour {
 	t.Helper()
 	skipShort(t)
@@ -96,7 +97,7 @@ func openInNamespace[T any](file string, openSocket func() (T, error)) (T, error
 	go func() {
 		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		var a result
-		if a.err = enterNamespace(file); a.err == nil {
+		if a.err = enterNetworkNamespace(file); a.err == nil {
 			a.socket, a.err = openSocket()
 		}
 		results <- a
@@ -105,7 +106,7 @@ func openInNamespace[T any](file string, openSocket func() (T, error)) (T, error
 	return a.socket, a.err
 }
 
-func enterNamespace(namespace string) error {
+func enterNetworkNamespace(namespace string) error {
 	file, err := os.Open(namespace)
 	if err != nil {
 		return err

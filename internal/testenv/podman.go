@@ -28,8 +28,8 @@ func Podman(t testing.TB) string {
 	return servers.podman.getOrStart(t, startPodman)
 }
 
-// podmanSettings isolates Podman from the machine's storage, and lowers the default ulimits, which a root
-// user with restricted capabilities cannot set.
+// podmanSettings isolates Podman from the machine's container storage. It also lowers the ulimits, because
+// Podman's defaults are too high for a root user with restricted capabilities to set.
 const podmanSettings = `[containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
 [engine]
@@ -47,9 +47,10 @@ graphroot = "%[1]s/data"
 runroot = "%[1]s/run"
 `
 
-// podmanScript is the init process of Podman's namespaces, and reaps orphans that Podman would not. It mounts
-// tmpfs over the system directories that Podman writes to, and adds a dummy network interface. It also stubs
-// out dpkg, because Podman's package version queries take longer than most test containers.
+// podmanScript starts Podman inside its namespaces. The shell stays as PID 1, because Podman does not reap
+// orphaned processes. The script mounts tmpfs over the system directories that Podman writes to, and adds a
+// dummy network interface. It also replaces dpkg with /bin/true, because Podman's calls to dpkg take longer
+// than most test containers run.
 const podmanScript = `ip link set lo up; ip link add machine type bridge && ip link set machine up || exit
 for dir in /run /var/lib/cni; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
 for program in /usr/bin/dpkg /usr/bin/dpkg-query; do [ ! -e $program ] || mount --bind /bin/true $program; done

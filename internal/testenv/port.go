@@ -42,9 +42,9 @@ func reservePorts(n int) ([]int, error) {
 	return nil, fmt.Errorf("fewer than %d ports are free between %d and %d", n, firstPort, endPort)
 }
 
-// reservePort reserves a port against other test processes, by binding an abstract Unix socket named after
-// it. Such a socket is scoped to the network namespace, like the port, and the kernel releases it when the
-// process exits.
+// reservePort stops other test processes from choosing a port. As a lock, it binds an abstract Unix socket
+// whose name contains the port number. Like the port, such a socket is local to the network namespace, and
+// the kernel releases it when the process exits.
 func reservePort(port int) bool {
 	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -57,8 +57,9 @@ func reservePort(port int) bool {
 	return true
 }
 
-// canListen reports whether a port is free, by briefly listening on it. It blocks forks meanwhile: a child
-// would inherit the listener until its exec, and the caller's own Listen would fail.
+// canListen reports whether a port is free, by briefly listening on it. It holds syscall.ForkLock so that no
+// child process starts during the check. A new child would inherit the socket and keep the port busy for a
+// moment after canListen returns.
 func canListen(port int) bool {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

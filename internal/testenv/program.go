@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Program builds the main package in dir, which may belong to another module, and returns the
-// path of the static executable. The tests of a binary share the file and must not change it.
+// Program compiles the main package in dir, which may belong to another Go module, and returns the path of
+// the static executable. All tests in this process share the file and must not change it.
 func Program(t testing.TB, dir string) string {
 	t.Helper()
 	absolute, err := filepath.Abs(dir)
@@ -40,14 +40,14 @@ func InstallPrograms(outDir string, dirs ...string) error {
 		return err
 	}
 	for _, dir := range dirs {
-		if err := installProgram(outDir, dir); err != nil {
+		if err := buildProgramInto(outDir, dir); err != nil {
 			return fmt.Errorf("build Go package %s: %w", dir, err)
 		}
 	}
 	return nil
 }
 
-func installProgram(outDir, dir string) error {
+func buildProgramInto(outDir, dir string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
@@ -66,8 +66,9 @@ func installProgram(outDir, dir string) error {
 	if err := goBuild(dir, cached); err != nil {
 		return err
 	}
-	// Copy with install(1). If the test process wrote the file itself, a concurrent fork could inherit the
-	// descriptor, and running the program would fail with ETXTBSY.
+	// Copy the binary in a separate process, using install(1). If this process opened the file for writing, a
+	// child started by a parallel test could inherit the open file. Running the binary would then fail with
+	// "text file busy".
 	return runCommand(exec.Command("install", cached, filepath.Join(outDir, filepath.Base(dir))))
 }
 
@@ -103,9 +104,9 @@ func lockDirectory(dir string) (*os.File, error) {
 
 // checkout is the root of the repository, or "" outside it. It is found at start-up, before a
 // test can change the working directory.
-var checkout = findCheckout()
+var checkout = findCheckoutRoot()
 
-func findCheckout() string {
+func findCheckoutRoot() string {
 	dir, _ := os.Getwd()
 	for ; len(dir) > 1; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "internal", "testenv")); err == nil {

@@ -74,7 +74,8 @@ var issueTrustedCertificate = sync.OnceValues(func() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	// The system's CAs stay trusted, because Go also reads the system certificate directory.
+	// Trust the test CA by setting SSL_CERT_FILE. The system's CAs stay trusted, because Go also reads the
+	// system certificate directory.
 	file := filepath.Join(dir, "ca.pem")
 	if known, err := os.ReadFile(os.Getenv("SSL_CERT_FILE")); err == nil {
 		root = append(root, known...)

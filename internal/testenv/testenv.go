@@ -60,7 +60,7 @@ func (w cleanupRunner) Run() int {
 // servers holds the servers that all tests in this binary share.
 var servers = &serverPool{roots: map[string]string{}}
 
-// serverPool owns the started processes and their directories.
+// serverPool owns the server processes that tests have started, such as PostgreSQL, and their directories.
 type serverPool struct {
 	postgres        lazy[foundation.Postgres]
 	broker          lazy[*PrivateBroker]
@@ -72,7 +72,7 @@ type serverPool struct {
 
 	mu        sync.Mutex
 	processes []*process
-	roots     map[string]string // temporary directories, by parent
+	roots     map[string]string // maps a parent directory to the temporary directory created in it
 }
 
 // lazy starts a server on first use. It caches a failure, so that later tests do not repeat a slow attempt.
@@ -155,7 +155,7 @@ func (p *serverPool) startProcess(command foundation.Command, stopSignal syscall
 	}
 	// Give the server its own session, because Linux divides CPU time evenly between sessions. In go test's
 	// session, RabbitMQ would compete with every compiler and test thread, and take minutes to start. Setsid
-	// also creates the process group that kill signals.
+	// also creates a process group, so the server can be killed together with its children.
 	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
 	started := &process{cmd: cmd, done: make(chan struct{}), output: &tailBuffer{}, quit: stopSignal}
 	cmd.Stdout, cmd.Stderr = started.output, started.output
@@ -177,9 +177,9 @@ func (p *serverPool) startProcess(command foundation.Command, stopSignal syscall
 	return started, nil
 }
 
-// watchScript waits for EOF, which means that the test binary has died. It then sends the quit signal to the
-// server's process group, and SIGKILL after ten seconds. On a normal exit, the test binary kills the watchdog
-// first.
+// watchScript is a watchdog that stops a test server if the test binary dies, which it detects as EOF on
+// stdin. It sends the quit signal to the server's process group, and SIGKILL ten seconds later. A test binary
+// that exits normally kills the watchdog first.
 const watchScript = `cat >/dev/null
 kill "-$2" "-$1" 2>/dev/null
 n=0
@@ -217,7 +217,7 @@ func (s *process) kill() {
 	}
 	group := -s.cmd.Process.Pid
 	select {
-	case <-s.done: // do not signal: the group ID may have been reused
+	case <-s.done: // already exited; send no signal, because its process group ID may have been reused
 		return
 	default:
 	}

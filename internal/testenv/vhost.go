@@ -20,7 +20,7 @@ import (
 func CleanBroker(t testing.TB) BrokerInfo {
 	t.Helper()
 	skipShort(t)
-	return servers.clean.lease(t).BrokerInfo
+	return servers.clean.acquireBrokerForTest(t).BrokerInfo
 }
 
 // brokerPool grows to the number of tests that need a broker at the same time.
@@ -31,7 +31,7 @@ type brokerPool struct {
 	idle []*PrivateBroker
 }
 
-func (p *brokerPool) lease(t testing.TB) *PrivateBroker {
+func (p *brokerPool) acquireBrokerForTest(t testing.TB) *PrivateBroker {
 	t.Helper()
 	if broker, ok := p.leased.Load(t); ok {
 		return broker.(*PrivateBroker)

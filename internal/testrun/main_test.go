@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Each case runs the real go test on a module of one file.
+// Each case runs the real `go test` command on a Go module that contains one test file.
 func TestRunReportsOutcome(t *testing.T) {
 	t.Parallel()
 	const pass = `func TestA(t *testing.T) {}` + "\n"

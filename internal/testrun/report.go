@@ -42,7 +42,7 @@ type report struct {
 	out      io.Writer
 	verbose  bool
 	started  time.Time
-	problems []string // failures of the run that belong to no package
+	problems []string // errors of the test run as a whole, not of any one package
 
 	mu                      sync.Mutex
 	partial                 []byte // output after the last newline, buffered until the line is complete
@@ -92,7 +92,7 @@ func (r *report) recordEvent(e testEvent) {
 		if e.Action != "output" && e.Test != "" {
 			return
 		}
-		id.test = "" // output after the end of a test belongs to its package
+		id.test = "" // attribute output printed after a test has ended to the test's package
 	}
 	if r.running[id] == nil {
 		r.running[id] = &result{testID: id, started: time.Now()}
@@ -178,7 +178,7 @@ func (r *report) printOutput(failure *result) {
 	fmt.Fprint(r.out, strings.Join(lines, ""))
 }
 
-// runningTests returns the tests in progress by package, oldest first.
+// runningTests returns the tests in progress, sorted by package and then by start time.
 func (r *report) runningTests() []*result {
 	tests := slices.SortedFunc(maps.Values(r.running), func(a, b *result) int {
 		return cmp.Or(cmp.Compare(a.dir, b.dir), a.started.Compare(b.started))
@@ -190,12 +190,12 @@ func (r *report) runningTests() []*result {
 func (r *report) printProgress() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	fmt.Fprintf(r.out, "... %s\n", r.totals())
+	fmt.Fprintf(r.out, "... %s\n", r.formatTotals())
 	for _, test := range slices.CompactFunc(r.runningTests(), func(a, b *result) bool { return a.dir == b.dir }) {
 		fmt.Fprintf(r.out, "      running for %s: %s\n", time.Since(test.started).Round(time.Second), test)
 	}
 }
 
-func (r *report) totals() string {
+func (r *report) formatTotals() string {
 	return fmt.Sprintf("%d passed, %d failed, %d skipped in %s", len(r.passed), len(r.failed), len(r.skipped), time.Since(r.started).Round(time.Second))
 }

@@ -12,7 +12,8 @@ var expectedSkips = []string{
 	"this engine makes one of each name", // only older Docker versions allow duplicate network names
 }
 
-// skipPolicy returns a function that reports whether a skip is acceptable.
+// skipPolicy returns the named policy ("any", "expected" or "none") as a function that reports whether a test
+// may be skipped for a given reason.
 func skipPolicy(name string) (func(reason string) bool, error) {
 	switch name {
 	case "any":

@@ -30,10 +30,10 @@ func (r *report) printSummary(acceptSkip func(reason string) bool, o options) bo
 		fmt.Fprintln(r.out, problem)
 	}
 	if len(r.failed)+len(r.problems) > 0 {
-		fmt.Fprintln(r.out, "FAIL:", r.totals())
+		fmt.Fprintln(r.out, "FAIL:", r.formatTotals())
 		return false
 	}
-	fmt.Fprintln(r.out, "PASS:", r.totals())
+	fmt.Fprintln(r.out, "PASS:", r.formatTotals())
 	return true
 }
 
@@ -48,7 +48,8 @@ func (r *report) printSlowest(kind string, results []*result) {
 	}
 }
 
-// printSkips lists the skipped tests by reason and returns how many were not accepted.
+// printSkips prints the skipped tests, grouped by reason. It returns the number of tests for whose skip
+// reason accept returned false.
 func (r *report) printSkips(accept func(reason string) bool) (rejected int) {
 	byReason := map[string][]*result{}
 	for _, test := range r.skipped {

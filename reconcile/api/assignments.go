@@ -2,9 +2,9 @@ package api
 
 import "strings"
 
-// AssignIn assigns a module to a node. Settings are strings and are converted to their declared type.
-// Bindings map a provision to "module@node". Existing settings and bindings are kept unless Unset lists them,
-// which resets them to their defaults.
+// AssignIn assigns a module to a node. Settings are given as strings and converted to their declared type.
+// Bindings map a provision to its provider, as "module@node". Unset lists the settings and bindings to reset
+// to their defaults; other existing ones are kept.
 type AssignIn struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
@@ -16,7 +16,8 @@ type AssignIn struct {
 	Cordoned bool              `json:"cordoned,omitempty"` // assign even if the node is cordoned
 }
 
-// AssignOut is the stored assignment, with notes on added dependencies and on anything that blocks it.
+// AssignOut is the response to assigning a module to a node. It holds the stored assignment, and notes about
+// added dependencies and about problems that block the module's deployment.
 type AssignOut struct {
 	Assignment Assignment `json:"assignment"`
 	Notes      []string   `json:"notes,omitempty"`
@@ -56,8 +57,8 @@ type AssignmentListOut struct {
 type Pin struct {
 	At     string `json:"at"`               // the manifest's digest
 	Newest string `json:"newest,omitempty"` // digest of the module's newest manifest
-	// RolledBack is the digest of the manifest that a rollback replaced. If set, the pin ends when a newer
-	// manifest is built.
+	// RolledBack is set if a rollback created this pin. It holds the digest of the manifest that the rollback
+	// replaced. Such a pin is removed when a newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
 }
 

@@ -7,8 +7,8 @@ import (
 )
 
 // BuildRequestIn requests builds of all out-of-date modules (Behind), of named modules (Modules), or of one
-// directory (Repository, Path and Ref). If Retry is true, modules whose last build of the same source failed
-// are included.
+// directory (Repository, Path and Ref). Set Retry to include modules whose current source has already failed
+// to build.
 type BuildRequestIn struct {
 	Behind     bool     `json:"behind,omitempty"`
 	Retry      bool     `json:"retry,omitempty"`
@@ -84,7 +84,8 @@ type BuildShowOut struct {
 	Log       string                  `json:"log,omitempty"`
 }
 
-// BuildWatchIn waits up to 10 s for updates to the given builds after Cursor.
+// BuildWatchIn requests the updates to the given builds since Cursor. The call waits up to 10 s for an
+// update.
 type BuildWatchIn struct {
 	IDs    []string `json:"ids"`
 	Cursor int64    `json:"cursor,omitempty"`

@@ -22,10 +22,10 @@ type Wanted struct {
 	// label, such as rack, that must have the same value on all those nodes.
 	Gang     int    `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
-	// Apart names a node label, such as zone, to spread replicas over. Each new replica goes to a node whose
-	// value of that label has the fewest replicas so far.
+	// Apart names a node label to spread replicas over. For example, with "zone", each new replica goes to a
+	// node in the zone that has the fewest replicas so far.
 	Apart string `json:"apart,omitempty"`
-	// WholeNode reserves otherwise unused nodes exclusively, with all their resources.
+	// WholeNode reserves entire nodes for exclusive use. Only unused nodes qualify.
 	WholeNode bool `json:"wholeNode,omitempty"`
 	Priority  int  `json:"priority,omitempty"`
 	// Spot lets the scheduler preempt this reservation to make room for a higher-priority one that fits
@@ -137,7 +137,7 @@ type NodeFit struct {
 	Node    string             `json:"node"`
 	Total   float64            `json:"total,omitempty"`
 	Scores  map[string]float64 `json:"scores,omitempty"` // unweighted result of each scoring function, keyed by its ID
-	Peers   int                `json:"peers,omitempty"`  // number of replicas on nodes with the same [Wanted.Apart] label value; fewest ranks first
+	Peers   int                `json:"peers,omitempty"`  // replicas already on nodes that share this node's value of the [Wanted.Apart] label; lower is better
 	Devices []Booked           `json:"devices,omitempty"`
 	Filter  string             `json:"filter,omitempty"` // filter that rejected the node
 	Reason  string             `json:"reason,omitempty"`
@@ -183,7 +183,7 @@ type CapacityOut struct {
 	Nodes []NodeCapacity `json:"nodes"`
 }
 
-// NodeCapacity is the capacity of one node. Total omits resources that the host does not report.
+// NodeCapacity is the capacity of one node. Total omits CPU, memory or disk if the node does not report it.
 type NodeCapacity struct {
 	Node    string            `json:"node"`
 	Closed  string            `json:"closed,omitempty"` // why the node accepts no new reservations
@@ -202,7 +202,7 @@ type DeviceCapacity struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// ClaimHeld is a claimed port or role on a node, and its holder.
+// ClaimHeld names a port or role that is reserved exclusively on a node, and who reserved it.
 type ClaimHeld struct {
 	Claim string `json:"claim"`
 	By    string `json:"by"`
@@ -244,7 +244,8 @@ type RebalanceOut struct {
 	Moves []Move `json:"moves"`
 }
 
-// Move suggests a better node for a reservation. Gain is the resulting increase in score.
+// Move suggests a better node for a reservation. Gain is how much the move would raise the scheduler's
+// placement score.
 type Move struct {
 	Reservation string  `json:"reservation"`
 	Module      string  `json:"module,omitempty"`

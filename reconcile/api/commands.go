@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Target selects a module's containers and services on every node it was pushed to. Resource and Node narrow
-// the selection.
+// Target selects a module's containers and services. By default it selects all of them, on every node that
+// the module was pushed to. Set Resource or Node to narrow the selection.
 type Target struct {
 	Module   string `json:"module"`
 	Resource string `json:"resource,omitempty"`
@@ -78,14 +78,15 @@ type CommandsOut struct {
 	Known    string    `json:"known,omitempty"`
 }
 
-// CommandWatchIn waits up to 10 s for any of the given commands to change state. Copy the Known field from
-// the previous [CommandsOut]. Callers can only watch their own commands.
+// CommandWatchIn is a long-poll request that waits up to 10 s for any of the given host commands to change
+// state. Known identifies the states that the caller has already seen; copy it from the previous
+// [CommandsOut]. Callers can watch only their own commands.
 type CommandWatchIn struct {
 	IDs   []string `json:"ids"`
 	Known string   `json:"known,omitempty"`
 }
 
-// CommandRef names commands that the caller issued.
+// CommandRef holds the IDs of one-off node commands, such as a restart, that the caller issued earlier.
 type CommandRef struct {
 	IDs []string `json:"ids"`
 }

@@ -18,7 +18,7 @@ type NodeDrainIn struct {
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
-// DrainPlan describes the effect of a drain on each of a node's modules, sorted by name.
+// DrainPlan describes what draining a node would do to each of its modules. The modules are sorted by name.
 type DrainPlan struct {
 	Node    string          `json:"node"`
 	Modules []DrainedModule `json:"modules"`
@@ -41,8 +41,8 @@ type Instead struct {
 	Waits string // why no replacement node was found
 }
 
-// Moved records in the drain plan which node each removed module moves to. The replacements map is keyed by
-// module name.
+// Moved fills in the destination of each module that the drain removes from the node. replacements maps a
+// module name to its destination.
 func (p DrainPlan) Moved(replacements map[string]Instead) {
 	for i, m := range p.Modules {
 		if replacement, ok := replacements[m.Module]; ok && m.Stays == "" {
@@ -73,7 +73,8 @@ type DrainedModule struct {
 	Secrets   []string `json:"secrets,omitempty"`   // given secrets, which are retained in case the module is assigned to the node again
 }
 
-// NodeUncordonOut lists the drained modules that were reassigned to the node, with notes on side effects.
+// NodeUncordonOut is the response to uncordoning a node. Back lists the modules that a drain had removed and
+// that are now assigned to the node again. Notes describes side effects.
 type NodeUncordonOut struct {
 	Back  []string `json:"back"`
 	Notes []string `json:"notes,omitempty"`

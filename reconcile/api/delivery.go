@@ -22,7 +22,7 @@ type NodePlan struct {
 	Node      string    `json:"node"`
 	Hash      string    `json:"hash"`
 	Changes   []Change  `json:"changes"`
-	Behind    bool      `json:"behind"` // a push would send a new declaration or resend an unapplied one
+	Behind    bool      `json:"behind"` // true if the node needs a push: its declaration has changed or has not been applied
 	Blocked   []Blocked `json:"blocked,omitempty"`
 	Suspended string    `json:"suspended,omitempty"` // who suspended pushes to the node, when and why
 	// Pins holds the pinned modules, keyed by module name.
@@ -95,7 +95,7 @@ const (
 	PushSuperseded = "superseded" // a newer generation replaced it before the node reported a result
 )
 
-// DeliveryWatchIn waits up to 10 s for the named nodes to reach the generations given.
+// DeliveryWatchIn is a request to wait up to 10 s for each named node to reach the given generation.
 type DeliveryWatchIn struct {
 	Generations map[string]int64 `json:"generations"`
 }

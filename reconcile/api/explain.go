@@ -150,14 +150,15 @@ type GraphModule struct {
 	Nodes    []string `json:"nodes,omitempty"`
 }
 
-// States of a requirement in the graph.
+// States of a module's requirement in the dependency graph.
 const (
 	EdgeResolved   = "resolved"   // exactly one provider
 	EdgeAmbiguous  = "ambiguous"  // several providers; an assignment must bind one
 	EdgeUnresolved = "unresolved" // no provider
 )
 
-// GraphEdge is one module's requirement.
+// GraphEdge is an edge of the dependency graph, from a module to the providers of a provision that it
+// requires.
 type GraphEdge struct {
 	Module    string   `json:"module"`
 	Provision string   `json:"provision"`

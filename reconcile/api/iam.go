@@ -57,7 +57,7 @@ type OperatorRef struct {
 	Name string `json:"name"`
 }
 
-// OperatorListOut lists operators by name.
+// OperatorListOut holds the operators, sorted by name.
 type OperatorListOut struct {
 	Operators []Operator `json:"operators"`
 }

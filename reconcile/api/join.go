@@ -51,8 +51,9 @@ type NodeJoinOut struct {
 	Heard          time.Time     `json:"heard,omitzero"` // when the node's host last reported
 }
 
-// Sign sets Proof to a signature over the other fields, using the private key for Identity. This prevents
-// anyone who has seen only the token and the public key from impersonating the machine.
+// Sign signs the join request and stores the signature in Proof. key must be the private key that matches
+// in.Identity. Without this signature, anyone who saw the join token and the public key could impersonate the
+// machine.
 func (in *NodeJoinIn) Sign(key ed25519.PrivateKey) error {
 	message, err := in.signingPayload()
 	if err != nil {

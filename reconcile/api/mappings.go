@@ -7,7 +7,7 @@ type ImageMapping struct {
 	Digest string `json:"digest"`
 }
 
-// ImageMappingsOut lists mappings by name.
+// ImageMappingsOut holds the image mappings, sorted by name.
 type ImageMappingsOut struct {
 	Mappings []ImageMapping `json:"mappings"`
 }
@@ -29,7 +29,8 @@ type ImageChunkIn struct {
 	Last    bool   `json:"last,omitempty"`
 }
 
-// ImageChunkOut is the response to an uploaded image chunk. It holds the session to send with the next chunk.
+// ImageChunkOut is the response to an uploaded image chunk. The client must send its Session value, which
+// identifies the upload, with the next chunk.
 type ImageChunkOut struct {
 	Session  string `json:"session,omitempty"`
 	Complete bool   `json:"complete"` // the registry has the whole blob, so the client can skip the remaining chunks

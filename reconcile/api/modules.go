@@ -20,7 +20,7 @@ type ModuleStatus struct {
 	Digest     string   `json:"digest,omitempty"` // manifest digest
 	BuiltFrom  string   `json:"builtFrom,omitempty"`
 	Error      string   `json:"error,omitempty"`     // validation error in the source, with file:line:column
-	Suspended  string   `json:"suspended,omitempty"` // describes the suspension of the module or its repository
+	Suspended  string   `json:"suspended,omitempty"` // status message if builds of the module or its repository are suspended
 	Nodes      []string `json:"nodes,omitempty"`     // nodes that the module is assigned to
 
 	Seen      time.Time `json:"seen,omitzero"`      // when the catalogue saw Commit
@@ -39,7 +39,7 @@ type ModuleSuspendIn struct {
 }
 
 // BehindOut lists the modules and nodes that are behind (out of date). The list may be incomplete if the
-// catalogue is not polling or if Unread lists repositories that could not be read.
+// catalogue is not polling or could not read some repositories. Unread lists those repositories.
 type BehindOut struct {
 	Catalogue Catalogue      `json:"catalogue"`
 	Unread    []Repository   `json:"unread,omitempty"`

@@ -57,7 +57,8 @@ const (
 	NodeSuspended  = "suspended"
 )
 
-// ApplyFailed reports whether a node outcome or state means that the node failed to apply its declaration.
+// ApplyFailed reports whether outcome, a push result or node state, means that the node failed to apply its
+// declaration.
 func ApplyFailed(outcome string) bool {
 	return outcome == NodeFailed || outcome == NodeRefused || outcome == NodeRolledBack
 }
@@ -72,11 +73,12 @@ func (n Node) On(module string) *NodeModule {
 	return nil
 }
 
-// Machine identifies one of several machines that report as the same node.
+// Machine identifies a machine that sends a node's reports. It tells machines apart when several use the same
+// node identity, for example after a VM was cloned.
 type Machine struct {
 	Hostname string    `json:"hostname"`
 	ID       string    `json:"id,omitempty"`
-	Address  string    `json:"address,omitempty"` // source address of its broker connection
+	Address  string    `json:"address,omitempty"` // address from which the machine connects to the broker
 	Heard    time.Time `json:"heard"`
 }
 
@@ -113,7 +115,7 @@ type NodeRef struct {
 	Node string `json:"node"`
 }
 
-// NodeListOut lists nodes by name.
+// NodeListOut holds the nodes, sorted by name.
 type NodeListOut struct {
 	Nodes []Node `json:"nodes"`
 }

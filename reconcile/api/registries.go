@@ -11,7 +11,8 @@ type Registry struct {
 	// spaces.
 	Fingerprint string `json:"fingerprint"`
 	InUse       bool   `json:"inUse"`
-	// Told lists the nodes whose last applied declaration refers to this registry.
+	// Told lists the nodes that are configured to use this registry, according to the declaration that each
+	// last applied.
 	Told []string      `json:"told,omitempty"`
 	Copy *RegistryCopy `json:"copy,omitempty"` // most recent copy into this registry
 }
@@ -28,7 +29,7 @@ type RegistryCopy struct {
 	Message   string    `json:"message,omitempty"`
 	Asked     time.Time `json:"asked"`
 	Completed time.Time `json:"completed,omitzero"` // when the destination was last fully in sync
-	// Missing lists content that could not be copied because the source registry has lost it.
+	// Missing lists content that could not be copied because it is no longer in the source registry.
 	Missing []string `json:"missing,omitempty"`
 }
 
@@ -44,8 +45,8 @@ type RegistryListOut struct {
 	Registries []Registry `json:"registries"`
 }
 
-// RegistryCopyIn starts copying the current registry's contents to another registry. The To field names the
-// destination registry's node, or is "foundation".
+// RegistryCopyIn requests a copy of the active registry's contents to another registry. The To field is the
+// node that runs the destination registry, or "foundation" for the registry that the installer started.
 type RegistryCopyIn struct {
 	To string `json:"to"`
 	// Use, if true, switches the mesh to the destination registry once the copy is complete.

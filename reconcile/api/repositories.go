@@ -28,8 +28,8 @@ type RepositorySuspendIn struct {
 	Suspended bool   `json:"suspended"`
 }
 
-// RepositoryStateIn selects a repository's mesh.json as the desired state of the mesh if Decides is true, and
-// deselects it otherwise.
+// RepositoryStateIn is the request behind `mesh repo state`. If Decides is true, the repository's mesh.json
+// becomes the desired state of the mesh. If it is false, that selection is removed.
 type RepositoryStateIn struct {
 	URL     string `json:"url"`
 	Decides bool   `json:"decides"`
@@ -123,8 +123,8 @@ type NoticeCount struct {
 	Last    time.Time `json:"last"`
 }
 
-// RepositoryListOut lists repositories by URL. Notices counts the incoming webhooks that matched no
-// repository, newest first.
+// RepositoryListOut lists the repositories, sorted by URL. Notices holds counts of incoming webhooks that
+// matched no repository, with the most recent first.
 type RepositoryListOut struct {
 	Repositories []Repository  `json:"repositories"`
 	Notices      []NoticeCount `json:"notices,omitempty"`

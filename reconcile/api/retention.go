@@ -14,7 +14,7 @@ type RegistryPlanIn struct {
 	ID      string `json:"id,omitempty"`
 	Keep    int    `json:"keep,omitempty"`    // number of recent manifests to keep per module; at least 1
 	Grace   int64  `json:"grace,omitempty"`   // seconds to keep content after it becomes unreferenced
-	Carried bool   `json:"carried,omitempty"` // include imported images that are no longer tagged in the deletions
+	Carried bool   `json:"carried,omitempty"` // also delete imported images that no longer have a tag
 }
 
 // RegistryRetainIn starts the deletions of a planned registry cleanup and waits up to 10 s for progress. If
@@ -44,7 +44,7 @@ type Retention struct {
 	AskedAt time.Time      `json:"askedAt"`
 	Plan    *RetentionPlan `json:"plan,omitempty"`
 	Deleted int            `json:"deleted"`           // number of OCI manifests deleted so far
-	Left    int            `json:"left,omitempty"`    // number of deletions skipped because the item is referenced again or its module was rebuilt
+	Left    int            `json:"left,omitempty"`    // planned deletions skipped because, since planning, the item came into use or its module was rebuilt
 	Failed  int            `json:"failed,omitempty"`  // planned items that the registry failed to delete
 	Trouble string         `json:"trouble,omitempty"` // cause of a delay or failure
 	Freed   *Freed         `json:"freed,omitempty"`   // set if the registry supports online garbage collection
@@ -63,8 +63,7 @@ type RetentionPlan struct {
 	Waits int   `json:"waits"` // number of unreferenced manifests whose grace period has not ended
 	Goes  int   `json:"goes"`  // number of manifests to delete
 	Bytes int64 `json:"bytes"` // space that the deletions would free
-	// Next is the earliest time at which a manifest's grace period ends, so that a later cleanup can delete
-	// it.
+	// Next is when the next unneeded manifest reaches the end of its grace period and becomes deletable.
 	Next time.Time `json:"next,omitzero"`
 	// Unnamed counts blobs that no manifest references, such as those left by interrupted uploads.
 	Unnamed Freed `json:"unnamed"`
@@ -89,8 +88,8 @@ const (
 	StaysYoung    = "young"    // unreferenced, but still in the grace period
 )
 
-// RetentionRepository summarises a planned cleanup for one registry repository. The Why field counts the
-// retained OCI manifests by the reason for keeping them.
+// RetentionRepository summarises a planned cleanup for one registry repository. Its Why field maps each
+// reason for keeping an OCI manifest to the number of manifests kept for that reason.
 type RetentionRepository struct {
 	Repository string         `json:"repository"`
 	Kept       int            `json:"kept"`  // number of manifests to keep
@@ -100,8 +99,8 @@ type RetentionRepository struct {
 	Why        map[string]int `json:"why,omitempty"`
 }
 
-// RetentionItem is a manifest or index to delete. Bytes excludes blobs shared with retained content or
-// counted for an earlier item.
+// RetentionItem is an OCI manifest or index to delete from the registry. Bytes is the space that deleting it
+// frees. A blob shared by several items counts only towards the first.
 type RetentionItem struct {
 	Repository string    `json:"repository"`
 	Digest     string    `json:"digest"`

@@ -43,8 +43,8 @@ const (
 	RolloutCancelled = "cancelled"
 )
 
-// RolloutWaiting is the state of a [RolloutNode] whose wave has not started. It is followed by [NodePushed]
-// and [NodeApplied].
+// RolloutWaiting is the state of a [RolloutNode] whose wave has not started. The node later moves to
+// [NodePushed] and then [NodeApplied].
 const RolloutWaiting = "waiting"
 
 // RolloutRef names a rollout by its id.
@@ -52,8 +52,8 @@ type RolloutRef struct {
 	ID string `json:"id"`
 }
 
-// RolloutResumeIn resumes a paused rollout. Plans replaces the plan hashes of nodes that have not applied
-// their plan yet.
+// RolloutResumeIn requests that a paused rollout resume. Plans maps node names to newly reviewed plan hashes.
+// It affects only nodes that have not applied their part of the rollout yet.
 type RolloutResumeIn struct {
 	ID    string            `json:"id"`
 	Plans map[string]string `json:"plans,omitempty"`

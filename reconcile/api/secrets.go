@@ -25,9 +25,9 @@ type SecretRotateOut struct {
 	Nodes []string `json:"nodes"`
 }
 
-// SecretInfo describes a secret without its value. Origin is generated or given (set by an operator). For a
-// provision credential, Name is the provision and Provider is its provider, such as postgres@n1. Otherwise
-// Provider is empty.
+// SecretInfo describes a secret without its value. Origin is "generated" or "given" (set by an operator). If
+// the secret is a credential for another module's service, Name is that service and Provider is the module
+// and node that offer it, such as postgres@n1. Otherwise Provider is empty.
 type SecretInfo struct {
 	Node     string    `json:"node"`
 	Module   string    `json:"module"`

@@ -11,14 +11,15 @@ type StateIn struct {
 	Document []byte `json:"document,omitempty"` // content of the mesh.json
 	Behind   bool   `json:"behind,omitempty"`   // ignore Document and read mesh.json from the repository selected by `mesh repo state`
 	Prune    bool   `json:"prune,omitempty"`    // remove the repositories, manual assignments and placements that the mesh.json omits
-	// RelocateStateful lets a stateful module start on another node without its data.
+	// RelocateStateful allows moving a stateful module to another node, even though its data is not moved
+	// with it.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
-// StateWatched is the status of the mesh.json in the Git repository that defines the mesh's desired state.
-// Commit is the first commit seen with the file's current content. Differences counts the changes needed to
-// apply it, and Error explains why it cannot be applied. Unused lists other repositories whose mesh.json is
-// ignored.
+// StateWatched is the status of the mesh.json selected with `mesh repo state`. Commit is the commit in which
+// the file's current content was first seen. Differences is the number of changes that applying the file
+// would make. Error is set if the file cannot be applied. Unused lists the other repositories that have a
+// mesh.json, which is ignored.
 type StateWatched struct {
 	Repository  string   `json:"repository"`
 	Commit      string   `json:"commit,omitempty"`
@@ -27,7 +28,8 @@ type StateWatched struct {
 	Unused      []string `json:"unused,omitempty"`
 }
 
-// StateApplyIn applies a previously reviewed plan. An outdated Hash results in a conflict.
+// StateApplyIn is a request to apply a mesh.json. Hash identifies the plan that the operator reviewed. If
+// that plan is out of date, the request fails with a conflict.
 type StateApplyIn struct {
 	StateIn
 	Hash string `json:"hash"`
@@ -48,9 +50,9 @@ const (
 	StateRemove = "remove"
 )
 
-// StateChange is one difference between a mesh.json and the running mesh. Kind is the kind of object, such as
-// repository, node, assignment or suspension. Name identifies it by URL, node name, module@node or module
-// name, respectively.
+// StateChange is one difference between a mesh.json and the running mesh. Kind is the kind of object, and
+// Name identifies the object: a repository by its URL, a node by its name, an assignment as module@node, and
+// a suspension by the module's name.
 type StateChange struct {
 	Action string `json:"action"`
 	Kind   string `json:"kind"`

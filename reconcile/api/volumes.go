@@ -6,7 +6,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Methods for volumes, and for operations that leave a stateful module's data behind.
+// Methods for managing volumes, and for moving stateful modules, whose data stays on the old node.
 var (
 	VolumeList   = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
 	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}
@@ -25,7 +25,7 @@ type VolumeListIn struct {
 	Node   string `json:"node,omitempty"`
 }
 
-// VolumeListOut lists volumes by module, name and node.
+// VolumeListOut lists volumes, sorted by module, name and node.
 type VolumeListOut struct {
 	Volumes []Volume `json:"volumes"`
 	// Unknown lists the nodes whose host does not report volumes.

@@ -114,8 +114,9 @@ const (
 	notifyWaitingAfter = 2 * time.Second
 )
 
-// postOnce makes one attempt. On error, started is false if the request is safe to retry because the
-// controller was not listening, or rejected it while starting or stopping.
+// postOnce sends an API request without retrying. On error, started reports whether the controller may have
+// begun to process the request. If it is false, a retry is safe: the controller was not listening, or was
+// starting or stopping.
 func (c *Client) postOnce(ctx context.Context, path string, body []byte) (response []byte, started bool, err error) {
 	sent := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent = true }})

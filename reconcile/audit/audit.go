@@ -82,7 +82,7 @@ type hashChainLink struct {
 	hash     []byte
 }
 
-// nextLink returns the link that follows l for a record with the given digest.
+// nextLink extends the audit hash chain: it hashes l together with the digest of the next audit record.
 func (l hashChainLink) nextLink(digest []byte) hashChainLink {
 	sum := sha256.Sum256(bytes.Join([][]byte{l.hash, digest}, nil))
 	return hashChainLink{l.position + 1, sum[:]}
@@ -120,7 +120,8 @@ func (a *audit) createCheckpoint(ctx context.Context, run *extension.Run, _ stri
 		before := last.position
 		for _, record := range records {
 			next := last.nextLink(record.Digest)
-			// Restoring a backup resets the read cursor, so skip records that are already in the hash chain.
+			// After a backup is restored, audit records may be read a second time. Skip those that are
+			// already in the hash chain.
 			added, err := tx.Exec(ctx, `INSERT INTO mesh.audit_chain (position, record, hash) VALUES ($1, $2, $3) ON CONFLICT (record) DO NOTHING`,
 				next.position, record.Number, next.hash)
 			if err != nil {

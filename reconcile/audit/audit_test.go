@@ -79,7 +79,8 @@ func TestAuditLogRecordsCallsAndVerifies(t *testing.T) {
 	}
 }
 
-// Makes one minimal change at a time to the records, the chain and the checkpoints.
+// The test corrupts the audit records, their hash chain and the signed checkpoints, one small change at a
+// time. Verification must detect each change.
 func TestVerifyDetectsSingleBitChanges(t *testing.T) {
 	l := newAuditFixture(t)
 	flip := func(table, column, key string, value, row int64) {

@@ -16,8 +16,9 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// releasesSQL lists the module versions that nodes run, can roll back to, or are pinned to. The last column
-// is false for those that are only rollback targets.
+// releasesSQL lists the module versions that nodes run, can roll back to, or are pinned to. Its columns are
+// the module, the manifest digest, whether that is the module's current manifest, and whether the version is
+// required. A version that is needed only for a rollback is not required.
 const releasesSQL = `
 WITH used (module, digest, required) AS (
   SELECT key, value, NOT EXISTS (SELECT FROM mesh.declarations l WHERE l.node = d.node AND (l.epoch, l.generation) > (d.epoch, d.generation))
@@ -30,9 +31,9 @@ WITH used (module, digest, required) AS (
 SELECT module, digest, (module, digest) IN (SELECT module, digest FROM mesh.manifests), bool_or(required)
 FROM used JOIN mesh.manifest_documents USING (module, digest) GROUP BY module, digest ORDER BY module, digest`
 
-// moduleVersionsToBackUp returns the module versions whose artifacts are saved when a backup includes images.
-// A version that is missing from the registry is an error if it is deployed or pinned, and is skipped if it
-// is only a rollback target.
+// moduleVersionsToBackUp returns the module versions to save in a backup that includes images. It fails if a
+// deployed or pinned version is missing from the registry. It skips a missing version that was kept only for
+// rollback.
 func moduleVersionsToBackUp(ctx context.Context, q inventory.Queryer, client *registry.Client) ([]archive.Release, error) {
 	rows, err := q.Query(ctx, releasesSQL)
 	if err != nil {
@@ -63,8 +64,8 @@ func registryUnavailableError(err error) error {
 	return &api.Error{Code: api.CodeUnavailable, Message: "the registry is not responding: " + err.Error(), Remedy: "mesh registry ls"}
 }
 
-// addImagesToSummary adds the names of imported images to a backup's summary and, if includeImages is set,
-// the module versions in use.
+// addImagesToSummary records the names of imported images in a backup's summary. If includeImages is set, it
+// also records the module versions in use.
 func addImagesToSummary(ctx context.Context, tx pgx.Tx, client *registry.Client, summary *archive.Summary, includeImages bool) error {
 	if !includeImages && len(summary.Held) == 0 {
 		return nil // this backup contains no registry content
@@ -92,8 +93,8 @@ func addImagesToSummary(ctx context.Context, tx pgx.Tx, client *registry.Client,
 	return err
 }
 
-// CheckMissingPin names the self-check that reports a pinned module version missing from the registry after a
-// restore.
+// CheckMissingPin is the name of a self-check. It warns if, after a restore, a module is pinned to a version
+// that the registry no longer has.
 const CheckMissingPin = "backup.missing-pin"
 
 // findMissingPinnedVersions finds the pinned module versions that the registry of a restored mesh lacks.

@@ -25,8 +25,8 @@ INSERT INTO mesh.plugin_migrations (name, script) VALUES ($1, $2) ON CONFLICT (n
 	return nil
 }
 
-// RecordPlugins stores the SQL of every applied plugin migration, so that backups can include it. This covers
-// migrations that were applied by an older Mesh release.
+// RecordPlugins stores the SQL of every applied plugin migration, so that backups can include it. That
+// includes migrations applied by older Mesh releases, which did not store the SQL.
 func RecordPlugins(ctx context.Context, pool *store.Pool, plugins []extension.Extension) error {
 	for _, plugin := range plugins {
 		for _, m := range plugin.Migrations {
@@ -44,8 +44,8 @@ ON CONFLICT (name) DO UPDATE SET script = excluded.script`, m.Name, m.Checksum()
 	return nil
 }
 
-// RecordingFuncs returns copies of the plugins in which each migration written as a Go function also records
-// the DDL that it executes, so that a restore can replay it.
+// RecordingFuncs returns copies of the plugins with their Go function migrations wrapped. Each wrapper
+// records the DDL that the migration executes, so that a restore can replay it.
 func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 	plugins = slices.Clone(plugins)
 	for i := range plugins {

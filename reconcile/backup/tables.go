@@ -44,15 +44,16 @@ type sequence struct {
 	Last   int64  `json:"last"`
 }
 
-// databaseLayout describes the backed-up database. Each table follows the tables that it references.
+// databaseLayout describes the backed-up database. Each table is listed after the tables that its foreign
+// keys reference.
 type databaseLayout struct {
 	Tables    []table    `json:"tables"`
 	Sequences []sequence `json:"sequences"`
 }
 
 // backedUpSQL is a SQL condition on pg_class c and pg_namespace n that selects the tables and sequences to
-// back up: those in Mesh's schemas ($1), and those that the controller's role created in other schemas for a
-// plugin.
+// back up. It matches everything in Mesh's schemas ($1). In other schemas it matches only objects that the
+// controller's database role owns, which plugins create.
 const backedUpSQL = `(n.nspname = ANY($1) OR pg_get_userbyid(c.relowner) = current_user AND n.nspname !~ '^(pg_|information_schema$)')`
 
 // tablesSQL lists each table with its columns and the tables that it references. Transaction IDs (xid8) are
@@ -116,7 +117,7 @@ func sortByForeignKeys(all []table, references map[string][]string) []table {
 			}
 		}
 		if len(out) == before {
-			references = nil // ignore foreign keys, so that the next iteration appends all remaining tables
+			references = nil // no progress, as with a cycle: ignore foreign keys, so that the next iteration appends all remaining tables
 		}
 	}
 	return out

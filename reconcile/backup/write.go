@@ -19,9 +19,11 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// modulesSQL lists every module with its current manifest digest. The last column is true for control plane
-// modules: those on the first node ($1) that the installer assigned (origin $3), and that node's builder
-// ($2). If a control plane module is pinned, the pinned digest is returned instead.
+// modulesSQL returns each module's name, manifest digest and repository, and whether it is part of the
+// control plane. The control plane consists of the first node's builder and the modules that the installer
+// assigned to that node. For those modules, a pinned digest replaces the newest one.
+//
+// The parameters are the first node's name, builderModule and inventory.OriginGenesis.
 const modulesSQL = `
 SELECT m.module, coalesce(a.pinned, m.digest), coalesce(m.document->'source'->>'repository', ''), a.module IS NOT NULL
 FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module AND a.node = $1 AND (a.origin = $3 OR a.module = $2)
@@ -168,7 +170,8 @@ func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err 
 	return err
 }
 
-// writeArtifacts writes each registry object as a description entry followed by a content entry.
+// writeArtifacts copies manifests and blobs from the registry into the backup. For each, it writes an archive
+// entry with JSON metadata, followed by an entry with the content, if any.
 func writeArtifacts(ctx context.Context, client *registry.Client, file *archive.Writer, summary archive.Summary, includeImages bool) error {
 	n := 0
 	packer := client.NewPacker(func(piece registry.Piece, content io.Reader) error {
@@ -199,8 +202,8 @@ func writeArtifacts(ctx context.Context, client *registry.Client, file *archive.
 	return nil
 }
 
-// Artifacts uploads the backup's registry objects to a registry. spool must buffer a blob so that it can be
-// read more than once, as an upload may require.
+// Artifacts uploads the backup's blobs and manifests to a registry. An upload may need to read a blob more
+// than once, so spool must buffer the blob and return a function that opens the buffered copy.
 func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spool func(io.Reader) (func() (io.ReadCloser, error), error)) error {
 	name, _, err := r.Next()
 	for err == nil {
@@ -223,7 +226,7 @@ func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spoo
 			return err
 		}
 		if err := to.Unpack(ctx, piece, open); err != nil {
-			return err // returned here, so that io.EOF from a dropped upload is not mistaken for the end of the backup
+			return err // a dropped upload can fail with io.EOF, which the check below would take for the end of the backup
 		}
 	}
 	if errors.Is(err, io.EOF) {

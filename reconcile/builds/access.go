@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sealBuildAccess returns the registry logins, mirrors, build secrets and node addresses for a repository's
-// builds, sealed to each builder, or nil if there are none. They are sealed for each job, so a builder added
-// later receives them automatically.
+// sealBuildAccess collects the registry logins, mirrors, build secrets and node addresses that a repository's
+// builds need. It returns one encrypted copy per builder, or nil if there is nothing to send. It is called
+// for every build job, so builders that are added later get a copy too.
 func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, url string) (map[string]schema.Sealed, error) {
 	access, err := b.loadRegistryLoginsAndMirrors(ctx, q)
 	if err != nil {

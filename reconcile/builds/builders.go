@@ -25,9 +25,12 @@ const (
 	keySecret     = "key"
 )
 
-// issueBuilderCredentials creates or replaces the broker account and key of a node's builder, and seals the broker
-// credential and private key to the node. The builder's signing key is derived from that private key. The
-// secrets are stored first, so a failure to create the account rolls them back.
+// issueBuilderCredentials gives a node's builder a new broker account and private key, replacing any old
+// ones. Both are stored as secrets sealed to the node. The builder's signing key is derived from the private
+// key.
+//
+// The broker account is created after the secrets are stored, so that a broker failure rolls them back with
+// tx.
 func (b *Builds) issueBuilderCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.BuilderIssueOut, error) {
 	private, public, err := pki.NewSealingKey()
 	if err != nil {

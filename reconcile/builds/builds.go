@@ -26,16 +26,16 @@ type Config struct {
 	Bus     *bus.Conn
 	Admin   bus.Admin
 	Secrets *secrets.Secrets
-	// Client is the ID from which this process's reply queue is named. It must be unique among running
-	// controllers.
+	// Client identifies this controller process in the name of its broker reply queue. It must be unique
+	// among running controllers.
 	Client string
 	// Toolchains are the versions builders are expected to compile with, by language.
 	Toolchains map[string]string
 	// BrokerAddress is the host:port that nodes use to reach the broker. Fingerprint pins its certificate.
 	BrokerAddress string
 	Fingerprint   string
-	// Upstreams returns the resolver used to poll upstream image tags every UpstreamInterval. A nil function
-	// or a zero interval disables polling.
+	// Upstreams returns a client that resolves the tags of external images to digests. The tags are checked
+	// for changes every UpstreamInterval. A nil function or a zero interval disables the checks.
 	Upstreams        func(context.Context, inventory.Queryer) (Upstreams, error)
 	UpstreamInterval time.Duration
 	Log              *slog.Logger
@@ -75,7 +75,7 @@ func (b *Builds) Extension() extension.Extension {
 		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.buildSecretAPIMethods())
+			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.apiMethodsForBuildSecrets())
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},

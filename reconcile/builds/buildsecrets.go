@@ -24,11 +24,11 @@ const (
 
 var secretName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$`)
 
-func (b *Builds) buildSecretAPIMethods() []extension.Method {
+func (b *Builds) apiMethodsForBuildSecrets() []extension.Method {
 	return []extension.Method{
-		extension.Handle(api.BuildSecretSet, repositoryPermissionOptions(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
-		extension.Handle(api.BuildSecretRemove, repositoryPermissionOptions(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
-		extension.Handle(api.BuildSecretList, repositoryPermissionOptions(func(in api.RepositoryRef) string { return in.URL }),
+		extension.Handle(api.BuildSecretSet, authorizeOnRepository(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
+		extension.Handle(api.BuildSecretRemove, authorizeOnRepository(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
+		extension.Handle(api.BuildSecretList, authorizeOnRepository(func(in api.RepositoryRef) string { return in.URL }),
 			func(ctx context.Context, c *extension.MethodContext, in api.RepositoryRef) (out api.BuildSecretsOut, err error) {
 				id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
 				if err == nil {
@@ -39,7 +39,7 @@ func (b *Builds) buildSecretAPIMethods() []extension.Method {
 	}
 }
 
-func repositoryPermissionOptions[In any](url func(In) string) extension.Options {
+func authorizeOnRepository[In any](url func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("repository", url)}
 }
 

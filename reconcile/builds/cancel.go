@@ -97,9 +97,9 @@ func (b *Builds) recordCancelledResult(ctx context.Context, tx pgx.Tx, id string
 	return storeBuildResult(ctx, tx, builder, result)
 }
 
-// syncCancellationSignal tells builders that a build is cancelled by creating a RabbitMQ queue binding named
-// after the build; builders poll for that binding. It removes the binding once a builder has responded. Until
-// then a builder could still pick up the job.
+// syncCancellationSignal tells builders that a build is cancelled. The signal is a RabbitMQ queue binding
+// named after the build, which builders poll for. The job may still be queued, so the binding is removed only
+// after a builder has sent a result for it.
 func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var cancelled, answered *time.Time
 	var bound bool
@@ -128,8 +128,9 @@ func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run,
 	})
 }
 
-// recordCancelAck records that a builder responded to a cancelled build, so that the RabbitMQ binding that
-// signals the cancellation can be removed.
+// recordCancelAck records that a builder has acknowledged a build's cancellation. Builders learn of a
+// cancellation through a RabbitMQ binding, which is no longer needed, so it also schedules that binding's
+// removal.
 func recordCancelAck(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	tag, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled_at IS NOT NULL AND answered_at IS NULL`, id)
@@ -142,9 +143,11 @@ UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled
 	return c.Work.Enqueue(ctx, tx, workCancel, id, time.Time{})
 }
 
-// sweepCancelledBuilds ends cancelled builds whose builder did not confirm in time, and recreates the
-// RabbitMQ bindings that signal cancellations, in case the broker lost them. If the build queue is empty, no
-// builder can receive the jobs any more, so the bindings of ended builds are removed.
+// sweepCancelledBuilds records a build as cancelled if its builder did not confirm the cancellation in time.
+//
+// Each cancellation is stored in RabbitMQ as a binding. The sweep recreates these bindings, in case the
+// broker lost them. Once the build queue is empty, no cancelled job can still start, so it removes the
+// bindings of finished builds.
 func (b *Builds) sweepCancelledBuilds(ctx context.Context, run *extension.Run, queueEmpty bool) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `

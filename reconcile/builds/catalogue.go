@@ -15,11 +15,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// Catalogue tables to check for before querying. The catalogue may be one release behind the controller, so
-// they may not exist yet.
+// The controller checks that these catalogue tables exist before it queries them. They may be missing,
+// because the catalogue can run an older release than the controller.
 const (
 	sourcesTable   = "catalogue.sources"
-	instancesTable = "catalogue.instances" // if this table exists, so do the others that its migration creates
+	instancesTable = "catalogue.instances" // also used to detect the other tables created by the same migration
 )
 
 // The catalogue counts as unresponsive once its heartbeat is older than maxMissedPolls poll intervals plus
@@ -40,8 +40,8 @@ func hasTable(ctx context.Context, q inventory.Queryer, table string) (bool, err
 	return ready, err
 }
 
-// Catalogue returns the health of the catalogue. If it is not polling, modules may be behind without the
-// controller knowing.
+// Catalogue returns the health of the catalogue. While the catalogue is not polling repositories, the
+// controller does not learn of new commits.
 func Catalogue(ctx context.Context, q inventory.Queryer) (api.Catalogue, error) {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {

@@ -92,7 +92,8 @@ func sealAndStoreRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose, 
 	return RequestRepository(ctx, tx, "request_set_secret", url, purpose, kind, version, sealed)
 }
 
-// removeRepositorySecret deletes all sealed copies of a repository secret from the catalogue.
+// removeRepositorySecret deletes a repository's secret from the catalogue, for every recipient that it was
+// encrypted to.
 func removeRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose string) error {
 	ready, err := hasTable(ctx, tx, instancesTable)
 	if err != nil {
@@ -142,12 +143,14 @@ FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 	return nil
 }
 
-// sealTimeout is how long a job waits for the catalogue to seal the repository credential to a builder. After
-// that the job is published anyway, and the builder reports the missing credential.
+// sealTimeout is how long the controller delays a build job while the catalogue encrypts the repository's
+// credential for a builder. After that the job is sent anyway, and the builder reports the missing
+// credential.
 const sealTimeout = time.Minute
 
-// repositoryCredentialsByBuilder returns a repository's credential, sealed per builder. ready is false if there is a
-// credential that the catalogue has not yet sealed to any builder.
+// repositoryCredentialsByBuilder returns one copy of a Git repository's credential for each builder,
+// encrypted to that builder's key. ready is false if the repository has a credential but the catalogue has
+// not created any of those copies yet.
 func repositoryCredentialsByBuilder(ctx context.Context, q inventory.Queryer, url string) (credentials map[string]schema.Sealed, ready bool, err error) {
 	has, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !has {

@@ -19,12 +19,12 @@ import (
 // module is not marked as failed, so `mesh build --behind` tries it again.
 const reasonOutdated = "BuilderOutdated"
 
-// adaptJobToBuilderVersions makes a build job readable by all connected builders and reports whether to
-// publish it now.
+// adaptJobToBuilderVersions ensures that every connected builder can parse a build job, and reports whether
+// to publish the job now.
 //
-// Older builders reject unknown fields, and all builders share one queue. While an older builder is
-// connected, optional fields are dropped, so that it can still build the new builder. A build that requires a
-// new field fails, with the command to upgrade the builder as its remedy.
+// Any builder may receive the job, and older builders reject unknown fields. If one is connected, the job's
+// newer optional fields are dropped. That lets an old builder build its own upgrade. If the job cannot do
+// without a newer field, the build fails and tells the user to upgrade the builder.
 func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job) (bool, error) {
 	required, err := requiredBuilderFeatures(ctx, run.Store, *job)
 	if err != nil {
@@ -75,9 +75,9 @@ WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.d
 	return append(required, module.NewFields()...), nil
 }
 
-// nodesWithOutdatedBuilder returns the nodes whose connected builder lacks [bus.FeatureApplications].
-// known is false while no builder is connected, and during the few seconds that the broker
-// takes to list a new connection.
+// nodesWithOutdatedBuilder returns the nodes whose connected builder predates BuildKit support
+// ([bus.FeatureApplications]). known is false if no builder is connected, or if a builder connected so
+// recently that the broker does not list its connection yet.
 func (b *Builds) nodesWithOutdatedBuilder(ctx context.Context) (nodes []string, known bool, _ error) {
 	consumers := b.Consumers(ctx)
 	if consumers == 0 {

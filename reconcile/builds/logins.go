@@ -27,8 +27,9 @@ func (b *Builds) registryLoginAPIMethods() []extension.Method {
 	}
 }
 
-// registryPermissionOptions returns API method options that identify the external registry to permission
-// checks and the audit log. An invalid hostname is omitted, because it may be a URL with a password.
+// registryPermissionOptions returns the options for an API method that acts on an external registry. The
+// registry's hostname is used for the permission check and written to the audit log. An invalid hostname is
+// omitted, because it may be a URL with a password.
 func registryPermissionOptions[In any](host func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("registry", func(in In) string {
 		parsed, _ := registry.ParseHost(host(in))

@@ -17,7 +17,7 @@ const meshFilesTable = "catalogue.mesh_files"
 // MeshFile is the mesh.json of the repository that defines the mesh's desired state.
 type MeshFile struct {
 	Repository string
-	Commit     string // commit at which this content was first seen; empty before the first poll
+	Commit     string // commit at which the file's current content was first seen; empty until the repository is polled
 	Document   []byte // nil if the file is missing or invalid
 	Error      string
 	Others     []string // other watched repositories that contain a mesh.json; those files are ignored

@@ -68,10 +68,10 @@ func (b *Builds) behindReasons(m *moduleBuildState) []catalogue.Reason {
 	return catalogue.Behind(m.source, m.manifest, m.last, m.recipe)
 }
 
-// loadModules reads the source, manifest, last build and assignments of every module.
+// loadModules reads every module's catalogue entry, manifest, last build and assignments.
 func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleIndex, error) {
 	index := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
-	if err := addSourcesToIndex(ctx, q, index); err != nil {
+	if err := addCatalogueModulesToIndex(ctx, q, index); err != nil {
 		return nil, err
 	}
 	manifests, err := inventory.Manifests(ctx, q)
@@ -110,7 +110,7 @@ func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleI
 	return index, err
 }
 
-func addSourcesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
+func addCatalogueModulesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
 	ready, err := hasTable(ctx, q, sourcesTable)
 	if err != nil || !ready {
 		return err

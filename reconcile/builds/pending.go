@@ -80,9 +80,9 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 	return b.queueBuild(ctx, c, tx, caller, job)
 }
 
-// cancelOlderBuildsOfSource cancels earlier builds of the same source once a build succeeds, because their manifests
-// would be ignored.
-func (b *Builds) cancelOlderBuildsOfSource(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
+// cancelOlderPendingBuilds cancels the unfinished builds that a successful build makes obsolete: those
+// requested earlier for the same repository, path and ref.
+func (b *Builds) cancelOlderPendingBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
 	if result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil
 	}

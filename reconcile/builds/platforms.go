@@ -37,8 +37,8 @@ func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (pla
 		if built.Upstream == nil || built.Upstream.Reference != artifact.Reference || len(m.manifest.Moved) > 0 {
 			continue
 		}
-		// Keep the platforms that were already copied. Dropping a platform would change the image's digest
-		// and restart its containers.
+		// Keep every platform that the mesh's copy of the upstream image already has. Dropping one would
+		// change the copy's digest and restart the containers that use it.
 		if built.Digest != built.Upstream.Digest {
 			platforms = append(platforms, built.Platforms...)
 			needsRebuild = needsRebuild || slices.ContainsFunc(nodePlatforms, func(p string) bool { return !slices.Contains(built.Platforms, p) })
@@ -50,8 +50,8 @@ func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (pla
 	return slices.Compact(platforms), needsRebuild
 }
 
-// copiedAllUpstreamPlatforms reports whether the last build copied every platform of each upstream image that
-// lists no platforms in module.json.
+// copiedAllUpstreamPlatforms reports whether the last build copied the module's upstream images with all of
+// their platforms. It ignores images for which module.json selects specific platforms.
 func (m *moduleBuildState) copiedAllUpstreamPlatforms() bool {
 	for name, built := range m.artifacts {
 		if built.Upstream != nil && built.Digest != built.Upstream.Digest && len(m.document.Artifacts[name].Platforms) == 0 {

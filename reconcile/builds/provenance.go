@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// IssueSigningKey derives a signing key from a builder's private key and records its public key. The
-// builder's previous signing key is withdrawn.
+// IssueSigningKey derives a provenance signing key pair from a builder's private key, and stores the pair's
+// public key. It revokes the builder's previous signing key.
 func IssueSigningKey(ctx context.Context, tx pgx.Tx, builder string, private []byte) error {
 	key, err := pki.BuilderSigningKey(private)
 	if err != nil {
@@ -44,8 +44,8 @@ func withdrawSigningKeys(ctx context.Context, tx pgx.Tx, builder string) error {
 	return nil
 }
 
-// AdoptSigningKey records a builder's public signing key as already withdrawn (retired), so that it verifies
-// only past builds. It is used for the installer's temporary builder.
+// AdoptSigningKey records the public signing key of the installer's temporary builder. The key is marked as
+// withdrawn at once, so it is valid only for builds that have already been recorded.
 func AdoptSigningKey(ctx context.Context, tx pgx.Tx, builder string, public ed25519.PublicKey) error {
 	if err := putSigningKey(ctx, tx, builder, public); err != nil {
 		return err

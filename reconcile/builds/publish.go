@@ -67,12 +67,12 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	})
 }
 
-// republishAfter is the minimum age at which a build job that is missing from the queue is considered lost.
-// The delay is needed because the broker's message counts lag.
+// republishAfter is how old a build job must be before its absence from the broker's queue is taken to mean
+// that it was lost. The broker's message counts lag, so a newer job may not have been counted yet.
 const republishAfter = 30 * time.Second
 
-// republishLostJobs republishes pending builds when the queue has no ready or unacknowledged messages, which means
-// that the broker lost their jobs.
+// republishLostJobs sends the jobs of pending builds again if the broker has lost them. It assumes so if
+// builds are pending but the build queue has no messages, either ready or unacknowledged.
 func (b *Builds) republishLostJobs(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	var open int
 	err := run.Store.QueryRow(ctx, `
@@ -104,11 +104,11 @@ func (b *Builds) republishJobs(ctx context.Context, c *extension.Context, tx pgx
 UPDATE mesh.builds SET published_at = NULL
 WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING id`, minAge)
 	if err != nil {
-		return fmt.Errorf("mark build jobs that the broker lost for resending: %w", err)
+		return fmt.Errorf("requeue build jobs that are missing from the broker: %w", err)
 	}
 	lost, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("mark build jobs that the broker lost for resending: %w", err)
+		return fmt.Errorf("schedule lost build jobs to be sent again: %w", err)
 	}
 	return c.Work.EnqueueMany(ctx, tx, workPublish, lost)
 }

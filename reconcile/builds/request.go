@@ -26,9 +26,10 @@ const (
 	workPublish = "build.publish"
 	workCancel  = "build.cancel"
 	workSweep   = "build.sweep"
-	// workUpstreams resolves the upstream image tags that modules use.
+	// workUpstreams is the work queue item that looks up the current digest of each upstream image tag.
 	workUpstreams = "build.upstreams"
-	// workRecipients registers builder keys with the catalogue, which seals repository credentials to them.
+	// workRecipients names the reconciler that registers builders' public keys with the catalogue, so that
+	// the catalogue can encrypt repository credentials for each builder.
 	workRecipients = "build.recipients"
 )
 
@@ -145,7 +146,8 @@ func checkJob(job schema.Job) error {
 	return nil
 }
 
-// jobForModule returns a job for a module's watched ref. The builder resolves the ref when it starts.
+// jobForModule returns a job that builds a module from the git branch or tag that Mesh watches. The builder
+// resolves that ref to a commit when the build starts.
 func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJob {
 	job := plannedJob{
 		Job: schema.Job{
@@ -156,15 +158,17 @@ func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJo
 	}
 	var rebuild bool
 	job.Platforms, rebuild = m.defaultUpstreamPlatforms(platforms)
-	// Let the builder reuse the current manifest, unless an upstream image tag now has another digest or a
-	// copied image lacks a node's platform.
+	// Let the builder reuse the current manifest, unless an upstream image must be copied again. That is
+	// needed if the image's tag has moved to another digest, or if the mesh's copy lacks a platform that a
+	// node uses.
 	if m.manifest != nil && len(m.manifest.Moved) == 0 && !rebuild {
 		job.Current = &schema.CurrentManifest{Digest: m.manifest.Digest, Tree: m.manifest.Tree, Recipe: m.manifest.Recipe}
 	}
 	return job
 }
 
-// jobForRepository returns a job for an explicit repository and path. The ref defaults to the watched one.
+// jobForRepository returns the build job for a request that names a repository and path instead of a module.
+// The Git ref defaults to the one that the catalogue watches.
 func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, platforms []string) plannedJob {
 	for _, module := range facts.modules {
 		if module.repository != in.Repository || module.path != in.Path {
@@ -172,9 +176,9 @@ func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, pla
 		}
 		job := b.jobForModule(module, platforms)
 		if in.Ref != "" && in.Ref != module.ref {
-			// The request names a different ref from the one the catalogue watches, so clear the catalogue's
-			// commit and tree. Keep job.Current: the builder can reuse that manifest if both refs have the
-			// same Git tree.
+			// The job's commit and tree belong to the ref that the catalogue watches. The caller wants a
+			// different ref, so clear them. Keep the module's current manifest (job.Current), which the
+			// builder can reuse if the files are identical.
 			job.Ref, job.commit, job.tree, job.seen = in.Ref, "", "", time.Time{}
 		}
 		return job

@@ -70,8 +70,9 @@ func (b *Builds) rejectMessage(ctx context.Context, d bus.Delivery, reason strin
 	return inventory.Refuse(ctx, b.host.Store, d, rejectionPrefix(d.CorrelationID)+reason)
 }
 
-// rejectionPrefix returns the prefix of a rejected message's stored reason. Do not change it: older
-// controllers, which a mesh can be rolled back to, match this text to count a build's rejected results.
+// rejectionPrefix returns the text that starts the stored reason for rejecting a build's result. Do not
+// change it. Older controllers search for this text to count rejected results, and a mesh can be rolled back
+// to one of them.
 func rejectionPrefix(id string) string { return "build " + id + ": " }
 
 // failBuildsWithRejectedResults fails builds whose results were rejected repeatedly. They would otherwise be
@@ -131,7 +132,8 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 		return nil
 	}
 	if result.Outcome == schema.OutcomeRefused && result.Repository == "" && result.Path == "" {
-		// The builder could not parse the job, so its result names no source.
+		// The builder could not parse the job, so its result lacks the repository and path. Take them from
+		// the build request.
 		result.Repository, result.Path = repository, path
 	}
 	if result.Repository != repository || result.Path != path {
@@ -147,7 +149,7 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	if err := storeBuildResult(ctx, tx, builder, result); err != nil {
 		return err
 	}
-	if err := b.cancelOlderBuildsOfSource(ctx, c, tx, result, requested); err != nil {
+	if err := b.cancelOlderPendingBuilds(ctx, c, tx, result, requested); err != nil {
 		return err
 	}
 	return b.makeManifestCurrent(ctx, c, tx, result, requested)
@@ -184,8 +186,9 @@ func recipeHashOfResult(result schema.Result) string {
 	return ""
 }
 
-// makeManifestCurrent makes a result's manifest the module's current one, unless another source owns the module
-// name or the current manifest comes from a later request.
+// makeManifestCurrent makes the manifest in a build result the module's current version. It does nothing if
+// the module's name belongs to a different repository or directory, or if the current version comes from a
+// build that was requested later.
 func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
 	if result.Manifest == nil || result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil
@@ -196,7 +199,7 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	}
 	existing, exists := current[result.Module]
 	if exists && existing.Digest == result.Digest || exists && result.Outcome == schema.OutcomeUnchanged {
-		return inventory.FoundManifest(ctx, tx, result.Module) // the builder found the current manifest in the registry, so clear its lost flag
+		return inventory.FoundManifest(ctx, tx, result.Module) // the registry has the current manifest, so stop reporting it as missing
 	}
 	if exists {
 		var later bool
@@ -224,12 +227,12 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	return inventory.InvalidateUsers(ctx, c, tx, result.Module)
 }
 
-// sourceOwnsModuleName reports whether the repository and path that were built are entitled to the module's
-// name, which several sources may declare. The catalogue decides; if no watched repository has the name, the
-// source of the existing manifest owns it.
+// sourceOwnsModuleName reports whether the repository and path of a build own the module's name. Several
+// directories can declare the same name, and the catalogue picks one as the owner. If the catalogue does not
+// know the name, the owner is the directory that the existing manifest was built from.
 func (b *Builds) sourceOwnsModuleName(ctx context.Context, tx pgx.Tx, result schema.Result, existing inventory.ManifestRow, exists bool) (bool, error) {
 	f := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
-	if err := addSourcesToIndex(ctx, tx, f); err != nil {
+	if err := addCatalogueModulesToIndex(ctx, tx, f); err != nil {
 		return false, err
 	}
 	if m := f.modules[result.Module]; m != nil {

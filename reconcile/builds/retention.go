@@ -22,8 +22,8 @@ func HoldRequests(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// LockRequestsShared waits while another transaction has called [HoldRequests], and then blocks HoldRequests
-// until tx ends. Call it before recording a build request.
+// LockRequestsShared takes the build request lock in shared mode until tx ends. Call it before recording a
+// build request. [HoldRequests] takes the same lock exclusively.
 func LockRequestsShared(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock_shared(hashtext('mesh.builds'))`); err != nil {
 		return fmt.Errorf("wait for the build request lock: %w", err)
@@ -31,11 +31,13 @@ func LockRequestsShared(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// ModulesBeingBuilt returns the modules with a pending build or, if since is not zero, a result recorded since then.
-// It includes modules that still have to be copied to the active registry.
+// ModulesBeingBuilt returns the modules that have an unfinished build, or whose build output has yet to be
+// copied to the active registry. If since is not zero, it also returns the modules with a build that finished
+// since then.
 //
-// A module's name is read during its build, so a build counts for every name ever built from the same
-// repository and path. The list contains "" for a build whose module name is not known yet.
+// A build learns its module's name only when it reads module.json. To be safe, the list therefore includes
+// every module ever built from the same repository and path. It contains "" if a build's module name is not
+// known yet.
 func ModulesBeingBuilt(ctx context.Context, q inventory.Queryer, since time.Time) ([]string, error) {
 	var after *time.Time
 	if !since.IsZero() {
@@ -52,8 +54,9 @@ UNION SELECT b.module FROM mesh.builds b JOIN picked p ON p.repository = b.repos
 	if err != nil {
 		return nil, fmt.Errorf("list builds in progress: %w", err)
 	}
-	// Read pending registry copies after pending builds. A build enqueues its copy in the transaction that
-	// finishes it, so a build that finishes between the two reads is not missed.
+	// The order of these two reads matters. When a build finishes, the same transaction queues any registry
+	// copy that it needs. Reading builds first ensures that a build finishing now appears in at least one
+	// list.
 	copying, err := work.Pending(ctx, q, work.Filter{Kinds: map[string][]string{extension.FollowKind: nil}})
 	modules := slices.Concat(building, copying)
 	slices.Sort(modules)

@@ -27,7 +27,7 @@ func (b *Builds) findUnbuildableModules(ctx context.Context, q inventory.Queryer
 	for _, m := range modules {
 		switch {
 		case m.State == catalogue.StateRemoved:
-			if len(m.Nodes) > 0 { // harmless if the module is not assigned
+			if len(m.Nodes) > 0 { // a removed module is a problem only if it is still assigned
 				warn(m.State, m, "removed from its repository but still assigned to "+strings.Join(m.Nodes, ", "), "mesh why "+m.Module)
 			}
 		case m.State == catalogue.StateInvalid:

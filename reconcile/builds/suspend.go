@@ -56,9 +56,8 @@ func SuspendedModules(ctx context.Context, q inventory.Queryer) ([]string, error
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// markSuspendedModules marks the individually suspended modules in f. If a module's repository is suspended
-// too, the module's own suspension is reported, because resuming only the repository would leave the module
-// suspended.
+// markSuspendedModules marks the modules in f that were suspended by name. This overwrites any suspension
+// inherited from the module's repository, since resuming the repository alone would not resume the module.
 func markSuspendedModules(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	rows, err := q.Query(ctx, `SELECT module, suspended_by, suspended_at FROM mesh.suspended_modules`)
 	if err != nil {

@@ -29,8 +29,8 @@ const (
 	upstreamConcurrency = 4
 )
 
-// Upstreams resolves an image reference to its current digest, from an external registry or an imported
-// image.
+// Upstreams resolves an image reference to its current digest. The image may be in an external registry or
+// have been imported into the mesh's own.
 type Upstreams interface {
 	ResolveUpstream(ctx context.Context, reference string) (digest string, err error)
 	Close()
@@ -97,9 +97,11 @@ func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, _ string
 	return extension.Done, group.Wait()
 }
 
-// recordUpstreamTagLookup stores the digest that an image tag resolved to. If the lookup failed, it stores the error
-// and keeps the previous digest. polledAt must be the start of the poll, so that a stale digest cannot mark a
-// more recent build as behind.
+// recordUpstreamTagLookup stores the digest that an image tag resolved to. If the lookup failed, it stores
+// the error and keeps the previous digest.
+//
+// polledAt must be the time at which the poll started. A build that ran during the poll may have used a newer
+// digest, and a later timestamp would make that build look out of date.
 func recordUpstreamTagLookup(ctx context.Context, tx pgx.Tx, reference, digest string, polledAt time.Time, lookupErr error) error {
 	var err error
 	if lookupErr != nil {

@@ -49,7 +49,8 @@ func (f *progressFeed) subscribe(ids []string) (changed <-chan struct{}, unsubsc
 	}
 }
 
-// addProgress buffers progress and wakes only that build's watchers, because each wake-up costs a query.
+// addProgress buffers a build's progress message and wakes the clients that watch that build. It leaves other
+// clients waiting, because each woken client queries the database.
 func (f *progressFeed) addProgress(progress schema.Progress) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,7 +66,8 @@ func (f *progressFeed) addProgress(progress schema.Progress) {
 	}
 }
 
-// notifyBuildEnded wakes all watchers, because the result of one build can supersede others.
+// notifyBuildEnded wakes the watchers of every build, because a finished build can supersede, and so end,
+// other builds.
 func (f *progressFeed) notifyBuildEnded() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,8 +99,9 @@ func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress,
 	return out, f.sequence
 }
 
-// handleBuilderReply handles the progress and result messages on this controller's reply queue. For a result
-// it only wakes watchers, because handleBuildResultMessage receives and records a separate copy.
+// handleBuilderReply handles the progress and result messages that builders send to this controller's reply
+// queue. A result only wakes the clients that are watching the build. The broker also routes it to the shared
+// results queue, and handleBuildResultMessage stores it from there.
 func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {
@@ -119,7 +122,8 @@ func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 	return nil
 }
 
-// recordBuildStart stores a build's start time and builder, once per process and build.
+// recordBuildStart stores a build's start time and builder in the database. It skips the write if this
+// process has already recorded that build.
 func (b *Builds) recordBuildStart(ctx context.Context, id, builder string) error {
 	b.mu.Lock()
 	known := b.started[id]

@@ -102,8 +102,8 @@ var (
 	rentFor = api.Call[api.None, api.Reservation]{Group: "rooms", Method: "rentFor", Action: "mesh:rooms:write", Kind: api.Mutation}
 )
 
-// gpuReservingExtension returns a test extension that reserves a GPU, either with its caller's identity or as
-// an extension acting for the caller. It stores its Context in *captured.
+// gpuReservingExtension returns a test extension with two API methods: rent reserves a GPU as the caller, and
+// rentFor has the extension call rent on the caller's behalf. The extension stores its Context in *captured.
 func gpuReservingExtension(captured **extension.Context) extension.Extension {
 	return extension.Extension{
 		Name: "rooms", Catalog: extension.Catalog{Actions: []string{rent.Action}},
@@ -238,7 +238,8 @@ func TestReschedulingSkipsAdmission(t *testing.T) {
 	expectEqual(t, "admission calls for both reservations", len(g.admissions), 2)
 }
 
-// A new build of another module claims the reserved port before the reservation starts.
+// A reservation books a port for a future period. Before that period starts, a new build of another module on
+// the node claims the same port. After a timeout, the reservation must move to another node.
 func TestBlockedReservationMovesAfterBindTimeout(t *testing.T) {
 	t.Parallel()
 	m, g := newMeshWithAdmissionRecorder(t, "")
@@ -357,8 +358,8 @@ func TestReplicasAreAdmittedTogether(t *testing.T) {
 	expectEqual(t, "replicas after scaling down, which needs no admission", len(m.assignedNodes("web")), 1)
 }
 
-// With two scheduler processes, each queued reservation is placed exactly once. Expiring reservations and
-// moving them off failed nodes must work without a scheduler process.
+// With two scheduler processes, each queued reservation is placed exactly once. Even when no scheduler
+// process runs, reservations must still expire and be moved off failed nodes.
 func TestPoolLeasePlacesEachReservationOnce(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, func(s *setup) { s.capacity.Placer = capacity.PlacerPoolLease })

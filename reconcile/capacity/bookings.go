@@ -13,7 +13,7 @@ import (
 
 // deviceBooking is a device that a module or reservation currently holds.
 type deviceBooking struct {
-	Owner       string // allocation ID, or "assignment:MODULE"
+	Owner       string // holder of the device: a reservation's allocation ID, or "assignment:<module name>"
 	Module      string // empty if the device belongs to a reservation without a module
 	Atom        int64
 	Class, Path string
@@ -79,9 +79,11 @@ SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
 	return nil
 }
 
-// transferDevicesToAssignment moves a reservation's device bookings to the manual assignment that replaces
-// it, so that a pending reservation cannot take the devices from the running module. Devices that are also
-// booked for a later time are skipped, because an assignment would hold them indefinitely.
+// transferDevicesToAssignment is called when a manual assignment takes over a module from reservation r. It
+// moves r's device bookings to the assignment, so that other reservations cannot take the devices from the
+// running module.
+//
+// An assignment holds its devices indefinitely, so devices that also have a future booking are not moved.
 func transferDevicesToAssignment(ctx context.Context, tx pgx.Tx, r *reservation) error {
 	if !r.demandsDevices() {
 		return nil
@@ -103,8 +105,8 @@ WHERE l.reservation = $1 AND b.allocation = l.id AND d.id = b.atom AND b.starts_
 	return nil
 }
 
-// recomposeNodesWithDeviceClaims retries device bookings by recomputing the declaration of every node that
-// has a module with a device claim. A non-empty node argument limits this to that node.
+// recomposeNodesWithDeviceClaims recomputes the declaration of each node whose modules claim devices, which
+// retries their device bookings. If node is not empty, it considers only that node.
 func recomposeNodesWithDeviceClaims(ctx context.Context, ext *extension.Context, tx pgx.Tx, node string) error {
 	nodes, err := queryStrings(ctx, tx, `
 SELECT DISTINCT a.node FROM mesh.assignments a JOIN mesh.manifests m ON m.module = a.module

@@ -102,7 +102,7 @@ func (c *Capacity) Extension() extension.Extension {
 		StatusHandlers: []extension.StatusHandler{storeReportedCapacity},
 		Section:        prewarmImagesSection,
 		Pools:          poolNames,
-		Projected:      listPoolAuthzRows,
+		Projected:      listPoolsForAuthorization,
 		Gives:          extension.Ports{Capacity: c, Devices: c, Reservations: c},
 		TenantDeleted:  c.releaseDeletedTenantCapacity,
 		SelfCheck:      checkPendingReservations,
@@ -118,9 +118,9 @@ func (c *Capacity) Extension() extension.Extension {
 	}
 }
 
-// scheduleReconcile schedules reconcileReservations to run at the given time, or immediately if it is zero.
-// Each future time gets its own work queue key, because enqueuing an existing key keeps only the earlier due
-// time.
+// scheduleReconcile schedules reconcileReservations to run at the given time, or immediately if at is zero.
+// Each future time gets its own work queue key. With a shared key, the queue would keep only the earliest
+// time and lose the later runs.
 func scheduleReconcile(ctx context.Context, ext *extension.Context, tx pgx.Tx, at time.Time) error {
 	key := extension.PlaceKey
 	if !at.IsZero() {

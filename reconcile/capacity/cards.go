@@ -9,9 +9,10 @@ import (
 
 const nvidiaVendorID = "0x10de"
 
-// copyBookingsWithinGPUCards copies bookings between the two device files of each NVIDIA card (/dev/nvidiaN and
-// /dev/dri/renderDN), so that booking either file makes both unavailable. The database constraint treats the
-// files as separate devices, so only the node lock prevents a card from being booked twice.
+// copyBookingsWithinGPUCards prevents an NVIDIA card from being booked twice. Each card has two device files,
+// /dev/nvidiaN and /dev/dri/renderDN, so the bookings of either file are copied to the other.
+//
+// The database does not know that both files are one card, so concurrent bookings rely on locking the node.
 func copyBookingsWithinGPUCards(devices []placement.Atom, bookings map[int64][]placement.Held) {
 	for i, a := range devices {
 		if len(bookings[a.ID]) == 0 {

@@ -58,9 +58,10 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 	return append(overQuota, unmet...), err
 }
 
-// bookingsAreCurrent reports whether every module already holds exactly the devices that it requests. It
-// avoids the node's booking lock, which could deadlock: the caller has locked the node's database rows, and
-// the holder of the booking lock may be waiting for them.
+// bookingsAreCurrent reports whether every module already holds exactly the devices that it requests.
+//
+// It does not take the node's booking lock. The caller has locked the node's database rows, and a transaction
+// that holds the booking lock may be waiting for those rows, so taking the lock could deadlock.
 func bookingsAreCurrent(ctx context.Context, tx pgx.Tx, node string, claimants []deviceClaimant) (bool, error) {
 	nodes, err := readNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
@@ -198,7 +199,8 @@ func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m deviceClaiman
 	return "", scheduleReconcile(ctx, c.ext, tx, time.Time{}) // a pending reservation may fit now
 }
 
-// computeBookingChanges returns the devices that the claimant must release and add, or describes the shortage.
+// computeBookingChanges returns the IDs of the devices to release and to book so that the module's device
+// claims are met. If too few devices are available, shortage describes what is missing.
 func (m deviceClaimant) computeBookingChanges(devices []placement.Atom, held []int64) (release, add []int64, shortage string) {
 	picked, shortage := m.pickDevices(devices, held)
 	if m.reservation == nil || !m.reservation.Wanted.WholeNode {
@@ -227,7 +229,7 @@ func (m deviceClaimant) pickDevices(devices []placement.Atom, held []int64) (pic
 			a.Held = nil
 		}
 		a.Held = slices.DeleteFunc(slices.Clone(a.Held), func(h placement.Held) bool {
-			return h.By == m.module && !h.During.From.After(m.period.From) // ignore the module's own booking, copied from the GPU card's other device file
+			return h.By == m.module && !h.During.From.After(m.period.From) // a GPU's device files share their bookings; the module's own booking must not block it
 		})
 		a.ID = int64(i) // renumber by preference, because placement.Plan picks the lowest IDs first
 		node.Atoms = append(node.Atoms, a)

@@ -17,7 +17,7 @@ func withGPUClaim(count int) func(*schema.Manifest) {
 	return func(d *schema.Manifest) { d.Claims = []schema.Claim{{Device: "gpu", Count: count}} }
 }
 
-// deviceHolders returns the holder of each device of each node, separated by commas.
+// deviceHolders returns a comma-separated list of who has booked each device, across all nodes.
 func (m *mesh) deviceHolders() string {
 	m.t.Helper()
 	var holders []string
@@ -130,8 +130,9 @@ func TestConcurrentAssignmentsNeverShareDevice(t *testing.T) {
 	expectEqual(t, "booked devices", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 2)
 }
 
-// addNVIDIANode adds node n1 with two NVIDIA cards at the given PCI addresses. Their /dev/nvidiaN and render
-// device files are numbered in opposite order.
+// addNVIDIANode adds node n1 with two NVIDIA cards at the given PCI addresses. Each card has two device
+// files, numbered inconsistently on purpose: the first card is renderD128 and nvidia1, the second renderD129
+// and nvidia0.
 func (m *mesh) addNVIDIANode(first, second string) {
 	m.t.Helper()
 	m.addNode("n1", 0, func(*schema.Report) {

@@ -14,7 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// explainPlacement reports each node's score or rejection reason for one additional replica.
+// explainPlacement simulates placing one more replica of a module. For each node, it returns the node's score
+// or the reason why the node was rejected.
 func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodContext, in api.PlaceIn) (api.ExplainOut, error) {
 	out := api.ExplainOut{Nodes: []api.NodeFit{}, TopN: cmp.Or(c.config.TopN, placement.DefaultTopN)}
 	if err := requireModuleAndNodes(ctx, m.Tx, in); err != nil {
@@ -25,8 +26,8 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 		return out, err
 	}
 	r := newReplica(existing, replicaSpec{PlaceIn: in})
-	// If the request changes the node requirements but not the replica count, evaluate an existing replica
-	// instead of an additional one.
+	// Normally, show where one more replica would run. If the caller changes only the node requirements, no
+	// replica is added, so show where an existing replica would run instead.
 	changes := in.Wanted != nil && in.Replicas == nil && len(existing) > 0
 	if changes {
 		r.ID, r.Allocations = existing[0].ID, existing[0].Allocations
@@ -60,7 +61,7 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 	return out, nil
 }
 
-// minRebalanceGain is how much higher another node must score before moving a reservation to it is suggested.
+// minRebalanceGain is the smallest improvement in node score for which Mesh suggests moving a reservation.
 const minRebalanceGain = 0.1
 
 // suggestMoves lists reservations that would score better on another node.
@@ -105,7 +106,7 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 	return out, nil
 }
 
-// showCapacity reports each node's resources and their current holders.
+// showCapacity reports each node's capacity and the modules or reservations that currently use it.
 func (c *Capacity) showCapacity(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.CapacityOut, error) {
 	out := api.CapacityOut{Nodes: []api.NodeCapacity{}}
 	nodes, err := c.readPoolNodes(ctx, m.Tx, in.Pool)

@@ -25,11 +25,11 @@ type nodeCache struct {
 }
 
 const (
-	// alwaysReloadLimit is the node count up to which every placement reloads the cache. At that size,
-	// loading takes no longer than the rest of the placement.
+	// With at most alwaysReloadLimit nodes, the node cache is reloaded for every placement. Loading so few
+	// nodes takes no longer than the rest of the placement.
 	alwaysReloadLimit = 100
-	// cacheTTLFactor sets the cache's lifetime, as a multiple of the time it took to load, when there are
-	// more than alwaysReloadLimit nodes.
+	// cacheTTLFactor times the duration of the last load is the cache's lifetime. It applies only when there
+	// are more than alwaysReloadLimit nodes.
 	cacheTTLFactor = 20
 )
 
@@ -39,37 +39,38 @@ func (c *nodeCache) getNodes(ctx context.Context, tx pgx.Tx) (nodes []*placement
 	c.mu.Lock()
 	defer c.mu.Unlock() // held while loading, so that concurrent callers share one load
 	if len(c.nodes) > alwaysReloadLimit && time.Since(c.loadedAt) < cacheTTLFactor*c.loadDuration {
-		return c.startReadingLocked(), false, nil
+		return c.borrowNodesLocked(), false, nil
 	}
-	if err = c.loadLocked(ctx, tx); err != nil {
+	if err = c.reloadNodesLocked(ctx, tx); err != nil {
 		return nil, false, err
 	}
-	return c.startReadingLocked(), true, nil
+	return c.borrowNodesLocked(), true, nil
 }
 
-// getNodesLoadedSince is like getNodes, but reloads only if the last load started before notBefore.
+// getNodesLoadedSince returns the cached nodes, reloading them first if the last load started before
+// notBefore. The caller must call doneReading afterwards.
 func (c *nodeCache) getNodesLoadedSince(ctx context.Context, tx pgx.Tx, notBefore time.Time) ([]*placement.Node, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.loadedAt.Before(notBefore) {
-		if err := c.loadLocked(ctx, tx); err != nil {
+		if err := c.reloadNodesLocked(ctx, tx); err != nil {
 			return nil, err
 		}
 	}
-	return c.startReadingLocked(), nil
+	return c.borrowNodesLocked(), nil
 }
 
-// reloadNodes is like getNodes, but always reads the nodes in tx.
+// reloadNodes is like getNodes, but always refreshes the cache from the database, using tx.
 func (c *nodeCache) reloadNodes(ctx context.Context, tx pgx.Tx) ([]*placement.Node, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.loadLocked(ctx, tx); err != nil {
+	if err := c.reloadNodesLocked(ctx, tx); err != nil {
 		return nil, err
 	}
-	return c.startReadingLocked(), nil
+	return c.borrowNodesLocked(), nil
 }
 
-func (c *nodeCache) startReadingLocked() []*placement.Node {
+func (c *nodeCache) borrowNodesLocked() []*placement.Node {
 	c.readers++
 	return c.nodes
 }
@@ -81,7 +82,7 @@ func (c *nodeCache) doneReading() {
 	c.readers--
 }
 
-func (c *nodeCache) loadLocked(ctx context.Context, tx pgx.Tx) error {
+func (c *nodeCache) reloadNodesLocked(ctx context.Context, tx pgx.Tx) error {
 	began := time.Now()
 	nodes, err := readNodes(ctx, tx, nil)
 	if err != nil {

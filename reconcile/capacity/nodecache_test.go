@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// The transaction is nil, so any attempt to reload would panic.
+// An up-to-date cache must not query the database. The test passes a nil transaction, so a query would panic.
 func TestNodeCacheReusesFreshNodes(t *testing.T) {
 	t.Parallel()
 	s := nodeCache{loadedAt: time.Now(), loadDuration: time.Hour}

@@ -132,8 +132,8 @@ func (c *Capacity) placeReservation(ctx context.Context, ext *extension.Context,
 	return errors.Join(err, r.scheduleTimers(ctx, ext, tx))
 }
 
-// describeQuotaExcess returns the reason why the reservation must stay pending if a new build has raised its
-// module's requirements beyond the tenant's quota. Otherwise it returns "".
+// describeQuotaExcess checks the tenant's quota again, because a new build may have raised the requirements
+// of the reservation's module. It returns a message if the quota would be exceeded, and "" otherwise.
 func (s *placementAttempt) describeQuotaExcess(ctx context.Context, tx pgx.Tx) (string, error) {
 	current := s.quotaDemand(s.needs)
 	if maps.Equal(current, s.demand) {
@@ -155,7 +155,7 @@ func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx
 			nodes, exact, err = c.cache.getNodes(ctx, tx)
 		case s.background:
 			nodes, err = c.cache.getNodesLoadedSince(ctx, tx, s.searchStarted)
-		default: // reload in tx: a cache loaded by another transaction may include bookings that it later rolls back
+		default: // bypass the cached nodes: they may include another transaction's uncommitted bookings
 			nodes, err = c.cache.reloadNodes(ctx, tx)
 		}
 		if err != nil {
@@ -185,7 +185,8 @@ func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx
 }
 
 // tryBookNodes locks and re-reads the chosen nodes, and books them if the reservation still fits. If the
-// reservation has already started, it also assigns the module. It reports whether the nodes were booked.
+// reservation's start time has passed, it also assigns the reservation's module to them. It reports whether
+// the nodes were booked.
 func (c *Capacity) tryBookNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, chosen []string) (bool, error) {
 	nodes, err := lockNodes(ctx, tx, chosen)
 	if err != nil {
@@ -287,7 +288,7 @@ SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5
 		batch.Queue(`UPDATE mesh.reservations SET manifest = $2, demand = $3 WHERE id = $1`, s.ID, s.needs.manifest, s.demand)
 	}
 	operation := "book reservation " + s.ID
-	if len(s.request.Devices)+len(s.request.Claims) == 0 { // only device and claim bookings can conflict, so these writes need no immediate result
+	if len(s.request.Devices)+len(s.request.Claims) == 0 { // without devices or claims the writes cannot conflict, so queue them for the next round trip
 		for _, q := range batch.QueuedQueries {
 			if err := work.QueueExec(ctx, tx, operation, q.SQL, q.Arguments...); err != nil {
 				return err

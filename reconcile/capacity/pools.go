@@ -109,10 +109,10 @@ func poolNames(ctx context.Context, ext *extension.Context) (all []string, err e
 		all, err = queryStrings(ctx, tx, `SELECT name FROM mesh.pools WHERE archived_at IS NULL ORDER BY name`)
 		return err
 	})
-	return all, err // keep separate from the Transact call, or Go might read the result before the call sets it
+	return all, err // not "return all, ext.Transact(...)", which might read all before the callback sets it
 }
 
-func listPoolAuthzRows(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
+func listPoolsForAuthorization(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 	pools, err := readPools(ctx, tx, `ORDER BY name`)
 	rows := make([]extension.Projected, len(pools))
 	for i, p := range pools {

@@ -98,7 +98,7 @@ func (s *placementAttempt) chooseReservationsToEvict(candidates []reservation, n
 			victims = append(victims, spot)
 		}
 	}
-	for i := len(victims) - 1; i >= 0; i-- { // drop evictions that turn out to be unnecessary, highest priority first
+	for i := len(victims) - 1; i >= 0; i-- { // spare each victim whose capacity is not needed after all, highest priority first
 		if fewer := slices.Delete(slices.Clone(victims), i, i+1); len(fewer) > 0 && slices.Equal(planWithout(fewer), chosen) {
 			victims = fewer
 		}

@@ -94,7 +94,7 @@ var resourceCorrections = map[string]string{
 
 func validateQuotaLimits(in api.Quota) error {
 	for resource, limit := range in.Limits {
-		if correct := resourceCorrections[resource]; correct != "" { // reject only known mistakes: any other name could be a device class
+		if correct := resourceCorrections[resource]; correct != "" { // reject only common wrong names; any other name may be a valid device class
 			return fmt.Errorf("limits: unknown resource %s; use %s", resource, correct)
 		}
 		if limit < 0 {
@@ -130,7 +130,7 @@ func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (ap
 	}
 	_, err := c.Tx.Exec(ctx, sql, args...)
 	if err == nil {
-		err = recomposeNodesWithDeviceClaims(ctx, c.Context, c.Tx, "") // retry device claims that the old limit blocked
+		err = recomposeNodesWithDeviceClaims(ctx, c.Context, c.Tx, "") // modules that exceeded the old device quota may fit now
 	}
 	if err == nil {
 		err = scheduleReconcile(ctx, c.Context, c.Tx, time.Time{}) // a pending reservation may be within the quota now
@@ -156,7 +156,8 @@ INSERT INTO mesh.capacity_usage AS u (tenant, what, at, amount)
 SELECT tenant, key, date_trunc('hour', mesh.mesh_now()), sum(value::numeric * seconds) FROM counted, jsonb_each_text(demand) GROUP BY tenant, key
 ON CONFLICT (tenant, at, what) DO UPDATE SET amount = u.amount + excluded.amount`
 
-// recordUsage records a reservation's usage up to now, before its allocations change.
+// recordUsage adds the capacity that a reservation has used so far to its tenant's total. Call it before
+// changing the reservation's allocations.
 func recordUsage(ctx context.Context, tx pgx.Tx, id string) error {
 	if _, err := tx.Exec(ctx, fmt.Sprintf(recordUsageSQL, `id = $1`), id); err != nil {
 		return fmt.Errorf("record capacity usage for reservation %s: %w", id, err)

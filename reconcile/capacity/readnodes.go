@@ -78,7 +78,8 @@ func (r *nodeReader) nodeFilterSQL(column string) string {
 	return column + " = ANY($1)"
 }
 
-// queueQuery adds a query that filters with nodeFilterSQL to the batch. scan is called for each result row.
+// queueQuery adds a query to the batch, with the names of the nodes to read as parameter $1 (see
+// nodeFilterSQL). scan is called for each result row.
 func (r *nodeReader) queueQuery(sql string, scan func(pgx.Row) error) {
 	var arg any = r.names
 	if len(r.names) == 1 {
@@ -205,7 +206,7 @@ func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 		if m.origin != inventory.OriginPlacer { // modules placed by the scheduler are already counted through their reservations
 			n.Used = n.Used.Plus(needs.amounts)
 		}
-		for _, claim := range append([]string{""}, needs.claims...) { // the unnamed claim marks the node as occupied, so it cannot be reserved as a whole
+		for _, claim := range append([]string{""}, needs.claims...) { // add a claim named "" to mark the node as in use, which blocks whole-node reservations
 			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: m.module}})
 		}
 	}

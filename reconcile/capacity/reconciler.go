@@ -24,8 +24,8 @@ const (
 	rescheduleAfter = 5 * time.Minute
 )
 
-// needsRepairSQL selects reservations whose node was removed or has been unreachable for $1, whose module was
-// unassigned, or whose device has been missing for $1.
+// needsRepairSQL selects the reservations that must be placed again: the node was removed, the module was
+// unassigned, or the node or a booked device has been unavailable for longer than the duration $1.
 const needsRepairSQL = `
 SELECT r.id FROM mesh.reservations r WHERE r.ended_at IS NULL AND r.state IN ('booked', 'bound') AND EXISTS (
   SELECT FROM mesh.allocations l LEFT JOIN mesh.nodes n ON n.name = l.node LEFT JOIN mesh.node_health h ON h.node = l.node
@@ -33,7 +33,8 @@ SELECT r.id FROM mesh.reservations r WHERE r.ended_at IS NULL AND r.state IN ('b
     OR r.state = 'bound' AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = l.node AND a.module = r.module)
     OR EXISTS (SELECT FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom WHERE b.allocation = l.id AND d.gone_at < mesh.mesh_now() - $1::interval)))`
 
-// pinnedDigestSQL is a subquery for the manifest digest that the module of reservation r is pinned to.
+// pinnedDigestSQL selects the pinned manifest digest of a reservation's module, or NULL if it is not pinned.
+// The outer query must alias the reservation as r.
 const pinnedDigestSQL = `(
   SELECT max(a.pinned) FROM mesh.allocations l JOIN mesh.assignments a ON a.node = l.node WHERE l.reservation = r.id AND a.module = r.module)`
 
@@ -52,12 +53,12 @@ func (c *Capacity) reconcileReservations(ctx context.Context, run *extension.Run
 		args  []any
 		do    reservationStep
 	}{
-		{`SELECT id FROM mesh.reservations WHERE ended_at IS NULL AND ends_at <= mesh.mesh_now() ORDER BY ends_at, id`, nil, c.endIfExpired},
+		{`SELECT id FROM mesh.reservations WHERE ended_at IS NULL AND ends_at <= mesh.mesh_now() ORDER BY ends_at, id`, nil, c.endReservationIfExpired},
 		{`SELECT id FROM mesh.reservations WHERE state = 'booked' AND module <> '' AND starts_at <= mesh.mesh_now() ORDER BY starts_at, id`, nil, c.startReservation},
 		{`
 SELECT DISTINCT r.id FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id
 JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module AND a.origin <> 'placer'
-WHERE r.ended_at IS NULL AND r.state = 'bound' ORDER BY r.id`, nil, c.endReplacedByManualAssignment},
+WHERE r.ended_at IS NULL AND r.state = 'bound' ORDER BY r.id`, nil, c.endSupersededReservation},
 		{needsRepairSQL + ` ORDER BY r.priority DESC, r.created_at, r.id`, []any{rescheduleAfter}, c.repairReservation},
 		{`
 SELECT r.id FROM mesh.reservations r JOIN mesh.manifests m ON m.module = r.module
@@ -65,7 +66,7 @@ WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pi
 		{`SELECT id FROM mesh.reservations WHERE state IN ` + waiting + ` ORDER BY priority DESC, created_at, id`, nil, c.retryPlacement},
 	}
 	if strings.Contains(key, timerKeyMarker) {
-		steps = steps[:3] // a timer needs only the steps that start and end reservations; if any ends, a full run is scheduled
+		steps = steps[:3] // timer-triggered runs only start and end reservations; ending one schedules a run of all steps
 	}
 	for _, step := range steps {
 		failed = append(failed, c.forEachReservation(ctx, run, began, step.do, step.query, step.args...))
@@ -112,15 +113,16 @@ func (c *Capacity) runStepOnLockedReservation(ctx context.Context, run *extensio
 	})
 }
 
-func (c *Capacity) endIfExpired(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
+func (c *Capacity) endReservationIfExpired(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if r.Wanted.To.IsZero() || r.Wanted.To.After(ext.Clock.Now()) {
-		return nil // the reservation was extended after it was selected as expired
+		return nil // the end time was extended after the query for expired reservations ran
 	}
 	return c.endReservation(ctx, ext, tx, r, "reservation expired")
 }
 
-// endReplacedByManualAssignment ends a reservation whose module has been manually assigned to the same node.
-func (c *Capacity) endReplacedByManualAssignment(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
+// endSupersededReservation ends a reservation after an operator has manually assigned its module to the
+// reserved node. The manual assignment takes over the reserved devices.
+func (c *Capacity) endSupersededReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if err := transferDevicesToAssignment(ctx, tx, r); err != nil {
 		return err
 	}
@@ -134,8 +136,8 @@ func (c *Capacity) retryPlacement(ctx context.Context, ext *extension.Context, t
 	return c.placeReservation(ctx, ext, tx, r, nil)
 }
 
-// startReservation assigns the module to its reserved node. On a conflict, it waits up to bindTimeout and
-// then places the module elsewhere.
+// startReservation assigns a reservation's module to the reserved node. If the assignment conflicts, for
+// example over a port, it is retried for up to bindTimeout before another node is chosen.
 func (c *Capacity) startReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	if r.State != api.ReservationBooked {
 		return nil
@@ -164,9 +166,11 @@ func (c *Capacity) startReservation(ctx context.Context, ext *extension.Context,
 	return c.placeReservation(ctx, ext, tx, r, map[string]string{rejection.node: rejection.reason})
 }
 
-// refreshRequirements updates a reservation after its module's manifest has changed. The module stays on its
-// node even if it no longer fits. Newly claimed ports and roles need no booking, because the assignment
-// already holds them. Devices are rebooked when the node's declaration is next composed.
+// refreshRequirements updates a reservation to match the requirements in its module's new manifest. The
+// module stays on its node even if it no longer fits.
+//
+// Ports and roles that the new manifest adds are not booked, because the module's assignment already keeps
+// other modules from claiming them. Devices are booked again when the node's declaration is next computed.
 func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
 	var at string
 	if err := tx.QueryRow(ctx, `SELECT coalesce(`+pinnedDigestSQL+`, '') FROM mesh.reservations r WHERE r.id = $1`, r.ID).Scan(&at); err != nil {
@@ -192,13 +196,13 @@ WHERE l.id = b.allocation AND d.id = b.atom AND l.reservation = $1 AND d.class =
 	return nil
 }
 
-// repairReservation places a reservation again after it lost its node, a device or its assignment. A module
-// that may still be running is removed from its node only if another node fits. A stateful module is never
-// moved.
+// repairReservation looks for a new node for a reservation whose node, device or assignment is no longer
+// available. If the module may still be running, it stays on its node unless it fits on another. A stateful
+// module is never moved.
 func (c *Capacity) repairReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	still, err := queryStrings(ctx, tx, needsRepairSQL+` AND r.id = $2`, rescheduleAfter, r.ID)
 	if err != nil || len(still) == 0 {
-		return err // already repaired, or the node has recovered
+		return err // err is nil if the reservation no longer needs repair
 	}
 	var node, problem string
 	err = tx.QueryRow(ctx, `
@@ -237,9 +241,10 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 	return savepoint.Commit(ctx)
 }
 
-// keepStatefulModuleOnNode handles a broken reservation whose module cannot move because its data is on the
-// node. If only the assignment is missing, as after a rollback, it assigns the module to the same node again.
-// Otherwise it records the problem in the reservation's Reason field.
+// keepStatefulModuleOnNode handles a reservation that would normally be moved, but whose module has data on
+// the node. problem describes what is wrong with the node, and is recorded in the reservation's Reason. If
+// problem is empty, the module has only lost its assignment (for example in a rollback), and the function
+// tries to assign it to the same node again.
 func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
 	if problem == "" {
 		if stayed, err := c.rebookInPlace(ctx, ext, tx, r); err != nil || stayed {
@@ -251,9 +256,9 @@ func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.
 	return r.transitionTo(ctx, ext, tx, r.State, reason)
 }
 
-// scheduleNextReconcile schedules reconcileReservations for the next time a reservation starts or ends. If a
-// reservation is waiting, a node is silent or a device is missing, the run is at most a minute away. The
-// function also clears the problem message on reservations that have recovered.
+// scheduleNextReconcile schedules reconcileReservations for the next time a reservation starts or ends. It
+// schedules the run within a minute if a reservation is waiting for a node, a node has stopped reporting or a
+// device is missing. It also clears the problem message on reservations that have recovered.
 func scheduleNextReconcile(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
@@ -375,8 +380,8 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 	return destinations, nil
 }
 
-// Leave moves the given scheduler-placed modules off node, or all of them if modules is nil. It returns each
-// module's new node, or why it has to wait.
+// Leave moves the given scheduler-placed modules off node, or all of them if modules is nil. For each module
+// it returns the new node, or the reason why none was found.
 func (c *Capacity) Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error) {
 	bound, err := reservationsBoundTo(ctx, tx, node)
 	if err != nil {

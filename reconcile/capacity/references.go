@@ -9,9 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// referencesSQL selects the registry digests in reservations' pins and settings, so that registry cleanup
-// keeps them even while a reservation has no assignment. It skips a pin whose manifest was deleted, because
-// the scheduler ignores such a pin.
+// referencesSQL selects the registry digests that reservations refer to, as pinned manifests or in module
+// settings. Registry cleanup must keep that content even if the reservation's module is not assigned to a
+// node yet. Pins to deleted manifests are skipped, because the scheduler ignores them.
 const referencesSQL = `
 WITH pinned AS (
   SELECT module, digest, document FROM mesh.manifest_documents

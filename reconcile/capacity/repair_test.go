@@ -95,7 +95,7 @@ func TestMeshWideOutageMovesNothing(t *testing.T) {
 	m.advanceWithReports(20*time.Minute, "n1", "n2", "n3")
 	for _, node := range []string{"n1", "n2", "n3"} {
 		if !slices.Contains(before, node) {
-			m.sendReports(node) // the other nodes reconnect first
+			m.sendReports(node) // the nodes that do not run the module reconnect first
 		}
 	}
 	m.advanceWithReports(2*time.Minute, before...)
@@ -463,7 +463,8 @@ func TestPinnedReplicaUsesPinnedRequirements(t *testing.T) {
 	expectEqual(t, "pin after reconciling", m.onlyPlacement().At, old)
 }
 
-// The module is manually assigned to the reserved node before the reservation starts.
+// If an operator assigns a module to a node before its reservation there starts, the reservation must not
+// overwrite the operator's settings.
 func TestReservationStartKeepsManualSettings(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)

@@ -66,16 +66,16 @@ func requireModuleAndNodes(ctx context.Context, tx pgx.Tx, in api.PlaceIn) error
 	return requireNodes(ctx, tx, in.Wanted.Exclude...)
 }
 
-// readReplicas returns a module's replicas in a pool, starting with those that have a node. sqlSuffix is
-// appended to the query.
+// readReplicas returns the reservations for a module's replicas in a pool. Replicas already placed on a node
+// come first. sqlSuffix is appended to the query.
 func readReplicas(ctx context.Context, tx pgx.Tx, in api.PlaceIn, sqlSuffix string) ([]reservation, error) {
 	return readReservations(ctx, tx, `
 WHERE r.module = $1 AND r.replica AND r.pool = $2 AND r.ended_at IS NULL ORDER BY r.state IN ('booked', 'bound') DESC, r.created_at, r.id`+sqlSuffix,
 		in.Module, poolNameOrDefault(api.Wanted{Pool: in.Pool}))
 }
 
-// newReplica returns a new replica that copies the requirements and settings of the first existing replica,
-// if any, with spec applied on top.
+// newReplica returns the reservation for a new replica. It copies the requirements and settings of the first
+// existing replica, if any, and then overrides them with the values in spec.
 func newReplica(existing []reservation, spec replicaSpec) reservation {
 	r := reservation{Reservation: api.Reservation{Module: spec.Module}, replica: true}
 	if len(existing) > 0 {
@@ -169,7 +169,7 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	if existing, err = c.endReplicasOnManualNodes(ctx, m, existing, out.ByHand); err != nil {
 		return out, err
 	}
-	if err := checkReplicaTenant(existing, spec); err != nil {
+	if err := checkReplicasBelongToTenant(existing, spec); err != nil {
 		return out, err
 	}
 	wanted := max(1, len(existing))
@@ -205,7 +205,8 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	return out, nil
 }
 
-// endReplicasOnManualNodes ends the replicas on nodes where the module is assigned manually, and returns the others.
+// endReplicasOnManualNodes releases a module's replica reservations on the nodes where an operator has
+// assigned the module directly. It returns the remaining reservations.
 func (c *Capacity) endReplicasOnManualNodes(
 	ctx context.Context, m *extension.MethodContext, existing []reservation, manual []string,
 ) ([]reservation, error) {
@@ -213,7 +214,7 @@ func (c *Capacity) endReplicasOnManualNodes(
 		if len(existing[i].Allocations) == 0 || !slices.Contains(manual, existing[i].Allocations[0].Node) {
 			continue
 		}
-		if err := c.endReplacedByManualAssignment(ctx, m.Context, m.Tx, &existing[i]); err != nil {
+		if err := c.endSupersededReservation(ctx, m.Context, m.Tx, &existing[i]); err != nil {
 			return nil, err
 		}
 		existing = slices.Delete(existing, i, i+1)
@@ -221,7 +222,7 @@ func (c *Capacity) endReplicasOnManualNodes(
 	return existing, nil
 }
 
-func checkReplicaTenant(existing []reservation, in replicaSpec) error {
+func checkReplicasBelongToTenant(existing []reservation, in replicaSpec) error {
 	if len(existing) > 0 && existing[0].Wanted.Tenant != in.Tenant {
 		return &api.Error{
 			Code: api.CodeForbidden,
@@ -296,7 +297,7 @@ func (in replicaSpec) applyTo(a api.Assignment) api.Assignment {
 	switch {
 	case in.At != "":
 		a.At, a.RolledBack = in.At, ""
-	case in.Latest, in.replace && a.RolledBack == "": // a pin set by a rollback is removed only by Latest, not by replacing the spec
+	case in.Latest, in.replace && a.RolledBack == "": // unpin the module; replacing the spec keeps a pin that a rollback set
 		a.At, a.RolledBack = "", ""
 	}
 	a.Settings, a.Bindings = merge(a.Settings, in.Settings), merge(a.Bindings, in.Bindings)
@@ -372,8 +373,8 @@ func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, 
 	return err
 }
 
-// rebookInPlace tries to rebook r on its current nodes with its new requirements, and reports whether it
-// succeeded.
+// rebookInPlace tries to fit reservation r's changed requirements on the nodes that it already occupies, and
+// reports whether it succeeded.
 func (c *Capacity) rebookInPlace(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {

@@ -26,7 +26,7 @@ type requirements struct {
 	devices      []placement.DeviceRequest
 	capabilities []string
 	platforms    []string // empty means any platform
-	unrunnable   bool     // the artifacts have no platform in common
+	unrunnable   bool     // true if no single platform can run all of the module's artifacts
 	images       []string
 }
 
@@ -73,9 +73,8 @@ func claimedDevices(document schema.Manifest) (requests []placement.DeviceReques
 	return requests
 }
 
-// commonPlatforms returns the os/arch pairs that all the artifacts are built for, ignoring
-// platform-independent artifacts. The second result is true if the remaining artifacts have no platform in
-// common.
+// commonPlatforms returns the os/arch pairs that every platform-specific artifact is built for. disjoint is
+// true if there are such artifacts but they have no platform in common.
 func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoint bool) {
 	for _, artifact := range artifacts {
 		var built []string
@@ -153,14 +152,16 @@ func (r *reservation) quotaDemand(n requirements) map[string]int64 {
 	return demand
 }
 
-// effectiveAmounts returns the requested amounts, using the module's requirements for any that are unset.
+// effectiveAmounts returns the CPU, memory and disk that the reservation requests. An unset amount defaults
+// to the module's requirement in n.
 func (r *reservation) effectiveAmounts(n requirements) placement.Amounts {
 	a := r.Wanted.Resources
 	return placement.Amounts{CPU: cmp.Or(a.CPU, n.amounts.CPU), Memory: cmp.Or(a.Memory, n.amounts.Memory), Disk: cmp.Or(a.Disk, n.amounts.Disk)}
 }
 
-// effectiveDevices merges the reservation's device requests with the device claims in its module's manifest.
-// If both name the same device class, the larger count applies, along with the reservation's constraints.
+// effectiveDevices merges the devices that the reservation requests with those that its module's manifest
+// claims. If both ask for the same device class, the result uses the larger count and keeps the reservation's
+// other conditions on those devices.
 func (r *reservation) effectiveDevices(claims []placement.DeviceRequest) []placement.DeviceRequest {
 	requests := slices.Clone(r.Wanted.Devices)
 	for _, claim := range claims {

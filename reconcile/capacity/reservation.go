@@ -29,7 +29,7 @@ func poolNameOrDefault(w api.Wanted) string { return cmp.Or(w.Pool, defaultPool)
 type reservation struct {
 	api.Reservation
 	replica    bool           // counts towards the module's replica count
-	assignment api.Assignment // the module's settings, bindings and pin, which follow it between nodes
+	assignment api.Assignment // the module's settings, bindings and pin; kept when the module moves to another node
 	demand     map[string]int64
 	seed       int64 // seeds the random choice among the best nodes
 	starts     time.Time
@@ -72,10 +72,10 @@ func checkReservation(in api.ReservationIn) error {
 func validateRequirements(w api.Wanted) error {
 	switch {
 	case w.Gang < 0 || w.Gang > maxCount:
-		return fmt.Errorf("gang: %d is not between 1 and %d nodes", w.Gang, maxCount)
+		return fmt.Errorf("gang: node count %d must be between 1 and %d", w.Gang, maxCount)
 	case min(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) < 0 ||
 		max(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) > maxAmount/int64(max(1, w.Gang)):
-		return errors.New("resources: an amount is negative or too large")
+		return errors.New("resources: the requested CPU, memory or disk is negative or too large")
 	case w.Priority < math.MinInt32 || w.Priority > math.MaxInt32:
 		return fmt.Errorf("priority: %d is out of range", w.Priority)
 	case !w.To.IsZero() && !w.To.After(w.From):
@@ -201,7 +201,7 @@ func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context
 		r.State = api.ReservationQueued
 	}
 	r.unsaved = true
-	if r.State == api.ReservationQueued || r.Module != "" { // insert the row before anything refers to it
+	if r.State == api.ReservationQueued || r.Module != "" { // insert the reservation's row now, because the next steps refer to it
 		if err := r.save(ctx, tx); err != nil {
 			return err
 		}
@@ -212,12 +212,14 @@ func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context
 	return c.placeReservation(ctx, ext, tx, r, nil)
 }
 
-// timerKeyMarker appears in the work queue keys of reservation start and end timers. For such a key,
-// reconcileReservations only starts and ends reservations.
+// timerKeyMarker is a substring that marks a work queue key as the timer for a reservation's start or end.
+// For such a key, reconcileReservations starts and ends the reservations that are due, and skips its other
+// work.
 const timerKeyMarker = " for "
 
-// scheduleTimers schedules reconcileReservations to run when r starts and ends and, if r is pending, within a
-// minute to retry it. A reservation that has started and has no end needs no timer.
+// scheduleTimers schedules reconcileReservations to run at r's start and end times. If r is still waiting for
+// capacity, it also schedules a retry within a minute. A reservation that has started and has no end needs no
+// timer.
 func (r *reservation) scheduleTimers(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
 	now := ext.Clock.Now()
 	times := []time.Time{r.Wanted.To}
@@ -242,7 +244,8 @@ func (r *reservation) scheduleTimers(ctx context.Context, ext *extension.Context
 	return nil
 }
 
-// transitionTo stores a new state and reason. It publishes an event unless only the reason changed.
+// transitionTo saves the reservation with the given state and reason. It publishes an event if the state
+// changed or the reservation is new.
 func (r *reservation) transitionTo(ctx context.Context, ext *extension.Context, tx pgx.Tx, state, reason string) error {
 	if r.State == state && r.Reason == reason && !r.unsaved {
 		return nil
@@ -306,8 +309,8 @@ func (c *Capacity) endReservation(ctx context.Context, ext *extension.Context, t
 	return scheduleReconcile(ctx, ext, tx, time.Time{}) // a pending reservation may fit now
 }
 
-// Release frees a reservation's capacity on one node, identified by its allocation ID. Releasing the last
-// allocation ends the reservation.
+// Release frees the allocation with the given ID. An allocation is the capacity that a reservation holds on
+// one node. Releasing a reservation's last allocation ends the reservation.
 func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) error {
 	var id string
 	err := tx.QueryRow(ctx, `SELECT reservation FROM mesh.allocations WHERE id = $1`, allocation).Scan(&id)
@@ -324,7 +327,7 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 	if len(r.Allocations) <= 1 {
 		return c.endReservation(ctx, c.ext, tx, &r, "last allocation released")
 	}
-	// The reservation has other nodes, so release only this one.
+	// The reservation spans several nodes. Release only this allocation's node and keep the others.
 	released := r
 	released.Allocations = slices.DeleteFunc(slices.Clone(r.Allocations), func(a api.Allocation) bool { return a.ID != allocation })
 	if err := c.vacateNodes(ctx, c.ext, tx, &released); err != nil {

@@ -75,8 +75,8 @@ func readReservation(ctx context.Context, tx pgx.Tx, ref api.ReservationRef, cla
 	return found[0], nil
 }
 
-// lockReservation reads a reservation and locks it until tx ends. If the reservation has a module, it takes
-// the assignments lock first, because taking the locks in the other order could deadlock.
+// lockReservation reads a reservation and locks its row until tx ends. If the reservation runs a module, it
+// first calls [inventory.LockAssignments]: that lock must be taken before the row lock to avoid deadlocks.
 func lockReservation(ctx context.Context, tx pgx.Tx, ref api.ReservationRef) (reservation, error) {
 	r, err := readReservation(ctx, tx, ref, "")
 	if err == nil && r.Module != "" {

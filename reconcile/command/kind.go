@@ -32,11 +32,12 @@ type Kind struct {
 	Lane string
 	// RetrySafe commands are rerun if the host stops between accepting and completing them.
 	RetrySafe bool
-	// SelfTerminating commands stop the host process, and complete when it has restarted.
+	// SelfTerminating is set if the command makes mesh-host exit. Such a command completes once mesh-host has
+	// restarted.
 	SelfTerminating bool
 	// Attested is set if the node must sign its responses to this kind of command.
 	Attested bool
-	// Destructive commands delete data from the machine. Like all commands, they run only if signed.
+	// Destructive marks commands that delete data from the machine.
 	Destructive bool
 	// Roles is reserved for restricting a command to some agents. The only role, and the default, is [RoleNode].
 	Roles []string

@@ -2,13 +2,13 @@ package command
 
 import "time"
 
-// Logs reads container and service logs.
+// Logs is the host command that reads container and service logs.
 var Logs = Kind{Name: "resource.logs", Lane: LaneBulk, RetrySafe: true, Timeout: time.Minute, Payload: LogsIn{}}
 
 // LogsIn selects the logs to read.
 type LogsIn struct {
 	Resources []string  `json:"resources"`        // IDs of the form "<module>/<id>"
-	Tail      int       `json:"tail"`             // maximum lines per resource; 0 means as many as fit
+	Tail      int       `json:"tail"`             // maximum lines per resource; 0 means as many as fit in one response
 	Since     time.Time `json:"since,omitzero"`   // omit older lines
 	Cursors   Cursors   `json:"cursors,omitzero"` // positions to resume from, overriding Tail and Since
 	Wait      int       `json:"wait,omitempty"`   // seconds to wait for new lines

@@ -73,9 +73,9 @@ func newComposer(input Input) *composer {
 	return c
 }
 
-// sortByConflictPrecedence orders modules so that the current holder of a claim, path or port wins a conflict.
-// Already pushed modules that publish no new port come first, then those that do, then modules new to the
-// node.
+// sortByConflictPrecedence orders modules so that the current holder of a claim, path or port wins a
+// conflict. Modules already pushed to the node come before new ones. Among the pushed modules, those that ask
+// for an additional port come last.
 func (c *composer) sortByConflictPrecedence(modules []Placed) []Placed {
 	portOwners := map[schema.Port]string{}
 	if c.input.Previous != nil {
@@ -148,10 +148,11 @@ func (c *composer) addModule(name, digest string, resources []schema.Resource) {
 }
 
 // keepPreviousResources copies a held-back module's resources from the last pushed declaration, because
-// omitting them would stop the running module. It omits the module anyway if the resources conflict with
-// another module's, are sealed to a key that the node no longer has, or use fields that a downgraded host
-// does not support. Unsupported fields would make the host refuse every declaration, even one that upgrades
-// it.
+// omitting them would stop the running module. The module is still omitted if its old resources:
+//   - conflict with another module's;
+//   - contain secrets sealed to a key that the node no longer has; or
+//   - use fields that a downgraded host does not support. That host would refuse the whole declaration, and
+//     so could never be upgraded again.
 func (c *composer) keepPreviousResources(name string, blocked []api.Blocked) {
 	if c.input.Previous == nil || c.input.Previous.Modules[name] == "" {
 		return

@@ -328,7 +328,8 @@ func TestFoundationProvidesArtifactStore(t *testing.T) {
 	}
 }
 
-// A newly assigned registry is empty, so consumers must not bind to it, even on the same node.
+// Consumers must keep using the active registry. A newly assigned registry is still empty, so they must not
+// bind to it even if it runs on their own node.
 func TestConsumersBindToProviderInUse(t *testing.T) {
 	t.Parallel()
 	store := newManifest("registry", func(m *schema.Manifest) {

@@ -5,8 +5,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// FoundationModule is the pseudo-module that owns the resources installed by genesis and the provisions that
-// no real module provides.
+// FoundationModule is a pseudo-module that owns the resources that the installer created. It also acts as the
+// provider of the installer's services, as long as no real module provides them.
 const FoundationModule = "foundation"
 
 // Node holds the node properties that affect composition. Platform and Schema are zero until the node first
@@ -17,8 +17,8 @@ type Node struct {
 	Platform     string // os/arch
 	Schema       int    // newest schema version that its host supports
 	Capabilities []string
-	Fingerprint  string // fingerprint of its current sealing key
-	Number       int    // permanent unique number that determines its private address; 0 if unset
+	Fingerprint  string // fingerprint of the public key to which the node's secrets are currently encrypted
+	Number       int    // the node's permanent unique number, which determines its private network address; 0 if unset
 }
 
 // Assignment is the decision to run a module on a node, with its settings, bindings and pin.
@@ -36,9 +36,9 @@ type Manifest struct {
 	Document schema.Manifest
 }
 
-// InUse names the one provider that the whole mesh must use for a provision, such as the active registry.
-// That provider holds the only copy of the data, so assigning another provider does not switch consumers to
-// it.
+// InUse names the active provider of a provision, such as the registry that holds the mesh's images. All
+// consumers bind to the active provider even if other providers are assigned, because the others lack its
+// data.
 type InUse struct {
 	Provision string
 	Module    string // name of the providing module, or FoundationModule
@@ -80,7 +80,8 @@ func (m Mesh) On(module, node string) Manifest {
 	return manifest
 }
 
-// Secret is one of a module's own secrets on the node being composed.
+// Secret is a secret that a module declares for its own use, encrypted for the node whose declaration is
+// being computed.
 type Secret struct {
 	Module string
 	Name   string
@@ -88,12 +89,13 @@ type Secret struct {
 	Sealed schema.Sealed
 }
 
-// Credential is a provision's credential for a consumer on the node being composed.
+// Credential is the encrypted login with which a module on this node (Consumer) uses a service that it
+// requires (Provision), such as a database.
 type Credential struct {
 	Consumer     string
 	Provision    string
 	Provider     string // module, or FoundationModule
-	ProviderNode string // empty for the foundation
+	ProviderNode string // node that runs the provider; empty if Provider is FoundationModule
 	Sealed       schema.Sealed
 }
 
@@ -114,7 +116,7 @@ type Input struct {
 	Secrets       []Secret
 	Credentials   []Credential
 	Grants        []Grant
-	PublicKeys    []PublicKey       // public keys of the key-pair secrets of this node's modules, from every node that runs them
+	PublicKeys    []PublicKey       // public keys of this node's modules, collected from every node that runs the same module
 	Foundation    []schema.Resource // resources installed by genesis, with IDs of the form "foundation/<id>"
 	ArtifactStore *schema.ArtifactStore
 	// Previous is the last pushed declaration, or nil. The resources of held-back modules are copied from it.

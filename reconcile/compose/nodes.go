@@ -9,7 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// PrivateNetwork is the provision whose providers put their node on the mesh's private network.
+// PrivateNetwork is the name of a provision. A node is on the mesh's private network if it runs a module that
+// provides it.
 const PrivateNetwork = "private-network"
 
 // PublicKey is the public key of a module's key-pair secret on one node.
@@ -18,7 +19,7 @@ type PublicKey struct {
 	Key                string // base64
 }
 
-// privateAddress returns the node's private network address: the start of 100.80.0.0/12 plus n.Number. It
+// privateAddress returns the node's address on the private network, which is 100.80.0.0 plus n.Number. It
 // returns "" if the node cannot create a network tunnel.
 func (n Node) privateAddress() string {
 	if n.Number == 0 || !slices.Contains(n.Capabilities, schema.CapabilityTunnel) {

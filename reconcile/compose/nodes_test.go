@@ -66,8 +66,8 @@ func TestPrivateAddressUserStartsAfterTunnel(t *testing.T) {
 	if after := findResource(t, pushed, "app/other").After; len(after) > 0 {
 		t.Errorf("app/other: after = %v, want none", after)
 	}
-	// Unassigning the tunnel module blocks web, which keeps its previous resources but loses its dependency
-	// on the tunnel.
+	// Without the tunnel module, web cannot be composed and stays at its last pushed version. Its resources
+	// must no longer list the tunnel in After.
 	in.Mesh = newInput(in.Mesh.Nodes, in.Mesh.Assignments[:1], web).Mesh
 	in.Previous = &pushed
 	if after := findResource(t, mustCompose(t, in).Declaration, "app/inside").After; len(after) > 0 {

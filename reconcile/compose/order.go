@@ -54,10 +54,10 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 	return ordered, nil
 }
 
-// orderedResources returns all modules' resources, providers first. Containers and services that use the
-// node's private address are made to start after the private network's provider, because they cannot bind
-// that address earlier. Dependencies on resources that no longer exist, which a blocked module may still
-// have, are dropped.
+// orderedResources returns all modules' resources, providers first, and adjusts their start order. A
+// container or service that uses the node's private address starts after the module that sets up that
+// address. Dependencies on resources that no longer exist are dropped; a blocked module's old version may
+// still list them.
 func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
 	var networkPrograms []string

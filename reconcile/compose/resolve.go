@@ -20,7 +20,7 @@ const (
 type Binding struct {
 	Provision string
 	Module    string // name of the providing module, or FoundationModule
-	Node      string // empty for the foundation
+	Node      string // node that runs the provider; empty if Module is FoundationModule
 	Host      string
 	Port      int
 	Grants    string // directory in which the provider receives consumers' credentials; empty if it creates no accounts
@@ -109,16 +109,17 @@ func (b Binding) providerName() string {
 	return b.Module + "@" + b.Node
 }
 
-// addDependencies repeatedly adds the only possible provider of each unmet requirement. Each round sees only
-// the previous round's state, so the result does not depend on iteration order.
+// addDependencies assigns a provider for each unmet requirement that has exactly one candidate. It repeats
+// until nothing is added, because providers have requirements too. Additions take effect at the end of each
+// round, so map iteration order does not affect the result.
 func (r *resolver) addDependencies() {
 	for {
 		add := map[string]bool{}
 		for _, assignment := range r.assignments {
 			for _, requirement := range r.manifestFor(assignment).Requires {
-				module := r.moduleToAddFor(assignment, requirement)
-				// Do not replace a module that is already assigned, even if its pinned manifest lacks the
-				// provision.
+				module := r.dependencyToAdd(assignment, requirement)
+				// If the provider module is already assigned, keep that assignment, even if it is pinned to a
+				// version that does not offer the required provision.
 				if _, present := r.assignments[module]; module != "" && !present {
 					add[module] = true
 				}
@@ -134,8 +135,9 @@ func (r *resolver) addDependencies() {
 	}
 }
 
-// moduleToAddFor returns the module to add to satisfy a requirement, or "".
-func (r *resolver) moduleToAddFor(assignment Assignment, requirement schema.Requirement) string {
+// dependencyToAdd returns the module that Mesh must add to the node to provide requirement. It returns "" if
+// none is needed or there is no single choice.
+func (r *resolver) dependencyToAdd(assignment Assignment, requirement schema.Requirement) string {
 	if r.meshWideProvider(requirement.Name) != nil {
 		return ""
 	}
@@ -155,9 +157,11 @@ func (r *resolver) moduleToAddFor(assignment Assignment, requirement schema.Requ
 	return ""
 }
 
-// candidateProviders returns the existing providers of a provision. It prefers the provider that the whole
-// mesh must use, then providers on this node, then mesh-scoped providers, and returns only the first
-// non-empty group.
+// candidateProviders returns the existing providers that this node could use for a provision. It returns the
+// first of these groups that is not empty:
+//  1. The single provider that all nodes must use, such as the active registry.
+//  2. Providers that serve only this node.
+//  3. Providers that any node may use.
 func (r *resolver) candidateProviders(provision string) []Binding {
 	if used := r.meshWideProvider(provision); used != nil {
 		return []Binding{*used}

@@ -64,13 +64,13 @@ func restartCauses(previous, updated schema.Resource, before, after *schema.Decl
 	}
 	old, now := triggers(previous, before), triggers(updated, after)
 	if updated.Type == schema.TypeService && (len(old) == 0 || len(now) == 0) {
-		return nil // the host does not restart a service whose list of restart triggers was or becomes empty
+		return nil // the host restarts a service only if both its old and new versions have restart triggers
 	}
 	return changedKeys(old, now)
 }
 
-// UnseenFileChanges returns a warning for each changed file that a container mounts but may not reload,
-// because the push does not restart that container. oldDecl is nil for a node's first push.
+// UnseenFileChanges warns when a push changes a file but does not restart a container that mounts it. The
+// container may then keep using the old content. oldDecl is nil for a node's first push.
 func UnseenFileChanges(oldDecl, newDecl *schema.Declaration) []api.PlanWarning {
 	changes := map[string]api.Change{}
 	for _, change := range Diff(oldDecl, newDecl) {

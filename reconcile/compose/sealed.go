@@ -24,8 +24,9 @@ const (
 // secretMode makes a secret file readable only by its owner, which is root by default.
 const secretMode = "0400"
 
-// collectSecrets returns the files for a module's secrets, credentials and grants, and the sealed values by
-// [schema.Reference.SecretKey]. A secret or credential without a path gets no file.
+// collectSecrets returns the file resources that deliver a module's secrets, credentials and grants to the
+// node. A secret or credential without a path gets no file. byKey holds the encrypted values, keyed by
+// [schema.Reference.SecretKey].
 func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (files []schema.Resource, byKey map[string]schema.Sealed, blocked []api.Blocked) {
 	name := placed.Assignment.Module
 	byKey = map[string]schema.Sealed{}
@@ -48,7 +49,7 @@ func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (file
 	for _, provision := range CredentialsUsed(document) {
 		binding, bound := placed.Bindings[provision]
 		if !bound {
-			continue // the requirement has no provider: it is optional, or the module is already blocked for it
+			continue // no provider: either the requirement is optional, or the module has already been marked as blocked
 		}
 		file, problem := c.credentialFile(name, binding, document.Secrets[provision])
 		add(schema.Reference{Kind: schema.RefProvision, Name: provision, Field: "url"}, file, problem)

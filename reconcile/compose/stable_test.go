@@ -6,8 +6,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Hosts replace a container when its definition changes, so a new controller must compose an existing module
-// exactly as before. The hash was computed at commit 6ae49ab.
+// A controller upgrade must not change the declaration of an unchanged module, or hosts would replace its
+// containers. The expected hash was recorded at commit 6ae49ab.
 func TestDeclarationOfExistingModuleIsStable(t *testing.T) {
 	t.Parallel()
 	web := newManifest("web", func(m *schema.Manifest) {

@@ -48,7 +48,7 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 		}
 		text, err := e.moduleNodesJSON(e.module)
 		if err != nil {
-			return "", e.badReference(err.Error())
+			return "", e.blockModuleForBadReference(err.Error())
 		}
 		return text, nil
 	case schema.RefProvision:
@@ -60,10 +60,10 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 			return path, nil
 		}
 	}
-	return "", e.badReference(reference.String() + " is not a setting, provision or secret that the module can use here")
+	return "", e.blockModuleForBadReference(reference.String() + " is not a setting, provision or secret that the module can use here")
 }
 
-func (e referenceExpander) badReference(message string) *api.Blocked {
+func (e referenceExpander) blockModuleForBadReference(message string) *api.Blocked {
 	return &api.Blocked{Module: e.module, Reason: UnknownReference, Message: message, Remedy: "correct the reference in module.json, build and push"}
 }
 
@@ -78,8 +78,9 @@ func (e referenceExpander) resolveNodeReference(field string) string {
 	return e.node.Address
 }
 
-// provisionField returns a non-secret field, such as host or port, of a provision that the module requires or
-// provides. All fields of an unmet optional requirement are empty.
+// provisionField returns a connection detail, such as host or port, of a service (provision) that the module
+// requires or provides. It never returns a secret. If an optional requirement has no provider, its fields are
+// empty.
 func (e referenceExpander) provisionField(name, field string) (string, bool) {
 	host, port, ok := "", 0, false
 	if binding, bound := e.bindings[name]; bound {
@@ -200,7 +201,7 @@ func (e referenceExpander) expandWithLookup(text string, lookupFn func(schema.Re
 		return value, nil
 	})
 	if err != nil {
-		return text, e.badReference(err.Error())
+		return text, e.blockModuleForBadReference(err.Error())
 	}
 	return out, first
 }

@@ -33,8 +33,8 @@ func secretReferences(resource schema.Resource) []schema.Reference {
 	return all
 }
 
-// CredentialsUsed returns the sorted names of the provisions whose credential a module uses, as a file or
-// through a reference.
+// CredentialsUsed returns the sorted names of the provisions (required services) whose credentials a module
+// uses, either as a credential file or in a ${…} reference.
 func CredentialsUsed(document schema.Manifest) []string {
 	names := slices.Collect(maps.Keys(document.Secrets))
 	for _, resource := range document.Resources {
@@ -83,7 +83,7 @@ func (e referenceExpander) buildHostTemplate(text string) (string, *api.Blocked)
 		if strings.HasSuffix(literal, "$") {
 			return "", &api.Blocked{
 				Module: e.module, Reason: SettingInvalid,
-				Message: fmt.Sprintf(`%s directly follows a value that ends in "$"`, reference),
+				Message: fmt.Sprintf("secret reference %s cannot directly follow a value that ends in \"$\"", reference),
 				Remedy:  "change the setting, or separate the two references in module.json",
 			}
 		}

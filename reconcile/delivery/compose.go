@@ -40,8 +40,10 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 }
 
 // Compose computes and stores a node's declaration. It returns the other nodes that must be recomposed as a
-// result: providers whose grants changed, and consumers of newly added dependencies. It is for the installer,
-// which runs no extensions, and so allocates no devices (such as GPUs) to modules.
+// result: providers whose grants changed, and consumers of newly added dependencies.
+//
+// Compose is meant for the installer. It does not allocate devices (such as GPUs) to modules, because an
+// extension does that and the installer runs no extensions.
 func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, sections extension.Section, node string) ([]string, error) {
 	return composeAndStoreDeclaration(ctx, tx, secretStore, nil, sections, node)
 }
@@ -154,9 +156,9 @@ func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error 
 	return nil
 }
 
-// lockAndReadLastPushedDeclaration is like [LastPushed] but blocks pushes to the node until the transaction
-// ends. A held-back module is copied from the last pushed declaration, so missing a concurrent push would
-// revert that module to an older version.
+// lockAndReadLastPushedDeclaration is like [LastPushed], but also blocks pushes to the node until the
+// transaction ends. The caller copies held-back modules from this declaration. Without the lock, a concurrent
+// push could make the copy stale, and those modules would revert to an older version.
 func lockAndReadLastPushedDeclaration(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
 		return nil, fmt.Errorf("lock node %s against concurrent pushes: %w", node, err)
@@ -211,8 +213,9 @@ func readComposedState(ctx context.Context, q inventory.Queryer, node string, lo
 	return &c, nil
 }
 
-// hasPendingComposition reports whether queued work may still change the nodes' declarations: composition,
-// placement, or copying a build to the active registry.
+// hasPendingComposition reports whether the work queue holds anything that may still change the nodes'
+// declarations. Such work recomputes a declaration, chooses nodes for a module, or copies a build to the
+// active registry.
 func hasPendingComposition(ctx context.Context, q inventory.Queryer, nodes []string) (bool, error) {
 	keys, err := work.Pending(ctx, q, work.Filter{
 		Kinds: map[string][]string{extension.ComposeKind: nodes, extension.FollowKind: nil, extension.PlaceKind: nil},

@@ -65,7 +65,8 @@ UPDATE mesh.declarations SET published_at = mesh.mesh_now() WHERE node = $1 AND 
 	})
 }
 
-// resendUnacknowledged requeues declarations that have gone unacknowledged for resendAfter.
+// resendUnacknowledged schedules another delivery of each declaration that its node has not acknowledged
+// within resendAfter.
 func (d *Delivery) resendUnacknowledged(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `
@@ -82,8 +83,8 @@ WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_
 	})
 }
 
-// acknowledgeReportedDeclarations marks the declarations that a node reports as seen or refused as
-// acknowledged, so that they are not resent. It also stores the reported outcomes.
+// acknowledgeReportedDeclarations stops the resending of declarations that a node has received or refused,
+// according to its report. It also stores the reported outcomes.
 func (d *Delivery) acknowledgeReportedDeclarations(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET acknowledged_at = mesh.mesh_now()

@@ -107,7 +107,7 @@ func (d *Delivery) apiMethods() []extension.Method {
 		extension.Handle(api.NodeSuspend, extension.Options{
 			Resources: extension.On("node", func(in api.NodeSuspendIn) string { return in.Node }),
 		}, func(ctx context.Context, c *mc, in api.NodeSuspendIn) (api.None, error) {
-			return api.None{}, suspendNode(ctx, c.Tx, c.Caller.Name, in)
+			return api.None{}, setNodeSuspended(ctx, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.NodeHistory, extension.Options{
 			Resources: extension.On("node", func(in api.NodeHistoryIn) string { return in.Node }),

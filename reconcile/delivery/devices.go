@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// composeWithDevices composes a node, allocates the devices that its modules claim, and holds back the
-// modules that do not get them. devices may be nil.
+// composeWithDevices computes a node's declaration and allocates the devices, such as GPUs, that its modules
+// claim. A module whose devices are unavailable stays at its last pushed version. If devices is nil, nothing
+// is allocated.
 func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Devices, input compose.Input) (compose.Output, error) {
 	out, err := compose.Compose(input)
 	if err != nil || devices == nil {
@@ -33,9 +34,9 @@ func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Device
 		return out, err
 	}
 	if len(input.Blocked) > 0 {
-		// Compose again, holding back the modules that got no device. That may free a port or path for a
-		// module that the first Compose call held back. Keep that module held back anyway, because it was
-		// skipped during device allocation.
+		// Compose again, this time blocking the modules that got no device. Modules that the first Compose
+		// call blocked must stay blocked, even if their port or path is now free, because no devices were
+		// booked for them.
 		input.Blocked = append(input.Blocked, out.Blocked...)
 		if out, err = compose.Compose(input); err != nil {
 			return out, err
@@ -45,7 +46,7 @@ func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Device
 	return out, err
 }
 
-// addAssignedDevices adds the devices assigned to each module to its containers.
+// addAssignedDevices gives each container access to the devices that are assigned to the container's module.
 func addAssignedDevices(declaration schema.Declaration) error {
 	return updateContainerDevices(declaration, func(devices []string, path string) []string { return append(slices.Clip(devices), path) })
 }
@@ -53,7 +54,7 @@ func addAssignedDevices(declaration schema.Declaration) error {
 // removeAssignedDevices undoes addAssignedDevices.
 func removeAssignedDevices(declaration schema.Declaration) error {
 	return updateContainerDevices(declaration, func(devices []string, path string) []string {
-		for i, device := range slices.Backward(devices) { // assigned devices come after those that the module lists itself
+		for i, device := range slices.Backward(devices) { // search from the end, where addAssignedDevices appended the path
 			if device == path {
 				return slices.Concat(devices[:i], devices[i+1:])
 			}
@@ -62,8 +63,9 @@ func removeAssignedDevices(declaration schema.Declaration) error {
 	})
 }
 
-// updateContainerDevices replaces each container's device list with the result of updateFn, which is called
-// once for every device assigned to the container's module.
+// updateContainerDevices edits the device lists of a declaration's containers. For each device assigned to a
+// container's module, it calls updateFn with the container's current list and the device's path, and stores
+// the returned list.
 func updateContainerDevices(declaration schema.Declaration, updateFn func(devices []string, path string) []string) error {
 	for _, text := range declaration.Devices.Assignments {
 		var assigned schema.DeviceAssignment

@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Resources carried over from the previous declaration must lose their assigned devices, which may now belong
-// to another module.
+// Device assignments must be reversible. A container definition may be reused from the previous declaration,
+// and by then its assigned devices may belong to another module.
 func TestAddAndRemoveAssignedDevices(t *testing.T) {
 	t.Parallel()
 	declaration := schema.Declaration{

@@ -20,17 +20,19 @@ func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.Resour
 	statuses = slices.Clone(statuses)
 	for i, status := range statuses {
 		if rest, ok := strings.CutPrefix(status.Message, "put back"); ok {
-			// Remove the duplicate in "put back: put back", which older hosts send when a resource was rolled
-			// back because another resource failed.
+			// Older hosts write "put back" for "rolled back". They repeat it, as "put back: put back", if
+			// another resource's failure caused the rollback. Drop the repetition.
 			statuses[i].Message = rolledBackPrefix + strings.TrimPrefix(rest, ": put back")
 		}
 	}
 	return statuses
 }
 
-// generationOutcome returns the result of applying a generation according to the node's last report, or "" if
-// the report does not cover it. Report.Outcome refers to generation Report.Refused if that is set, and
-// otherwise to Report.Seen.
+// generationOutcome returns the result of applying the given generation, according to the node's last report.
+// It returns "" if the report has no result for that generation.
+//
+// A report has only one Outcome field. It describes the generation that the host refused, if any
+// (Report.Refused), and otherwise the newest one that it accepted (Report.Seen).
 func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, cause string) {
 	switch r := f.report; {
 	case generation == 0:
@@ -91,8 +93,9 @@ func (f nodeStatus) failureCausedByOtherModule(module string) bool {
 	return known && culprit != module && len(f.report.Resources) > 0 && f.moduleFailureCause(module) == "" && !f.isModuleFailing(module)
 }
 
-// describeFailedUpdate returns how a module's update failed, and the updated resources that remain in place.
-// hostRollsBackWholeModule is set for hosts that roll back a module as a unit.
+// describeFailedUpdate returns the outcome of a module's failed update, such as "rolled-back", and the IDs of
+// the resources that were left at the new version. hostRollsBackWholeModule is false if the node's host rolls
+// back only individual resources.
 func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule bool) (outcome string, updatedResourceIDs []string) {
 	outcome = f.report.Outcome
 	for _, status := range f.report.Resources {
@@ -104,9 +107,10 @@ func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule
 			updatedResourceIDs = append(updatedResourceIDs, status.ID)
 		}
 	}
-	// No updated resources remain if the host rolled back the whole module. Also list none if the reported
-	// cause names no resource: the host then stopped applying early, so its resource statuses may predate
-	// this push.
+	// Return no updated resources in two cases:
+	//   - The host rolled back the whole module.
+	//   - The report blames no particular resource. The host then failed before it finished applying, so
+	//     the reported resource statuses may be from an earlier push.
 	if hostRollsBackWholeModule && outcome == api.NodeRolledBack || f.PushedModules[schema.ModuleOf(f.report.Cause)] == "" {
 		updatedResourceIDs = nil
 	}

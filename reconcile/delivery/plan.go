@@ -27,7 +27,8 @@ type pushPlanner struct {
 	pastNodes map[string][]string // maps a module to the nodes that it was ever pushed to
 }
 
-// planNode returns what a push would change on a node, or nil if the node was never composed.
+// planNode returns the changes that a push would make on a node, or nil if no declaration has been computed
+// for the node yet.
 func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, error) {
 	now, err := readComposedState(ctx, p.q, f.Name, false)
 	if err != nil || now == nil {
@@ -90,13 +91,13 @@ ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name,
 	return &before, nil
 }
 
-// addRetriesToPlan adds to plan the changes from the last push that are not applied yet, because a host
-// retries all failed changes with each new generation.
+// addRetriesToPlan adds to plan the changes that failed in the previous push. The host will retry them when
+// it receives the next push.
 func (f nodeStatus) addRetriesToPlan(plan *api.NodePlan, pushed, after *schema.Declaration) {
 	outcome, cause := f.generationOutcome(f.Pushed)
 	if outcome == "" {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{
-			Message: fmt.Sprintf("generation %d is not applied yet; its changes come in addition to these", f.Pushed),
+			Message: fmt.Sprintf("generation %d is not applied yet; the node will apply its changes as well as those in this plan", f.Pushed),
 		})
 	}
 	if !api.ApplyFailed(outcome) {

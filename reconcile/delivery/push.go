@@ -19,11 +19,12 @@ import (
 // composeTimeout limits how long [Delivery.Await] waits for declarations to be recomputed.
 const composeTimeout = 10 * time.Second
 
-// planPush returns the changes that a push would make. It first waits for recent changes to be composed.
+// planPush returns the changes that a push would make. It first waits until the nodes' declarations reflect
+// any recent configuration changes.
 func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.PlanIn) (api.PlanOut, error) {
 	out := api.PlanOut{Nodes: []api.NodePlan{}}
 	if in.Behind == (len(in.Nodes) > 0) {
-		return out, &api.Error{Code: api.CodeInvalidInput, Message: "specify either node names or all nodes that are behind", Remedy: "mesh plan, or mesh plan NODE"}
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: "either name nodes or select all out-of-date nodes", Remedy: "mesh plan, or mesh plan NODE"}
 	}
 	known, err := inventory.NodeNames(ctx, c.Store)
 	if err != nil {

@@ -91,8 +91,8 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 	return out, err
 }
 
-// withRestoredGeneration opens a transaction, resets the node's assignments to a past generation and calls fn
-// inside that transaction.
+// withRestoredGeneration opens a transaction, resets the node's module assignments to those of an earlier
+// push (generation), and calls fn in that transaction.
 func (d *Delivery) withRestoredGeneration(
 	ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error,
 ) error {
@@ -120,8 +120,8 @@ func (d *Delivery) withRestoredGeneration(
 	})
 }
 
-// restoreGeneration resets a node's assignments and manifests to those of a past generation and recomposes
-// it. Secrets keep their current values.
+// restoreGeneration resets a node's assignments and manifests to those of an earlier push, and recomputes the
+// node's declaration. Secrets keep their current values.
 func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodContext, sections extension.Section, in api.RollbackIn) (restoredState, error) {
 	var state restoredState
 	var err error
@@ -154,9 +154,9 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	return state, err
 }
 
-// hashWithoutSecrets hashes a declaration without its encrypted secrets. A rollback generates missing secrets
-// twice, for the preview and for the push, so including them would make the two hashes differ. Plans never
-// show secret values, so the hash still covers everything that the operator reviewed.
+// hashWithoutSecrets hashes a declaration without its encrypted secret values. The hash verifies that a
+// rollback pushes what the operator previewed. The preview and the push each generate their own random values
+// for missing secrets, so those values must not affect the hash. The preview does not show them anyway.
 func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 	declaration.Resources = slices.Clone(declaration.Resources)
 	for i, resource := range declaration.Resources {

@@ -29,9 +29,9 @@ const (
 	PlainNetwork       = "PlainNetwork"   // informational; does not make the node behind
 )
 
-// maxSkew is the tolerated difference between a node's clock and the controller's. The measurement includes
-// the report's transit time, which is negligible unless the report waited in the broker while no controller
-// was running.
+// maxSkew is the tolerated difference between a node's clock and the controller's. Skew is measured from the
+// timestamp in the node's report, so a delayed report looks like skew. The delay is negligible unless the
+// report was queued while the controller was down.
 const maxSkew = 30 * time.Second
 
 // describeClockSkew describes the node's clock offset at its last report, or returns "" if it is within
@@ -54,7 +54,7 @@ func (f nodeStatus) behindReasons() []api.Reason {
 	switch {
 	case f.Hash == "":
 	case f.Pushed == 0:
-		reasons = append(reasons, api.Reason{Code: NeverPushed, Message: "nothing was ever pushed to it"})
+		reasons = append(reasons, api.Reason{Code: NeverPushed, Message: "no declaration has been pushed to this node yet"})
 	case f.PushedHash == "":
 		reasons = append(reasons, api.Reason{Code: DeclarationChanged, Message: "the mesh was restored from a backup since the last push"})
 	case f.Hash != f.PushedHash:
@@ -99,8 +99,8 @@ func sortedKeyUnion(a, b map[string]string) []string {
 	return slices.Sorted(maps.Keys(both))
 }
 
-// overallState returns the value of [api.Node.State]. A silent node's last report is ignored, a failed apply
-// takes precedence over being behind, and a push counts as applied only once reported.
+// overallState summarises the node's status as a value of [api.Node.State]. If several states apply, the
+// first case below wins.
 func (f nodeStatus) overallState(now time.Time) string {
 	outcome, _ := f.generationOutcome(f.Pushed)
 	switch {
@@ -232,7 +232,7 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 // moduleFailureCause returns the host's error message for one of the module's resources, or "". It does not
 // return report.Cause, which may be about a different module.
 func (f nodeStatus) moduleFailureCause(module string) string {
-	for _, resource := range f.report.Resources { // prefer the resource that caused the failure to those rolled back with it
+	for _, resource := range f.report.Resources { // first look for the resource that caused the failure; the others were merely rolled back
 		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
 			return resource.ID + ": " + resource.Message
 		}

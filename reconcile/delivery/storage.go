@@ -66,7 +66,7 @@ type moduleStorageChange struct {
 	before    []schema.Resource
 	after     *schema.Declaration
 	volumes   []api.Volume // the volumes reported by all nodes
-	pastNodes []string     // nodes that the module was ever pushed to; set only if the module is new on this node and has data directories
+	pastNodes []string     // every node that ever received the module; set only if the module is new on this node and has data directories
 }
 
 func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
@@ -110,8 +110,8 @@ func (s moduleStorageChange) isMountDisposable(containerID string, mountIndex in
 	return mountIndex < len(mounts) && mounts[mountIndex].Disposable
 }
 
-// emptyMountWarning returns a warning if a writable mount would get new storage while its existing data stays
-// elsewhere, and "" otherwise.
+// emptyMountWarning returns a warning if a push would replace a writable mount's storage with a new volume or
+// path, so that the container no longer sees its existing data. Otherwise it returns "".
 func (s moduleStorageChange) emptyMountWarning(containerID string, mount schema.Mount) string {
 	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
 	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
@@ -144,8 +144,9 @@ func (s moduleStorageChange) emptyMountWarning(containerID string, mount schema.
 	return fmt.Sprintf("%s gets %s at %s; the existing data stays in %s", containerID, gets, mount.Target, old)
 }
 
-// emptyImageVolumeWarning returns a warning if a new container's Dockerfile VOLUME would start empty while
-// its data exists on another node or under another container name, and "" otherwise.
+// emptyImageVolumeWarning warns if a new container would start with an empty volume although data for it
+// exists on another node or under another container name. It covers only volumes declared by a Dockerfile
+// VOLUME instruction, and returns "" if there is nothing to warn about.
 func (s moduleStorageChange) emptyImageVolumeWarning(container schema.Resource) string {
 	known := s.describeMatchingVolume(func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID })
 	if known != "" || resourceByID(s.before, container.ID).ID != "" {
@@ -161,7 +162,8 @@ func (s moduleStorageChange) emptyImageVolumeWarning(container schema.Resource) 
 	return fmt.Sprintf("%s gets an empty volume for each VOLUME of its image; the existing data stays in %s", container.ID, old)
 }
 
-// removedVolumeWarnings returns a warning for each volume that the container loses without a replacement.
+// removedVolumeWarnings returns a warning for each writable volume that the container's new version no longer
+// mounts, unless something else is mounted at the same path.
 func (s moduleStorageChange) removedVolumeWarnings(container schema.Resource) []string {
 	var messages []string
 	for _, oldMount := range resourceByID(s.before, container.ID).Mounts {

@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// suspendNode suspends or resumes pushes to a node, according to in.Suspended. Suspending an already
+// setNodeSuspended suspends or resumes pushes to a node, according to in.Suspended. Suspending an already
 // suspended node replaces the stored reason.
-func suspendNode(ctx context.Context, tx pgx.Tx, caller string, in api.NodeSuspendIn) error {
+func setNodeSuspended(ctx context.Context, tx pgx.Tx, caller string, in api.NodeSuspendIn) error {
 	if err := inventory.RequireNode(ctx, tx, in.Node); err != nil {
 		return err
 	}

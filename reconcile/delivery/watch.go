@@ -75,8 +75,9 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 	}
 }
 
-// pushStatus returns the status of a pushed generation and whether the caller should stop waiting. Waiting
-// ends when the node reports a result, sees a newer generation, or is silent or cloned.
+// pushStatus returns the status of a pushed generation and whether the caller should stop waiting for it. The
+// caller should stop once the node reports a result, receives a newer generation or stops reporting, or if
+// several machines report as this node.
 func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, bool) {
 	push := api.NodePush{Node: f.Name, Generation: generation, State: api.PushWaiting, Blocked: f.Blocked}
 	if f.hasReport {
@@ -114,7 +115,8 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 	return push, false
 }
 
-// attachRecordedOutcome fills in the result of a superseded push, if the node reported one earlier.
+// attachRecordedOutcome fills in the result of a push that a newer push has since replaced. It reads the
+// result from the push history, and leaves push unchanged if the node never reported one.
 func attachRecordedOutcome(ctx context.Context, q inventory.Queryer, epoch int64, push *api.NodePush) error {
 	err := q.QueryRow(ctx, `SELECT outcome, cause FROM mesh.declarations WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> ''`,
 		push.Node, epoch, push.Generation).Scan(&push.State, &push.Message)

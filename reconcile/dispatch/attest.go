@@ -32,8 +32,8 @@ WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs
 	}
 	signature, signed := d.Headers[command.SignatureHeader].([]byte)
 	if !signed && !signs {
-		// Older hosts cannot sign responses. Of the commands that require a signature they support only exec,
-		// so accept an unsigned response only if it is for exec or reports a failure.
+		// This host is too old to sign responses. Such a host can run exec, but fails every other command
+		// that requires a signed response. So accept only exec results and failures.
 		return name == command.Exec.Name || answer.State == command.StateFailed, nil
 	}
 	return command.Attested(identity, node, d.Body, signature), nil

@@ -51,9 +51,9 @@ UPDATE mesh.commands SET state = $2, message = $3, ended_at = mesh.mesh_now(), p
 	return nil
 }
 
-// handlePruneNodes creates a batch of commands that delete unused artifacts from several nodes. Pruning is
-// destructive because a later rollback has to download its artifacts again.
-func (d *Dispatch) handlePruneNodes(ctx context.Context, c *extension.MethodContext, in api.NodePruneManyIn) (api.BatchOut, error) {
+// createPruneBatch creates a batch of commands that delete unused artifacts from several nodes. Pruning
+// counts as destructive, because a later rollback would have to download the deleted artifacts again.
+func (d *Dispatch) createPruneBatch(ctx context.Context, c *extension.MethodContext, in api.NodePruneManyIn) (api.BatchOut, error) {
 	batch := extension.Batch{Reason: in.Reason, By: c.Caller.Name, NotAfter: commandStartDeadline(c, int(batchStartTimeout.Seconds()))}
 	for _, node := range in.Nodes {
 		batch.Scope = append(batch.Scope, api.BatchLeaf{Subject: node, Kind: command.Prune.Name})

@@ -66,8 +66,8 @@ func (d *Dispatch) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
 	node := extension.Options{Resources: extension.On("node", func(in api.NodeCommandIn) string { return in.Node })}
 	return []extension.Method{
-		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, handleLogs),
-		extension.Handle(api.ResourceRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, handleRestart),
+		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, requestLogsFromHosts),
+		extension.Handle(api.ResourceRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, enqueueRestartCommands),
 		extension.Handle(api.ResourceExec, extension.Options{Resources: extension.On("module", func(in api.ResourceExecIn) string { return in.Module })}, handleExec),
 		extension.Handle(api.ResourceRunning, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })},
 			func(ctx context.Context, m *mc, in api.Target) (api.ResourceRunningOut, error) {
@@ -77,7 +77,7 @@ func (d *Dispatch) apiMethods() []extension.Method {
 		extension.Handle(api.VolumeList, extension.Options{}, listVolumes),
 		extension.Handle(api.VolumeRemove, extension.Options{Resources: extension.OnAll(iamResourcesForVolumeRemoval, "module", "node")}, removeVolume),
 		extension.Handle(api.NodePrune, node, nodeCommandHandler(command.Prune)),
-		extension.Handle(api.NodePruneMany, extension.Options{}, d.handlePruneNodes),
+		extension.Handle(api.NodePruneMany, extension.Options{}, d.createPruneBatch),
 		extension.Handle(api.NodeUpgrade, node, nodeCommandHandler(command.Upgrade)),
 		extension.Handle(api.NodeCollect, node, nodeCommandHandler(command.Collect)),
 		extension.Handle(api.CommandWatch, extension.Options{LongPoll: true, Own: true}, watchCommands),

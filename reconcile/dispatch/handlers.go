@@ -68,13 +68,13 @@ func nodeCommandHandler(kind command.Kind) func(context.Context, *extension.Meth
 	}
 }
 
-func handleLogs(ctx context.Context, c *extension.MethodContext, in api.ResourceLogsIn) (api.CommandsOut, error) {
+func requestLogsFromHosts(ctx context.Context, c *extension.MethodContext, in api.ResourceLogsIn) (api.CommandsOut, error) {
 	return enqueueCommandsForTarget(ctx, c, command.Logs, in.Target, func(n api.NodeResources) any {
 		return command.LogsIn{Resources: resourceIDs(n.Resources), Tail: in.Tail, Since: in.Since, Wait: in.Wait, Cursors: in.Cursors[n.Node]}
 	})
 }
 
-func handleRestart(ctx context.Context, c *extension.MethodContext, in api.Target) (api.CommandsOut, error) {
+func enqueueRestartCommands(ctx context.Context, c *extension.MethodContext, in api.Target) (api.CommandsOut, error) {
 	out, err := enqueueCommandsForTarget(ctx, c, command.Restart, in, func(n api.NodeResources) any {
 		return command.RestartIn{Resources: resourceIDs(n.Resources)}
 	})

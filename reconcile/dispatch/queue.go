@@ -81,8 +81,9 @@ type commandOutcome struct {
 	result                 []byte
 }
 
-// finishCommand records a command's outcome. If the command's idempotency key has the form
-// "<reconciler>:<work queue key>:...", that reconciler is queued to run with that work queue key.
+// finishCommand records a host command's outcome and wakes the reconciler that is waiting for it, if any. A
+// reconciler asks for this by giving the command an idempotency key of the form "<reconciler>:<work queue
+// key>:...".
 func finishCommand(ctx context.Context, c *extension.Context, tx pgx.Tx, node, id string, o commandOutcome) error {
 	var key string
 	err := tx.QueryRow(ctx, `

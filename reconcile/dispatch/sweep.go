@@ -45,7 +45,7 @@ UPDATE mesh.commands SET state = $1 WHERE state = $2 AND sent_at < mesh.mesh_now
 DELETE FROM mesh.commands WHERE ended_at < mesh.mesh_now() - CASE WHEN key = '' THEN $1::interval ELSE $2::interval END`, unkeyedRetention, keyedRetention)
 		}
 		if err != nil {
-			return fmt.Errorf("delete old commands: %w", err)
+			return fmt.Errorf("delete old records of finished host commands: %w", err)
 		}
 		return nil
 	})

@@ -58,9 +58,9 @@ SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declaration
 	return found, nil
 }
 
-// targetNotFoundError explains why t matches no container or service. modulePushed reports whether the module
-// was pushed to a matching node. otherResources maps the names of the module's non-matching resources to
-// their types.
+// targetNotFoundError explains why the command target t matches no container or service. modulePushed is true
+// if t's module is deployed on a targeted node. otherResources holds the resources that the module does have,
+// as a map from name to type.
 func targetNotFoundError(t api.Target, modulePushed bool, otherResources map[string]string) error {
 	problem := &api.Error{Code: api.CodeNotFound, Remedy: "mesh status lists modules and the nodes that have them"}
 	kind, exists := otherResources[t.Resource]

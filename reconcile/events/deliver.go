@@ -29,11 +29,11 @@ const isDue = `(due <= mesh.mesh_now() OR due > mesh.mesh_now() + interval '2 ho
 // deliveriesPerRun is the maximum number of events that one reconciler run posts to a webhook.
 const deliveriesPerRun = 50
 
-// maxRunTime limits how long one webhook occupies a worker.
+// maxRunTime limits how long one reconciler run keeps delivering events to a single webhook.
 const maxRunTime = 3 * time.Second
 
-// delivery is the next event to post to a webhook about one subject, such as a node. Each subject's events
-// are delivered in order.
+// delivery is an event that is ready to be posted to a webhook. Events about the same subject, such as a
+// node, are posted in order, so only the oldest of them is ready.
 type delivery struct {
 	position int64
 	event    string

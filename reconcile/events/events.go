@@ -33,10 +33,11 @@ const (
 
 // Config configures the events extension.
 type Config struct {
-	// GiveUp is how long a delivery is retried before it becomes a dead letter. The default is one day.
+	// GiveUp is how long the controller retries posting an event to a webhook before it sets the event aside
+	// as a dead letter. The default is one day.
 	GiveUp time.Duration
-	// Retention is how long dead letters are kept. The default is 30 days; a negative value keeps them
-	// forever.
+	// Retention is how long events that could not be delivered to a webhook (dead letters) are kept. The
+	// default is 30 days; a negative value keeps them forever.
 	Retention time.Duration
 }
 

@@ -155,8 +155,9 @@ func TestWebhookDeliversAllEventsAfterOutage(t *testing.T) {
 	m.Advance(2 * time.Minute)
 	m.Advance(58 * time.Minute)
 	for i, at := range r.attempts {
-		// The delay doubles with each attempt, plus up to one poll interval. Even the first attempt can be
-		// late, because an event is not read until all older transactions on the shared server have ended.
+		// The retry delay doubles with each attempt, and each attempt may be one poll interval late. Even the
+		// first can be late: an event becomes readable only after all older transactions have ended,
+		// including those of other tests that share the PostgreSQL server.
 		want := 5 * time.Second * time.Duration(1<<i-1)
 		if after := at.Sub(start); i < 9 && (after < want || after > want+time.Duration(i+1)*10*time.Second) {
 			t.Errorf("attempt %d came after %s, want about %s", i+1, after, want)

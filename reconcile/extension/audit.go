@@ -29,10 +29,10 @@ type AuditRecord struct {
 	Cursor  Cursor `json:"-"`
 }
 
-// Outcomes of an [AuditRecord], in addition to FORBIDDEN.
+// Outcomes of an [AuditRecord] for permitted API calls. A denied call has the outcome "FORBIDDEN".
 const (
 	AuditDone  = "DONE"
-	AuditBegun = "BEGUN" // recorded before a call that manages its own transactions; the call may still have failed
+	AuditBegun = "BEGUN" // the API call started, but its outcome is not recorded; used for methods that manage their own transactions
 )
 
 // Sum computes the record's expected digest. The list of hashed fields is fixed, so that old records still
@@ -98,8 +98,9 @@ func (h *Host) auditInNewTx(ctx context.Context, c *apiCall, outcome string) err
 
 const auditColumns = `number, at, caller, method, action, resources, outcome, request, digest, xid, number`
 
-// ReadAudit returns up to limit audit records after the cursor. Like [ReadOutbox], it stops before the oldest
-// running transaction, so that no record is skipped.
+// ReadAudit returns up to limit audit records after the cursor. Like [ReadOutbox], it withholds a record
+// while an older transaction is still running. Otherwise the cursor could move past records that the older
+// transaction has yet to commit.
 func ReadAudit(ctx context.Context, tx pgx.Tx, after Cursor, limit int) ([]AuditRecord, error) {
 	return queryAuditRecords(ctx, tx, `
 WHERE (xid, number) > ($1::xid8, $2) AND xid < pg_snapshot_xmin(pg_current_snapshot()) ORDER BY xid, number LIMIT $3`, after.Xid, after.ID, limit)

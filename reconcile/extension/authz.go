@@ -10,12 +10,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// authzWriter implements [Authz] for one extension. It can change the stored tenants and labels only of that
-// extension's resources.
+// authzWriter implements [Authz] for one extension. It stores the tenants and labels that permission checks
+// use, and cannot change rows that another extension wrote.
 type authzWriter struct{ extension string }
 
-// Upsert stores the resources' tenants and labels. It skips unchanged rows, so that refreshing the whole
-// table does not lock them.
+// Upsert stores the tenant and labels of each authorization resource. It does not rewrite unchanged rows, so
+// a full refresh does not lock every row.
 func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
@@ -63,7 +63,8 @@ func (p authzWriter) SetPending(ctx context.Context, tx pgx.Tx, resources ...Res
 	return p.execOnOwnedRows(ctx, tx, `UPDATE mesh.authz_projection SET pending = true WHERE type = $1 AND id = $2 AND extension = $3`, resources)
 }
 
-// execOnOwnedRows runs sql once per resource. It fails if a resource belongs to another extension.
+// execOnOwnedRows runs sql on each authorization resource's row in mesh.authz_projection. It fails if a row
+// belongs to another extension.
 func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string, resources []Resource) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
@@ -87,8 +88,9 @@ func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string,
 	return nil
 }
 
-// lockAuthzTable serialises writers of mesh.authz_projection, the table of resources' tenants and labels.
-// Otherwise a full refresh could overwrite a concurrent change with data that it read earlier.
+// lockAuthzTable serialises writes to mesh.authz_projection, which stores the tenants and labels used in
+// permission checks. Without the lock, a rebuild of the whole table could overwrite a concurrent update with
+// stale data.
 func lockAuthzTable(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.authz_projection'))`); err != nil {
 		return fmt.Errorf("lock table mesh.authz_projection: %w", err)
@@ -115,7 +117,7 @@ func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...s
 		}
 		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshExtensionAuthzRows(ctx, savepoint, e) })
 		if err != nil {
-			return fmt.Errorf("refresh resource tenants and labels for permission checks: %w", err)
+			return fmt.Errorf("update the table of tenants and labels that permission checks use: %w", err)
 		}
 		if problem != nil {
 			h.config.Log.Error("failed to refresh resource tenants and labels for permission checks", "extension", e.Name, "error", problem)

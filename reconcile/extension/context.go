@@ -107,8 +107,8 @@ func (o scopedSecrets) Delete(ctx context.Context, tx pgx.Tx, secret Secret) err
 // That could deadlock a small connection pool.
 var errInTransaction = errors.New("cannot call API or IAM inside a transaction: make the call before opening it")
 
-// guardedIAM rejects permission checks while the caller has a transaction open, because they need a second
-// database connection.
+// guardedIAM wraps IAM and returns an error if a permission check is made while the caller has a transaction
+// open. The check would need a second database connection.
 type guardedIAM struct {
 	IAM
 	open *atomic.Int32
@@ -123,9 +123,9 @@ func (o guardedIAM) Decide(ctx context.Context, caller Caller, action string, re
 
 type transactor = func(ctx context.Context, fn func(tx pgx.Tx) error) error
 
-// trackTransactions returns a wrapper around transact that counts open transactions, and makes c.IAM and
-// c.API reject calls while any is open. Because it modifies c, pass a copy that only one reconciler run or
-// API call uses.
+// trackTransactions wraps transact to count open transactions. It also modifies c, so that c.IAM and c.API
+// reject calls while a transaction is open. c must therefore be a copy that belongs to a single reconciler
+// run or API call.
 func (c *Context) trackTransactions(transact transactor) transactor {
 	open := &atomic.Int32{}
 	if c.IAM != nil {
@@ -170,8 +170,8 @@ func (l namedLeases) Acquire(ctx context.Context, name string, ttl time.Duration
 // clock extrapolates the database's time using the local monotonic clock.
 type clock struct {
 	mu   sync.Mutex
-	base time.Time // database time at the last sync
-	at   time.Time // local time at the last sync, with a monotonic reading
+	base time.Time // the database's clock when it was last read
+	at   time.Time // local monotonic time when the database's clock was last read
 }
 
 func (c *clock) syncWithDatabase(ctx context.Context, pool *store.Pool) error {

@@ -37,14 +37,16 @@ type Extension struct {
 	// remain, and Done otherwise. All extensions' hooks are called in rounds until every one returns Done in
 	// the same round.
 	TenantDeleted func(ctx context.Context, c *Context, tenant string) (string, error)
-	// References lists the OCI registry content that the extension's records depend on. Registry cleanup
-	// keeps the listed content, and a switch to another registry first checks that it was copied. If the hook
-	// fails, the cleanup or switch is aborted. The hook must query the database through q.
+	// References is a hook that lists the OCI registry content that the extension needs. Registry cleanup
+	// never deletes that content. Before the mesh switches to another registry, it checks that the content is
+	// there. An error from the hook aborts the cleanup or switch. The hook must query the database through q.
 	References func(ctx context.Context, c *Context, q Queryer) ([]Reference, error)
 	// AfterRestore resets state that a restore from backup has made stale. Its changes to tx commit exactly
-	// once per restore. A plugin's hook runs when a controller with the plugin first starts, after the
-	// migrations and before any Start hook, so it cannot use c.API. If it fails, the controller does not start,
-	// and the next start calls it again.
+	// once per restore.
+	//
+	// For a plugin, the hook runs the first time that a controller with the plugin starts after the restore.
+	// That is after the migrations and before any Start hook, so c.API is not available yet. If the hook
+	// fails, the controller does not start, and the next start calls the hook again.
 	AfterRestore func(ctx context.Context, c *Context, tx pgx.Tx, restore Restore) error
 	// Prune deletes up to limits.Batch expired rows and reports whether more may remain. It is called every
 	// hour, and again in a new transaction for as long as it returns true.
@@ -105,8 +107,8 @@ const (
 	ShardNone = work.ShardNone
 )
 
-// Roles that a controller process can have. RoleScheduler runs the reconcilers that ask for it in
-// Reconciler.Role, and RoleControllers runs all the others.
+// Roles of a controller process. A process with RoleScheduler runs the reconcilers whose Role field is
+// RoleScheduler. A process with RoleControllers runs all other reconcilers.
 const (
 	RoleControllers = work.RoleControllers
 	RoleScheduler   = work.RoleScheduler
@@ -150,8 +152,8 @@ type Periodic struct {
 // process has taken over the run's lease.
 type Run struct {
 	*Context
-	Shard int    // -1 if ShardBy is ShardNone
-	Lease string // name of the lease that gives this process the exclusive right to run the key
+	Shard int    // number of the shard that the key belongs to; -1 if the reconciler is not sharded
+	Lease string // name of the lease that stops other processes from handling this work item
 	Epoch int64
 	Tx    func(ctx context.Context, fn func(tx pgx.Tx) error) error
 }
@@ -177,8 +179,8 @@ type Section struct {
 	Daemon    json.RawMessage
 }
 
-// StatusHandler processes a node's report. It runs in its own savepoint of the transaction that stores the
-// report.
+// StatusHandler processes a node's report, inside the transaction that stores the report. Each handler runs
+// in its own savepoint.
 type StatusHandler func(ctx context.Context, c *Context, tx pgx.Tx, report schema.Report) error
 
 // Context gives hooks, handlers and reconcilers access to the rest of the system. Each extension has its own
@@ -200,9 +202,11 @@ type Context struct {
 	// TypePrefix is reserved for extensions that delegate authorisation to an external system. They can
 	// prepend it to resource types, turning "node" into "mesh-node". Mesh itself does not use it.
 	TypePrefix string
-	// Transact runs fn in a transaction that supports AfterCommit. In a reconciler, the transaction fails if
-	// the worker has lost its lease; in a SelfCheck, it is read-only. Writes made through Work and Events are
-	// sent with the next statement or the commit, which also returns their errors.
+	// Transact runs fn in a database transaction, in which fn may call AfterCommit. In a reconciler, the
+	// transaction fails if the worker has lost its lease. In a SelfCheck, it is read-only.
+	//
+	// Writes made through the Work and Events fields are buffered until the next SQL statement or the commit.
+	// If such a write fails, that statement or the commit returns the error.
 	Transact func(ctx context.Context, fn func(tx pgx.Tx) error) error
 	// AfterCommit runs hook after the outermost transaction commits, and never on rollback. It panics unless
 	// tx comes from Transact, Run.Tx or MethodContext.Tx. Use hooks only for wake-ups and in-memory state,
@@ -212,13 +216,14 @@ type Context struct {
 	Sections func(ctx context.Context, node Node) (Section, error)
 	// HandleReport passes a report to every status handler, each in its own savepoint of tx.
 	HandleReport func(ctx context.Context, tx pgx.Tx, report schema.Report) error
-	// Project rebuilds the resource tenants and labels used for permission checks (see [Authz]), for the
-	// named extensions or for all if none is named.
+	// Project refreshes the table that permission checks use to look up a resource's tenant and labels (see
+	// [Authz]). It refreshes the rows of the named extensions, or of all extensions if none is named.
 	Project func(ctx context.Context, tx pgx.Tx, extensions ...string) error
 	// TenantDeleted calls every extension's TenantDeleted hook once. It returns Done only if every hook
 	// returned Done.
 	TenantDeleted func(ctx context.Context, tenant string) (string, error)
-	// References collects the results of all References hooks, in registration order.
+	// References lists the registry content that extensions depend on. It calls each [Extension.References]
+	// hook, in registration order.
 	References func(ctx context.Context, q Queryer) ([]Reference, error)
 	// Prune calls the named extension's Prune hook once. It returns false if there is no such hook.
 	Prune func(ctx context.Context, tx pgx.Tx, extension string, limits PruneLimits) (more bool, err error)
@@ -244,7 +249,8 @@ type Work interface {
 // Inside is an API client for use inside the controller. It calls methods directly, without HTTP.
 type Inside interface {
 	api.Caller
-	// For returns a caller whose calls are audited as made on behalf of operator.
+	// For returns an API client that acts on behalf of operator. The audit log records that operator with
+	// each call.
 	For(operator string) api.Caller
 }
 
@@ -262,8 +268,8 @@ type Event struct {
 	Data    any
 }
 
-// Desired lets an extension report that a node's desired state has changed. Invalidate has the node's
-// declaration recomputed after tx commits.
+// Desired lets an extension report that a node's desired state has changed. After a call to Invalidate, the
+// controller recomputes the node's declaration once tx commits.
 type Desired interface {
 	Invalidate(ctx context.Context, tx pgx.Tx, node string) error
 }
@@ -273,13 +279,14 @@ type Desired interface {
 type Leases interface {
 	Acquire(ctx context.Context, name string, ttl time.Duration) (epoch int64, ok bool, err error)
 	Release(ctx context.Context, name string, epoch int64) error
-	// Fence returns an error if the lease has changed hands since Acquire returned epoch. Otherwise it keeps
-	// others from taking the lease until tx ends.
+	// Fence checks that the caller still holds the lease, and prevents a takeover until tx ends. epoch is the
+	// value that Acquire returned. Fence fails if the lease has changed holders since then.
 	Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error
 }
 
-// Authz maintains the table of each resource's tenant and labels. Permission checks read it when an
-// operator's role is limited to a tenant or label. An extension may change only its own rows.
+// Authz records the tenant and labels of each object that permissions apply to, such as a node or module.
+// Permission checks read this table when an operator's role is limited to a tenant or label. An extension may
+// change only its own rows.
 type Authz interface {
 	Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error
 	Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error
@@ -288,11 +295,13 @@ type Authz interface {
 	SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error
 }
 
-// Projected is a resource with its tenant and labels, as stored for permission checks.
+// Projected is the data stored for permission checks on one object, such as a node or a pool: its type and
+// ID, its tenant and its labels.
 type Projected struct {
 	Resource
 	Tenant string
 	Labels map[string]string
-	// While Pending is true, roles limited to a tenant or label give no access to the resource.
+	// Pending makes permission checks ignore Tenant and Labels: a role that is limited to a tenant or label
+	// gives no access to the resource.
 	Pending bool
 }

@@ -52,9 +52,11 @@ type Entry struct {
 	At      time.Time
 }
 
-// ReadOutbox returns up to limit events after the cursor, in order. It stops before the oldest running
-// transaction, so that the events of a slow transaction are not skipped. A long transaction in any database
-// on the server therefore delays readers, but no event is lost.
+// ReadOutbox returns up to limit events after the cursor, in order.
+//
+// A transaction that is still open may commit events later, and the cursor must not move past them. So
+// ReadOutbox returns only events from transactions older than the oldest open one. A long transaction in any
+// database on the server therefore delays readers, but no event is lost.
 func ReadOutbox(ctx context.Context, tx pgx.Tx, after Cursor, limit int) ([]Entry, error) {
 	return queryOutbox(ctx, tx, `
 WHERE (xid, id) > ($1::xid8, $2) AND xid < pg_snapshot_xmin(pg_current_snapshot()) ORDER BY xid, id LIMIT $3`, after.Xid, after.ID, limit)

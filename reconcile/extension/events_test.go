@@ -81,7 +81,8 @@ func TestOutboxReturnsExactlyTheCommittedEvents(t *testing.T) {
 	}
 }
 
-// The transaction that commits last has the lower row ID. A cursor based on row IDs would skip its event.
+// The test inserts two events and commits them in reverse order. Both must be read; a cursor based on row IDs
+// would skip the one committed last.
 func TestOutboxOrdersByTransaction(t *testing.T) {
 	t.Parallel()
 	_, pool := startHost(t)
@@ -98,7 +99,7 @@ func TestOutboxOrdersByTransaction(t *testing.T) {
 	if _, err := first.Exec(t.Context(), `SELECT pg_current_xact_id()`); err != nil {
 		t.Fatal(err)
 	}
-	publishEvents(t, second, "second") // lower row ID, higher transaction ID
+	publishEvents(t, second, "second") // this event has the lower row ID of the two, but the higher transaction ID
 	publishEvents(t, first, "first")
 	if err := first.Commit(t.Context()); err != nil {
 		t.Fatal(err)

@@ -83,14 +83,14 @@ type Host struct {
 	config      Config
 	extensions  []Extension
 	context     *Context            // context of the built-in server extension
-	contexts    map[string]*Context // by extension
+	contexts    map[string]*Context // each extension's Context, keyed by extension name
 	registry    *hostRegistry
 	leases      *work.Leases
 	queue       *work.Queue
 	clock       *clock
 	metrics     *metrics
-	methods     map[string]*route // by route below the base path
-	order       []string          // routes in registration order
+	methods     map[string]*route // API methods, keyed by URL path relative to the API's base path
+	order       []string          // keyed by URL path, relative to the API's base path
 	migrations  []store.Migration
 	runners     []*work.Runner
 	openSlots   chan struct{} // semaphore for unauthenticated calls
@@ -134,8 +134,8 @@ func New(config Config) (*Host, error) {
 		}
 	}
 	r.migrations = coreMigrations()
-	// The built-in extension's reserved name "server" would fail validation, so check only its actions and
-	// resource types.
+	// The first extension is the built-in "server". checkExtensions would reject its reserved name, so
+	// register its actions and resource types separately.
 	r.registerActions(h.extensions[0])
 	r.registerParts("the program", config.Parts)
 	r.checkExtensions(h.extensions[1:])
@@ -243,7 +243,7 @@ func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 }
 
 // listNodeOrPoolNames returns all node names or all pool IDs, depending on shardBy. The work queue
-// periodically reconciles each of them, in case an item was lost.
+// periodically reconciles every node or pool, to recover from lost queue entries.
 func (h *Host) listNodeOrPoolNames(ctx context.Context, shardBy string) ([]string, error) {
 	var keys []string
 	for _, e := range h.extensions {

@@ -226,9 +226,9 @@ func (m *route) callHandler(ctx context.Context, c *MethodContext, in any) (out 
 
 var errNotReady = &api.Error{Code: api.CodeUnavailable, Message: "the controller is starting or stopping", Remedy: "try again in a few seconds", Later: true}
 
-// databaseUnreachableError returns the API error for an unreachable database. The error is marked as
-// retryable only if the call cannot have changed anything: either the call is read-only, or it failed to
-// connect for its only transaction.
+// databaseUnreachableError returns the API error for an unreachable database. The error is retryable only if
+// the API call cannot have written anything. That holds for a read-only call, and for a single-transaction
+// call that never got a connection.
 func databaseUnreachableError(isQuery, singleTx bool, err error) *api.Error {
 	var connect *pgconn.ConnectError
 	return &api.Error{

@@ -23,7 +23,8 @@ type Declarations interface {
 type ModuleSecrets interface {
 	// SuppliedNames returns the names of the operator-supplied secrets on a node, keyed by module.
 	SuppliedNames(ctx context.Context, q Queryer, node string) (map[string][]string, error)
-	// IssuingNodes returns the nodes whose providers issued credentials to the given modules on node.
+	// IssuingNodes finds the providers for which the given modules on node hold credentials, and returns the
+	// nodes that those providers run on.
 	IssuingNodes(ctx context.Context, q Queryer, node string, modules []string) ([]string, error)
 }
 

@@ -95,7 +95,7 @@ func mergeHostAccessSettings(dst, src map[string]json.RawMessage) {
 	before := dst[sshCAKeysField]
 	maps.Copy(dst, src)
 	var keys, more []string
-	// If either value is not a list of strings, the later value wins.
+	// Merge the two lists of SSH CA keys. If either is not a list of strings, keep the value copied from src.
 	if src[sshCAKeysField] == nil || json.Unmarshal(src[sshCAKeysField], &more) != nil {
 		return
 	}

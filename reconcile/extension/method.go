@@ -28,13 +28,14 @@ type Method struct {
 type Options struct {
 	// LongPoll marks a handler that may block. It runs without a transaction, so MethodContext.Tx is nil.
 	LongPoll bool
-	// Own skips the permission check, so that any authenticated operator can call the method. The handler
-	// must therefore return only the results of the caller's own requests.
+	// Own lets any authenticated operator call the method, without a permission check. The handler must
+	// therefore return only data that belongs to the caller.
 	Own bool
 	// Secret marks a method whose response contains a secret. The method accepts no idempotency key, because
 	// that would require storing the response.
 	Secret bool
-	// Open disables authentication. The handler must verify a credential in the input.
+	// Open allows calls without an operator token. The handler must then authenticate the caller itself,
+	// using a credential in the request body.
 	Open bool
 	// Resources selects the resources to authorise against; see [On] and [OnAll]. If there are none, the
 	// caller needs the permission for the whole mesh.
@@ -52,7 +53,8 @@ type Resource struct {
 // String formats the resource as type/id, for example node/n1.
 func (r Resource) String() string { return r.Type + "/" + r.ID }
 
-// Resources extracts the affected resources from a method's input.
+// Resources determines from an API method's input which objects, such as nodes or modules, the caller needs
+// permission for.
 type Resources struct {
 	types   []string // resource types, for the OpenAPI description of the method
 	extract func(in any) []Resource
@@ -76,7 +78,8 @@ func OnAll[In any](f func(In) []Resource, types ...string) Resources {
 	}}
 }
 
-// OnEach is [OnAll] for resources of one type.
+// OnEach declares that calling a method requires permission on several objects of the given kind. ids
+// extracts their IDs from the method's input. For objects of different kinds, use [OnAll].
 func OnEach[In any](kind string, ids func(In) []string) Resources {
 	return OnAll(func(in In) []Resource {
 		var all []Resource

@@ -20,7 +20,7 @@ const (
 	KindAuditSink = "audit-sink"
 	// KindScheduler parts influence where reservations are placed.
 	KindScheduler = "scheduler"
-	// KindPoolPolicy parts validate pool policies.
+	// KindPoolPolicy is the kind of [Part] that validates a scheduling pool's policy.
 	KindPoolPolicy = "pool-policy"
 	// KindUsageSink parts are not supported and are rejected at registration.
 	//
@@ -28,9 +28,9 @@ const (
 	KindUsageSink = "usage-sink"
 )
 
-// Part is a component, such as a driver or a sink, that an extension or [Config.Parts] registers for
-// extensions to use. It is identified by kind:id@version. Create one with [Driver], [EventSink] or the
-// constructor for its kind.
+// Part is a pluggable component, such as a driver or an event sink, identified by kind:id@version. Create one
+// with the constructor for its kind, such as [Driver] or [EventSink]. Register it in an extension or in
+// [Config.Parts]; any extension can then use it.
 type Part struct {
 	Kind, ID, Version string
 	value             any
@@ -66,7 +66,8 @@ type Attestation struct {
 // the error text. The function runs with a ten-second timeout while the machine's invitation is locked.
 type AttestorFunc func(ctx context.Context, machine Attestation) error
 
-// Attestor returns a part that checks every machine before it joins.
+// Attestor wraps attest as a [Part] for registration. The controller calls attest to decide whether a machine
+// may join the mesh.
 func Attestor(id, version string, attest AttestorFunc) Part {
 	return Part{KindAttestor, id, version, attest}
 }
@@ -87,7 +88,7 @@ func Attest(ctx context.Context, from Registry, machine Attestation) error {
 // redelivered after a controller stops.
 type EventSinkFunc func(ctx context.Context, events []Entry) error
 
-// EventSink returns a part that receives every event.
+// EventSink wraps sink as a [Part] for registration. The controller passes every event to sink.
 func EventSink(id, version string, sink EventSinkFunc) Part {
 	return Part{KindEventSink, id, version, sink}
 }
@@ -118,7 +119,8 @@ type PoolPolicyFunc func(ctx context.Context, policy map[string]json.RawMessage,
 // PoolDevices is the device class and sharing mode of a pool.
 type PoolDevices struct{ Class, Sharing string }
 
-// PoolPolicy returns a part that validates a pool's policy before it is stored.
+// PoolPolicy wraps validate in a [Part] that an extension can register. The controller calls validate before
+// it stores a node pool's policy settings.
 func PoolPolicy(id, version string, validate PoolPolicyFunc) Part {
 	return Part{KindPoolPolicy, id, version, validate}
 }

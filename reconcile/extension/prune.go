@@ -18,7 +18,7 @@ type PruneLimits struct {
 	Refused      time.Duration // maximum age of stored broker messages that the controller rejected
 	RefusedCount int           // maximum number of rejected broker messages to store
 	Declarations int           // declarations retained per node
-	Logs         int64         // total size of build logs in bytes
+	Logs         int64         // maximum total size of stored build logs, in bytes
 }
 
 func (h *Host) callPruneHook(ctx context.Context, tx pgx.Tx, name string, limits PruneLimits) (more bool, err error) {

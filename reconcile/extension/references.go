@@ -11,22 +11,22 @@ import (
 
 // Reference names registry content that an extension depends on.
 type Reference struct {
-	// Repository is the registry repository that must hold the content, such as "modules/web". If it is
-	// empty, registry cleanup keeps the digest in every repository, but switching registries does not check
-	// that it was copied.
+	// Repository is the registry repository that must hold the content, such as "modules/web". It is
+	// optional. Without it, registry cleanup keeps Digest in every repository, but a switch to another
+	// registry does not check that the content was copied.
 	Repository string
 	Digest     string // "sha256:" and 64 hex digits
-	// Reason is a one-word category, such as "declared", by which registry cleanup groups the content it
-	// keeps. Detail, such as "pinned on n1", is shown if the content is missing when switching registries. If
-	// either is empty, the extension's name is used.
+	// Reason and Detail explain to operators why this registry content is needed. Reason is a one-word
+	// category for retention plans, such as "declared". Detail, such as "pinned on n1", is shown if a
+	// registry move finds the content missing. Both default to the extension's name.
 	Reason, Detail string
 }
 
 var digestPattern = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// QueryReferences runs a query with the columns repository, text, reason and detail, and returns a
-// [Reference] for every digest that occurs in the text column. That column may hold a whole JSON document, so
-// that digests in fields added later are found too. The search runs in the database.
+// QueryReferences finds the registry digests that database rows mention. The query must return the columns
+// repository, text, reason and detail. Every digest in the text column becomes a [Reference]. Select a whole
+// JSON document as text to cover fields that are added later; PostgreSQL does the searching.
 func QueryReferences(ctx context.Context, q Queryer, sql string, args ...any) ([]Reference, error) {
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT repository, 'sha256:' || left(part, 64), reason, detail

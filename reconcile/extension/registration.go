@@ -25,7 +25,8 @@ var (
 	reservedReconcilers = []string{"command-sweeper", "outbox-dispatch", "event-subscribers"}
 )
 
-// registration accumulates the registered names and all validation errors.
+// registration validates extensions as they are registered. It tracks the names and routes already taken, to
+// detect duplicates, and collects all errors.
 type registration struct {
 	problems    []error
 	names       map[string]bool
@@ -35,7 +36,7 @@ type registration struct {
 	kinds       map[string]string // name of the extension that registered each host command kind
 	nodes       string            // the extension that sets Extension.Nodes
 	pools       string
-	providers   map[string]string // name of the extension that implements each field of Ports
+	providers   map[string]string // maps each shared service (a field of Ports) to the name of the extension that implements it
 	ports       Ports
 	parts       map[string]string // who registered each Part, keyed by kind:id@version
 	allParts    []Part
@@ -66,7 +67,8 @@ func invalidConfig(err error) error {
 	return &api.Error{Code: api.CodeInvalidConfig, Message: err.Error(), Remedy: "fix the listed extensions and restart"}
 }
 
-// checkExtensions validates everything except methods, which are created later and checked by addRoute.
+// checkExtensions validates the extensions' definitions. Their API methods do not exist yet; addRoute
+// validates those later.
 func (r *registration) checkExtensions(extensions []Extension) {
 	for _, e := range extensions {
 		r.checkExtensionName(e)
@@ -96,7 +98,8 @@ func (r *registration) checkExtensions(extensions []Extension) {
 	}
 }
 
-// setSoleProvider records extension in *currentProvider, or reports a problem if another extension already provides feature.
+// setSoleProvider ensures that only one extension provides feature. It stores the extension's name in
+// *currentProvider, or records a registration error if that is already set.
 func (r *registration) setSoleProvider(feature string, currentProvider *string, extension string) {
 	if *currentProvider != "" {
 		r.addProblem("extensions %s and %s both provide %s", *currentProvider, extension, feature)
@@ -195,8 +198,8 @@ func (r *registration) checkCommandKinds(e Extension) {
 	}
 }
 
-// checkCLI validates an extension's CLI commands. The CLI's built-in commands are not known here; on a name
-// clash, the CLI uses the built-in one.
+// checkCLI validates an extension's CLI commands. It cannot detect a name clash with one of the mesh CLI's
+// built-in commands; in that case the built-in command wins.
 func (r *registration) checkCLI(e Extension) {
 	for _, c := range e.CLI {
 		if !namePattern.MatchString(c.Name) || c.Summary == "" {

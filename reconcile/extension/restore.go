@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Restore describes a restore from backup to [Extension.AfterRestore].
+// Restore describes a completed restore from a backup. It is the argument of [Extension.AfterRestore].
 type Restore struct {
 	Epoch      int64     `json:"epoch"`      // the mesh's new epoch after the restore
 	Backup     string    `json:"backup"`     // ID of the backup
@@ -18,8 +18,8 @@ type Restore struct {
 }
 
 // RecordRestore records a restore from backup and runs the registered extensions' AfterRestore hooks in tx.
-// An extension that is not registered here, such as a plugin, has its hook run by [Host.Initialize] when a
-// controller that includes it first starts.
+// Some extensions, such as plugins, may not be registered during the restore. [Host.Initialize] runs their
+// hooks later, when a controller first starts with them.
 func (h *Host) RecordRestore(ctx context.Context, tx pgx.Tx, restore Restore) error {
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.restores (epoch, details) VALUES ($1, $2) ON CONFLICT DO NOTHING`, restore.Epoch, restore)
 	if err != nil {
@@ -38,7 +38,7 @@ func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 	}
 	restores, err := pgx.CollectRows(rows, pgx.RowTo[Restore])
 	if err != nil {
-		return fmt.Errorf("list past restores from backup: %w", err)
+		return fmt.Errorf("read the history of backup restores: %w", err)
 	}
 	for _, restore := range restores {
 		for _, e := range h.extensions {

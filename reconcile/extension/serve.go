@@ -19,8 +19,9 @@ const (
 	maxOpenBody = 64 << 10
 )
 
-// Unauthenticated methods have a short timeout for reading the body and a low concurrency limit, because a
-// controller on a small machine has only four database connections.
+// Anyone can call the unauthenticated API methods, so they get a short timeout for reading the body and a low
+// concurrency limit. Otherwise they could use up the database connections, of which a small controller has
+// only four.
 const (
 	openBodyTimeout = 10 * time.Second
 	maxOpenCalls    = 2
@@ -50,7 +51,7 @@ func (h *Host) Handler(auth Authenticator) http.Handler {
 		}
 		writeJSON(w, http.StatusOK, "application/json", document)
 	})
-	mux.HandleFunc(h.config.BasePath+"/", func(w http.ResponseWriter, r *http.Request) { h.serveMethod(w, r, auth) })
+	mux.HandleFunc(h.config.BasePath+"/", func(w http.ResponseWriter, r *http.Request) { h.serveAPICall(w, r, auth) })
 	return mux
 }
 
@@ -67,7 +68,7 @@ func (h *Host) serveReady(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (h *Host) serveMethod(w http.ResponseWriter, r *http.Request, auth Authenticator) {
+func (h *Host) serveAPICall(w http.ResponseWriter, r *http.Request, auth Authenticator) {
 	path := strings.TrimPrefix(r.URL.Path, h.config.BasePath+"/")
 	m, known := h.methods[path]
 	if known && r.Method != http.MethodPost {
@@ -146,7 +147,7 @@ type deadlineWriter struct {
 func (w deadlineWriter) Write(part []byte) (int, error) {
 	control := http.NewResponseController(w.ResponseWriter)
 	_ = control.SetWriteDeadline(time.Now().Add(w.timeout))
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // pauses between writes are not limited
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // clear the deadline, so that it applies only to this write
 	return w.ResponseWriter.Write(part)
 }
 
@@ -173,7 +174,7 @@ func (h *Host) writeError(w http.ResponseWriter, r *http.Request, err error) {
 			apiErr = &api.Error{Code: api.CodeInternal, Message: "internal controller error", Remedy: "check the controller's log"}
 		}
 	}
-	writeProblem(w, httpStatus(apiErr.Code), apiErr)
+	writeProblem(w, httpStatusForErrorCode(apiErr.Code), apiErr)
 }
 
 func writeProblem(w http.ResponseWriter, status int, e *api.Error) {
@@ -201,7 +202,7 @@ func writeText(w http.ResponseWriter, status int, text string) {
 	_, _ = io.WriteString(w, text+"\n")
 }
 
-func httpStatus(code string) int {
+func httpStatusForErrorCode(code string) int {
 	switch code {
 	case api.CodeInvalidInput:
 		return http.StatusBadRequest

@@ -36,9 +36,9 @@ type Ports struct {
 	Workflows Workflows
 	// Usage is reserved for recording tenants' resource usage. No built-in extension provides or calls it.
 	Usage Usage
-	// Builds, Declarations, ModuleSecrets and Reservations are read-only lookups. They let a lower-level
-	// extension, such as inventory, get data from an extension that depends on it without reading that
-	// extension's tables.
+	// Builds, Declarations, ModuleSecrets and Reservations give read-only access to other extensions' data.
+	// For example, inventory cannot import the builds extension, which depends on inventory. It calls Builds
+	// instead of reading the build tables directly.
 	Builds        Builds
 	Declarations  Declarations
 	ModuleSecrets ModuleSecrets
@@ -53,13 +53,13 @@ type Commands interface {
 	Cancel(ctx context.Context, tx pgx.Tx, id string) error
 }
 
-// Command is work for a node's host.
+// Command is a one-off operation, such as a restart, that the controller asks a node's host to perform.
 type Command struct {
 	Node    string
 	Kind    string // name of a command kind listed in some extension's CommandKinds
 	Payload any    // must match the kind's payload type
-	// Key is the idempotency key, generated if empty. If it starts with "<reconciler>:<key>:", that
-	// reconciler is scheduled to run for <key> when the command expires or times out.
+	// Key is the command's idempotency key, generated if empty. To have a reconciler run when the command
+	// expires or times out, start Key with "<reconciler name>:<work queue key>:".
 	Key      string
 	By       string    // the requester
 	NotAfter time.Time // deadline for starting the command
@@ -72,7 +72,7 @@ type BatchCommands interface {
 	Commands
 	// CreateBatch creates a batch. Enqueue its commands with the returned ID.
 	CreateBatch(ctx context.Context, tx pgx.Tx, b Batch) (api.BatchOut, error)
-	// ReleaseBatch releases a batch's commands for delivery, and CancelBatch cancels them.
+	// ReleaseBatch allows a batch's waiting commands to be sent to their nodes. CancelBatch cancels them.
 	ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error
 	CancelBatch(ctx context.Context, tx pgx.Tx, id, why string) error
 }
@@ -87,11 +87,11 @@ type Batch struct {
 	By       string    // the requester
 }
 
-// Quorum decides whether a batch needs other operators' approval.
+// Quorum decides whether a command for many nodes (a batch) needs approval from other operators.
 type Quorum interface {
 	Create(ctx context.Context, tx pgx.Tx, b Batch) (api.BatchOut, error)
-	// Admit reports whether a command in a batch must wait for approval. It rejects commands outside the
-	// batch's scope.
+	// Admit reports whether a host command must be held until its batch is approved. It returns an error if
+	// the batch does not cover this node and command kind.
 	Admit(ctx context.Context, tx pgx.Tx, batch, node, kind string) (held bool, err error)
 }
 
@@ -119,8 +119,10 @@ type Capacity interface {
 	// Release frees a reservation's capacity on one node, identified by its allocation ID. Releasing the last
 	// allocation ends the reservation.
 	Release(ctx context.Context, tx pgx.Tx, allocation string) error
-	// Elsewhere reports where the modules placed on node would move if it were drained. Leave moves the given
-	// modules off the node, or all placed modules if modules is nil.
+	// Elsewhere previews a drain: for each module that the scheduler placed on node, it reports where the
+	// module would move.
+	//
+	// Leave performs those moves for the given modules, or for all of them if modules is nil.
 	Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[string]api.Instead, error)
 	Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error)
 	// Admit checks whether an operator may assign module to node directly. It fails if the assignment
@@ -138,7 +140,7 @@ type Queryer interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// Secret identifies a secret. Each extension has its own namespace.
+// Secret identifies a secret that an extension stores. Secret names are scoped to the extension.
 type Secret struct {
 	Store string // ID of a [SecretStore] driver; empty for Mesh's built-in secret storage
 	Name  string
@@ -167,7 +169,7 @@ type PKI interface {
 	IssueJoinToken(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn, by string) (api.NodeInviteOut, error)
 }
 
-// Workflows runs procedures that take longer than a command.
+// Workflows starts and aborts long-running operations that do not fit in a single command to a node.
 type Workflows interface {
 	Start(ctx context.Context, tx pgx.Tx, kind string, input any) (id string, err error)
 	Abort(ctx context.Context, tx pgx.Tx, id string) error
@@ -194,8 +196,8 @@ type Registry interface {
 	CLI() []api.CLICommand
 }
 
-// registerProvidedServices records the service interfaces in e.Gives, and reports those that another
-// extension already implements.
+// registerProvidedServices registers the service interfaces that extension e implements (its Gives field). It
+// records an error for each one that another extension already implements.
 func (r *registration) registerProvidedServices(e Extension) {
 	provided, all := reflect.ValueOf(e.Gives), reflect.ValueOf(&r.ports).Elem()
 	for i := range provided.NumField() {

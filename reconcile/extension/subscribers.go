@@ -17,7 +17,8 @@ const (
 // sinkBatch is the maximum number of items passed to a sink in one call.
 const sinkBatch = 100
 
-// builtInReconcilers returns the reconcilers that prune idempotency keys and feed event sinks.
+// builtInReconcilers returns the reconcilers that belong to no extension. One deletes expired idempotency
+// keys, and the others deliver events to event sinks.
 func (h *Host) builtInReconcilers() []Reconciler {
 	reconcilers := []Reconciler{{
 		Name: pruneResponsesKind, ShardBy: ShardNone, Periodic: []Periodic{{Key: "all", Every: time.Hour}},
@@ -35,7 +36,7 @@ func (h *Host) builtInReconcilers() []Reconciler {
 		ReadOutbox, func(e Entry) Cursor { return e.Cursor }))
 }
 
-// sinkTimeout limits one call to a sink.
+// sinkTimeout is the time limit for delivering one batch of events or audit records to a sink.
 const sinkTimeout = 30 * time.Second
 
 // Feeder returns a reconciler that delivers new entries of an ordered log, such as events or audit records,

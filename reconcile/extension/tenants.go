@@ -6,8 +6,9 @@ import (
 	"fmt"
 )
 
-// runTenantDeletedHooks calls every extension's TenantDeleted hook. That includes extensions that returned Done
-// earlier, because they may have new rows. One failing hook does not stop the others.
+// runTenantDeletedHooks calls every extension's TenantDeleted hook, even if one fails. A hook that returned
+// Done in an earlier run is called again, because its extension may have stored more data for the tenant
+// since then.
 func (h *Host) runTenantDeletedHooks(ctx context.Context, tenant string) (string, error) {
 	outcome := Done
 	var failures []error

@@ -23,7 +23,8 @@ var migrations embed.FS
 // applyGracePeriod is how long a push may stay unapplied before it counts as drift.
 const applyGracePeriod = 15 * time.Minute
 
-// New returns the extension, which checks for drift at the given interval. Zero means 15 minutes.
+// New returns the fleet extension, which checks the nodes for drift at the given interval. Zero means 15
+// minutes.
 func New(interval time.Duration) extension.Extension {
 	if interval == 0 {
 		interval = 15 * time.Minute
@@ -71,7 +72,8 @@ func readDrift(ctx context.Context, tx pgx.Tx) ([]api.Drift, error) {
 	return drift, nil
 }
 
-// detectDrift checks every node and publishes events for changes since the last run.
+// detectDrift checks every node for drift, and publishes an event for each node whose drift status has
+// changed since the last check.
 func detectDrift(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	list, err := api.NodeList.Do(ctx, run.API, api.None{})
 	if err != nil {

@@ -22,15 +22,15 @@ import (
 // Bounds are the retention limits for each kind of history.
 type Bounds extension.PruneLimits
 
-// Default holds the limits that the controller uses.
+// Default holds the controller's limits on how much history, such as events and build logs, is retained.
 var Default = Bounds{
 	Batch: 1000, Events: 7 * 24 * time.Hour, UnreadEvents: 30 * 24 * time.Hour,
 	Refused: 30 * 24 * time.Hour, RefusedCount: 10_000, Declarations: 50, Logs: 1 << 30,
 }
 
-// workPrune is the kind of work queue item that prunes old rows. Each item's key is an extension's name, so
-// one extension's failure does not delay the others. A periodic item with the key allExtensions enqueues one
-// item per extension.
+// workPrune is the work queue kind for deleting old database rows. Each extension has its own queue item,
+// keyed by its name, so that one failure does not delay the others. The key allExtensions runs periodically
+// and enqueues those items.
 const (
 	workPrune     = "history.prune"
 	allExtensions = "*"

@@ -67,7 +67,8 @@ func (f *pruneFixture) pruneAll() {
 		if _, err := f.host.Tick(f.t.Context(), "history.prune"); err != nil {
 			f.t.Fatal(err)
 		}
-		// A pruning item in the work queue that is due again within a minute still has rows to delete.
+		// A prune job with more rows to delete reschedules itself to run within a minute. Count those jobs
+		// and make them due now.
 		var more int
 		err := f.pool.QueryRow(f.t.Context(), `
 WITH again AS (UPDATE mesh.work SET due = now() - interval '1 day' WHERE kind = 'history.prune' AND due < now() + interval '1 minute' RETURNING last_error)

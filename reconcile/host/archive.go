@@ -24,11 +24,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// versionPattern matches the "<digest>-<strip>" suffix of an archive's version directory.
+// versionPattern matches the suffix of a directory that holds one unpacked version of an archive. The
+// directory is named ".<name>.<digest>-<strip>", where <strip> is the number of leading path components
+// removed when unpacking.
 //
-// An archive's path is a symlink to a sibling directory named ".<name>.<digest>-<strip>". Switching versions
-// is therefore a single rename, the link identifies the current version, and the previous version can stay
-// for a rollback.
+// The archive's declared path is a symlink next to these directories, and points to the current version.
+// Switching versions therefore takes a single rename, and the previous version can stay for a rollback.
 var versionPattern = regexp.MustCompile(`^[0-9a-f]{32}-\d+$`)
 
 func archiveVersionDirName(archivePath string, r schema.Resource) string {
@@ -64,8 +65,8 @@ func (h *Host) stageArchive(ctx context.Context, w DesiredResource) error {
 		return err
 	}
 	defer f.Close()
-	// Record now that this host created the path, so that the unpacked directory is cleaned up even if the
-	// archive's symlink never points to it.
+	// Record the archive as owned by this host before unpacking it. Then the unpacked directory is cleaned up
+	// later, even if the update stops before the archive is put into use.
 	if h.owned.get(w.ID).Path == "" {
 		if err := h.owned.set(w.ID, ownedResource{Type: w.Type, Path: name}); err != nil {
 			return err
@@ -182,8 +183,9 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 	return response.Body, max(0, response.ContentLength), nil
 }
 
-// activateArchiveVersion atomically points the archive's symlink at the newly unpacked version. It removes
-// all other versions except the previous one and the one that a rollback of the module would need.
+// activateArchiveVersion atomically points the archive's symlink at the newly unpacked version, and then
+// deletes old versions. It keeps the symlink's previous target, and the version needed to roll the module
+// back.
 func (h *Host) activateArchiveVersion(w DesiredResource) error {
 	name := h.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
@@ -200,8 +202,9 @@ func (h *Host) activateArchiveVersion(w DesiredResource) error {
 	return removeArchiveVersionsExcept(name, current, previous, archiveVersionDirName(name, h.releases.findResource(w.ID).Resource))
 }
 
-// syncWritableArchiveCopy updates the writable copy of an archive at w.SyncTo. It first invalidates the
-// host's record of the archive, so that the next reconcile pass completes or reverses an interrupted update.
+// syncWritableArchiveCopy copies an unpacked archive's files into the writable directory w.SyncTo. It first
+// marks the archive's installed version as unknown. If copying is interrupted, the next reconcile pass
+// therefore syncs the directory again.
 func (h *Host) syncWritableArchiveCopy(w DesiredResource, version string) error {
 	if record := h.owned.get(w.ID); record.Type != "" {
 		record.Spec = unknownSpec

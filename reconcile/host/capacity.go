@@ -54,8 +54,9 @@ func readCapacity(root, stateDir string) schema.Capacity {
 	return c
 }
 
-// applyCgroupLimits caps c at the limits of a cgroup and its ancestors. Inside a container, the root of the
-// hierarchy is the container's own cgroup and the other paths do not exist.
+// applyCgroupLimits lowers the CPU and memory in c to the limits of a cgroup and its ancestors. It ignores
+// missing cgroup directories, because a container sees only its own cgroup, mounted at the root of the
+// hierarchy.
 func applyCgroupLimits(c *schema.Capacity, hierarchy, group string) {
 	for ; ; group = path.Dir(group) {
 		read := func(name string) string {

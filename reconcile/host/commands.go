@@ -39,7 +39,8 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	}
 	defer runner.Wait()
 	runner.Resume(ctx)
-	// An accepted command must survive a lost connection, so it uses ctx instead of the delivery's context.
+	// Run the command under ctx instead of the broker message's context, so that it continues if the broker
+	// connection is lost.
 	err = conn.Consume(ctx, bus.CommandQueue(h.cfg.Node), 1, func(_ context.Context, d bus.Delivery) error {
 		if err := runner.Take(ctx, d.CorrelationID, d.Body); err != nil {
 			return bus.Requeue(err)

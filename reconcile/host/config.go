@@ -34,15 +34,17 @@ type Config struct {
 	ProxyPort int `json:"proxyPort,omitempty"`
 	// ReportSeconds is the interval between reports when nothing changes. The default is 15.
 	ReportSeconds int `json:"reportSeconds,omitempty"`
-	// PruneSeconds is the delay between applying a declaration and removing the images and archives that only
-	// earlier ones needed. The default is 600; a negative value disables automatic pruning.
+	// PruneSeconds is how long the host waits after applying a declaration before it removes images and
+	// archives that are no longer needed. The default is 600; a negative value disables automatic pruning.
 	PruneSeconds int `json:"pruneSeconds,omitempty"`
 	// Refuse lists command kinds, such as "resource.exec", that this host rejects from any sender.
 	Refuse []string `json:"refuse,omitempty"`
 
 	Version string `json:"-"`
-	// Program identifies the running binary, as returned by [succession.Elect]. Succession enables
-	// self-upgrade: the caller of [Host.Run] must then start the next binary when Run returns [ErrHandover].
+	// Program identifies the running binary, as returned by [succession.Elect].
+	//
+	// Succession lets the host upgrade itself. If it is set, [Host.Run] may return [ErrHandover], and the
+	// caller must then start the new host binary.
 	Program    succession.Program `json:"-"`
 	Succession bool               `json:"-"`
 	// Fault, if set, is called at every fault injection [Point]. Tests use it to kill the process at that
@@ -114,7 +116,7 @@ const (
 	PointHeld        Point = "held"         // a service's process exists, but its pid is not yet saved to disk
 	PointRecorded    Point = "recorded"     // a service's pid is saved to disk, but the process has not yet executed the service's program
 	PointService     Point = "service"      // a service runs but has not passed its health check
-	PointProved      Point = "proved"       // the health check passed and the previous version still exists
+	PointProved      Point = "proved"       // the new version has passed its health check, but the previous version is not yet removed
 	PointCommitted   Point = "committed"    // the module's new version is recorded as working, but its old containers are not yet removed
 	PointRollingBack Point = "rolling-back" // the decision to roll back is saved, but nothing is restored yet
 	PointRolledBack  Point = "put-back"     // the module's previous version is restored, but the outcome is not yet saved

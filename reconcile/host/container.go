@@ -45,7 +45,7 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 		return err
 	}
 	if u.release.containsUnchanged(w) || c.Labels[engine.LabelHealthcheck] == "" {
-		c.Healthcheck = nil // do not wait for the image's HEALTHCHECK: this version has worked before, or an older host created the container
+		c.Healthcheck = nil // skip the image's HEALTHCHECK if this version has worked before or an older mesh-host created the container
 	}
 	inspect := func() (runState, error) { return u.inspectContainerState(ctx, id) }
 	u.startHealthCheck(u.active, w, func() error { return u.awaitHealth(w, u.paths.healthCheckFor(w, c), id, inspect) }, tail)
@@ -92,9 +92,9 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, 
 	return id, nil
 }
 
-// freeContainerName makes a resource's container name available. If a rollback would need the current
-// container, that container is stopped and renamed ("set aside") until the module's update succeeds.
-// Otherwise it is removed.
+// freeContainerName frees the name of a resource's current container for its replacement. If the current
+// container is the last working version, it is stopped and renamed ("set aside"), so that a rollback can
+// restore it. Otherwise it is removed.
 func (u *moduleUpdate) freeContainerName(ctx context.Context, resource string) error {
 	c, exists := u.snapshot.containers[resource]
 	if !exists {
@@ -129,8 +129,8 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	return u.engine.Remove(ctx, c.ID)
 }
 
-// removeReplacementContainer removes a resource's new container, provided that the old one was kept for
-// rollback.
+// removeReplacementContainer removes the container that an update created to replace an older one. It does
+// nothing unless the older container is still available for rollback.
 func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource string) error {
 	c, exists := u.snapshot.containers[resource]
 	if _, setAside := u.snapshot.previous[resource]; !exists || !setAside {
@@ -139,9 +139,9 @@ func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource 
 	return u.stopAndRemoveContainer(ctx, c)
 }
 
-// restoreContainer rolls back to the old container c: it removes c's replacement, starts c unless it had
-// finished by itself, and restores c's name. The rename comes last, so that an interrupted restore is
-// repeated.
+// restoreContainer rolls back to the old container c. It removes c's replacement, starts c unless c had run
+// to completion, and gives c its original name back. The rename comes last: if the host is interrupted, the
+// temporary name shows that the rollback must be repeated.
 func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container) error {
 	err := u.removeReplacementContainer(ctx, c.Resource())
 	if err != nil {
@@ -173,16 +173,17 @@ func (h *Host) startWithDeclaredRestartPolicy(ctx context.Context, c engine.Cont
 	return h.startContainer(ctx, c.ID)
 }
 
-// listContainers returns all versions of the module's containers.
+// listContainers returns the module's containers, including old ones that are kept for rollback.
 func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, error) {
 	labels := u.ownerLabels()
 	labels[engine.LabelModule] = u.module
 	return u.engine.List(ctx, labels)
 }
 
-// cleanUpContainers removes the module's containers that were created but never started under their final
-// name. If removeOtherVersions is set, it also removes the containers that belong to other versions of the
-// module. It then removes the files and secret permissions that only those containers needed.
+// cleanUpContainers removes the module's leftover replacement containers, which still have their temporary
+// ".next" name. If removeOtherVersions is set, it also removes the containers of other versions of the
+// module. Finally, it deletes the files and revokes the access to secrets that only the removed containers
+// needed.
 func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersions bool) (err error) {
 	all := u.snapshot.allContainers()
 	if len(u.steps) > 0 {

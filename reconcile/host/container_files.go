@@ -16,18 +16,20 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// containerFilesPath stores the files declared in a container's "files" field, in one directory per module
-// and container definition. They must be on disk, because the engine starts containers at boot without the
-// host. Only root can enter the directory.
+// containerFilesPath is the root-only directory that holds the files declared in containers' "files" fields,
+// with a subdirectory per module and container definition. The files must survive a reboot, because the
+// engine may start the containers before mesh-host runs.
 const containerFilesPath = "/var/lib/mesh/host.files"
 
-// containerFileSourcePath returns where the node stores the entry of a container's "files" field with the given index.
+// containerFileSourcePath returns the path on the node of a file that is mounted into container w. index is
+// the file's position in the container's "files" list.
 func (h *Host) containerFileSourcePath(w DesiredResource, index int) string {
 	version := fmt.Sprintf("%s.%.16s", w.ID, strings.TrimPrefix(w.Spec, "sha256:"))
 	return filepath.Join(h.layout.Path(containerFilesPath), version, strconv.Itoa(index))
 }
 
-// writeContainerFiles writes a container's files and returns the mounts that put them in place.
+// writeContainerFiles writes the entries of a container's "files" field to the node's disk. It returns the
+// mounts that make them visible in the container.
 func (h *Host) writeContainerFiles(w DesiredResource) ([]schema.Mount, error) {
 	var mounts []schema.Mount
 	for i, f := range w.Files {
@@ -105,7 +107,8 @@ func (h *Host) chownContainerFiles(ctx context.Context, w DesiredResource, id st
 	return nil
 }
 
-// pruneContainerFiles removes a module's container files that none of the containers mounts.
+// pruneContainerFiles deletes the files that writeContainerFiles wrote for a module, except those that the
+// given containers still mount.
 func (h *Host) pruneContainerFiles(module string, containers []engine.Container) error {
 	dir := filepath.Join(h.layout.Path(containerFilesPath), module)
 	versions, _ := os.ReadDir(dir)

@@ -60,7 +60,7 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		h.failures = p.failures
 	}
 	h.mu.Unlock()
-	h.refreshStatuses(current) // refresh before recording the outcome, so that the report of the outcome has up-to-date resource statuses
+	h.refreshStatuses(current) // refresh first, so that the outcome is reported with up-to-date resource statuses
 	h.recordOutcome(*d, outcome, cause)
 	return outcome, cause, nil
 }

@@ -171,7 +171,7 @@ func TestFailedStartIsRetriedWithBackoff(t *testing.T) {
 	stop := n.runHost()
 	defer stop()
 	<-tries
-	<-tries // wait for the first start attempt that recreates the container
+	<-tries // wait for the second attempt, which recreates the container
 	select {
 	case <-tries:
 		t.Error("the start was retried without backoff")

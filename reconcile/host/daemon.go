@@ -39,8 +39,8 @@ func (h *Host) RecordProcess() (remove func(), err error) {
 	return func() { _ = os.Remove(name) }, nil
 }
 
-// StopRunning stops the host that uses the layout's state directory, and leaves its containers and services
-// running. It returns the host's pid, or 0 if none was running.
+// StopRunning stops the mesh-host process that uses the state directory in layout. The node's containers and
+// services keep running. It returns the pid of the stopped process, or 0 if none was running.
 func StopRunning(ctx context.Context, layout Layout) (int, error) {
 	var r services.ProcessID
 	err := files.ReadJSON(layout.statePath(pidFile), &r)

@@ -17,11 +17,12 @@ import (
 // DesiredResource is a declared resource with the hashes used to compare it with the observed state.
 type DesiredResource struct {
 	schema.Resource
-	// Spec is a hash of the definition as declared, before paths are resolved. For a file it covers path,
-	// content, mode and owner.
+	// Spec is a hash of the resource's definition, computed before declared paths are mapped to paths on this
+	// machine. For a file, the hash covers path, content, mode and owner.
 	Spec string
-	// Trigger is a hash of the resources whose change restarts this one: a service's restart-on list and the
-	// archive with its executable, or the archives that a container mounts.
+	// Trigger is a hash of other resources; when it changes, this resource is restarted. For a service, it
+	// covers the restart-on list and the archive that contains the executable. For a container, it covers the
+	// mounted archives.
 	Trigger string
 	// Content is a file's unsealed content. It is never saved in the host's state.
 	Content []byte
@@ -117,7 +118,8 @@ func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) 
 	return hashOf(parts...), nil
 }
 
-// hashRestartTriggers returns a hash of the resources whose change must restart w. See [DesiredResource.Trigger].
+// hashRestartTriggers hashes the resources that trigger a restart of w when they change. See
+// [DesiredResource.Trigger].
 func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 	specs := map[string]string{}
 	for _, other := range all {
@@ -128,8 +130,8 @@ func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 				specs[other.ID] = other.Spec
 			}
 		case schema.TypeContainer:
-			// Restart the container when a mounted archive changes, because a bind mount follows the
-			// archive's symlink only when the container starts.
+			// An archive's path is a symlink to its current version. A bind mount resolves the symlink only
+			// when the container starts, so the container must restart when a mounted archive changes.
 			if archive && slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool {
 				source := path.Clean(m.Source)
 				return isWithinDir(source, path.Clean(other.Path)) || other.SyncTo != "" && isWithinDir(source, path.Clean(other.SyncTo))
@@ -148,8 +150,8 @@ func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 	return hashOf(parts...)
 }
 
-// containsResourceID reports whether ids contains id. Entries of ids may be fully qualified, or relative to
-// the module of the resource referrerID.
+// containsResourceID reports whether ids contains id. Each entry of ids is "module/name" or just "name". The
+// short form refers to a resource in the same module as referrerID.
 func containsResourceID(ids []string, referrerID, id string) bool {
 	module := schema.ModuleOf(referrerID)
 	return slices.Contains(ids, id) || slices.ContainsFunc(ids, func(short string) bool {

@@ -114,8 +114,8 @@ func TestInvalidDevicesFileIsLoggedOncePerChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	// reportWithFile writes the devices file, and returns whether reports use it and the number of warnings
-	// so far.
+	// reportWithFile writes text to the devices file. It returns whether the host's report reflects the file,
+	// and how many warnings the host has logged so far.
 	reportWithFile := func(text string) (used bool, warnings int) {
 		t.Helper()
 		if err := os.WriteFile(root+devicesFile, []byte(text), 0o600); err != nil {

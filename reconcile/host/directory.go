@@ -41,8 +41,9 @@ func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error)
 	return created, err
 }
 
-// containerWritableAncestor returns the outermost ancestor of dir that the module declares and that one of
-// its containers can write to. It returns "" if there is none.
+// containerWritableAncestor returns the topmost parent directory of dir that one of the module's containers
+// mounts read-write, or "" if there is none. It considers only mounts within the directories that the module
+// declares.
 func (u *moduleUpdate) containerWritableAncestor(dir string) (outer string) {
 	for _, container := range u.resources {
 		for _, m := range container.Mounts {
@@ -89,9 +90,9 @@ func makeDirectoryIn(baseDir, relativePath, mode, owner string) (created bool, e
 	return created, errors.Join(err, dir.Sync())
 }
 
-// chownedByContainer reports whether the owner of directory w has changed since the host applied it, and a
-// container can write to it. Database images chown their data directory at startup. The host must not undo
-// that, or the database would lose access.
+// chownedByContainer reports whether a container probably changed the owner of directory w: the owner is no
+// longer the one that the host set, and a container mounts the directory read-write. Database images chown
+// their data directory at startup. The host must not undo that, or the database would lose access.
 func (h *Host) chownedByContainer(w DesiredResource, info fs.FileInfo, s machineSnapshot) bool {
 	owner, err := files.ParseOwner(w.Owner)
 	if err != nil || owner.Owns(info) || cmp.Or(h.owned.get(w.ID).Spec, h.releases.findResource(w.ID).Spec) != w.Spec {

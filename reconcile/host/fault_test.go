@@ -20,7 +20,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// faultHostArg is the argument that makes the test binary run faultMain.
+// faultHostArg is the argument that makes the test binary act as a host that crashes at a chosen point; see
+// faultMain.
 const faultHostArg = "fault-host"
 
 // faultMain applies a declaration and kills the process at a fault point. args are the root directory,
@@ -167,8 +168,9 @@ func TestConvergeResumesAfterKillAtEachPoint(t *testing.T) {
 	}
 }
 
-// If the host is killed before a new service is healthy, it can still roll back to the last working version,
-// even after a newer declaration and a prune.
+// The host is killed while an updated service is not yet healthy. After restarting, it must still be able to
+// roll back to the last working version, even if it has since received a newer declaration and pruned unused
+// files.
 func TestServiceRollsBackAfterKillDuringUpdate(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -244,7 +246,7 @@ func TestLostStateRestartsNothing(t *testing.T) {
 			check(t, err)
 			check(t, syscall.Kill(pid, syscall.SIGKILL))
 			eventually(t, "the service responds again", func() bool { return httpGet(t, n.service) == "1" })
-			n.mustApply() // the host knows again which resources it created, so an empty declaration removes them
+			n.mustApply() // an empty declaration must remove everything, proving that the host recovered its list of resources
 			if _, err := os.Lstat(n.localPath("/srv/tree")); err == nil {
 				t.Error("the archive was not removed")
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Paths at which a declaration installs the mesh-host archive and its version file. If the declaration has no
-// archive at programPath, the node runs the binary that is installed on the machine.
+// A declaration upgrades mesh-host by including an archive at programPath and a version file at
+// programVersion. Without that archive, the node runs its originally installed binary.
 const (
 	programPath    = "/var/lib/mesh/programs/host"
 	programVersion = "/var/lib/mesh/programs/host.version"
@@ -61,14 +61,15 @@ func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) e
 
 // recordFailedUpgrade records why the host keeps running its current binary.
 func (h *Host) recordFailedUpgrade(p *reconcilePass, w DesiredResource, cause string) {
-	if w.ID == "" { // the host tried to return to the binary installed on the machine, so there is no resource to mark as failed
+	if w.ID == "" { // no resource to mark as failed: the target was the locally installed mesh-host, which is not in the declaration
 		h.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
 		return
 	}
 	p.blockRetryOfDefinition(w, resourceFailure{cause: cause})
 }
 
-// declaredHostBinary returns the declared host binary and the archive resource that delivers it.
+// declaredHostBinary returns the mesh-host executable that the declaration specifies, and the archive
+// resource that contains it.
 func (h *Host) declaredHostBinary(p *reconcilePass) (program succession.Program, from DesiredResource) {
 	for _, w := range p.wanted {
 		switch {

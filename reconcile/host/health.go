@@ -197,9 +197,9 @@ type startupTiming struct {
 	grace time.Duration
 }
 
-// waitHealthy waits until a newly started container or service has been running for requiredSamples polls
-// without a restart, and has passed its health check, if any, within the startup timeout. It calls onHealthy
-// as soon as the check passes, so that dependents can start, although the process may still exit afterwards.
+// waitHealthy waits for a newly started container or service to become stable. The process must stay up for
+// requiredSamples consecutive polls, and pass its health check, if any, within the startup timeout. onHealthy
+// is called as soon as the check passes, so that dependents can start; the wait may still fail after that.
 func (p *prober) waitHealthy(
 	ctx context.Context, health *healthCheck, start startupTiming, container string, inspect func() (runState, error), onHealthy func(),
 ) error {

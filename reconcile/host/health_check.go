@@ -79,8 +79,9 @@ func defaultHealthPort(published []schema.Port, exposed []int) int {
 	return cmp.Or(exposed...)
 }
 
-// imageHealthcheck returns an image's HEALTHCHECK. Podman omits it for OCI images, so the host then fetches
-// the image's config blob from the registry, using Podman's image id as the blob's digest.
+// imageHealthcheck returns an image's HEALTHCHECK. Podman does not report the HEALTHCHECK of OCI images, so
+// the host reads it from the image's config blob in the registry. That blob's digest equals Podman's image
+// ID.
 func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image engine.Image) *engine.Healthcheck {
 	reference, inMeshRegistry := strings.CutPrefix(w.Image, schema.RegistryName+"/")
 	if image.Healthcheck != nil || !inMeshRegistry || !h.engine.IsPodman(ctx) {
@@ -114,7 +115,7 @@ func (u *moduleUpdate) awaitHealth(w DesiredResource, check *healthCheck, contai
 		u.waitingSince.Delete(w.ID)
 	}
 	if err == nil && check != nil {
-		u.recordProbe(w.ID, nil)
+		u.recordHealthCheckResult(w.ID, nil)
 	}
 	return err
 }

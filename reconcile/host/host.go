@@ -206,7 +206,7 @@ func (h *Host) currentDeclaration() *schema.Declaration {
 func (h *Host) Accept(name string, data []byte) error {
 	h.acceptMu.Lock()
 	defer h.acceptMu.Unlock()
-	d, err := h.newVerifier().Verify(name, data)
+	d, err := h.newDeclarationVerifier().Verify(name, data)
 	switch {
 	case errors.Is(err, ErrOld):
 		h.log.Info("ignoring outdated declaration", "generation", d.Generation, "error", err)
@@ -234,7 +234,7 @@ func (h *Host) Accept(name string, data []byte) error {
 	return nil
 }
 
-func (h *Host) newVerifier() Verifier {
+func (h *Host) newDeclarationVerifier() Verifier {
 	s := h.snapshotState()
 	v := Verifier{Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey), Epoch: s.Epoch, Generation: s.Seen}
 	if current := h.currentDeclaration(); current != nil && current.Generation == s.Seen && current.Epoch == s.Epoch {
@@ -265,7 +265,7 @@ func (h *Host) Plan(ctx context.Context) ([]Step, error) {
 
 // PlanFor verifies a declaration and returns the steps needed to apply it, without accepting it.
 func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, error) {
-	d, err := h.newVerifier().Verify(name, data)
+	d, err := h.newDeclarationVerifier().Verify(name, data)
 	if err != nil {
 		return nil, err
 	}
@@ -341,9 +341,11 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 	return nil
 }
 
-// waitForNextReconcile waits for at most maxWait, and reports whether a reconcile pass was explicitly
-// requested. A container or service event also ends the wait, unless the last pass failed. In that case the
-// event only triggers a report, because a failed start produces events itself and would cause a busy loop.
+// waitForNextReconcile waits until a reconcile pass is requested, a container or service changes state, or
+// maxWait elapses. It returns true in the first case.
+//
+// If the last pass failed, a state change only refreshes the reported statuses. A failed start is itself a
+// state change, so ending the wait would retry it in a busy loop.
 func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, lastFailed bool) (requested bool) {
 	timeout := time.After(maxWait)
 	for {

@@ -48,7 +48,7 @@ func TestAcceptChecksGenerationEpochAndSignature(t *testing.T) {
 	if err := n.host.Accept("d", encodeJSON(t, n.nextDeclaration(file("old epoch")))); !errors.Is(err, host.ErrOld) {
 		t.Errorf("Accept of an older epoch = %v, want ErrOld", err)
 	}
-	// The minimum epoch survives the loss of the state cache.
+	// The host must still reject declarations from an older epoch after its state.json is lost.
 	n.closeHost()
 	check(t, os.Remove(filepath.Join(n.layout.State, "state.json")))
 	n.openHost()

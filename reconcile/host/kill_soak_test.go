@@ -51,7 +51,8 @@ func (c *fakeController) sendCommand(id string, kind command.Kind, payload any) 
 	}))
 }
 
-// soakWorkload generates three versions of a declaration, each working or broken.
+// soakWorkload generates the soak test's declarations. There are three versions, each with a working and a
+// broken variant.
 type soakWorkload struct {
 	n       *node
 	sources [3][2]string // archive source and digest, by version

@@ -11,14 +11,14 @@ import (
 
 // Layout holds the host's directories.
 type Layout struct {
-	// Root is prefixed to every declared path. Empty means the file system root.
+	// Root is a directory that is prepended to every path in a declaration. Empty means "/".
 	Root string
 	// State is the directory (mode 0700) for keys, declarations, records and logs.
 	State string
 }
 
-// NewLayout returns a layout that keeps the whole node under root. If root is empty, declared paths are used
-// unchanged and the state is in /var/lib/mesh/host.
+// NewLayout returns a layout that places declared paths under root, and the host's own state in root/state.
+// If root is empty, declared paths are used unchanged and the state is in /var/lib/mesh/host.
 func NewLayout(root string) Layout {
 	if root == "" || root == "/" {
 		return Layout{State: "/var/lib/mesh/host"}
@@ -33,7 +33,8 @@ func (l Layout) statePath(elements ...string) string {
 	return filepath.Join(append([]string{l.State}, elements...)...)
 }
 
-// meshDirectories are relocated under Layout.Root even if no resource declares them.
+// meshDirectories lists Mesh's own directories. Paths inside them are always prefixed with Layout.Root, even
+// if no resource declares them.
 var meshDirectories = []string{"/etc/mesh", "/var/lib/mesh", "/run/mesh"}
 
 // pathResolver maps the paths in a declaration to paths on this machine.
@@ -61,8 +62,8 @@ func isWithinDir(name, dir string) bool {
 	return name == dir || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// resolvePath returns the local path for a mount, service or env-file. Paths that the host manages move under
-// Layout.Root; others are unchanged.
+// resolvePath converts a path declared for a mount, service or env-file to its real location on this machine.
+// Paths that the host manages are prefixed with Layout.Root; others are unchanged.
 func (p pathResolver) resolvePath(name string) string {
 	clean := path.Clean(name)
 	if !path.IsAbs(clean) || p.layout.Root == "" {

@@ -151,8 +151,8 @@ func manualStopMessage(when time.Time) string {
 	return "stopped manually at " + when.UTC().Format(time.RFC3339)
 }
 
-// observeResource returns the observed state of the desired resource w, or the zero Item if there is nothing
-// to add to the snapshot s.
+// observeResource inspects the resource w on this machine and returns its state. It returns the zero Item if
+// the snapshot s needs no new entry, for example because s already lists the container.
 func (h *Host) observeResource(ctx context.Context, w DesiredResource, s machineSnapshot) (Item, error) {
 	if known := s.observed.Items[w.ID]; known.Type != "" && known.Type != w.Type {
 		return Item{}, nil
@@ -189,7 +189,7 @@ func (h *Host) findConflictingContainer(ctx context.Context, w DesiredResource) 
 	if err != nil {
 		return Item{}, err
 	}
-	if c.Carries(h.ownerLabels()) { // no conflict: this host created the container after the snapshot was taken
+	if c.Carries(h.ownerLabels()) { // no name conflict: this host created the container since it last listed its containers
 		return Item{}, nil
 	}
 	if c.Labels[engine.LabelNode] == h.cfg.Node {
@@ -214,8 +214,9 @@ func (h *Host) observeDirectory(w DesiredResource, s machineSnapshot) (Item, err
 	}
 	record := h.owned.get(w.ID)
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: record.Path == name}
-	// A directory may inherit setgid from its parent, so ignore undeclared setuid, setgid and sticky bits
-	// unless the directory's definition has changed.
+	// A directory may inherit the setgid bit from its parent, which is not drift. So extra setuid, setgid and
+	// sticky bits are normally ignored. They are compared only when the directory's definition has changed
+	// since it was last applied.
 	comparedBits := fs.ModePerm
 	if applied := cmp.Or(record.Spec, h.releases.findResource(w.ID).Spec); applied != "" && applied != w.Spec {
 		comparedBits = chmodBits
@@ -235,8 +236,8 @@ func (h *Host) observeDirectory(w DesiredResource, s machineSnapshot) (Item, err
 // chmodBits are the bits of a file mode that chmod sets.
 const chmodBits = fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
 
-// describeModeOrOwnerDrift describes how a file's mode or owner differs from the declaration, or returns "" if both
-// match. A mode bit is ignored unless it is declared or in comparedBits.
+// describeModeOrOwnerDrift describes how a file's mode or owner differs from the declaration, or returns ""
+// if both match. It compares only the mode bits that are set in comparedBits or in the declared mode.
 func describeModeOrOwnerDrift(info fs.FileInfo, w DesiredResource, defaultMode, comparedBits fs.FileMode) string {
 	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode()&(comparedBits|mode) != mode {
 		return fmt.Sprintf("mode is %s, declared %s", files.FormatMode(info.Mode()), files.FormatMode(mode))
@@ -264,7 +265,7 @@ func (h *Host) observeFile(w DesiredResource) (Item, error) {
 	switch {
 	case record.Path == name && record.Spec == w.Spec:
 		return Item{Type: w.Type, Spec: w.Spec, Made: true, Drift: drift}, nil
-	case drift == "": // the file matches its declaration, so the host wrote it but lost the record of doing so
+	case drift == "": // the file is exactly as declared; assume that the host wrote it but did not record that
 		return Item{Type: w.Type, Spec: w.Spec, Made: true}, nil
 	case record.Path == name:
 		return Item{Type: w.Type, Spec: record.Spec, Made: true}, nil

@@ -11,7 +11,7 @@ import (
 // ownedResourceStore records the resources that this host created. Every change is saved to disk.
 type ownedResourceStore struct {
 	layout   Layout
-	complete bool // false if the file that lists the host's resources was lost or damaged, so some may be missing
+	complete bool // false if the store's file was lost or damaged, in which case items may lack some resources
 
 	mu    sync.Mutex
 	items map[string]ownedResource

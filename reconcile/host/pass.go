@@ -131,7 +131,8 @@ func (h *Host) planReconcilePass(ctx context.Context, d schema.Declaration) (*re
 	return h.planPassWithRollbacks(ctx, d, h.rolledBackModules(d))
 }
 
-// planPassWithRollbacks is like planReconcilePass, but plans the modules in rollbacks at their last working version.
+// planPassWithRollbacks is like planReconcilePass. For each module in the rollbacks map, it uses the last
+// working version instead of the declared one.
 func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, rollbacks map[string]rollbackReason) (*reconcilePass, error) {
 	p := &reconcilePass{Host: h, declaration: d, rollbacks: rollbacks, failures: map[string]resourceFailure{}}
 	p.wanted, p.paths = h.desiredResources(d, rollbacks)
@@ -148,8 +149,8 @@ func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, 
 	return p, nil
 }
 
-// planRules returns the options for [Plan]. Manual changes to the machine are reverted when a new generation
-// is applied, or in every reconcile pass if host.config sets "repair": true.
+// planRules returns the options for [Plan]. It enables Repair, which reverts manual changes to the machine,
+// if d has not been applied yet or if d's host configuration sets "repair": true.
 func (h *Host) planRules(d schema.Declaration) Rules {
 	s, held := h.snapshotState(), map[string]string{}
 	for id, entry := range s.Held {
@@ -250,9 +251,9 @@ func (p *reconcilePass) hasWorkingVersion(id string) bool {
 	return item.Spec != "" && !item.Unproven && (item.Running || !isContainerOrService(item.Type))
 }
 
-// markHealthPending records, before a resource is started, that it has not passed its health check. Each
-// later reconcile pass, even after a host restart, repeats the check until it succeeds or the resource's
-// definition is replaced.
+// markHealthPending records that a resource about to be started still has to pass its health check. The
+// record survives a host restart. Every later reconcile pass repeats the check, until it succeeds or the
+// resource's definition changes.
 func (h *Host) markHealthPending(w DesiredResource, step Step) {
 	if step.Action != Start {
 		h.waitingSince.Delete(w.ID)

@@ -21,7 +21,7 @@ const (
 	Restart Action = "restart" // restart with the same definition
 	Start   Action = "start"   // start an existing container or service
 	Remove  Action = "remove"
-	Forget  Action = "forget" // stop tracking an undeclared directory, but keep its data
+	Forget  Action = "forget" // stop tracking a directory that is no longer declared, but keep its data
 	Refuse  Action = "refuse" // the resource is invalid, or conflicts with something the host did not create
 )
 
@@ -45,13 +45,13 @@ func (s Step) String() string {
 type Item struct {
 	Type    string
 	Spec    string // hash of the definition that the resource was created from; "" if the resource does not exist
-	Trigger string // hash of the resources that trigger its restart, as of its last start; "" if unknown
+	Trigger string // value of [DesiredResource.Trigger] when this resource last started; "" if unknown
 	Made    bool   // created by this host
 	Running bool   // whether the process is running; set only for containers and services
 	// Unproven is true if the resource has not passed its health check since it was started.
 	Unproven bool
 	Ended    bool   // exited, and its restart policy does not restart it
-	Drift    string // describes changes made outside the host
+	Drift    string // describes changes that mesh-host did not make, such as manual edits
 	Foreign  string // describes a conflicting object that this host did not create
 }
 

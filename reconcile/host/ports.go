@@ -42,14 +42,14 @@ const listenerLookupAttempts = 3
 // there is none, or if the caller lacks permission to see it.
 func Listener(port int) (pid int, program string) {
 	for range listenerLookupAttempts {
-		if pid, program = findListener(port); pid != 0 {
+		if pid, program = findProcessListeningOnPort(port); pid != 0 {
 			break
 		}
 	}
 	return pid, program
 }
 
-func findListener(port int) (pid int, program string) {
+func findProcessListeningOnPort(port int) (pid int, program string) {
 	sockets := listeningSockets(port)
 	if len(sockets) == 0 {
 		return 0, ""

@@ -106,7 +106,7 @@ func (h *Host) pulledImages(ctx context.Context) []string {
 		})
 	}
 	if h.engine.Ping(ctx) != nil {
-		return nil // the engine went down, so images that appeared missing may exist
+		return nil // the engine is unreachable, so the image lookups above cannot be trusted
 	}
 	return ready
 }

@@ -75,8 +75,8 @@ func (w *throttledWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// installRepositoryGates routes the node's registry requests through the gates, each of which controls the
-// responses for one repository.
+// installRepositoryGates puts a proxy between the node and its registry. Each gate lets the test fail or slow
+// down the proxy's responses for one repository.
 func (n *node) installRepositoryGates(all ...*repositoryGate) {
 	n.front = registrytest.NewFront(n.t, n.registry)
 	n.front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {

@@ -18,9 +18,9 @@ import (
 // defaultPruneAfter is the default for Config.PruneSeconds.
 const defaultPruneAfter = 10 * time.Minute
 
-// Prune removes unused networks, and the archive versions and mesh registry images that are not referenced by
-// the current declaration, the previous one or a module's last working version. Images that any container
-// uses are kept.
+// Prune removes unused networks, old unpacked archives and old images pulled from the mesh's registry. It
+// keeps the archives and images needed by the current declaration, the previous declaration or a module's
+// last working version, and any image that a container uses.
 func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	out := command.PruneOut{Images: []string{}, Versions: []string{}}
 	done, err := h.lockMachine(ctx)
@@ -58,8 +58,8 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	return out, errors.Join(problems...)
 }
 
-// lastTwoDeclarations returns the current declaration (nil if there is none) and the previous one. It blocks
-// Accept while reading, so that the two are consecutive.
+// lastTwoDeclarations returns the current declaration (nil if there is none) and the previous one. It holds
+// acceptMu, so that no new declaration can arrive between the two reads.
 func (h *Host) lastTwoDeclarations() (current *schema.Declaration, previous schema.Declaration, err error) {
 	h.acceptMu.Lock()
 	defer h.acceptMu.Unlock()

@@ -17,8 +17,8 @@ const (
 	// minRedacted is the length of the shortest value that is redacted. Shorter values would also match
 	// inside ordinary words.
 	minRedacted = 6
-	// minToken is the length from which a field inside a secret, such as a JSON value, is redacted even if
-	// its name does not look sensitive.
+	// minToken is a length threshold for the fields of a structured secret, such as a JSON document. A value
+	// at least this long is redacted even if its field name does not look sensitive.
 	minToken = 20
 )
 
@@ -92,8 +92,8 @@ var (
 	publicFields = []string{"host", "user", "database", "consumer", "node", "provision", "fingerprint"}
 )
 
-// secretParts returns a secret and the parts of it that a program may print alone: fields of a JSON document,
-// values of an env-file, lines of a key and passwords in URLs.
+// secretParts returns a secret plus the fragments of it that a program might print separately: the fields of
+// a JSON document, the values in an env file, the lines of a private key, and passwords in URLs.
 func secretParts(value string) []string {
 	var document map[string]any
 	if json.Unmarshal([]byte(value), &document) == nil {

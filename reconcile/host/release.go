@@ -65,9 +65,9 @@ type lastGoodStore struct {
 	byModule map[string]*lastGoodRelease
 }
 
-// openLastGoodStore loads each module's last working version from disk. If upToDate is false, the stored
-// versions may be stale, so it deletes them instead. A missing or damaged entry is later reconstructed from
-// the machine's state.
+// openLastGoodStore loads each module's last working version from disk. If upToDate is false, the files may
+// be stale, so it deletes them and returns an empty store. The host later reconstructs missing or damaged
+// entries from the machine's state.
 func openLastGoodStore(layout Layout, upToDate bool) (*lastGoodStore, error) {
 	s := &lastGoodStore{dir: layout.statePath("releases"), byModule: map[string]*lastGoodRelease{}}
 	if !upToDate {
@@ -136,9 +136,9 @@ func (s *lastGoodStore) remove(module string) error {
 	return nil
 }
 
-// manifestDigests maps each module to the manifest digest of its last working version, if known. It omits
-// modules that have an entry in blockedResources: only that one resource was rolled back, so the module runs
-// a mix of two versions.
+// manifestDigests maps each module to the manifest digest of its last working version, if known.
+// blockedResources lists resources that were rolled back individually. Their modules are omitted, because
+// they run a mix of two versions.
 func (s *lastGoodStore) manifestDigests(blockedResources map[string]blockedDefinition) map[string]string {
 	digests := map[string]string{}
 	for module, r := range s.all() {

@@ -17,9 +17,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// mustInferRollbackTarget reports whether the update would stop a working container or service of a module
-// that has no recorded version to roll back to. The record is missing if an older mesh-host installed the
-// module, the state was lost, or only part of the module ever worked.
+// mustInferRollbackTarget reports whether the host must work out a version to roll back to before this
+// update. That is needed when the update would stop a working container or service, and the module has no
+// recorded last working version.
+//
+// The record is missing if an older mesh-host installed the module, the host's saved state was lost, or only
+// part of the module ever worked.
 func (u *moduleUpdate) mustInferRollbackTarget() bool {
 	return u.release == nil && len(u.resources) > 0 && slices.ContainsFunc(u.steps, func(step Step) bool {
 		_, setAside := u.snapshot.previous[step.ID]
@@ -50,9 +53,10 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 	return inferred
 }
 
-// inferResourceDefinition returns the definition of an existing, working resource. It uses one of the
-// candidates if it matches, and otherwise reconstructs the definition from the machine. A reconstructed
-// container has no image reference, so it can be restarted but not recreated.
+// inferResourceDefinition works out the definition of a resource that already exists and works on this
+// machine. It returns the candidate that matches the resource. If none does, it rebuilds the definition from
+// the resource's observed state. A container definition rebuilt this way has no image reference, so the
+// container can be restarted but not recreated.
 func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredResource) (DesiredResource, bool) {
 	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
 	if c, ok := u.snapshot.previous[id]; ok {

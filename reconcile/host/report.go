@@ -60,7 +60,7 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 		statuses = append(statuses, h.resourceStatus(ctx, w, s, checks[w.ID]))
 	}
 	for _, r := range d.Resources {
-		if _, ok := findResourceByID(wanted, r.ID); !ok { // the resource is declared only by a module version that was rolled back
+		if _, ok := findResourceByID(wanted, r.ID); !ok { // the module was rolled back to a version without this resource
 			missing := schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}
 			statuses = append(statuses, h.withReconcileResult(missing, DesiredResource{Resource: r}, Item{}))
 		}
@@ -99,7 +99,7 @@ func (h *Host) runDueHealthChecks(ctx context.Context, wanted []DesiredResource,
 		}
 		probing.Go(func() {
 			if err := h.prober.probe(ctx, check.Health, c.ID); ctx.Err() == nil {
-				h.recordProbe(w.ID, err)
+				h.recordHealthCheckResult(w.ID, err)
 			}
 		})
 	}
@@ -111,7 +111,7 @@ func (m probeResult) healthy(check *healthCheck) bool {
 	return m.passed && m.failures < max(1, check.retries)
 }
 
-func (h *Host) recordProbe(id string, err error) {
+func (h *Host) recordHealthCheckResult(id string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	result := probeResult{at: time.Now(), passed: true}
@@ -159,7 +159,7 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 	case failed:
 		status.Message = f.cause
 		if unproven && item.Running {
-			status.Phase = PhaseFailing // running intermittently does not count as healthy
+			status.Phase = PhaseFailing // it is running now, but this version has never passed its health check
 		} else if status.Phase != PhaseRunning && status.Phase != PhaseFailing {
 			status.Phase = PhaseFailed
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A change triggers a report immediately. A reconcile pass that changes nothing leaves reporting to the
-// timer.
+// A reconcile pass that changes something sends a report immediately. A pass that changes nothing sends none;
+// the next report is the periodic one.
 func TestOnlyChangesTriggerReports(t *testing.T) {
 	t.Parallel()
 	public, key, err := ed25519.GenerateKey(nil)

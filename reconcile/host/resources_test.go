@@ -37,7 +37,7 @@ func (n *node) assertRefused(data []byte, words ...string) {
 			n.t.Errorf("error does not contain %q: %v", word, err)
 		}
 	}
-	n.converge() // reapplying the previous declaration must not clear the reported refusal of the new one
+	n.converge() // reapplies the last accepted declaration; the report must still show the refusal
 	report := n.host.Report(context.Background())
 	if report.Outcome != host.OutcomeRefused || report.Cause == "" || report.Refused == 0 {
 		n.t.Errorf("outcome = %q, refused generation = %d, cause = %q; want a refusal", report.Outcome, report.Refused, report.Cause)

@@ -65,9 +65,9 @@ func replaceModuleResources(declaredResources []schema.Resource, module string, 
 	return resources
 }
 
-// rollBack restores the module's last working version. If the failed update had already tried to change a
-// container or service, it is not retried until the next push. If it failed earlier, as in an image pull, the
-// next reconcile pass retries it.
+// rollBack restores the module's last working version after a failed update. If the update got as far as
+// trying to change a container or service, the host does not retry it until the next push. An update that
+// failed earlier, for example while pulling an image, is retried in the next reconcile pass.
 func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	if u.touched {
 		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)

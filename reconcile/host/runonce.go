@@ -18,8 +18,8 @@ func (h *Host) hasRunOnceSucceeded(w DesiredResource) bool {
 	return w.RunOnce && w.Spec != "" && (h.releases.findResource(w.ID).Spec == w.Spec || h.snapshotState().Completed[w.ID] == w.Spec)
 }
 
-// observeRunOnceContainer returns the observed state of a run-once container, adjusted so that the plan never
-// repeats a successful run and repeats a failed one once per push.
+// observeRunOnceContainer returns the observed state of a run-once container, adjusted to control when [Plan]
+// runs it again. A successful run is never repeated. A failed run is retried once per push.
 func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Item {
 	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
@@ -65,9 +65,9 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 	}
 }
 
-// pruneRunOnceRecords deletes the module's entries from state.Completed after a successful update. An entry
-// is no longer needed once its run-once container is stored in the module's last working version, or is no
-// longer declared.
+// pruneRunOnceRecords removes the module's entries from state.Completed, which records the run-once
+// containers that have finished. It is called after a successful update. By then, the module's saved working
+// version shows which containers have run, so the entries are redundant.
 func (u *moduleUpdate) pruneRunOnceRecords() {
 	for id, spec := range u.snapshotState().Completed {
 		if w, declared := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
@@ -85,8 +85,9 @@ func (p *reconcilePass) hasRunOnceStep() bool {
 	})
 }
 
-// repairDriftUntilUpdatesFinish waits for all module updates. Meanwhile it periodically reconciles the
-// modules that are already done, so that a slow run-once container does not delay their repair.
+// repairDriftUntilUpdatesFinish waits for all module updates to finish. That can take long if a module has a
+// slow run-once container, so while waiting it periodically repairs drift in the modules whose updates are
+// done.
 func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 	for _, u := range p.updates {
 		for !u.finished.fired() {
@@ -100,9 +101,10 @@ func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 	}
 }
 
-// reconcileFinishedModules runs a separate reconcile pass for the modules that p has already applied or
-// rolled back. It skips failed modules, because they may depend on an update that is still running. Its own
-// failures are not reported until the next full pass.
+// reconcileFinishedModules repairs drift while the pass p waits for a run-once container. It runs an extra
+// reconcile pass over the modules that p has already applied or rolled back. It skips failed modules, which
+// may depend on an update that is still running. Failures in the extra pass are not reported until the next
+// full pass.
 func (p *reconcilePass) reconcileFinishedModules(ctx context.Context) {
 	modules := slices.DeleteFunc(p.orderedModules(), func(module string) bool {
 		u := p.updates[module]

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// hasHostManagedReaders reports whether w is a private secret file without a declared owner, so that the host
-// decides who may read it.
+// hasHostManagedReaders reports whether the host decides which users may read the file w. That is the case
+// for a secret file that declares no owner and whose mode gives no access to group or others.
 func hasHostManagedReaders(w DesiredResource) bool {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	return isSecretFile(w.Resource) && w.Owner == "" && err == nil && mode&0o077 == 0
@@ -150,8 +150,8 @@ func encodeACL(mode fs.FileMode, uids []int) []byte {
 	return acl
 }
 
-// sharedFileInfo clears the group read bit of a secret file that has a POSIX ACL. The kernel reports the
-// ACL's mask in the group bits, which would otherwise look like a changed mode.
+// sharedFileInfo wraps the FileInfo of a secret file that has a POSIX ACL, and hides the group read bit. The
+// kernel reports that bit because of the ACL, and the host would otherwise mistake it for drift.
 type sharedFileInfo struct{ fs.FileInfo }
 
 func (i sharedFileInfo) Mode() fs.FileMode { return i.FileInfo.Mode() &^ 0o040 }

@@ -45,7 +45,7 @@ func (h *Host) fileContent(r schema.Resource) ([]byte, error) {
 	case r.Sealed != nil:
 		return h.unseal(r.ID, *r.Sealed)
 	case r.Content == nil:
-		return nil, errors.New("a file needs content or a sealed value")
+		return nil, errors.New("file resource has neither \"content\" nor \"sealed\" (encrypted content)")
 	}
 	return []byte(*r.Content), nil
 }
@@ -84,8 +84,9 @@ func (w DesiredResource) expandSecrets(template string) (string, error) {
 	})
 }
 
-// withConnectionURL adds the "url" field to a credential file that an older controller sealed without one. It
-// returns content unchanged if changing the file would restart a container or service.
+// withConnectionURL adds the "url" field to the content of a credential file, because older controllers omit
+// it. If a container or service restarts whenever this file changes, the content is returned unchanged to
+// avoid the restart.
 func withConnectionURL(file schema.Resource, content []byte, all []schema.Resource) []byte {
 	_, provision, found := strings.Cut(file.ID, credentialInfix)
 	var credential schema.Credential

@@ -72,7 +72,7 @@ func TestServiceIsRestartedAndOutlivesTheHost(t *testing.T) {
 	if pid() != second {
 		t.Error("restarting the host restarted the service")
 	}
-	// The new host supervises the adopted service.
+	// The restarted host did not start this process, but must still restart the service when it dies.
 	check(t, syscall.Kill(second, syscall.SIGKILL))
 	eventually(t, "the service responds again", func() bool { return httpGet(t, n.service) == "1" })
 	if pid() == second {
@@ -112,8 +112,8 @@ func TestFinishedServiceIsNotRerunAfterHostRestart(t *testing.T) {
 	}
 }
 
-// A service that was down when the reconcile pass was planned may be restarted by the supervisor before its
-// step runs. Stopping it again would be unnecessary and possibly slow.
+// A reconcile pass plans to restart a service that is down, but the supervisor restarts the service first.
+// The pass must then leave it running, because a second restart is unnecessary and may be slow.
 func TestPassDoesNotRestartRecoveredService(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")

@@ -23,7 +23,7 @@ func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 		declared = seconds(w.Health.Window)
 	}
 	switch {
-	case u.snapshotState().Outcome != "": // only the first reconcile pass of a generation gets a grace period
+	case u.snapshotState().Outcome != "": // the host has already tried this declaration; only the first attempt gets a grace period
 	case !u.restoring && u.usesNewCredential(w):
 		return cmp.Or(declared, loginWindow)
 	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer DesiredResource) bool { return u.mayStartBeforePeer(w, peer) }):
@@ -32,8 +32,8 @@ func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 	return 0
 }
 
-// usesNewCredential reports whether resource w can read a provider credential that the module's last working
-// version did not have.
+// usesNewCredential reports whether resource w receives a credential for a required service, such as a
+// database, that the module's last working version did not have.
 func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 	released := func(sealed schema.Sealed, key string) bool {
 		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry lastGoodResource) bool {
@@ -50,8 +50,9 @@ func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 	})
 }
 
-// mayStartBeforePeer reports whether w probably depends on peer, another container of its module, and may be
-// started before peer is ready.
+// mayStartBeforePeer reports whether container w risks starting before peer is ready to serve it. That is so
+// if w depends on peer but peer has no health check. It is also assumed if the module has never been applied
+// on this node, and the two containers share a network but declare no start order.
 func (u *moduleUpdate) mayStartBeforePeer(w, peer DesiredResource) bool {
 	if peer.ID == w.ID || peer.Type != schema.TypeContainer || peer.RunOnce || u.ready[peer.ID] == nil {
 		return false

@@ -31,21 +31,23 @@ type state struct {
 	// Unproven lists the containers and services that were started but have not passed their health check. It
 	// maps resource id to definition hash.
 	Unproven map[string]string `json:"unproven,omitempty"`
-	// Stopped records when each container was last stopped manually, before the host restarted it.
+	// Stopped records when each container was last stopped manually. The host restarts such containers, and
+	// mentions the stop in its reports.
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
 	// RolledBack are the modules whose update failed in this generation.
 	RolledBack map[string]rollbackReason `json:"rolledBack,omitempty"`
 	// Suspended lists the containers that the host stopped and kept for rollback. Without this list, they
 	// would appear to have finished by themselves, and a rollback would not restart them.
 	Suspended map[string]bool `json:"suspended,omitempty"`
-	// Completed lists the run-once containers that exited with code 0 during a module update that has not
-	// succeeded yet. It maps resource id to definition hash.
+	// Completed records the run-once containers that have exited with code 0 while their module's update is
+	// still incomplete. It maps each resource ID to the hash of the container's definition.
 	Completed map[string]string `json:"completed,omitempty"`
-	// FailedRuns are run-once containers that failed in this generation.
+	// FailedRuns is the set of run-once containers that failed while the current declaration was being
+	// applied.
 	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
-	// TracksReleases detects a temporary downgrade. This host always saves it as true, whereas an older
-	// mesh-host drops the field. The older host also does not update each module's last working version, so
-	// false means that the stored versions may be stale.
+	// TracksReleases is always saved as true, so false means that an older mesh-host, which drops the field,
+	// last wrote the state. Older hosts do not record each module's last working version, so those records
+	// may then be stale.
 	TracksReleases bool `json:"tracksReleases,omitempty"`
 }
 
@@ -84,9 +86,11 @@ func (s *state) startGeneration(epoch, generation int64) {
 	clear(s.FailedRuns)
 }
 
-// blockedDefinition is a version of a single resource that failed and is not retried until the next push. The
-// resource is either the archive with the host binary, or one that an older mesh-host rolled back
-// individually.
+// blockedDefinition identifies a version of a resource that failed to apply. The host does not retry it until
+// the next push.
+//
+// Failures are normally tracked per module. This per-resource record is used only for the archive that
+// contains the mesh-host binary, and in state that an older mesh-host saved.
 type blockedDefinition struct {
 	Spec   string `json:"spec"`
 	Cause  string `json:"cause"`
@@ -109,8 +113,9 @@ const (
 	previousFile    = "declaration.previous.json"
 )
 
-// loadState reads the state file. If that fails, it returns a usable empty state whose Sequence is taken from
-// the clock. A missing file is not an error.
+// loadState reads the host's state file. If that fails, it returns an empty but usable state, along with the
+// error unless the file is just missing. The empty state's report sequence number starts at the current time,
+// so that it exceeds the numbers of earlier reports.
 func loadState(layout Layout) (state, error) {
 	var s state
 	err := files.ReadJSON(layout.statePath(stateFile), &s)
@@ -156,7 +161,8 @@ func saveDeclaration(layout Layout, d schema.Declaration) error {
 	current := layout.statePath(declarationFile)
 	var before schema.Declaration
 	data, err := os.ReadFile(current)
-	// A redelivery of the same generation must not overwrite the previous declaration.
+	// Copy the stored declaration to previousFile only if d is a different generation. If the broker merely
+	// redelivered it, the copy would overwrite the real previous declaration.
 	if err == nil && json.Unmarshal(data, &before) == nil && (before.Epoch != d.Epoch || before.Generation != d.Generation) {
 		if err := files.Write(layout.statePath(previousFile), data, 0o600, files.KeepOwner); err != nil {
 			return err

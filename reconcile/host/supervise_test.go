@@ -7,7 +7,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// A restart must not stop a service whose executable is unknown or has been removed.
+// If the executable path is empty or does not exist, restarting a service must fail and leave the current
+// process running.
 func TestStartWithMissingExecutableKeepsServiceRunning(t *testing.T) {
 	t.Parallel()
 	s, err := services.Open(services.Config{State: t.TempDir(), Log: testLog(t), Changed: func() {}})

@@ -27,8 +27,8 @@ const omitted = "(redacted)"
 const bundleLines = 300
 
 // collectSupportBundle returns a tarball of the host's configuration, declaration, report, command journal
-// and logs. Sealed values, file contents and environment values are omitted. Secrets that the host can unseal
-// are also redacted everywhere else, because programs print them.
+// and logs. It omits encrypted secrets, file contents and environment values. Programs sometimes print
+// secrets, so it also redacts the plaintext of the node's secrets wherever it appears.
 func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machine, journal func() []commands.Entry) (command.CollectOut, error) {
 	d := h.currentDeclaration()
 	redactor := strings.NewReplacer(h.secretReplacements(d)...)

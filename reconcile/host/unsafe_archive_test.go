@@ -47,7 +47,7 @@ func TestUnsafeArchivesAreRejectedWithoutLeftovers(t *testing.T) {
 	}
 	setuid, sparse := file("su"), file("bomb")
 	setuid.Mode = 0o4755
-	sparse.PAXRecords = map[string]string{"XXX.sparse.realsize": "99999999999"} // renamed below, because tar.Writer omits GNU.sparse records
+	sparse.PAXRecords = map[string]string{"XXX.sparse.realsize": "99999999999"} // tar.Writer drops GNU.sparse keys, so XXX is patched to GNU below
 	outside := n.localPath("/outside")
 	corpus := map[string]struct {
 		archive   []byte

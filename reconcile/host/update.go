@@ -79,9 +79,9 @@ func (u *moduleUpdate) canRollBack() bool {
 	return u.release != nil && !u.restoring && len(u.resources) > 0
 }
 
-// failResource records a resource's failure. It aborts the module's update only if the resource differs from
-// the last working version. An unchanged resource that fails must not block the update, which may contain the
-// fix.
+// failResource records a resource's failure. It aborts the module's update only if the resource has changed
+// since the module's last working version. If an unchanged resource fails, the update continues, because it
+// may contain the fix.
 func (u *moduleUpdate) failResource(id string, err error) {
 	cause := u.secrets.redact(id, err.Error())
 	u.recordFailure(id, resourceFailure{cause: cause, secondary: errors.As(err, new(dependencyError))})
@@ -99,8 +99,8 @@ type dependencyError string
 
 func (e dependencyError) Error() string { return "waits for " + string(e) + ", which failed" }
 
-// removeObsoleteResources frees the ports, names and paths of resources that are being removed, before any
-// module needs them.
+// removeObsoleteResources removes resources that the module no longer needs. It runs before any module is
+// updated, so that new resources can reuse their ports, names and paths.
 func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 	u.failRemovalsIfEngineDown()
 	for _, step := range slices.Backward(u.steps) {
@@ -120,8 +120,9 @@ func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 	}
 }
 
-// failRemovalsIfEngineDown records a failure for each container that should be removed while the engine is
-// unreachable. The plan has no removal steps for those containers, because the host could not list them.
+// failRemovalsIfEngineDown marks pending container removals as failed if the container engine is unreachable.
+// The host cannot list containers in that case, so the plan has no removal steps that could fail by
+// themselves.
 func (u *moduleUpdate) failRemovalsIfEngineDown() {
 	if u.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
 		return
@@ -210,7 +211,7 @@ func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id str
 	if dependencyUpdate.position > u.position {
 		u.yielded.fire()
 	}
-	if u.hasRunOnceStep() { // do not hold up later modules for long: the dependency may be a slow run-once container, or may be waiting for one
+	if u.hasRunOnceStep() { // run-once containers can make this wait long, so let later modules start after yieldAfter
 		defer time.AfterFunc(yieldAfter, u.yielded.fire).Stop()
 	}
 	select {

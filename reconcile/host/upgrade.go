@@ -59,7 +59,8 @@ func (h *Host) requestRestart(context.Context) error {
 	return nil
 }
 
-// verifyUpgrade runs after the restart and checks that the host has the version that prepareUpgrade expected.
+// verifyUpgrade runs after mesh-host has restarted for an upgrade. It checks that the running version is the
+// one that prepareUpgrade expected.
 func (h *Host) verifyUpgrade(ctx context.Context, prepared json.RawMessage) (any, error) {
 	var expected command.UpgradeOut
 	if err := json.Unmarshal(prepared, &expected); err != nil {
@@ -80,9 +81,9 @@ func (h *Host) verifyUpgrade(ctx context.Context, prepared json.RawMessage) (any
 	return actual, err
 }
 
-// waitUntilBinaryHealthy waits until markBinaryHealthy has confirmed the running binary. A new upgrade must
-// not start earlier: if it targets the same binary, the pending confirmation would mark that upgrade as
-// successful before the restart.
+// waitUntilBinaryHealthy waits until markBinaryHealthy has recorded that the running mesh-host works. Call it
+// before starting an upgrade. Otherwise a late markBinaryHealthy call could mark an upgrade to the same
+// binary as successful before the host has even restarted.
 func (h *Host) waitUntilBinaryHealthy(ctx context.Context) (succession.Record, error) {
 	for {
 		if record := succession.Read(h.layout.State); record.Trial == nil && h.reported.Load() {

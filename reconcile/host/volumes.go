@@ -61,9 +61,9 @@ func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, e
 	return name, h.engine.EnsureVolume(ctx, name, labels)
 }
 
-// adoptedVolumes records the anonymous volumes of containers that an older mesh-host version created. An
-// engine can neither rename nor label a volume, so only this record ties them to a module once the container
-// is gone.
+// adoptedVolumes records which module owns each anonymous volume that an older mesh-host created. Container
+// engines cannot rename or label an existing volume, so once the volume's container is removed, this record
+// is the only way to find the owner.
 type adoptedVolumes struct {
 	file string
 
@@ -98,9 +98,9 @@ func (a *adoptedVolumes) update(change func(names map[string]string)) error {
 	return err
 }
 
-// adoptAnonymousVolumes records the anonymous volumes of the observed containers. The volumes of an old
-// container kept for rollback take precedence, because an older mesh-host gave the replacement container
-// empty ones.
+// adoptAnonymousVolumes records the anonymous volumes of existing containers, so that their data can be
+// reused. Older mesh-host versions gave each replacement container new, empty volumes. If the replaced
+// container was kept for rollback, its volumes hold the data and are recorded instead.
 func (a *adoptedVolumes) adoptAnonymousVolumes(s machineSnapshot) error {
 	return a.update(func(names map[string]string) {
 		for _, c := range s.allContainers() {
@@ -130,7 +130,7 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 			v.Module, v.Name, _ = strings.Cut(key, "/")
 		} else if !found.Carries(labels) || v.Name == "" {
 			continue
-		} else if adopted[v.Module+"/"+v.Name] != "" { // an older mesh-host recreated the container with an anonymous volume, which replaces this one
+		} else if adopted[v.Module+"/"+v.Name] != "" { // this volume is obsolete: an older mesh-host gave the container an anonymous volume instead
 			v.Name += ".superseded"
 		}
 		if id, target, ofImage := strings.Cut(v.Name, ":"); ofImage {

@@ -51,7 +51,7 @@ func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"Volumes": jsonObject{"/state": jsonObject{}}, "Healthcheck": jsonObject{"Test": []string{"CMD", "/app", "env", "V", "2"}}})
 		declared := n.appContainer("m/c", "append", "/state/log", "one")
-		n.mustApply() // an empty declaration gives the host's registry proxy the registry's address
+		n.mustApply() // apply an empty declaration, so that the host learns the registry's address
 		check(t, n.engine.Pull(t.Context(), n.engineImageName(n.image)))
 		// Older mesh-host versions hashed exactly this JSON. If the hash changed, upgrading the host would
 		// restart every container.
@@ -66,7 +66,7 @@ func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
 		check(t, err)
 		check(t, n.engine.Start(t.Context(), id))
 		started := n.inspectContainer("m/c").Started
-		n.mustApply(declared) // must succeed for the unchanged container, although its image's HEALTHCHECK fails
+		n.mustApply(declared) // the container is unchanged, so its image's failing HEALTHCHECK must not fail the apply
 		assertEqual(t, "start time", n.inspectContainer("m/c").Started, started)
 		eventually(t, "the first line", func() bool { return n.execApp("m/c", "cat", "/state/log") == "one\n" })
 

@@ -99,9 +99,9 @@ SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN m
 	return all, nil
 }
 
-// loadTenantsAndLabels returns the tenant and labels of each resource. It omits resources that are marked
-// [extension.Projected.Pending] or whose tenant is suspended or deleted, so that roles limited to a tenant or
-// label give no access to them.
+// loadTenantsAndLabels returns the tenant and labels of each authorization resource. It omits a resource if
+// it is marked [extension.Projected.Pending], or if its tenant is suspended or deleted. Roles that are
+// limited to a tenant or label give no access to an omitted resource.
 func loadTenantsAndLabels(ctx context.Context, q queryer, resources []extension.Resource) (map[extension.Resource]extension.Projected, error) {
 	types, ids := make([]string, len(resources)), make([]string, len(resources))
 	for i, r := range resources {
@@ -130,7 +130,8 @@ WHERE NOT EXISTS (SELECT FROM mesh.authz_projection t WHERE t.type = 'tenant' AN
 	return known, nil
 }
 
-// scopeCovers reports whether a resource is within a scope.
+// scopeCovers reports whether a role grant's scope, such as "tenant/a" or "node/n1", includes resource. row
+// holds the resource's tenant and labels.
 func scopeCovers(scope string, resource extension.Resource, row extension.Projected) bool {
 	kind, value, _ := strings.Cut(scope, "/")
 	switch kind {

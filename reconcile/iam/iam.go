@@ -40,7 +40,8 @@ func Extension() extension.Extension {
 				return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error { return run.Project(ctx, tx) })
 			},
 		}},
-		// Refresh the stored tenants and labels of all resources before the first request is authorised.
+		// Permission checks use a stored copy of each API object's tenant and labels. Refresh that copy
+		// before serving the first request.
 		Start: func(ctx context.Context, c *extension.Context) error {
 			return c.Transact(ctx, func(tx pgx.Tx) error { return c.Project(ctx, tx) })
 		},
@@ -54,9 +55,9 @@ func Extension() extension.Extension {
 
 type iam struct{ host *extension.Context }
 
-// operatorAndGrantsAsResources lists the operator and its granted roles as the resources that an API call
-// affects, so that the audit record names them.
-func operatorAndGrantsAsResources(operator string, grants ...api.Grant) []extension.Resource {
+// operatorAuditResources returns the objects to name in the audit record of an API call that changes an
+// operator: the operator and each role in grants.
+func operatorAuditResources(operator string, grants ...api.Grant) []extension.Resource {
 	resources := []extension.Resource{{Type: "operator", ID: operator}}
 	for _, grant := range grants {
 		resources = append(resources, extension.Resource{Type: "role", ID: grant.String()})
@@ -65,13 +66,13 @@ func operatorAndGrantsAsResources(operator string, grants ...api.Grant) []extens
 }
 
 func auditResourcesForNewOperator(in api.OperatorAddIn) []extension.Resource {
-	return operatorAndGrantsAsResources(in.Name, in.Grants...)
+	return operatorAuditResources(in.Name, in.Grants...)
 }
 
 func (i *iam) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
 	granted := extension.OnAll(func(in api.OperatorGrantIn) []extension.Resource {
-		return operatorAndGrantsAsResources(in.Name, in.Grant)
+		return operatorAuditResources(in.Name, in.Grant)
 	}, "operator", "role")
 	return []extension.Method{
 		extension.Handle(api.OperatorList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.OperatorListOut, error) {

@@ -183,7 +183,7 @@ func TestExtensionChangesOnlyItsOwnProjectionRows(t *testing.T) {
 	m := newMesh(t)
 	mustCall(m, api.RolePut, api.Role{Name: "polisher", Actions: []string{polish.Action}})
 	token := mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "polisher", Scope: "tenant/a"}}}).Token
-	authz := m.Context().Authz // acts as the built-in "server" extension, which may change only its own rows
+	authz := m.Context().Authz // writes authorization data as the built-in "server" extension
 	change := func(fn func(tx pgx.Tx) error) error {
 		return m.Context().Transact(t.Context(), fn)
 	}

@@ -104,7 +104,8 @@ func (i *Inventory) syncAccounts(ctx context.Context, run *extension.Run, _ stri
 	return extension.Done, errors.Join(problems...)
 }
 
-// recreateAccount recreates a lost broker account, unless it was created or deleted concurrently.
+// recreateAccount recreates an account that is in the database but missing from the broker. It does nothing
+// if the account was created or deleted concurrently.
 func (i *Inventory) recreateAccount(ctx context.Context, run *extension.Run, name string) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `SELECT name, node, password_hash FROM mesh.accounts WHERE name = $1 FOR UPDATE`, name)
@@ -126,7 +127,8 @@ func (i *Inventory) recreateAccount(ctx context.Context, run *extension.Run, nam
 	})
 }
 
-// deleteOrphanedAccounts deletes host and builder accounts that have had no database row for orphanGrace.
+// deleteOrphanedAccounts deletes the broker accounts of hosts and builders that the database does not know.
+// It waits until an account has been unknown for the orphanGrace period.
 func (i *Inventory) deleteOrphanedAccounts(ctx context.Context, unrecorded map[string]string, now time.Time) error {
 	var problems []error
 	stray := map[string]time.Time{}

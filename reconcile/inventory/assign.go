@@ -211,8 +211,8 @@ func findNode(mesh compose.Mesh, name string) (compose.Node, bool) {
 	return compose.Node{}, false
 }
 
-// readSourceState returns the state and error of a module's source in the catalogue. The state is empty for
-// an unknown module.
+// readSourceState returns the state (such as ok or invalid) and error message that the catalogue recorded for
+// a module. The state is empty for an unknown module.
 func readSourceState(ctx context.Context, tx pgx.Tx, module string) (state, problem string, err error) {
 	var ready bool
 	if err := tx.QueryRow(ctx, `SELECT to_regclass('catalogue.sources') IS NOT NULL`).Scan(&ready); err != nil || !ready {
@@ -226,8 +226,8 @@ SELECT state, error FROM catalogue.sources WHERE module = $1 ORDER BY state = 'r
 	return state, problem, err
 }
 
-// sourceWarning returns a warning if the module being assigned is unbuilt, invalid or removed, and ""
-// otherwise.
+// sourceWarning returns a warning if the module being assigned has not been built, has an invalid module.json
+// or was removed from its repository. Otherwise it returns "".
 func sourceWarning(module, state, problem string, built bool) string {
 	switch {
 	case state == catalogue.StateRemoved:
@@ -272,14 +272,14 @@ func validateAssignment(mesh compose.Mesh, node compose.Node, manifest compose.M
 		return invalidInputError("module %s: %v", a.Module, err)
 	}
 	for provision, bound := range a.Bindings {
-		if err := checkBinding(mesh, document, provision, bound); err != nil {
+		if err := validateProviderBinding(mesh, document, provision, bound); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func checkBinding(mesh compose.Mesh, consumer schema.Manifest, provision, bound string) error {
+func validateProviderBinding(mesh compose.Mesh, consumer schema.Manifest, provision, bound string) error {
 	required := false
 	for _, requirement := range consumer.Requires {
 		required = required || requirement.Name == provision
@@ -331,7 +331,8 @@ func unassignWithUnusedDependencies(ctx context.Context, c *extension.Context, t
 	return out, errors.Join(scheduleRecomposeOfAffectedNodes(ctx, c, tx, in.Node, in.Module), enqueuePlacement(ctx, c, tx))
 }
 
-// enqueuePlacement makes the scheduler retry reservations that are waiting for a node or have lost theirs.
+// enqueuePlacement makes the scheduler look for nodes again, for reservations that have no node yet or whose
+// node is no longer usable.
 func enqueuePlacement(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	return c.Work.Enqueue(ctx, tx, extension.PlaceKind, extension.PlaceKey, time.Time{})
 }

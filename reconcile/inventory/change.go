@@ -16,9 +16,9 @@ import (
 // ChangeAssignments removes and adds assignments as one change, and returns notes for the operator. Each
 // assignment in upserts replaces any existing settings and bindings instead of merging with them.
 //
-// Validation runs against the final state, so a module can replace another that claims the same port.
-// Dependencies are recorded later, when the nodes are composed, unless devices such as GPUs have to be
-// allocated now.
+// Only the final state is validated, so a module can replace another that claims the same port. The modules'
+// dependencies are normally assigned later, when the nodes' declarations are computed. They are assigned
+// immediately if devices such as GPUs have to be allocated.
 func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, upserts []api.Assignment, removals []api.UnassignIn) ([]string, error) {
 	notes, err := storeAssignmentChanges(ctx, c, tx, upserts, removals)
 	if err != nil || len(upserts) == 0 {
@@ -72,8 +72,8 @@ func storeAssignmentChanges(
 	return append(notes, putNotes...), errors.Join(InvalidateAll(ctx, c, tx), enqueuePlacement(ctx, c, tx))
 }
 
-// validateNewAssignments validates assignments that were just stored, and returns notes about their
-// dependencies and source problems.
+// validateNewAssignments validates assignments that were just stored. It returns notes for the operator about
+// the modules' dependencies and about errors that the catalogue found in the modules.
 func validateNewAssignments(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, upserts []api.Assignment) ([]string, error) {
 	var notes []string
 	resolved, noted := map[string]bool{}, map[string]bool{}
@@ -131,7 +131,7 @@ func deleteAssignment(ctx context.Context, c *extension.Context, tx pgx.Tx, in a
 	return nil
 }
 
-// Known reports whether a module has a manifest or a source in the catalogue.
+// Known reports whether a module has been built, or the catalogue has found it in a watched repository.
 func Known(ctx context.Context, tx pgx.Tx, module string) (bool, error) {
 	var built bool
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.manifests WHERE module = $1)`, module).Scan(&built); err != nil || built {

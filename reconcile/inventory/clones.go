@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// cloneThreshold controls the detection of cloned machines. Each broker connection of a host is a session; an
-// old session that keeps reporting after a newer one has started must be a second machine. It has to do so
-// cloneThreshold times, because delayed reports can cause the same pattern once or twice.
+// cloneThreshold is how many times an old session must report after a newer one before the node counts as
+// cloned. A session is one broker connection of a host, so two active sessions mean two machines with the
+// same identity. Once or twice is not enough, because reports can simply arrive late.
 const cloneThreshold = 3
 
 // sessionTTL is how long the record of a host session (one broker connection) is kept after its last report.
@@ -26,9 +26,9 @@ const sessionTTL = 10 * time.Minute
 // eventCloned is published when two machines report as the same node.
 const eventCloned = "node.cloned"
 
-// recordHostSession records which session (broker connection of the host) sent a report, to detect cloned
-// machines. If isNewestReport is true, the caller must store the report even if its sequence number is lower
-// than the stored one, as happens when a machine is restored from a snapshot.
+// recordHostSession records which broker connection (session) sent a node's report. Reports that alternate
+// between sessions reveal a cloned machine. If isNewestReport is true, the caller must store the report
+// regardless of its sequence number, which goes backwards when a machine is restored from a snapshot.
 func recordHostSession(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) (isNewestReport bool, err error) {
 	var machine schema.Machine
 	if json.Unmarshal(report.Inventory[schema.InventoryMachine], &machine) != nil || machine.Session == "" {
@@ -58,8 +58,9 @@ WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Se
 		return false, nil // stale or duplicate report
 	}
 	if err == nil {
-		// Delete expired sessions. If any expired, restart clone detection by resetting the remaining
-		// sessions' counts of out-of-order reports (the "returns" column).
+		// Delete the host sessions that have stopped reporting. A deleted session may have been the clone, so
+		// also reset the evidence against the remaining ones: the "returns" column, which counts how often a
+		// session reported after a newer session did.
 		_, err = tx.Exec(ctx, `
 WITH gone AS (DELETE FROM mesh.speakers WHERE node = $1 AND heard_at < mesh.mesh_now() - $2::interval RETURNING session)
 UPDATE mesh.speakers s SET returns = 0 WHERE node = $1 AND returns > 0

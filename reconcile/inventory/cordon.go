@@ -94,7 +94,7 @@ WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.
 		return out, err
 	}
 	unmet, err := allocateDevicesWithDependencies(ctx, c, tx, drained)
-	for _, blocked := range unmet { // only add a note: one module's missing device must not prevent restoring the other modules
+	for _, blocked := range unmet { // warn instead of failing, so that the other modules are still reassigned to the node
 		out.Notes = append(out.Notes, blocked.Module+" is held back: "+blocked.Message)
 	}
 	return out, err
@@ -139,8 +139,8 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 	for _, module := range removable {
 		remove = append(remove, api.UnassignIn{Module: module, Node: in.Node})
 	}
-	// Save the drained assignments so that uncordoning can restore them. Skip unpinned dependencies, which
-	// are added again with the modules that require them.
+	// Save the drained assignments so that uncordoning can restore them. Mesh re-adds dependencies
+	// automatically, so those are saved only if they are pinned to a version.
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.drained_assignments (node, module, settings, bindings, origin, pinned, rolled_back)
 SELECT node, module, settings, bindings, origin, pinned, rolled_back FROM mesh.assignments

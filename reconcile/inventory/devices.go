@@ -34,8 +34,9 @@ func anyModuleClaimsDevices(mesh compose.Mesh, node string, modules []string) bo
 	})
 }
 
-// allocateDevicesWithDependencies allocates the devices claimed by new assignments and by their dependencies,
-// which it first assigns if necessary. It returns the claims that cannot be met.
+// allocateDevicesWithDependencies allocates the devices, such as GPUs, that newly assigned modules and their
+// dependencies claim. If any of them claims a device, the missing dependencies are assigned first. It returns
+// the claims that cannot be met.
 func allocateDevicesWithDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx, assignments []api.Assignment) ([]api.Blocked, error) {
 	mesh, err := Mesh(ctx, tx)
 	if err != nil {
@@ -59,7 +60,7 @@ func allocateDevicesWithDependencies(ctx context.Context, c *extension.Context, 
 		if err != nil {
 			return nil, err
 		}
-		modules = byNode[node] // list only the dependencies actually added; a provider added for an earlier node may make some unnecessary
+		modules = byNode[node] // rebuild the list from the dependencies actually added, which may be fewer than predicted
 		for _, dependency := range added {
 			modules = append(modules, dependency.Module)
 		}

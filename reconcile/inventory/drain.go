@@ -61,9 +61,9 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	return plan, nil
 }
 
-// unmovableStatefulModules maps each stateful module that a drain must leave on the node to the reason. If
-// relocateStateful is set, modules that the scheduler placed may move. A stateful provider that the scheduler
-// did not place stays, because its consumers can still reach it after they move.
+// unmovableStatefulModules returns the stateful modules that a drain must leave on the node, each with a
+// reason. Modules that the scheduler placed stay unless relocateStateful is set. Their stateful dependencies,
+// such as a database, always stay: a moved module can still reach them from its new node.
 func unmovableStatefulModules(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool,
 ) (map[string]string, error) {
@@ -91,9 +91,9 @@ func unmovableStatefulModules(
 	return stays, nil
 }
 
-// exemptEssentialModulesFromDrain adds to reasonsToStay the modules that must keep running: those that Mesh
-// itself needs, and providers with a consumer that is not drained. It overwrites existing reasons, which may
-// suggest a flag that would not help for these modules.
+// exemptEssentialModulesFromDrain adds to reasonsToStay the modules that must keep running on a drained node.
+// These are the modules that Mesh itself needs, and providers whose consumers keep running. It overwrites any
+// existing reason, because that may suggest --relocate-stateful, which cannot move these modules.
 func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToStay map[string]string) {
 	count, required := map[string]int{}, map[string]bool{}
 	for _, a := range mesh.Assignments {
@@ -128,6 +128,6 @@ func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToSt
 	}
 }
 
-// controlPlane lists the modules whose last instance a drain must keep, because Mesh needs them to undo the
-// drain.
+// controlPlane lists the modules that Mesh needs in order to undo a drain. A drain never removes the last
+// instance of any of them.
 var controlPlane = []string{"controller", "catalogue"}

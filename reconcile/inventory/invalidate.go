@@ -12,8 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// providedSQL defines the CTE "provided", which lists the provisions of the modules in $1. It reads all their
-// stored manifests, because a pinned or just-unpinned manifest may have different provisions from the newest.
+// providedSQL defines the CTE "provided", which lists the services that the modules in $1 provide. It
+// considers every stored version of each module, because a node may run an older version that provides
+// different services.
 const providedSQL = `WITH provided AS (
   SELECT p->>'name' AS name, p->>'scope' AS scope
   FROM mesh.manifest_documents, jsonb_array_elements(document->'provides') p WHERE module = ANY($1))
@@ -35,9 +36,9 @@ func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-// InvalidateUsers schedules recomposition of the nodes affected by a module's new manifest: nodes that run
-// the module, and nodes that require one of its past or present provisions. If the module provides the
-// private network, nodes whose ${module.nodes} lists contain its private addresses are included.
+// InvalidateUsers schedules new declarations for the nodes affected by a module's new manifest. These are the
+// nodes that run the module, and those that require something it provides or used to provide. If the module
+// provides the private network, nodes that list private addresses through ${module.nodes} are affected too.
 func InvalidateUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
 	err := scheduleRecomposeByQuery(ctx, c, tx, providedSQL+`
 SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consumersSQL+`(SELECT name FROM provided))
@@ -46,9 +47,9 @@ SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consume
 	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // rerun the scheduler: a reservation may be waiting for the module's build
 }
 
-// scheduleRecomposeOfAffectedNodes recomposes the nodes returned by [AffectedNodes] after modules were added
-// to or removed from node, or its address changed. It locks assignments so that a concurrent assignment sees
-// this change.
+// scheduleRecomposeOfAffectedNodes queues the recomputation of every declaration that a change to node may
+// affect (see [AffectedNodes]). The change is a new address, or adding or removing the given modules. It
+// takes the assignments lock, so that a concurrent assignment cannot miss the change.
 func scheduleRecomposeOfAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
@@ -84,8 +85,8 @@ UNION SELECT node FROM mesh.assignments WHERE module IN (`+nodeListUsersSQL+` AN
 		modules, node, compose.PrivateNetwork, issuers)
 }
 
-// HoldNodesOf adds to nodeSet every node that the module is assigned to. It locks assignments until tx ends,
-// so that a concurrent assignment waits and then sees the changes made in tx.
+// HoldNodesOf adds to nodeSet every node that the module is assigned to. It also blocks changes to
+// assignments until tx ends, so the module cannot be assigned to another node in the meantime.
 func HoldNodesOf(ctx context.Context, tx pgx.Tx, module string, nodeSet map[string]bool) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err

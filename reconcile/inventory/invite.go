@@ -22,8 +22,8 @@ const invitationValidity = 15 * time.Minute
 type Joining struct {
 	Mesh               string
 	Controller         string // host:port that machines connect to; empty disables invitations
-	Fingerprint        string // pins a certificate in the controller's chain
-	Broker             string // host:port that machines connect to
+	Fingerprint        string // fingerprint of a certificate in the controller's TLS chain, which joining machines verify
+	Broker             string // the broker's host:port, as joining machines reach it
 	BrokerFingerprints string // space-separated certificate pins
 	DeclarationKey     []byte // ed25519 public key
 	Epoch              int64

@@ -131,8 +131,9 @@ FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name WHERE n.name = $1`
 	return *lastReport, nil
 }
 
-// createNodeAccount creates the broker account and queues of a joining machine, and returns the credential
-// sealed to it. The credential is stored first, so a broker failure rolls it back.
+// createNodeAccount creates the broker account and queues of a joining machine. It returns the account's
+// credential, encrypted to the machine's key. The credential is written to tx before the broker is changed,
+// so that the write can be rolled back if the broker call fails.
 func (i *Inventory) createNodeAccount(ctx context.Context, tx pgx.Tx, machine api.NodeAddIn) (schema.Sealed, error) {
 	joining := i.config.Joining
 	account := bus.NodeAccount(machine.Name, rand.Text()+rand.Text())
@@ -147,7 +148,8 @@ func (i *Inventory) createNodeAccount(ctx context.Context, tx pgx.Tx, machine ap
 	if _, err := tx.Exec(ctx, `UPDATE mesh.invitations SET broker = $2 WHERE node = $1`, machine.Name, sealed); err != nil {
 		return sealed, fmt.Errorf("store broker credential of node %s: %w", machine.Name, err)
 	}
-	// Disconnect any previous machine with this name, and its builder.
+	// Another machine may have joined under this name before. Revoke its host's and its builder's broker
+	// accounts, to disconnect them.
 	if err = i.revokeAccounts(ctx, tx, machine.Name); err == nil {
 		err = PutAccount(ctx, tx, i.config.Admin, machine.Name, account)
 	}

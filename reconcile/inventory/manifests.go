@@ -146,7 +146,7 @@ ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded
 	return nil
 }
 
-// FoundManifest clears the lost flag of a module's manifest once its artifacts are back in the registry.
+// FoundManifest records that a module's artifacts, which were missing from the registry, are present again.
 func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = false WHERE module = $1 AND lost`, module); err != nil {
 		return fmt.Errorf("mark the manifest of module %s as present in the registry: %w", module, err)
@@ -205,8 +205,9 @@ SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND start
 	return found, nil
 }
 
-// ResolvePin is like [FindManifest], but its error distinguishes a manifest that was never built from one
-// that registry cleanup deleted, and includes the command to rebuild the latter.
+// ResolvePin is like [FindManifest], with a more specific error for a missing manifest. The error says
+// whether the manifest was never built or was deleted by registry cleanup. For a deleted manifest, it
+// includes the command to rebuild it.
 func ResolvePin(ctx context.Context, c *extension.Context, q Queryer, module, prefix string) (compose.Manifest, error) {
 	found, err := FindManifest(ctx, q, module, prefix)
 	var missing *api.Error

@@ -80,8 +80,9 @@ WHERE n.identity = excluded.identity AND n.sealing_key = excluded.sealing_key`,
 	return nil
 }
 
-// Rejoin replaces a node's keys with those of a new machine. Generated secrets are recreated when the node is
-// next composed; operator-supplied secrets must be set again.
+// Rejoin lets a replacement machine take over an existing node, by storing that machine's keys as the node's.
+// Mesh regenerates its own secrets for the node's next declaration; secrets supplied by an operator must be
+// set again.
 func Rejoin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAddIn) error {
 	if err := checkNode(in); err != nil {
 		return err

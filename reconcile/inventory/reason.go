@@ -8,7 +8,7 @@ import (
 // maxReason is the maximum length in bytes of the reason given for cordoning or suspending a node.
 const maxReason = 500
 
-// CheckReason rejects a reason that is too long to display in a table.
+// CheckReason returns an error if an operator's --reason text is too long to display in a table.
 func CheckReason(reason string) error {
 	if len(reason) > maxReason {
 		return invalidInputError("the reason is %d bytes long; the limit is %d", len(reason), maxReason)

@@ -10,8 +10,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// referencesSQL selects current and pinned manifests, the foundation's images, and digests in settings and
-// reports. $1 is the placeholder registry host in image references.
+// referencesSQL selects the registry content that is still in use: current and pinned manifests, the
+// foundation's images, and any digest that appears in a setting or a node's report. $1 is the placeholder
+// host name that stands for the mesh's registry in image references.
 const referencesSQL = `
 WITH assigned AS (
   SELECT module, node, pinned, settings FROM mesh.assignments

@@ -36,7 +36,7 @@ func (r Registry) Name() string {
 	return RegistryModule + "@" + r.Node
 }
 
-// asProvider returns the registry as a provider of the artifact-store provision.
+// asProvider describes the registry as the provider for modules that require "artifact-store".
 func (r Registry) asProvider() compose.InUse {
 	used := compose.InUse{Provision: schema.ConfigArtifactStore, Module: compose.FoundationModule, Node: r.Node}
 	if r.Node != "" {
@@ -73,7 +73,8 @@ func RegistryInUse(ctx context.Context, q Queryer) (*Registry, error) {
 	return nil, err
 }
 
-// RegistryOf returns the registry on a node, or nil. An empty node selects the installer's registry.
+// RegistryOf returns the registry that runs on a node, or nil. If node is "", it returns the registry that
+// the installer started.
 func RegistryOf(ctx context.Context, q Queryer, node string) (*Registry, error) {
 	registries, err := Registries(ctx, q)
 	for _, r := range registries {
@@ -131,7 +132,7 @@ func deleteRegistryRecord(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 	}
 	if users = slices.DeleteFunc(users, func(n string) bool { return n == node }); len(users) > 0 {
 		return &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("%s still fetch from %s", strings.Join(users, ", "), r.Name()),
+			Code: api.CodeConflict, Message: fmt.Sprintf("nodes %s still pull from %s", strings.Join(users, ", "), r.Name()),
 			Remedy: "run mesh push --behind, and mesh node forget for nodes that are permanently gone",
 		}
 	}

@@ -9,9 +9,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// resetAfterRestore deletes the reports of the control-plane machine that the restore replaces, and marks
-// manifests missing from the backup as lost. It also clears the host's broker password hash, because the
-// installer sets that password again.
+// resetAfterRestore removes state that is no longer valid after a restore. It deletes the control-plane
+// node's reports, which came from the previous machine. It clears that node's broker password hash, because
+// the installer sets the password again. It also sets the "lost" flag on each manifest whose artifacts were
+// not in the backup.
 func resetAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, restore extension.Restore) error {
 	for _, sql := range []string{
 		`DELETE FROM mesh.reports WHERE node = $1`,
@@ -23,7 +24,7 @@ func resetAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, res
 		}
 	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = (digest = ANY($1)) IS NOT TRUE`, restore.Manifests); err != nil {
-		return fmt.Errorf("mark manifests that are missing from the backup as lost: %w", err)
+		return fmt.Errorf("record which manifests are missing from the backup: %w", err)
 	}
 	return nil
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Restore replaces a node's assignments for a rollback and recomposes the affected nodes. manifests maps each
-// module to the manifest digest to roll back to. A module rolled back to an older manifest stays pinned to it
-// until a new manifest is built.
+// Restore replaces a node's assignments during a rollback, and recomputes the affected declarations. The
+// manifests argument maps each module to the digest of the version to restore. If that is not the module's
+// newest version, the module stays pinned to it until a new version is built.
 func Restore(ctx context.Context, c *extension.MethodContext, node string, assignments []api.Assignment, manifests map[string]string) error {
 	if err := LockAssignments(ctx, c.Tx); err != nil {
 		return err

@@ -48,7 +48,8 @@ FROM mesh.nodes WHERE name = $2`,
 	return data, err
 }
 
-// RefuseRelocation returns an error if the module has data on one of the nodes.
+// RefuseRelocation returns an error if the module stores data on any of the nodes, because moving the module
+// would leave that data behind.
 func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...string) error {
 	for _, node := range nodes {
 		data, err := LocalData(ctx, q, module, node)
@@ -66,9 +67,10 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 	return nil
 }
 
-// relocatableModules returns the modules that would start elsewhere if they were removed from a node: modules
-// that the scheduler placed, and mesh-wide providers whose consumers are scheduler-placed, drained or on
-// other nodes.
+// relocatableModules returns the modules that Mesh would start elsewhere if they were removed from node:
+//   - modules that the scheduler placed;
+//   - mesh-wide providers that a consumer would still need, because the consumer runs on another node, would
+//     move too, or currently has no node (it is drained or awaiting placement).
 func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
 	absent, err := listDrainedOrUnplacedModules(ctx, c, tx)
 	if err != nil {
@@ -77,7 +79,7 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 	here, err := AssignmentsOf(ctx, tx, node)
 	moves := map[string]bool{}
 	for _, a := range here {
-		moves[a.Module] = a.Origin == OriginPlacer || providesForAnyConsumer(mesh, a, absent)
+		moves[a.Module] = a.Origin == OriginPlacer || satisfiesAnyConsumerRequirement(mesh, a, absent)
 	}
 	for changed := true; changed; {
 		changed = false
@@ -124,9 +126,9 @@ func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, no
 	return nil
 }
 
-// markProvidersOfUnassignedConsumersNeeded protects stateful providers from removal while their consumers are
-// drained or being moved, by adding them to keepSet as "module@node". A removed provider would be recreated
-// without its data on the consumer's next node.
+// markProvidersOfUnassignedConsumersNeeded adds stateful providers to keepSet, as "module@node", while their
+// consumers are drained or being moved. Such a consumer temporarily has no assignment, so its provider looks
+// unused. If the provider were removed, it would be recreated without its data on the consumer's next node.
 func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, keepSet map[string]bool) error {
 	unused, err := queryAssignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
 		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(keepSet)))
@@ -142,14 +144,14 @@ func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.
 		if err != nil {
 			return err
 		}
-		if len(data) > 0 && providesForAnyConsumer(mesh, provider, consumers) {
+		if len(data) > 0 && satisfiesAnyConsumerRequirement(mesh, provider, consumers) {
 			keepSet[provider.Module+"@"+provider.Node] = true
 		}
 	}
 	return nil
 }
 
-func providesForAnyConsumer(mesh compose.Mesh, provider api.Assignment, consumers []string) bool {
+func satisfiesAnyConsumerRequirement(mesh compose.Mesh, provider api.Assignment, consumers []string) bool {
 	return slices.ContainsFunc(consumers, func(consumer string) bool {
 		return slices.ContainsFunc(mesh.Manifests[consumer].Document.Requires, func(r schema.Requirement) bool {
 			return providesMeshWide(mesh.On(provider.Module, provider.Node), r.Name)
@@ -157,7 +159,8 @@ func providesForAnyConsumer(mesh compose.Mesh, provider api.Assignment, consumer
 	})
 }
 
-// listDrainedOrUnplacedModules lists the modules that are drained, or have a reservation and no assignment.
+// listDrainedOrUnplacedModules lists the modules that a drain removed from a node, and those that are waiting
+// for the scheduler to assign them to one.
 func listDrainedOrUnplacedModules(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
 	var drained, reserved []string
 	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.drained_assignments)`).Scan(&drained)
@@ -175,7 +178,7 @@ func DropUnneeded(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	var found bool // whether any assignment is a dependency; if none is, skip resolving every node's requirements
+	var found bool // true if Mesh added any assignment as a dependency; otherwise there is nothing to remove
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.assignments WHERE origin = 'brought')`).Scan(&found); err != nil || !found {
 		return err
 	}

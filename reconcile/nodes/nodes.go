@@ -108,8 +108,8 @@ UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now()
 		if err != nil {
 			return fmt.Errorf("mark nodes that stopped reporting as silent: %w", err)
 		}
-		// If most nodes are silent, the fault is probably in the control plane. Keep resetting silent_since,
-		// so that their modules are not moved elsewhere before they can report again.
+		// If most nodes have stopped reporting, the fault is probably in the control plane. Modules are moved
+		// off a node some time after its silent_since, so keep resetting that column to postpone the moves.
 		_, err = tx.Exec(ctx, `
 UPDATE mesh.node_health SET silent_since = mesh.mesh_now()
 WHERE silent AND (SELECT 2 * count(*) FILTER (WHERE silent) > count(*) FROM mesh.node_health)`)

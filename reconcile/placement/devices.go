@@ -174,8 +174,8 @@ func isDeviceLinkedToAll(a Atom, others []Atom, link string) bool {
 // example), which can take exponential time.
 const maxLinkSearchSteps = 10_000
 
-// findLinkedDevices returns the first d.Count free devices that are all joined by the required interconnect,
-// if any. It returns nil if it finds too few.
+// findLinkedDevices picks d.Count devices from free. If d requires an interconnect, every picked device must
+// be linked to all the others by it. The result is nil if no such set is found.
 func findLinkedDevices(d DeviceRequest, free []Atom) []Atom {
 	link := d.requiredLink()
 	if link == "" {

@@ -97,7 +97,7 @@ func (n *Node) usageAt(moment time.Time) Amounts {
 	return sum
 }
 
-// peakUsage returns the highest booked amount of each resource in the given period.
+// peakUsage returns the most CPU, memory and disk that is booked on the node at any time in the given period.
 func (n *Node) peakUsage(during During) Amounts {
 	peak := n.usageAt(during.From)
 	for _, h := range n.possiblyOverlappingBookings(during) { // usage can only rise at the start of a booking
@@ -167,9 +167,9 @@ func (n *Node) Take(h Hold, hasStarted bool) {
 	n.Holds = slices.Insert(n.Holds, at, h)
 }
 
-// Without returns a copy of the node with all of holder's bookings released. Open-ended bookings are stored
-// only as a sum in Used, so the caller passes the amounts to subtract; they are ignored if the holder has an
-// entry in Holds.
+// Without returns a copy of the node with all of holder's bookings released. Bookings listed in n.Holds are
+// simply removed. Bookings with no end time are not listed there, only summed in n.Used. So if holder has no
+// entry in n.Holds, Without subtracts amounts from the sum instead.
 func (n *Node) Without(holder string, amounts Amounts) *Node {
 	left := *n
 	isHolder := func(h Held) bool { return h.By == holder }

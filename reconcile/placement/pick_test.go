@@ -113,7 +113,7 @@ func TestHeldDevicesAreNotOffered(t *testing.T) {
 func TestPlanFindsLinkedDevices(t *testing.T) {
 	t.Parallel()
 	node := newNode("a", withGPUs(4, 1))
-	node.Atoms[0].Held = []placement.Held{{By: "x", During: fromNow}} // device 2 is linked only to this device, so it can no longer be half of a pair
+	node.Atoms[0].Held = []placement.Held{{By: "x", During: fromNow}} // book device 1, which leaves device 2 without a free NVLink partner
 	result := planEvaluatingAllNodes(gpuRequest(2, "nvlink-all"), []*placement.Node{node})
 	expectEqual(t, "first device", result.Chosen[0].Atoms[0].ID, 3)
 	expectEqual(t, "three linked devices",

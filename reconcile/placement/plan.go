@@ -10,8 +10,9 @@ import (
 // DefaultTopN is the default number of top-ranked nodes from which one is chosen at random.
 const DefaultTopN = 5
 
-// Shortlisted is the minimum size of the shortlist: the top-scoring nodes on which [Plan] first tries the
-// expensive plugin filters and device selection. The actual size is max(Shortlisted, 8*TopN).
+// Shortlisted is the minimum size of the shortlist. Plugin filters and device selection are expensive, so
+// [Plan] first runs them only on a shortlist of the top-scoring nodes. The shortlist's size is
+// max(Shortlisted, 8*TopN).
 const Shortlisted = 48
 
 // Options configures [Plan].
@@ -46,7 +47,7 @@ type Result struct {
 // Ranked is a node that satisfies the request, with its scores.
 type Ranked struct {
 	Node   string
-	Peers  int // existing replicas in this node's group (see [Request.Apart]); fewer ranks higher, regardless of score
+	Peers  int // replicas on nodes with the same value of the [Request.Apart] label; fewer peers outranks a higher score
 	Total  float64
 	Scores map[string]float64 // unweighted scores, keyed by [Scorer] ID
 	Atoms  []Atom             // devices that would be booked
@@ -55,8 +56,8 @@ type Ranked struct {
 // Rejected describes why a node does not fit.
 type Rejected struct {
 	Node   string
-	Filter string // ID of the filter, or of the plugin or scorer that returned an invalid result
-	Reason string // short, and stable for the same input
+	Filter string // ID of the filter that rejected the node; if a plugin or scorer returned an invalid result, its ID instead
+	Reason string // short description of why the node was rejected; the same input always gives the same text
 	Detail string // additional information for the user, such as free amounts
 }
 
@@ -110,14 +111,15 @@ func (p *planner) canShortlistNodes() bool {
 		!slices.ContainsFunc(p.request.Devices, func(d DeviceRequest) bool { return len(d.Selector) > 0 })
 }
 
-// candidateNode is a node with its preliminary rank, before full evaluation.
+// candidateNode is a node with a preliminary score, which is used to select the nodes worth evaluating in
+// full.
 type candidateNode struct {
 	node  *Node
 	peers int
 	total float64
 }
 
-// compare orders candidates best first. It is on the hot path, so it compares names only to break ties.
+// compare orders candidate nodes best first: by fewest peer replicas, then by highest score, then by name.
 func (r *candidateNode) compare(other *candidateNode) int {
 	switch {
 	case r.peers != other.peers:
@@ -155,8 +157,8 @@ func (p *planner) nextShortlist(nodes []*Node, lastSeen *candidateNode) []candid
 	return p.topCandidates(nodes, lastSeen, size, func(n *Node) bool { return p.excluded[n.ID] == "" && p.requestFitsNode(n) })
 }
 
-// topCandidates scans all nodes and returns the best-ranked nodes that fit, at most maxCount of them. It
-// discards the rest, because callers rarely need more.
+// topCandidates returns up to maxCount of the best-ranked nodes for which fits returns true. If lastSeen is
+// not nil, it considers only nodes that rank below lastSeen.
 func (p *planner) topCandidates(nodes []*Node, lastSeen *candidateNode, maxCount int, fits func(*Node) bool) []candidateNode {
 	top := make([]candidateNode, 0, maxCount+1)
 	for _, node := range nodes {

@@ -32,7 +32,8 @@ func benchmarkShortlistAndFull(b *testing.B, name string, r placement.Request, n
 	}
 }
 
-// BenchmarkPlan places one request on one core, evaluating either the top-scoring nodes or all nodes.
+// BenchmarkPlan measures single-threaded placement of one request, evaluating either the top-scoring nodes or
+// all nodes.
 func BenchmarkPlan(b *testing.B) {
 	for _, size := range []int{100, 1_000, 5_000, 10_000} {
 		nodes := newFleet(size, 4)

@@ -44,7 +44,7 @@ type planner struct {
 	full         bool
 	cached       map[string]bool
 
-	survey       *cachedRanking    // cached ranking for equivalent requests; may be nil
+	survey       *cachedRanking    // node ranking reused from similar placement requests; may be nil
 	excluded     map[string]string // excluded nodes, with the reason
 	labels       []requiredLabel
 	peersByLabel map[string]int // number of existing replicas for each value of the label named by Request.Apart
@@ -56,8 +56,8 @@ type planner struct {
 // requiredLabel is a label that a node must have, with a precomputed rejection reason.
 type requiredLabel struct{ key, value, reason string }
 
-// scorer is a weighted function that scores a node. The node's utilisation is passed in as fullness, so that
-// it is computed only once for all scorers.
+// scorer is a function that scores a node, together with the weight of its score. Its fullness argument is
+// the node's utilisation, computed once and shared by all scorers.
 type scorer struct {
 	id     string
 	weight float64
@@ -165,8 +165,8 @@ func (p *planner) replicasInSpreadGroup(n *Node) int {
 	return p.peersByLabel[n.Labels[p.request.Apart]]
 }
 
-// totalScore returns the weighted sum of scores. It adds them in ID order, because floating-point sums depend
-// on the order.
+// totalScore returns the weighted sum of a node's scores. The scorers always run in the same order, so that
+// floating-point rounding is reproducible.
 func (p *planner) totalScore(n *Node) (total float64) {
 	fullness := p.utilisationAfterPlacement(n)
 	for _, s := range p.scorers {
@@ -175,9 +175,9 @@ func (p *planner) totalScore(n *Node) (total float64) {
 	return total
 }
 
-// utilisationAfterPlacement returns how full n would be, from 0 to 1, at the request's start time if the
-// request were placed on it. It averages over CPU, memory and disk, where reported, and the requested device
-// classes.
+// utilisationAfterPlacement returns how full n would be, from 0 to 1, if the request were placed on it. The
+// result is the average utilisation of CPU, memory, disk and each requested device class at the request's
+// start time. Capacities that the node does not report are left out.
 func (p *planner) utilisationAfterPlacement(n *Node) float64 {
 	sum, parts := 0.0, 0.0
 	amounts := n.usageAt(p.request.During.From).Plus(p.request.Resources).toArray()
@@ -243,8 +243,8 @@ func callPlugin[T any](call func() T) (result T, panicMessage string) {
 	return call(), ""
 }
 
-// runBuiltInFilters returns the first built-in filter that rejects n, if any. It runs for every node, so it
-// only counts devices and does not pick them.
+// runBuiltInFilters returns the first built-in filter that rejects n, if any. To stay fast, it checks only
+// that n has enough devices; the specific devices are chosen later.
 func (p *planner) runBuiltInFilters(n *Node) (filter, reason string) {
 	if reason := p.excluded[n.ID]; reason != "" {
 		return FilterExcluded, reason
@@ -252,7 +252,8 @@ func (p *planner) runBuiltInFilters(n *Node) (filter, reason string) {
 	return p.checkRequirements(n)
 }
 
-// requestFitsNode reports whether n passes checkRequirements.
+// requestFitsNode reports whether n meets the placement request's requirements. It ignores plugin filters and
+// the list of excluded nodes.
 func (p *planner) requestFitsNode(n *Node) bool {
 	filter, _ := p.checkRequirements(n)
 	return filter == ""

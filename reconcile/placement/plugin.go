@@ -20,19 +20,20 @@ type Hooks struct {
 	PreferAllocation []Picker
 }
 
-// Admission describes the caller and the authorised action behind a request.
+// Admission tells an admission plugin who is requesting a reservation, and which permission authorised the
+// call.
 type Admission struct {
 	Tenant       string
 	Identity     string
 	IdentityKind string
 	SessionKind  string
 	Agent        string // the extension acting on behalf of Identity, if any
-	Delegation   string // for example "anna through widgets" if the extension widgets acts for the operator anna
+	Delegation   string // "<operator> through <extension>" if an extension acts on behalf of an operator
 	Action       string
 	Resource     string // object that the action was authorised on, such as module/web
 }
 
-// The kinds of identity in an [Admission].
+// The kinds of caller that can request a placement, as recorded in an [Admission].
 const (
 	IdentityOperator  = "operator"
 	IdentityExtension = "extension" // an extension acting on its own behalf
@@ -62,8 +63,9 @@ type Scorer struct {
 // Weight returns a pointer to w for Scorer.Weight. Zero is a valid weight.
 func Weight(w float64) *float64 { return &w }
 
-// Picker chooses devices of one class on a node. Pick must return exactly the requested number of the free
-// devices it is offered, or nil to defer to the next picker. An invalid result rejects the node.
+// Picker chooses devices of one class on a node. Pick receives the free devices and must return exactly as
+// many as were requested, or nil to leave the choice to the next picker. If it returns anything else, the
+// scheduler rejects the node.
 type Picker struct {
 	Class string
 	Pick  func(request DeviceRequest, free []Atom, node NodeView) []Atom

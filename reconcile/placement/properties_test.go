@@ -138,8 +138,8 @@ func TestSurveysDoNotChangeResult(t *testing.T) {
 	})
 }
 
-// With many nodes, the cache stores only the top of the ranking. Results must stay correct as changed nodes
-// move into and out of that part.
+// With many nodes, the ranking cache stores only the best-ranked ones. Placement must stay correct when
+// updates move nodes into or out of the cached set.
 func TestTruncatedSurveysDoNotChangeResult(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -162,7 +162,7 @@ func TestTruncatedSurveysDoNotChangeResult(t *testing.T) {
 			next := slices.Clone(nodes)
 			for range random.IntN(30) {
 				at := random.IntN(len(next))
-				if len(got.Chosen) > 0 && random.IntN(2) == 0 { // in practice, chosen nodes change most often
+				if len(got.Chosen) > 0 && random.IntN(2) == 0 { // often change the node that was just chosen, as booking it would
 					at = slices.IndexFunc(next, func(n *placement.Node) bool { return n.ID == got.Chosen[0].Node })
 				}
 				changed := *next[at]

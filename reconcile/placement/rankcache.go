@@ -9,9 +9,12 @@ import (
 	"time"
 )
 
-// Surveys caches node rankings across equivalent requests, so that only changed nodes are ranked again. Nodes
-// are compared by pointer, so callers must replace a node instead of modifying it. Times have microsecond
-// precision, as in the database. The zero value is ready to use and safe for concurrent use.
+// Surveys is a cache of node rankings. When a placement request resembles an earlier one, only the nodes that
+// have changed since are ranked again.
+//
+// The cache detects changes by comparing pointers, so callers must replace a [Node] instead of modifying it.
+// It compares booking times at microsecond precision, as the database does. The zero value is ready to use
+// and safe for concurrent use.
 type Surveys struct {
 	mu     sync.Mutex
 	recent []*cachedRanking // most recently used first
@@ -28,13 +31,13 @@ func (s *Surveys) Forget() {
 // themselves.
 const maxCachedRankings = 16
 
-// cachedRanking is a node ranking shared by requests that differ only in requester, period, existing replicas
-// and excluded nodes.
+// cachedRanking is a ranking of nodes that similar placement requests share. Two requests are similar if they
+// are equal apart from their requester, period, existing replicas and excluded nodes.
 type cachedRanking struct {
 	key string
 
 	mu      sync.Mutex
-	entries []rankingEntry // parallel to the node list passed to Plan
+	entries []rankingEntry // entries[i] is for the i-th node passed to Plan
 	// top holds the best nodes that fit, in rank order. If truncated is set, more nodes may fit, but they all
 	// rank below cutoff.
 	top       []candidateNode
@@ -42,14 +45,15 @@ type cachedRanking struct {
 	cutoff    candidateNode
 }
 
-// rankingEntry records the version of a node that was ranked, and the request periods for which the rank is
-// valid.
+// rankingEntry is used to decide whether a node's cached rank can be reused. node is the node's data at the
+// time it was ranked, and valid describes the reservation start and end times for which the rank holds.
 type rankingEntry struct {
 	node  *Node
 	valid rankValidity
 }
 
-// rankingForRequest returns the ranking cached for an equivalent request, or adds an empty one.
+// rankingForRequest returns the cached node ranking for an equivalent placement request. On a cache miss, it
+// stores and returns an empty ranking.
 func (s *Surveys) rankingForRequest(r Request, weights map[string]float64) *cachedRanking {
 	r.Tenant, r.Project, r.Reservation, r.Module, r.Node, r.Priority = "", "", "", "", "", 0
 	r.During, r.Apart, r.Peers, r.ExcludeNodes = During{}, "", nil, nil
@@ -76,8 +80,8 @@ func (s *Surveys) rankingForRequest(r Request, weights map[string]float64) *cach
 	return found
 }
 
-// spareFactor is the size of a cached ranking as a multiple of the shortlist size. The extra nodes replace
-// nodes that fill up, so the ranking rarely needs rebuilding.
+// spareFactor is how many times more nodes a cached ranking holds than the scheduler's shortlist needs. When
+// the best nodes fill up, the spare ones take their place, so the ranking rarely needs rebuilding.
 const spareFactor = 4
 
 // topNodes returns at most maxCount top-ranked nodes, skipping nodes that the request excludes.
@@ -120,8 +124,9 @@ func (s *cachedRanking) truncate(maxCount int) {
 	}
 }
 
-// rerankChangedNodes ranks again the nodes that changed since they were cached, or whose cached rank is not
-// valid for the request's period. It returns false if nodes were added, removed or reordered.
+// rerankChangedNodes recomputes the stale entries of the cached ranking. An entry is stale if its node has
+// changed, or if it is not valid for the requested reservation period. It returns false if the cache is
+// unusable because nodes were added, removed or reordered.
 func (s *cachedRanking) rerankChangedNodes(p *planner, nodes []*Node) bool {
 	if len(s.entries) != len(nodes) {
 		return false
@@ -129,7 +134,7 @@ func (s *cachedRanking) rerankChangedNodes(p *planner, nodes []*Node) bool {
 	from, to := p.request.During.unixMicros()
 	for i, n := range nodes {
 		m := &s.entries[i]
-		if m.node == n && m.valid.contains(from, to) {
+		if m.node == n && m.valid.isValidForPeriod(from, to) {
 			continue
 		}
 		if m.node.ID != n.ID {
@@ -161,19 +166,21 @@ func (d During) unixMicros() (from, to unixMicro) {
 	return unixMicro(d.From.UnixMicro()), unixMicro(d.To.UnixMicro())
 }
 
-// rankValidity bounds the request start and end times for which a node's cached rank stays valid. Within the
-// bounds, neither time crosses the start or end of a booking on the node.
+// rankValidity describes the reservation periods for which a node's cached rank can be reused. The rank
+// depends on which of the node's bookings overlap the requested period. Every period that starts and ends
+// within these bounds overlaps the same bookings.
 type rankValidity struct {
-	fromAfter, fromBefore unixMicro // bounds of the request's start time: fromAfter <= start < fromBefore
-	toAfter, toBefore     unixMicro // bounds of the request's end time: toAfter < end <= toBefore
+	fromAfter, fromBefore unixMicro // bounds on the start of the requested reservation period: fromAfter <= start < fromBefore
+	toAfter, toBefore     unixMicro // the rank is valid if the requested reservation ends in (toAfter, toBefore]
 }
 
-func (s *rankValidity) contains(from, to unixMicro) bool {
+func (s *rankValidity) isValidForPeriod(from, to unixMicro) bool {
 	return s.fromAfter <= from && from < s.fromBefore && s.toAfter < to && to <= s.toBefore
 }
 
-// rankValidityAround returns how far the start and end of the period [from, to) can move without crossing the
-// start or end of a booking on n.
+// rankValidityAround returns the range of reservation periods that can reuse the rank computed for node n and
+// the period [from, to). A node's free capacity changes only when a booking starts or ends. The range
+// therefore extends to the nearest such times on either side of from and of to.
 func rankValidityAround(n *Node, from, to unixMicro) rankValidity {
 	s := rankValidity{math.MinInt64, never, math.MinInt64, never}
 	for at := range n.bookingBoundaries() {

@@ -99,7 +99,7 @@ func (q *quorum) commandQueue() (extension.BatchCommands, error) {
 func (q *quorum) Create(ctx context.Context, tx pgx.Tx, in extension.Batch) (api.BatchOut, error) {
 	out := api.BatchOut{BatchID: strings.ToLower(rand.Text()[:8]), Size: len(in.Scope)}
 	if len(in.Scope) == 0 || in.Reason == "" {
-		return out, &api.Error{Code: api.CodeInvalidInput, Message: "a batch needs a scope and a reason"}
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: "a command batch needs at least one target node and a reason"}
 	}
 	if in.NotAfter.IsZero() {
 		in.NotAfter = q.host.Clock.Now().Add(defaultBatchTTL)

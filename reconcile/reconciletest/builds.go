@@ -34,7 +34,8 @@ SELECT $1, $2, '1 hour', now(), now() WHERE NOT EXISTS (SELECT FROM again)`, key
 	}
 }
 
-// Source records a module's source, as the catalogue does when it sees a commit.
+// Source adds a version of a module to the catalogue's tables, as if the catalogue had found it in a new
+// commit.
 func (m *Mesh) Source(module, version string) {
 	m.T.Helper()
 	document, err := json.Marshal(schema.Module{Name: module})
@@ -62,8 +63,9 @@ func (m *Mesh) SetSourceError(module, state, problem string) {
 	}
 }
 
-// Manifest returns a valid manifest with one container. editFn, if not nil, can modify it. The recipe hash is
-// outdated, so the module needs a rebuild unless the manifest is passed to [Current].
+// Manifest returns a valid manifest with one container, modified by editFn if that is not nil. Its recipe
+// hash is outdated, so the controller considers the module in need of a rebuild. Pass the manifest to
+// [Current] to avoid that.
 func Manifest(module, version string, editFn func(*schema.Manifest)) schema.Manifest {
 	image := Digest(module + version)
 	m := schema.Manifest{
@@ -82,8 +84,8 @@ func Manifest(module, version string, editFn func(*schema.Manifest)) schema.Mani
 	return m
 }
 
-// Current sets a manifest's recipe hash to the current one, so that only a source change makes the module
-// behind.
+// Current marks a manifest as built with the current build rules, by setting its recipe hash. The module then
+// needs a rebuild only if its source changes.
 func Current(m *schema.Manifest) { m.Recipe = recipe.ForRebuild(m, nil) }
 
 // Result returns a successful build result for a manifest.
@@ -127,7 +129,8 @@ func (w Work) Say(phase schema.Phase, line string) {
 		schema.Progress{ID: w.ID, Phase: phase, Line: line, Builder: w.builder.node, At: time.Now().UTC()})
 }
 
-// Cancelled reports whether the build was cancelled, by probing the broker like a real builder.
+// Cancelled reports whether the build was cancelled. Like a real builder, it publishes a probe message that
+// the broker can route only for a cancelled build.
 func (w Work) Cancelled() bool {
 	ctx, cancel := context.WithTimeout(w.builder.m.T.Context(), Patience)
 	defer cancel()

@@ -42,11 +42,11 @@ func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry
 	return r.newClient(*used, append(pullAccess(), listAccess))
 }
 
-// RetentionClient returns a client that can delete from the active registry. It fails while a copy to that
-// registry is unfinished, because images may be incomplete.
+// RetentionClient returns a client that can delete from the active registry. It fails while images are still
+// being copied to that registry, because they may be incomplete.
 //
-// The client has no push access. The registry treats content that a client with push access touches as
-// recently uploaded, which would protect that content from garbage collection.
+// The client deliberately cannot push. When a client that can push accesses content, the registry treats that
+// content as recently uploaded and does not garbage-collect it.
 func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (*registry.Client, error) {
 	used, err := inventory.RegistryInUse(ctx, q)
 	if err != nil {
@@ -60,7 +60,7 @@ func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (
 		return nil, err
 	}
 	if copied != nil && copied.State != api.CopyDone {
-		return nil, fmt.Errorf("%s is still being copied to; mesh registry ls shows the progress", used.Name())
+		return nil, fmt.Errorf("%s is not ready: content is being copied into it; mesh registry ls shows the progress", used.Name())
 	}
 	access := pullAccess()
 	for i := range access {

@@ -54,12 +54,12 @@ func (r *Registries) runRegistryCopy(ctx context.Context, run *extension.Run, na
 	} else if err != nil {
 		c.job.State, c.job.Message = api.CopyWaiting, err.Error()
 		if ctx.Err() == nil {
-			_ = c.saveState(ctx) // best effort: the next attempt records the error again
+			_ = c.saveCopyProgress(ctx) // best effort: the next attempt records the error again
 		}
 		return "", err
 	}
 	c.job.State, c.job.Message = api.CopyDone, ""
-	return extension.Done, c.saveState(ctx)
+	return extension.Done, c.saveCopyProgress(ctx)
 }
 
 // registryCopy is one attempt to copy all content to another registry and, for `mesh registry move`, to make
@@ -75,9 +75,9 @@ type registryCopy struct {
 // that request.
 var errSuperseded = errors.New("registry copy superseded by a newer request")
 
-// execute performs the copy and, for `mesh registry move`, switches registries. It resumes from the state in
-// the database: if the target is already active, it copies only the content published to the old registry
-// just before the switch.
+// execute copies content to the target registry. For `mesh registry move`, it then activates the target and
+// copies again, to pick up content published just before the switch. A move that was interrupted after the
+// switch resumes with that second copy.
 func (c *registryCopy) execute(ctx context.Context) error {
 	c.job.State, c.job.Message = api.CopyCopying, ""
 	switch {
@@ -145,9 +145,9 @@ func (c *registryCopy) copyAndActivateTarget(ctx context.Context) error {
 	}
 }
 
-// trySwitchRegistry activates the target registry. The caller must have checked that the target has
-// everything in verifiedContent. It returns false without switching if the mesh has come to require more
-// content since that check.
+// trySwitchRegistry makes the target registry the active one. The caller must have checked that the target
+// contains everything in verifiedContent. If the mesh now needs content that is not in verifiedContent,
+// trySwitchRegistry returns false and does not switch.
 func (c *registryCopy) trySwitchRegistry(ctx context.Context, verifiedContent map[string]string) (switched bool, err error) {
 	err = c.run.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockRegistryMoves(ctx, tx); err != nil {
@@ -160,8 +160,8 @@ func (c *registryCopy) trySwitchRegistry(ctx context.Context, verifiedContent ma
 		if current == nil || !current.Asked.Equal(c.job.Asked) {
 			return errSuperseded
 		}
-		// Block the recording of new module manifests until this transaction commits. copyPublishedModule
-		// copies the modules that are recorded later to the new registry.
+		// Prevent new module manifests from being recorded until this transaction commits. Any manifest
+		// recorded after that is copied to the new registry by copyPublishedModule.
 		if err := inventory.FreezeManifests(ctx, tx); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (c *registryCopy) progressCallback(ctx context.Context) func(registry.Repli
 		}
 		last = time.Now()
 		c.updateProgress(progress)
-		if err := c.saveState(ctx); err != nil && ctx.Err() == nil {
+		if err := c.saveCopyProgress(ctx); err != nil && ctx.Err() == nil {
 			c.config.Log.Debug("failed to save registry copy progress", "registry", c.to.Name(), "error", err)
 		}
 	}
@@ -217,7 +217,7 @@ func (c *registryCopy) updateProgress(progress registry.Replication) {
 	c.job.Bytes = max(c.job.Bytes, progress.Bytes)
 }
 
-func (c *registryCopy) saveState(ctx context.Context) error {
+func (c *registryCopy) saveCopyProgress(ctx context.Context) error {
 	return c.run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET state = $2, done = $3, total = $4, bytes = $5, message = left($6, 2000), missing = coalesce($7::text[], '{}'),
@@ -231,7 +231,8 @@ WHERE node = $1 AND asked_at = $8`,
 	})
 }
 
-// recordContentMissingFromTarget lists the required content missing from a registry that was activated without a copy.
+// recordContentMissingFromTarget stores in c.job.Missing the content that the mesh needs but the target
+// registry lacks. It is used when the mesh switches registries without copying from the old one.
 func (c *registryCopy) recordContentMissingFromTarget(ctx context.Context) error {
 	needed, err := readRequiredContent(ctx, c.run.Context, c.run.Store)
 	if err != nil {
@@ -263,8 +264,8 @@ func (r *Registries) replicate(ctx context.Context, from, to inventory.Registry,
 	return source.Replicate(ctx, target, options)
 }
 
-// deleteRegistryCopyRecords deletes the status of all registry copies after a restore from backup, because
-// the restore replaces their source registry.
+// deleteRegistryCopyRecords deletes the status of all jobs that copy content between registries. It runs
+// after a restore from backup, which replaces the registry that the jobs copied from.
 func deleteRegistryCopyRecords(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies`)
 	if err != nil {

@@ -18,9 +18,9 @@ import (
 // waits for the copy.
 const attachmentCopyTimeout = 10 * time.Second
 
-// copyPublishedModule copies a newly built module from the other registries to the active registry. After a
-// registry move, a builder keeps publishing to the old registry until its node is pushed. It handles work
-// queue items of kind [extension.FollowKind].
+// copyPublishedModule copies a newly built module into the active registry if it was published to a different
+// one. That happens after the mesh switches registries: a builder uses the old registry until its node
+// receives a new declaration. It is the reconciler for [extension.FollowKind].
 func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run, module string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
 	at := slices.IndexFunc(known, func(r inventory.Registry) bool { return r.InUse })

@@ -27,12 +27,12 @@ const (
 	tokenSecret       = "token-key"
 )
 
-// issueCredentials gives the registry module on a node a TLS certificate, its key, and the public key that
-// verifies the mesh's tokens.
+// issueCredentials creates the secrets for a node's registry module: a TLS certificate, its private key, and
+// the public key that verifies the mesh's access tokens.
 //
-// Each registry gets its own CA, whose key is sealed only to that node. The registry can therefore renew its
-// certificate, and nothing else can impersonate it. After a reissue, both the old and the new certificate are
-// trusted, so nodes keep working until they are all pushed.
+// Each registry gets its own CA, whose private key only that node can decrypt. The registry can therefore
+// renew its certificate, and nothing else can impersonate it. After a reissue, the old certificate is trusted
+// along with the new one, so nodes keep working while the change is pushed to them.
 func (r *Registries) issueCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.Registry, error) {
 	issued, err := r.createCertificateAndSecrets(ctx, tx, node)
 	if err != nil {

@@ -73,8 +73,8 @@ SELECT source, use, state, done, total, bytes, message, missing, asked_at, compl
 	return &c, nil
 }
 
-// registryNodeFromFlagValue converts the --to flag of `mesh registry move` to a node name, which is empty for
-// the installer's registry.
+// registryNodeFromFlagValue converts the --to flag of `mesh registry move` to a node name. It returns "" for
+// "foundation", the registry that the installer started.
 func registryNodeFromFlagValue(name string) string {
 	if name == compose.FoundationModule {
 		return ""

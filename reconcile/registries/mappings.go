@@ -61,7 +61,7 @@ func registryErrorToAPIError(err error) error {
 func parseMappedImageReference(text string) (registry.Reference, error) {
 	name, err := registry.ParseMappingName(text)
 	if err != nil {
-		return name, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "write the name as in FROM, such as node:22 or local.mesh/base:1"}
+		return name, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "write the image name as in a Dockerfile's FROM line, such as node:22 or local.mesh/base:1"}
 	}
 	return name, nil
 }
@@ -72,7 +72,7 @@ func uploadChunk(ctx context.Context, client *registry.Client, in api.ImageChunk
 		return api.ImageChunkOut{}, err
 	}
 	if !registry.IsDigest(in.Digest) {
-		return api.ImageChunkOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "digest must be sha256: and 64 hex digits"}
+		return api.ImageChunkOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "digest must have the form sha256:<64 hex digits>"}
 	}
 	if in.Session == "" {
 		if has, err := client.HasBlob(ctx, name.CarriedRepository(), in.Digest); has || err != nil {
@@ -89,7 +89,7 @@ func createImageMapping(ctx context.Context, client *registry.Client, in api.Ima
 		return api.ImageMapping{}, err
 	}
 	if len(in.Documents) == 0 {
-		return api.ImageMapping{}, &api.Error{Code: api.CodeInvalidInput, Message: "documents must contain the image's manifest"}
+		return api.ImageMapping{}, &api.Error{Code: api.CodeInvalidInput, Message: "the \"documents\" field is empty: it must contain the image's OCI manifest"}
 	}
 	mapping, err := client.Map(ctx, name, in.Documents)
 	return api.ImageMapping(mapping), err

@@ -22,7 +22,7 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Registries manages the mesh's registries and the copies between them.
+// Registries manages the mesh's registries and copies content between them.
 type Registries struct {
 	config Config
 }

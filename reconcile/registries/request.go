@@ -42,7 +42,7 @@ func (r *Registries) startCopy(ctx context.Context, c *extension.Context, tx pgx
 func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context, tx pgx.Tx, to, active inventory.Registry, in api.RegistryCopyIn) error {
 	source := active.Node
 	if in.Lost {
-		source = to.Node // nothing to copy from; only check the target for missing content
+		source = to.Node // the active registry is gone, so copy nothing and only check what the target registry lacks
 		// Cancel unfinished moves to other registries. Otherwise a stalled move could resume after an outage
 		// and switch away from the registry chosen here.
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies WHERE use AND state <> 'done'`); err != nil {
@@ -62,13 +62,13 @@ ON CONFLICT (node) DO UPDATE SET source = excluded.source, use = excluded.use, s
 	return nil
 }
 
-// skipFinalCopy lets a registry move whose target is already active finish without copying the remaining
-// content from the old registry.
+// skipFinalCopy is used when the old registry is lost during a move, after the mesh has switched to the new
+// one. It lets the move finish without copying the remaining content.
 func skipFinalCopy(ctx context.Context, tx pgx.Tx, to inventory.Registry) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', asked_at = mesh.mesh_now() WHERE node = $1 AND state <> 'done'`, to.Node)
 	if err != nil {
-		return fmt.Errorf("update the move to registry %q to skip copying from the lost registry: %w", to.Name(), err)
+		return fmt.Errorf("skip the final copy of the move to registry %q: %w", to.Name(), err)
 	}
 	return nil
 }
@@ -107,8 +107,8 @@ func resolveCopyTargetAndSource(ctx context.Context, tx pgx.Tx, in api.RegistryC
 	case !in.Use || in.Lost:
 		return target, active, nil
 	}
-	// Allow one registry move at a time. With two, a builder could publish to a registry that only one of the
-	// moves copies from.
+	// Allow only one move to a new registry at a time. Otherwise, the second move could fail to copy content
+	// that builders publish to the first move's target.
 	var other inventory.Registry
 	err = tx.QueryRow(ctx, `SELECT node FROM mesh.registry_copies WHERE use AND state <> 'done' AND node <> $1`, target.Node).Scan(&other.Node)
 	if errors.Is(err, pgx.ErrNoRows) {

@@ -151,7 +151,8 @@ func (l *retentionFixture) addNode(name string) {
 	l.execSQL(`INSERT INTO mesh.node_state (node, hash, document) VALUES ($1, '', '{}')`, name)
 }
 
-// recordPushedDeclaration records a node's next declaration, containing the module of r.
+// recordPushedDeclaration records that the module version in build result r was pushed to node, as the node's
+// next generation.
 func (l *retentionFixture) recordPushedDeclaration(node string, r schema.Result) (generation int64) {
 	l.t.Helper()
 	if err := l.pool.QueryRow(l.t.Context(), `SELECT pushed + 1 FROM mesh.node_state WHERE node = $1`, node).Scan(&generation); err != nil {
@@ -221,7 +222,7 @@ func (l *retentionFixture) planAndApply(in api.RegistryPlanIn) api.Retention {
 	return out
 }
 
-// expectPullable checks that the modules can be downloaded completely.
+// expectPullable checks that the registry still serves all the content of each build.
 func (l *retentionFixture) expectPullable(results ...schema.Result) {
 	l.t.Helper()
 	for _, r := range results {

@@ -16,12 +16,14 @@ type Place struct {
 	Digest     string
 }
 
-// Facts is the registry and mesh state from which [Make] computes which registry content to delete.
+// Facts is the input to [Make], which decides what to delete from the registry. It describes the registry's
+// content and what the mesh still uses.
 type Facts struct {
 	Contents []registry.Content
-	// Named maps each digest that the mesh references to the reason for retaining it. The reason
-	// [api.StaysRecent] is special: the digest is unused and retained only as one of its module's newest
-	// builds, so that time counts towards its grace period before deletion.
+	// Named maps each digest that the mesh references to the reason for retaining it.
+	//
+	// A digest with the reason [api.StaysRecent] is not in use; it is only one of its module's newest builds.
+	// Its grace period already runs, but it is not deleted while it has that reason.
 	Named map[string]string
 	// Images maps the digest of a module manifest to the images it references.
 	Images map[string][]Place
@@ -53,7 +55,7 @@ type Entry struct {
 	Why      string // reason for retaining the entry (an api.Stays constant); empty if it is to be deleted
 	Unneeded bool   // the mesh does not use the entry; it may still be retained, e.g. during its grace period
 	Since    time.Time
-	Bytes    int64 // bytes freed by deleting this entry; a blob shared by several deleted entries is counted for the first
+	Bytes    int64 // bytes freed by deleting this entry; a blob shared by several deleted entries counts only towards the first of them
 }
 
 // Place returns the entry's repository and digest.
@@ -75,8 +77,8 @@ func Make(f Facts, r Rules) Plan {
 		default:
 			return api.StaysPinned
 		}
-		// Retain an attachment (an OCI referrer, such as an SBOM) of a needed digest even if that digest has
-		// not been uploaded yet.
+		// Retain the entry if it is needed itself, or if it is an attachment (such as an SBOM) of a needed
+		// manifest. That manifest may not have been uploaded yet.
 		return cmp.Or(p.neededReason(e.Digest), p.neededReason(e.Subject))
 	})
 	p.retainReferencedBlobs()
@@ -179,7 +181,8 @@ func newPlanner(f Facts) *retentionPlanner {
 	return p
 }
 
-// neededReason returns why a digest is needed, or "" if it is not.
+// neededReason returns why the mesh still uses a digest, or "" if it does not. Being a recent build does not
+// count as a use.
 func (p *retentionPlanner) neededReason(digest string) string {
 	if why := p.Named[digest]; why != api.StaysRecent {
 		return why
@@ -187,8 +190,8 @@ func (p *retentionPlanner) neededReason(digest string) string {
 	return ""
 }
 
-// setStateOfUndecidedEntries sets state on every registry entry that has no state yet and for which reasonFor
-// returns a reason, and on its descendants.
+// setStateOfUndecidedEntries calls reasonFor on each registry entry that has no retention state yet. If the
+// reason is not empty, the entry and its descendants get the given state.
 func (p *retentionPlanner) setStateOfUndecidedEntries(state string, reasonFor func(*Entry) string) {
 	for _, e := range p.entries {
 		if e.State != "" {
@@ -210,8 +213,8 @@ func (p *retentionPlanner) setStateOfEntryAndDescendants(e *Entry, state, reason
 }
 
 // retainReferencedBlobs protects blobs that the mesh references directly, such as archives and image configs.
-// Garbage collection deletes any blob that no OCI manifest contains, so it retains one manifest for each of
-// these blobs.
+// The registry's garbage collector deletes any blob that no OCI manifest lists. So for each such blob, this
+// function retains one OCI manifest that lists it.
 func (p *retentionPlanner) retainReferencedBlobs() {
 	retained := map[Place]bool{}
 	retainBlobs := func(e *Entry) {
@@ -238,11 +241,11 @@ func (p *retentionPlanner) retainReferencedBlobs() {
 	}
 }
 
-// buildPlan schedules the registry entries that nothing retains for deletion, parents first, so that no
-// remaining manifest references deleted content.
+// buildPlan marks every registry entry that is not retained as to be deleted. It orders the deletions so that
+// a manifest is deleted before the content it references.
 func (p *retentionPlanner) buildPlan() Plan {
 	seen := map[*Entry]bool{}
-	var deletions Plan // children first until reversed
+	var deletions Plan // built with children before their parents, and reversed below
 	var visit func(e *Entry)
 	visit = func(e *Entry) {
 		if seen[e] || e.State != "" {

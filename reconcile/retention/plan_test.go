@@ -18,7 +18,7 @@ var now = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 
 func digestOfName(name string) string { return schema.Digest([]byte(name)) }
 
-// newContent returns a standalone manifest with one unique layer.
+// newContent returns the registry entry for an OCI manifest with one layer that nothing else shares.
 func newContent(repository, name string, change func(*registry.Content)) registry.Content {
 	c := registry.Content{
 		Repository: repository, Digest: digestOfName(name), Size: 1, Tags: []string{registry.ContentTag(digestOfName(name))},
@@ -252,7 +252,7 @@ func TestMoreReferencesNeverCauseMoreDeletions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f, r := drawRandomRegistryState(t), drawRandomRetentionRules(t)
 		for _, c := range f.Contents {
-			delete(f.Named, c.Blobs[0].Digest) // exclude blob references: more references can change which manifest is retained for a blob
+			delete(f.Named, c.Blobs[0].Digest) // the property does not hold for blob references, which can be satisfied by retaining different manifests
 		}
 		deletions := func() (places []Place) {
 			for _, e := range Make(f, r) {

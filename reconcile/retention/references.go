@@ -19,13 +19,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reasonRank orders the reasons for retaining a digest. If several apply, the highest is used. Reasons from
-// plugins rank 0. StaysRecent must be lowest: it marks a digest as unused, and must not hide a reason that
-// shows the digest is in use.
+// reasonRank orders the reasons for keeping registry content. If several apply, the highest is used. Reasons
+// from plugins rank 0. StaysRecent means "unused, but too new to delete", so it must rank below every reason
+// that means "in use".
 var reasonRank = map[string]int{api.StaysDeclared: 4, api.StaysRunning: 3, api.StaysCurrent: 2, api.StaysGenesis: 1, api.StaysRecent: -1}
 
-// readReferencedDigests maps each digest to retain to the reason for retaining it. It includes the digests
-// that extensions reference, and those of each module's newest keepCount manifests.
+// readReferencedDigests returns the digests that must stay in the registry, each with the reason why. They
+// are the digests that extensions reference, plus those of each module's newest keepCount manifests.
 func readReferencedDigests(ctx context.Context, c *extension.Context, q extension.Queryer, keepCount int) (map[string]string, error) {
 	needed, err := c.References(ctx, q)
 	if err != nil {

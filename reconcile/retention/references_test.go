@@ -32,8 +32,9 @@ func TestRetentionPreservesReferencesOfPlugins(t *testing.T) {
 	}
 }
 
-// Digests used by drained assignments and pending reservations must count as referenced. Pins must include
-// their registry repository, because `mesh registry move` verifies only references that have one.
+// A module that runs on no node can still need registry content: it may be drained, or waiting to be
+// scheduled. That content must count as referenced. A reference to a pinned manifest must also name its
+// registry repository, or `mesh registry move` would not verify it.
 func TestReferencesCoverModulesWithoutNode(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))

@@ -23,9 +23,9 @@ func (r *Retention) applyRetentionPlan(ctx context.Context, c *extension.MethodC
 	return waitForRetentionState(ctx, c.Store, id, func(state string) bool { return state == api.RetentionDone || state == api.RetentionFailed })
 }
 
-// startDeletion checks that a retention plan deletes nothing that is now in use, and queues its deletions. It
-// skips the content of modules built since the plan was requested. deleteNextBatch does the same for builds
-// that start later.
+// startDeletion queues a retention plan's deletions, or fails if any of that content is now in use. It skips
+// modules that were built after the plan was requested. Modules whose builds start later still are skipped by
+// deleteNextBatch.
 func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	var state string
 	var keep int
@@ -51,8 +51,8 @@ func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id stri
 	if err := builds.HoldRequests(ctx, tx); err != nil {
 		return err
 	}
-	// Skip the modules built since the registry scan, because their builds may reuse content that the scan
-	// found unreferenced.
+	// Delete nothing from modules that have had a build since the registry was scanned. Such a build may
+	// reuse content that was unreferenced at the time of the scan.
 	built, err := builds.ModulesBeingBuilt(ctx, tx, requested)
 	if err != nil {
 		return err

@@ -110,8 +110,8 @@ func (r *Retention) requestRetentionPlan(ctx context.Context, c *extension.Metho
 	return out, err
 }
 
-// startPeriodicScan queues a registry scan, so that the grace period of unneeded content starts without
-// waiting for an operator to run retention.
+// startPeriodicScan queues a scan for unneeded registry content. Such content can be deleted only after a
+// grace period, which starts when a scan first finds it.
 func startPeriodicScan(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := createRetentionRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: api.DefaultKeep, Grace: int64(api.DefaultGrace / time.Second)})

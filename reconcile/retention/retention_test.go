@@ -75,7 +75,7 @@ func TestRetentionGracePeriod(t *testing.T) {
 	if p := l.createRetentionPlan(api.RegistryPlanIn{Grace: 7 * day, Keep: 2}).Plan; p.Goes != 0 || p.Waits != 0 {
 		t.Errorf("plan with Keep 2 = %+v, want everything kept", p)
 	}
-	// Content that is needed again restarts its grace period.
+	// Referencing registry content again must reset the grace period before its deletion.
 	l.addNode("n1")
 	l.recordPushedDeclaration("n1", web[0])
 	l.createRetentionPlan(api.RegistryPlanIn{})
@@ -108,7 +108,8 @@ func TestDeletedReleaseCanBeRepublished(t *testing.T) {
 	})
 }
 
-// Leftovers of interrupted publishes are deleted together with their unshared blobs.
+// Retention deletes the manifests that an interrupted publish left in the registry, and the blobs that only
+// those manifests use.
 func TestRetentionDeletesUnrecordedContent(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))
@@ -186,8 +187,8 @@ func TestRetentionSkipsModulesBeingBuilt(t *testing.T) {
 	}
 }
 
-// An interrupted deletion leaves orphaned attachments (OCI referrers), which the next retention plan would
-// delete. If their module is rebuilt before that plan is confirmed, they must be retained.
+// Interrupting the deletion of a manifest leaves its attachments behind, and the next retention plan lists
+// them for deletion. If the module is rebuilt before that plan is confirmed, the attachments must be kept.
 func TestRetentionSkipsAttachmentsOfRebuiltModule(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))
@@ -205,7 +206,8 @@ func TestRetentionSkipsAttachmentsOfRebuiltModule(t *testing.T) {
 	l.expectPullable(again)
 }
 
-// interceptDeletes returns a client factory whose DELETE requests pass through fault.
+// interceptDeletes returns a factory for registry clients whose DELETE requests are handled by the fault
+// callback. The callback can forward a request to the registry by calling pass.
 func (l *retentionFixture) interceptDeletes(fault func(deletion int64, w http.ResponseWriter, pass func())) clientFactory {
 	front := registrytest.NewFront(l.t, l.store)
 	var deletions atomic.Int64
@@ -223,8 +225,8 @@ func (l *retentionFixture) interceptDeletes(fault func(deletion int64, w http.Re
 	}
 }
 
-// At each deletion in turn, the controller loses its transaction and stops. Retained content must stay
-// complete, and another controller must finish the run.
+// The test simulates a controller crash after the first registry deletion, then after the second, and so on.
+// Each time, the content that is to be kept must be intact, and a new controller must finish the cleanup.
 func TestRetentionResumesAfterCrash(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
@@ -256,7 +258,7 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_d
 			<-ended
 			select {
 			case <-reached:
-			default: // the run had fewer than crashAt deletions
+			default: // the run finished before reaching deletion number crashAt
 				if out := l.applyRetentionPlan(plan.ID); out.State != api.RetentionDone || crashAt < 5 {
 					t.Errorf("run with %d deletions = %+v, want done after at least 4", crashAt-1, out)
 				}
@@ -282,7 +284,7 @@ func TestRetentionRetriesRegistryOutage(t *testing.T) {
 	web := l.buildVersions("web", "1", "2")
 	l.stopController(l.host)
 	l.host = l.startController(l.interceptDeletes(func(deletion int64, w http.ResponseWriter, pass func()) {
-		if deletion > 2 && deletion < 7 { // fail more consecutive requests than the registry client retries
+		if deletion > 2 && deletion < 7 { // fail enough consecutive requests to exhaust the registry client's retries
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
@@ -294,8 +296,8 @@ func TestRetentionRetriesRegistryOutage(t *testing.T) {
 }
 
 // applyWithRegistryOutage applies a retention plan while the registry fails all deletions. It calls
-// onFirstDelete inside the first DELETE request, and beforeRecovery before it ends the outage. It returns the
-// retention run as planned and as finished.
+// onFirstDelete during the first DELETE request, and beforeRecovery just before the outage ends. It returns
+// the state of the retention run after planning and after completion.
 func (l *retentionFixture) applyWithRegistryOutage(onFirstDelete, beforeRecovery func()) (plan, ended api.Retention) {
 	l.t.Helper()
 	l.stopController(l.host)

@@ -40,9 +40,9 @@ func (r *Retention) advanceRetentionRun(ctx context.Context, run *extension.Run,
 			return extension.Done, err
 		}
 		s := &retentionStep{Run: run, retentionRun: found}
-		// Create a registry client for each step of the retention run, because the active registry may
-		// change. The list of deletions stays valid: content is unneeded regardless of which registry stores
-		// it.
+		// The mesh may switch registries during a retention run, so create a new client for each step. The
+		// planned deletions stay valid after a switch, because the same content is unneeded in either
+		// registry.
 		if s.client, err = r.config.Registry(ctx, run.Store); err == nil {
 			err = steps[found.State](s, ctx)
 			s.client.Close()
@@ -77,9 +77,9 @@ func wrapRegistryError(err error) error {
 	return registryError{err, false}
 }
 
-// handleStepError stores a registry error and returns it if the step should be retried. It fails the
-// retention run instead if the error is permanent, an operator is waiting for the scan's result, or
-// retryWindow has passed.
+// handleStepError records a registry error on the retention run. It normally returns the error, so that the
+// step is retried. It marks the run as failed and returns nil if the error is permanent, if retryWindow has
+// passed, or if an operator is waiting for the registry scan to finish.
 func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	var regErr registryError
 	if ctx.Err() != nil || !errors.As(err, &regErr) {
@@ -98,8 +98,8 @@ func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	}))
 }
 
-// setState moves the retention run to its next state. It clears the run's stored error message, unless a
-// deletion has failed and the operator still needs to see why.
+// setState moves the retention run to its next state and clears its stored error message. If a deletion has
+// failed, the message is kept so that the operator can see why.
 func (s *retentionStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.retentions SET state = $2, freed = $3,
@@ -111,8 +111,8 @@ WHERE id = $1`, s.ID, state, freed)
 	return nil
 }
 
-// errConcurrentDelete means that another retention run deleted content during the scan, so the listing of an
-// index or module may be incomplete.
+// errConcurrentDelete means that another retention run deleted content while this one was scanning the
+// registry. The scan may have missed parts of an image index or a module.
 var errConcurrentDelete = errors.New("the registry changed during the scan")
 
 // scanRegistry lists the registry's content, then computes and stores the retention plan.
@@ -134,8 +134,8 @@ func (s *retentionStep) scanRegistry(ctx context.Context) error {
 		return err
 	}
 	facts := Facts{Contents: contents, Images: images}
-	// Read the builds in progress before the referenced digests. A build that finishes between the two reads
-	// then appears in at least one, so its content is retained.
+	// Read the builds in progress first, and the referenced digests second. A build that finishes in between
+	// is then seen by at least one of the reads, so its artifacts are not deleted.
 	if facts.Building, err = s.modulesBeingBuilt(ctx, started); err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (s *retentionStep) scanRegistry(ctx context.Context) error {
 			return err
 		}
 		if facts.Named, err = readReferencedDigests(ctx, s.Context, tx, s.Keep); err != nil {
-			return registryError{error: err} // wrap the extension's error so that it is stored and shown to the operator
+			return registryError{error: err} // only a registryError is stored and shown to the operator, so wrap this error in one
 		}
 		if err := checkLostManifests(dangling, facts.Named); err != nil {
 			return err
@@ -233,7 +233,8 @@ func (s *retentionStep) collectGarbageAndFinish(ctx context.Context) error {
 	return s.Tx(ctx, func(tx pgx.Tx) error { return s.setState(ctx, tx, api.RetentionDone, result) })
 }
 
-// Limits on one transaction of registry deletions, which blocks build requests while it runs.
+// Registry content is deleted in batches, one per database transaction. A batch blocks build requests while
+// it runs, so these limits keep it short.
 const (
 	batchItems = 200
 	batchTime  = 2 * time.Second  // a batch starts no further deletion once it has run this long
@@ -285,13 +286,13 @@ SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE ret
 	return wrapRegistryError(failure)
 }
 
-// abortIfReferenced reports whether any manifest about to be deleted has become referenced, for example by a
-// setting. If so, it skips the rest of the retention plan, which may include content that this manifest
-// needs.
+// abortIfReferenced checks whether a manifest in items has come back into use since the plan was made, for
+// example because a module setting now names it. If so, it cancels all remaining deletions, since they may
+// include content that the manifest needs, and returns true.
 func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []pendingDeletion, building []string) (bool, error) {
-	// Lock assignments while the referenced digests are read. Reservations, declarations and assignments are
-	// read by separate queries, so a pinned digest that moved between those tables could be missed by all of
-	// them.
+	// Block changes to assignments while reading the digests that are in use. Reservations, declarations and
+	// assignments are read by separate queries. Without the lock, a pinned digest could move from a table not
+	// yet read to one already read, and be missed.
 	if err := inventory.FreezeAssignments(ctx, tx); err != nil {
 		return false, err
 	}
@@ -353,8 +354,8 @@ func isDeletionRefused(err error) bool {
 		status.Status < http.StatusInternalServerError && status.Status != http.StatusTooManyRequests && status.Status != http.StatusUnauthorized
 }
 
-// recordDeletions stores the outcome of each item. Deleted content is removed from mesh.unneeded, so it gets
-// a new grace period if it is uploaded again.
+// recordDeletions stores the outcome of each attempted registry deletion. It also removes deleted content
+// from the mesh.unneeded table, so that the grace period starts again if the same content is uploaded later.
 func recordDeletions(ctx context.Context, tx pgx.Tx, id string, items []pendingDeletion, states []string, refusal string) error {
 	positions := make([]int, len(items))
 	var deleted []string

@@ -79,8 +79,8 @@ func readPlanItems(ctx context.Context, q inventory.Queryer, id string) ([]api.R
 	return items, nil
 }
 
-// saveRetentionPlan stores a retention plan and updates the table of unneeded registry content. If the
-// retention run has been pruned in the meantime, the plan's items are not stored.
+// saveRetentionPlan stores the plan of the retention run with the given id, and updates the table of unneeded
+// registry content. It skips the plan's items if the run's database row has already been deleted.
 func saveRetentionPlan(ctx context.Context, tx pgx.Tx, id string, plan Plan, summary api.RetentionPlan) error {
 	summary.Items = nil
 	updated, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, plan = $3 WHERE id = $1`, id, api.RetentionPlanned, summary)
@@ -116,7 +116,7 @@ func storePlannedDeletions(ctx context.Context, tx pgx.Tx, id string, plan Plan)
 	var rows [][]any
 	for _, e := range plan {
 		if e.State != Goes {
-			break // deletions are sorted first
+			break // the plan lists the entries to delete first, so none remain
 		}
 		earlier := e.Earlier
 		if earlier == nil {

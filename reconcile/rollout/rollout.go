@@ -83,7 +83,8 @@ func Extension() extension.Extension {
 	}
 }
 
-// enqueueRolloutCheckOnReport queues the reconciler as soon as a node of the current wave reports.
+// enqueueRolloutCheckOnReport schedules a check of the rollout's progress when a report arrives from a node
+// in the current wave.
 func enqueueRolloutCheckOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var inCurrentWave bool
 	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.rollout_nodes WHERE node = $1 AND state = 'pushed')`, report.Node).Scan(&inCurrentWave)
@@ -93,7 +94,9 @@ func enqueueRolloutCheckOnReport(ctx context.Context, c *extension.Context, tx p
 	return c.Work.Enqueue(ctx, tx, workKind, periodicKey, time.Time{})
 }
 
-func eventSubject(id string) extension.Resource { return extension.Resource{Type: "rollout", ID: id} }
+func rolloutEventSubject(id string) extension.Resource {
+	return extension.Resource{Type: "rollout", ID: id}
+}
 
 func startRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutStartIn) (api.Rollout, error) {
 	if len(in.Plans) == 0 {
@@ -137,7 +140,7 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3
 		return api.Rollout{}, fmt.Errorf("add nodes to the new rollout: %w", err)
 	}
 	if err := c.Events.Publish(ctx, c.Tx, extension.Event{
-		Type: "rollout.started", Subject: eventSubject(id), Data: map[string]string{"by": c.Caller.Name},
+		Type: "rollout.started", Subject: rolloutEventSubject(id), Data: map[string]string{"by": c.Caller.Name},
 	}); err != nil {
 		return api.Rollout{}, err
 	}
@@ -197,7 +200,7 @@ func setRolloutState(ctx context.Context, c *extension.Context, tx pgx.Tx, id, s
 	if state == api.RolloutRunning {
 		event = "resumed"
 	}
-	return c.Events.Publish(ctx, tx, extension.Event{Type: "rollout." + event, Subject: eventSubject(id), Data: map[string]string{"message": message}})
+	return c.Events.Publish(ctx, tx, extension.Event{Type: "rollout." + event, Subject: rolloutEventSubject(id), Data: map[string]string{"message": message}})
 }
 
 // lockRollout reads a rollout and locks it until the transaction ends.

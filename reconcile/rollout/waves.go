@@ -16,8 +16,8 @@ import (
 // applyTimeout is how long a node may take to apply a push before the rollout pauses.
 const applyTimeout = 15 * time.Minute
 
-// clockTolerance delays the check at the end of a wave's soak time slightly, so that small clock differences
-// cannot make it run too early.
+// clockTolerance is added to the wait between rollout waves. Without it, a small clock difference could make
+// the next check run just before the wait is over.
 const clockTolerance = 200 * time.Millisecond
 
 // reconcileRollouts advances every running rollout.
@@ -176,8 +176,8 @@ func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollo
 		if err != nil {
 			return fmt.Errorf("record which nodes have applied the rollout's push: %w", err)
 		}
-		// Use a new work queue key. Enqueuing the key of the current run would run it again immediately
-		// instead of at soakEnd.
+		// Check the rollout again when the wait between waves ends. This needs a new work queue key: the key
+		// being processed now would run again immediately.
 		soakEnd := run.Clock.Now().Add(time.Duration(rollout.Soak)*time.Second + clockTolerance)
 		return run.Work.Enqueue(ctx, tx, workKind, fmt.Sprintf("%s/%d", rollout.ID, soakEnd.UnixMilli()), soakEnd)
 	})

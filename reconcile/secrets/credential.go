@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// credentialRow is the stored credential of one consumer for one provision. Its variant field summarises the
-// inputs, such as the provider's address; the credential is regenerated when they change.
+// credentialRow is the stored credential with which one module accesses one provision. The variant field
+// summarises the values that the credential was generated from, such as the provider's address. If they
+// change, the credential is regenerated.
 type credentialRow struct {
 	provider, providerNode, variant string
 	credential                      schema.Sealed
@@ -35,8 +36,9 @@ WHERE consumer = $1 AND node = $2 AND provision = $3 FOR UPDATE`, consumer, node
 	return r, nil
 }
 
-// ensureCredential generates a consumer's credential unless the stored one is up to date. It returns the
-// provider nodes whose grants changed.
+// ensureCredential generates the credential with which the consumer module logs in to its provider, unless
+// the stored one is up to date. The provider gets a copy, called a grant. ensureCredential returns the nodes
+// on which a grant changed.
 func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient recipientNode, consumer string, binding compose.Binding) ([]string, error) {
 	before, err := readCredential(ctx, tx, consumer, recipient.node, binding.Provision)
 	if err != nil {
@@ -81,8 +83,9 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 	return changed, nil
 }
 
-// ensureRegistryCredential issues a consumer's token for the active registry unless the stored one is up to
-// date. No grant is sent to the registry, because the registry verifies the token's signature.
+// ensureRegistryCredential gives the consumer module a token for the active registry, unless its stored token
+// is up to date. Unlike other providers, the registry needs no copy of the credential: it only verifies the
+// token's signature.
 func (s *Secrets) ensureRegistryCredential(
 	ctx context.Context, tx pgx.Tx, recipient recipientNode, consumer string, binding compose.Binding, before credentialRow,
 ) ([]string, error) {

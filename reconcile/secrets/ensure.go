@@ -20,7 +20,7 @@ type Kept struct {
 	Secrets       []compose.Secret
 	Credentials   []compose.Credential
 	Grants        []compose.Grant
-	PublicKeys    []compose.PublicKey // public keys of the key-pair secrets of this node's modules, from every node that runs them
+	PublicKeys    []compose.PublicKey // for each module on this node, its public keys from all the nodes that run it
 	ArtifactStore *schema.ArtifactStore
 	Stale         []string
 }
@@ -86,9 +86,9 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 	return result, loadSealedSecretsInto(ctx, tx, node, &result)
 }
 
-// deleteUnusedCredentials deletes the node's credentials that are not in usedCredentials, and adds their
-// providers' nodes to nodesToRecompose. The query needs coalesce because an empty list is sent as NULL, which
-// would delete nothing.
+// deleteUnusedCredentials deletes the node's credentials that are not in usedCredentials. For each one, it
+// adds the provider's node to nodesToRecompose. The query uses coalesce because pgx sends a nil slice as
+// NULL, and comparing with NULL would match no rows.
 func deleteUnusedCredentials(ctx context.Context, tx pgx.Tx, node string, usedCredentials, nodesToRecompose map[string]bool) error {
 	rows, err := tx.Query(ctx, `
 DELETE FROM mesh.credentials WHERE node = $1 AND NOT (consumer || ' ' || provision = ANY(coalesce($2::text[], '{}')))

@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Put stores an extension's secret. Unless secret.Store names an external store, the value goes into the
-// database, encrypted with the controller's key and bound to the secret's name. It implements
-// [extension.Secrets].
+// Put stores an extension's secret in the external store that secret.Store names, or by default in the
+// database. Values in the database are encrypted with the controller's key, and decrypt only under the same
+// secret name. It implements [extension.Secrets].
 func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, value []byte) error {
 	if secret.Store != "" {
 		store, err := s.lookupExternalStore(secret)

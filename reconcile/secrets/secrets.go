@@ -57,7 +57,7 @@ WHERE node = $1 AND module = $2 AND name = $3 FOR UPDATE`, node, module, name).
 	return r, true, nil
 }
 
-// storeSecretVersion seals a value and stores it as the next version.
+// storeSecretVersion encrypts plaintext for the recipient node and stores it as the secret's next version.
 func (s *Secrets) storeSecretVersion(ctx context.Context, tx pgx.Tx, recipient recipientNode, next secretRow, plaintext []byte) error {
 	next.version++
 	field := "secret." + next.name
@@ -95,8 +95,9 @@ func (s *Secrets) Give(ctx context.Context, tx pgx.Tx, node, module, name string
 	return s.storeSecretVersion(ctx, tx, recipient, before, value)
 }
 
-// ensureGeneratedSecret generates a secret that is missing or sealed to an old key, and reports whether it
-// did so. For a key pair, the variant column holds the public key.
+// ensureGeneratedSecret generates a secret if it is missing or was encrypted for the node's previous key. It
+// reports whether it generated one. If the secret is a key pair, its public key is stored in
+// mesh.secrets.variant.
 func (s *Secrets) ensureGeneratedSecret(
 	ctx context.Context, tx pgx.Tx, recipient recipientNode, module, name string, declared schema.OwnSecret,
 ) (bool, error) {
@@ -118,8 +119,9 @@ func (s *Secrets) ensureGeneratedSecret(
 	return true, s.storeSecretVersion(ctx, tx, recipient, before, []byte(value))
 }
 
-// readPublicKeys returns the public keys of the modules' key-pair secrets on all nodes. It omits a key pair
-// that its node can no longer decrypt, because the node's own key has changed.
+// readPublicKeys returns the public key of every key-pair secret that the given modules have on any node. It
+// skips a key pair if the node's sealing key has changed since, because the node can then no longer decrypt
+// the private key.
 func readPublicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose.PublicKey, error) {
 	if len(modules) == 0 {
 		return nil, nil

@@ -215,7 +215,8 @@ func (s *Simulation) reconcilersWithDueWork() []string {
 	return kinds
 }
 
-// nextDueTime returns the earliest future due time, or zero if there is none.
+// nextDueTime returns the next future time at which an item in the work queue is due, or the zero time if
+// there is none.
 func (s *Simulation) nextDueTime() time.Time {
 	s.t.Helper()
 	var next *time.Time

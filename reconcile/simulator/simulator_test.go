@@ -51,7 +51,7 @@ func TestAdvanceNeverPassesItsEnd(t *testing.T) {
 		}},
 	}}})
 	end := s.Now().Add(4 * time.Second)
-	for _, early := range []time.Duration{2 * time.Millisecond, time.Millisecond} { // due times closer together than Advance's minimum clock step
+	for _, early := range []time.Duration{2 * time.Millisecond, time.Millisecond} { // two jobs due 1 ms apart, which is less than one clock step of Advance
 		err := s.Context().Transact(t.Context(), func(tx pgx.Tx) error {
 			return s.Context().Work.Enqueue(t.Context(), tx, "timer", early.String(), end.Add(-early))
 		})

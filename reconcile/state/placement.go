@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// linkedToAll is the topology suffix that requests fully interconnected devices.
+// linkedToAll is appended to a link type, as in "nvlink-all", to request that every pair of devices has that
+// link.
 const linkedToAll = "-all"
 
 // toMeshPlacement converts a placement request to its mesh.json form.
@@ -63,7 +64,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		p = toMeshPlacement(toPlaceRequest(p)) // round CPUs to millicores, as they are stored
 		before, known := existing[p.Name()]
 		delete(existing, p.Name())
-		if !p.From.After(current.readAt) || known && before.From.IsZero() { // a started placement has no stored start time to compare
+		if !p.From.After(current.readAt) || known && before.From.IsZero() { // already started: ignore the start time, which is no longer stored
 			p.From = time.Time{}
 		}
 		desired := flattenPlacement(p)
@@ -86,8 +87,8 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 	}
 }
 
-// flattenPlacement returns a placement's values keyed by JSON path, without the module and pool that identify
-// it.
+// flattenPlacement returns a placement's fields as strings, keyed by JSON path. It omits the module and pool
+// fields, which are the placement's identity.
 func flattenPlacement(p schema.MeshPlacement) map[string]string {
 	p.Pool, p.From, p.To = "", toDatabaseTime(p.From), toDatabaseTime(p.To)
 	text, _ := json.Marshal(p) // cannot fail for this type

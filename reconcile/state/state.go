@@ -43,16 +43,16 @@ func Extension() extension.Extension {
 					text, err := current.toMeshDocument().Text()
 					return api.StateExportOut{Document: text}, err
 				}),
-				extension.Handle(api.StatePlan, extension.Options{}, handlePlan),
-				extension.Handle(api.StateApply, extension.Options{}, handleApply),
+				extension.Handle(api.StatePlan, extension.Options{}, planMeshDocument),
+				extension.Handle(api.StateApply, extension.Options{}, handleApplyMeshJSON),
 			}
 		},
 	}
 }
 
-// handlePlan previews the changes that a mesh.json would make, by applying it in a savepoint and rolling
-// back.
-func handlePlan(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
+// planMeshDocument previews the changes that a mesh.json would make, by applying it in a savepoint and
+// rolling back.
+func planMeshDocument(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
 	tx, err := c.Tx.Begin(ctx)
 	if err != nil {
 		return api.StateOut{}, fmt.Errorf("open savepoint to preview mesh.json: %w", err)
@@ -61,7 +61,7 @@ func handlePlan(ctx context.Context, c *extension.MethodContext, in api.StateIn)
 	return out, errors.Join(err, tx.Rollback(ctx))
 }
 
-func handleApply(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
+func handleApplyMeshJSON(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
 	out, err := applyMeshJSON(ctx, c, c.Tx, in.StateIn)
 	if err != nil {
 		return out, err

@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// nodesByModule returns the nodes that each module runs on, including automatic dependencies whose
-// assignments are not stored yet.
+// nodesByModule returns the nodes that each module runs on. It includes modules that Mesh is about to assign
+// automatically as dependencies.
 func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
 	mesh, err := inventory.Mesh(ctx, tx)
 	if err != nil {
@@ -22,8 +22,8 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	shared := mesh.Shared()
 	recorded, err := inventory.Assignments(ctx, tx)
 	for _, a := range recorded {
-		// Skip automatic dependencies that serve only their own node: they move with the module that needs
-		// them.
+		// Skip a module that Mesh added as a dependency, unless other nodes can use it. Such a module simply
+		// follows its consumer to another node.
 		if a.Origin != inventory.OriginBrought || slices.Contains(shared, a.Module) {
 			nodes[a.Module] = append(nodes[a.Module], a.Node)
 		}

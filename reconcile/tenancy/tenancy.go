@@ -23,9 +23,9 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The name and work queue keys of the reconciler that removes deleted tenants' data. sweepKey triggers a
-// search for unfinished removals. Per-tenant keys have a prefix, so that a tenant named "sweep" does not
-// collide with sweepKey.
+// These constants belong to the reconciler that removes deleted tenants' data. Its work queue key is either
+// sweepKey, to search for unfinished removals, or a prefix plus a tenant name. The prefix keeps a tenant
+// named "sweep" from colliding with sweepKey.
 const (
 	reconcilerName  = "tenancy"
 	sweepKey        = "sweep"
@@ -173,9 +173,11 @@ func deleteTenant(ctx context.Context, c *extension.MethodContext, in api.Tenant
 	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.Name, time.Time{})
 }
 
-// tearDownTenant calls every extension's TenantDeleted hook for the tenant named in key, and runs again after
-// a second while data may remain. If key is sweepKey, it instead enqueues all unfinished teardowns, in case
-// their work queue entries were lost.
+// tearDownTenant calls every extension's TenantDeleted hook for the tenant named in key. It repeats every
+// second until none of the tenant's data remains.
+//
+// If key is sweepKey, it instead enqueues all unfinished teardowns, in case their work queue entries were
+// lost.
 func tearDownTenant(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == sweepKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {

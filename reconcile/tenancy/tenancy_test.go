@@ -39,7 +39,7 @@ func newSimulation(t *testing.T, extensions ...extension.Extension) *simulator.S
 	t.Parallel()
 	plugins := []extension.Extension{}
 	for i := range extensions {
-		if i > 0 { // register the first as an extension and the rest as plugins
+		if i > 0 { // the first extension is registered as built-in, the rest as plugins
 			plugins = append(plugins, extension.Plugin(extensions[i].Name, extensions[i]))
 		}
 	}
@@ -54,7 +54,7 @@ func deleteTenant(t *testing.T, s *simulator.Simulation, tenant string) {
 	}
 }
 
-// isTornDown reports whether the teardown of the only listed tenant has finished.
+// isTornDown reports whether the test's single tenant has had all its data removed after deletion.
 func isTornDown(t *testing.T, s *simulator.Simulation) bool {
 	t.Helper()
 	out, err := api.TenantList.Do(t.Context(), s, api.None{})

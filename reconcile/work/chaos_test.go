@@ -20,8 +20,9 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// historySQL creates the tables in which workers record their runs. Each row stores its transaction ID and
-// snapshot, so that the commit order can be checked without a lock that would itself serialise the workers.
+// historySQL creates the tables in which workers record their runs. Each row stores its PostgreSQL
+// transaction ID and snapshot, from which the test derives the commit order. Using a lock to order the rows
+// would serialise the workers and hide races.
 const historySQL = `
 CREATE TABLE mesh.wanted (kind text, key text, version bigint, held bigint NOT NULL DEFAULT 0, PRIMARY KEY (kind, key));
 CREATE SEQUENCE mesh.runs;
@@ -31,21 +32,22 @@ CREATE TABLE mesh.history (
   id xid8 DEFAULT pg_current_xact_id(), seen pg_snapshot DEFAULT pg_current_snapshot());`
 
 // chaosKinds maps each reconciler in the test to its sharding mode. The test randomly deletes queue rows of
-// the "nodes" reconciler, to check that the periodic resync restores them. The other reconcilers have no
-// resync that could hide a lost key.
+// the "nodes" reconciler, to check that the periodic resync restores them. The other reconcilers run without
+// resync, so that the test notices if the queue loses one of their keys.
 var chaosKinds = map[string]string{"nodes": ShardNode, "pools": ShardPool, "alone": ShardNone}
 
 const keysPerKind = 200
 
-// chaosWorkerPrefix makes a child test process call runChaosWorker. The parent passes it, followed by a
-// worker ID, as startWorkerProcess's breakpoint argument.
+// chaosWorkerPrefix selects runChaosWorker in a child test process. The parent passes chaosWorkerPrefix plus
+// a worker ID to startWorkerProcess, in place of a breakpoint name.
 const chaosWorkerPrefix = "worker "
 
-// runChaosWorker runs a worker that records its runs, until stdin is closed.
+// runChaosWorker runs a queue worker until stdin is closed. The worker records each reconciler run in the
+// database.
 func runChaosWorker(url, id string) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	pool, err := store.WaitOpen(ctx, url) // retry, because a pause may exceed the connect timeout
+	pool, err := store.WaitOpen(ctx, url) // retry, because the test may freeze this process for longer than the connect timeout
 	if err != nil {
 		fmt.Println(err)
 		return 1
@@ -80,9 +82,11 @@ func runChaosWorker(url, id string) int {
 	return 0
 }
 
-// recordRun writes the start and end of a reconciler run to the test's history, with the version requested
-// for the key. It ignores cancellation, so that only lease fencing can stop it. It sleeps inside the
-// transaction, so that the test is more likely to pause the process mid-transaction.
+// recordRun logs the start and end of a reconciler run in the mesh.history table, along with the key's
+// version from mesh.wanted.
+//
+// It ignores context cancellation, so that only the database's lease check can stop a worker that has lost
+// its lease. It sleeps inside a transaction, so that the test is likely to pause the process there.
 func recordRun(run *Run, worker, kind, key string) error {
 	ctx := context.Background()
 	var number, version int64
@@ -213,8 +217,8 @@ func (w *chaosTest) reviveAll(t *testing.T) {
 	}
 }
 
-// generateWork requests new versions of random keys until ctx is done. About half of the requests send no
-// notification, because they use Transact and this process runs no notifyLoop.
+// generateWork increments the desired version of random keys and enqueues them, until ctx is done. About half
+// of its transactions send no PostgreSQL NOTIFY, so workers must find those keys by polling.
 func (w *chaosTest) generateWork(ctx context.Context, random *rand.Rand) (requestCount int) {
 	silently := func(ctx context.Context, fn func(pgx.Tx) error) error { return Transact(ctx, w.Pool, fn) }
 	for ctx.Err() == nil {
@@ -283,9 +287,9 @@ func (w *chaosTest) logTotals(t *testing.T) {
 		w.counts.kills, w.counts.pauses, w.counts.disconnected, w.counts.deleted)
 }
 
-// Sixteen worker processes are killed, paused past their leases and restarted, while notifications are
-// dropped and rows deleted. The latest version of every key must be processed, runs of one key must not
-// overlap, and no stale lease holder may commit.
+// Sixteen worker processes are killed, restarted, and paused until their leases expire. Meanwhile, the test
+// drops notifications and deletes queue rows. The latest version of every key must still be processed, runs
+// of one key must not overlap, and no worker may commit after losing its lease.
 func TestSoakQueueSurvivesKilledAndPausedWorkers(t *testing.T) {
 	t.Parallel()
 	w := newChaosTest(t)

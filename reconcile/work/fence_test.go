@@ -20,8 +20,9 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// The child process's idle transaction timeout is much longer than its lease TTL. After the lease expires,
-// only the open transaction's lock on the lease row keeps another worker from taking over.
+// The child process's lease TTL and idle transaction timeout. The timeout is much longer, so that the child's
+// transaction stays open after its lease expires. In that window, only the transaction's lock on the lease
+// row stops another worker from taking the lease.
 const (
 	childTTL  = time.Second
 	childIdle = 6 * time.Second
@@ -74,9 +75,9 @@ func insertSideEffectRow(tx pgx.Tx, worker, key string, epoch int64) error {
 	return err
 }
 
-// A worker is paused with SIGSTOP until its lease expires, either inside a reconciler transaction or just
-// before it. It resumes after another worker has done the work. If the lease check did not lock the lease row
-// FOR SHARE, the other worker would not wait and the paused transaction would commit.
+// A worker is paused with SIGSTOP, either just before or during a transaction. Its lease expires and a second
+// worker does the work. When the first worker resumes, its transaction must not commit. This depends on the
+// lease check locking the lease row FOR SHARE.
 func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 	t.Parallel()
 	for _, breakpoint := range []string{"within", "before"} {
@@ -223,7 +224,7 @@ func TestEveryRunTransactionStartsWithFence(t *testing.T) {
 	transactions, acks := 0, 0
 	for sql := range trace.seen {
 		if sql == ackBatchSQL {
-			acks++ // the acknowledgement checks the lease in the same SQL statement
+			acks++ // marking keys as done needs no transaction, because this statement checks the lease itself
 		}
 		if !strings.HasPrefix(strings.ToLower(sql), "begin") {
 			continue

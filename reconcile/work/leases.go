@@ -36,9 +36,11 @@ type Leases struct {
 	idle   time.Duration // how long a transaction that has locked a lease may be idle before PostgreSQL aborts it
 }
 
-// NewLeases returns a lease manager that acts as holder. PostgreSQL aborts a transaction that stays idle for
-// longer than idleTimeout after calling [Leases.Fence], so that a paused process cannot block a takeover of
-// the lease.
+// NewLeases returns a manager that acquires leases under the name holder.
+//
+// idleTimeout limits how long a transaction may stay idle after it locks a lease with [Leases.Fence].
+// PostgreSQL then aborts the transaction, so that a paused process cannot stop another from taking over the
+// lease.
 func NewLeases(pool *store.Pool, holder string, idleTimeout time.Duration) *Leases {
 	return &Leases{pool: pool, holder: holder, idle: idleTimeout}
 }
@@ -70,7 +72,7 @@ WHERE name = $1 AND holder = $2 RETURNING epoch`, name, l.holder, ttl).Scan(&epo
 
 // Release frees the lease. It does nothing if the lease has been taken over.
 func (l *Leases) Release(ctx context.Context, name string, epoch int64) error {
-	return l.releaseAll(ctx, map[string]int64{name: epoch})
+	return l.releaseLeases(ctx, map[string]int64{name: epoch})
 }
 
 // Fence returns [ErrFenced] if the lease has changed hands since Acquire returned epoch, its fencing token.
@@ -120,8 +122,8 @@ func (l *Leases) acquireFreeLeases(ctx context.Context, names []string, ttl time
 	return taken, nil
 }
 
-// readWorkerLeaseEpochs returns the epoch (fencing token) of each lease that the database records for worker,
-// including leases that the worker is unaware of.
+// readWorkerLeaseEpochs returns the epoch (fencing token) of each lease that worker holds according to the
+// database. This may differ from the worker's in-memory list.
 func (l *Leases) readWorkerLeaseEpochs(ctx context.Context, worker string) (map[string]int64, error) {
 	rows, err := l.pool.Query(ctx, leaseHeldSQL, worker)
 	if err != nil {
@@ -134,7 +136,7 @@ func (l *Leases) readWorkerLeaseEpochs(ctx context.Context, worker string) (map[
 	return held, nil
 }
 
-func (l *Leases) releaseAll(ctx context.Context, held map[string]int64) error {
+func (l *Leases) releaseLeases(ctx context.Context, held map[string]int64) error {
 	if len(held) == 0 {
 		return nil
 	}

@@ -76,7 +76,7 @@ func (m *workerLeases) heartbeat(ctx context.Context) error {
 		return err
 	}
 	surplus, missing := m.syncLeases(held, wanted, until)
-	if err := m.leases.releaseAll(ctx, surplus); err != nil {
+	if err := m.leases.releaseLeases(ctx, surplus); err != nil {
 		return err
 	}
 	taken, err := m.leases.acquireFreeLeases(ctx, missing, m.ttl, &m.id)
@@ -120,8 +120,9 @@ func (m *workerLeases) possibleLeases() []string {
 	return names
 }
 
-// syncLeases extends the in-memory leases that are both desired and recorded in the database (dbEpochs), and
-// drops the rest. It returns the leases that the caller must release and acquire.
+// syncLeases updates the worker's in-memory leases. dbEpochs lists the leases that the database says this
+// worker holds. A lease is extended if it is in both dbEpochs and desired, and dropped otherwise. The caller
+// must then release and acquire the returned leases in the database.
 func (m *workerLeases) syncLeases(dbEpochs map[string]int64, desired []string, until time.Time) (toRelease map[string]int64, toAcquire []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -197,7 +198,8 @@ func (m *workerLeases) heldShards() []int16 {
 	return shards
 }
 
-// dropLease forgets a lease that was taken over, without waiting for the next heartbeat.
+// dropLease removes a lease from this worker's in-memory set as soon as another worker is known to hold it.
+// Otherwise only the next heartbeat would remove it.
 func (m *workerLeases) dropLease(name string, h *heldLease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -211,7 +213,7 @@ func (m *workerLeases) dropLease(name string, h *heldLease) {
 // waiting for the leases to expire.
 func (m *workerLeases) deregister(ctx context.Context) error {
 	surplus, _ := m.syncLeases(m.epochsByLease(), nil, time.Time{})
-	if err := m.leases.releaseAll(ctx, surplus); err != nil {
+	if err := m.leases.releaseLeases(ctx, surplus); err != nil {
 		return err
 	}
 	if _, err := m.pool.Exec(ctx, workerDeleteSQL, m.id); err != nil {

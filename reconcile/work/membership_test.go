@@ -360,8 +360,8 @@ func TestAnotherProcessIsWokenByNotification(t *testing.T) {
 			eventually(t, "the other process was listening", func() bool {
 				return queryValue[int](b, `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'`) == 1
 			})
-			// The runner polls once when it starts listening, so only the second key depends on the
-			// notification.
+			// The runner polls once when it starts listening, and may find the first key that way. It can
+			// learn of the second key only through NOTIFY.
 			b.enqueue("widgets", "first")
 			<-ran
 			begin := b.Tx
@@ -457,8 +457,8 @@ func TestWorkerRecoversUnknownLeases(t *testing.T) {
 	}
 }
 
-// Leases are taken over after one TTL without a heartbeat. If the worker was only slow, it must not keep
-// using them.
+// When a worker sends no heartbeat for one TTL, another worker takes over its leases. The first worker may
+// still be alive, and must then stop using them.
 func TestDeadWorkerLeasesAreTakenOver(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)

@@ -20,7 +20,8 @@ type Filter struct {
 }
 
 // Pending returns the work queue keys that are queued or running, in no particular order. It reads one
-// database snapshot, so it cannot miss work that one reconciler hands over to another.
+// database snapshot, so if a reconciler enqueues follow-up work and finishes, at least one of the two items
+// is seen.
 func Pending(ctx context.Context, q Queryer, filter Filter) ([]string, error) {
 	var wholeKinds, keyKinds, keys []string
 	for kind, selected := range filter.Kinds {

@@ -103,7 +103,7 @@ func TestKeyEnqueuedDuringRunRunsAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b, r, keys := runWithConcurrentEnqueue(t, result)
-			// The clock was not advanced, so the key runs now only if it was not delayed.
+			// The second run must be due immediately, so do not advance the clock.
 			b.runDueKeys(r, "widgets")
 			if len(*keys) != 2 {
 				t.Fatalf("ran %d times, want 2", len(*keys))
@@ -112,8 +112,8 @@ func TestKeyEnqueuedDuringRunRunsAgain(t *testing.T) {
 	}
 }
 
-// A queue row that is deleted and recreated during a run restarts its version counter, so it can look
-// unchanged. The key must still run again.
+// A key that is enqueued while it is being reconciled must run again. The runner detects this by the queue
+// row's version, but deleting and recreating the row resets the version, so the row can look unchanged.
 func TestKeyRecreatedDuringRunRunsAgain(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
@@ -210,7 +210,7 @@ func TestSuccessResetsBackoff(t *testing.T) {
 			rec, _ := scriptedReconciler("widgets", broken, broken, good, broken)
 			r := b.newRunner(rec)
 			for range 4 {
-				// Enqueuing makes the key due but does not reset its failure count.
+				// Enqueuing the key again makes it run immediately, but does not reset its failure count.
 				b.enqueue("widgets", "a")
 				b.runDueKeys(r, "widgets")
 			}
@@ -291,7 +291,8 @@ func TestPeriodicKeyIsSeededOnce(t *testing.T) {
 	}
 }
 
-// After a restart with a shorter period, the key must not wait for the rest of the old period.
+// A worker restarts with a periodic job's interval cut from an hour to a minute. The next run must be due in
+// a minute, not at the end of the old interval.
 func TestShorterPeriodAppliesImmediately(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
@@ -380,8 +381,8 @@ func TestTickDrainsQueueWithoutTimers(t *testing.T) {
 	}
 }
 
-// This test is not parallel: fence_test.go keeps a transaction open, and that prevents dead rows from being
-// pruned in every database on the server.
+// This test must not run in parallel with those in fence_test.go. They keep a transaction open, which stops
+// PostgreSQL from removing dead rows in any database on the server.
 func TestRepeatedEnqueuesDoNotBloatTable(t *testing.T) {
 	b := newFixture(t)
 	keys := make([]string, 1000)
@@ -434,7 +435,7 @@ func TestEmptyPollScansTableOnce(t *testing.T) {
 		shards[i], limits[i] = int16(i), 8
 	}
 	err := b.Tx(t.Context(), func(tx pgx.Tx) error {
-		// Measure the difference, because the counters may include unflushed statistics from earlier
+		// Compare the scan counts before and after, because the counts may include scans by earlier
 		// transactions.
 		const scanCountSQL = `SELECT seq_scan + idx_scan FROM pg_stat_xact_user_tables WHERE relid = 'mesh.work'::regclass`
 		var before, after int

@@ -28,7 +28,8 @@ const (
 	RoleScheduler   = "scheduler"
 )
 
-// The delay after SyncAgain, and the bounds of the exponential backoff after errors.
+// Delays before a key is reconciled again: fixed if the reconciler returned SyncAgain, and growing
+// exponentially if it failed.
 const (
 	syncAgainDelay = time.Second
 	backoffFirst   = time.Second
@@ -53,7 +54,7 @@ type Periodic struct {
 
 // Run describes one run of a reconciler and the lease that it runs under.
 type Run struct {
-	Shard int // -1 if ShardBy is ShardNone
+	Shard int // number of the shard that the key belongs to; -1 if the reconciler is not sharded
 	Lease string
 	Epoch int64
 	// Tx runs fn in a transaction that first checks and locks the run's lease. It returns [ErrFenced] if

@@ -96,8 +96,9 @@ func (r *Runner) contextForRecordingOutcome(ctx context.Context) (context.Contex
 	return context.WithTimeout(context.WithoutCancel(ctx), r.config.LeaseTTL)
 }
 
-// deleteFinishedItems deletes the queue rows of finished items that have not changed since they were read. It
-// returns the other items, which the caller must pass to recordOutcome.
+// deleteFinishedItems removes finished items from the work queue. It skips any item whose row changed during
+// the run, for example because it was enqueued again. The caller must pass the skipped items to
+// recordOutcome.
 func (r *Runner) deleteFinishedItems(ctx context.Context, l *reconcilerState, done []queueItem) (notDeleted []queueItem) {
 	ctx, cancel := r.contextForRecordingOutcome(ctx)
 	defer cancel()
@@ -154,8 +155,8 @@ func (r *Runner) recordOutcome(ctx context.Context, l *reconcilerState, c queueI
 	}
 	ctx, cancel := r.contextForRecordingOutcome(ctx)
 	defer cancel()
-	// Send all statements in one round trip. If this process were paused between them, its row lock would
-	// block anyone enqueuing the key.
+	// Send all statements in one round trip. With separate round trips, this process could be paused while it
+	// holds the lock on the key's queue row, which would block anyone enqueuing that key.
 	lease, epoch := c.lease, c.held.epoch
 	var batch pgx.Batch
 	batch.Queue(fenceSQL, r.leases.fenceQueryArgs(lease, epoch)...)

@@ -38,7 +38,7 @@ type Config struct {
 	Observe func(reconciler, outcome string, took time.Duration)
 }
 
-// Runner runs the reconcilers of one role in this process.
+// Runner runs the reconcilers that belong to one controller role, such as the scheduler, in this process.
 type Runner struct {
 	config      Config
 	member      *workerLeases
@@ -57,11 +57,11 @@ type reconcilerState struct {
 	running map[string]*runningKey // runs in progress, by work queue key
 }
 
-// runningKey tracks a work queue key from when it is read from the queue until the outcome of its run is
-// recorded.
+// runningKey is a work queue key that is being processed. It exists from the time the key is dequeued until
+// the reconciler's result is stored.
 type runningKey struct {
 	shard    int16
-	dueAgain bool // a poll returned the key while it was running, so poll again when the run ends
+	dueAgain bool // the key became due again during this run, so poll the queue when the run ends
 }
 
 // NewRunner returns a runner for the reconcilers that have config.Role.
@@ -123,8 +123,8 @@ func withDefaults(c Config) Config {
 	return c
 }
 
-// Serve enqueues the periodic work, renews the leases and runs reconcilers until ctx is done. It then cancels
-// the active runs, waits for them and releases the leases.
+// Serve enqueues periodic work, renews the worker's leases and runs reconcilers until ctx is done. It then
+// cancels the running reconcilers, waits for them to return and releases the leases.
 func (r *Runner) Serve(ctx context.Context) {
 	if len(r.reconcilers) == 0 {
 		r.notifyLoop(ctx)
@@ -164,8 +164,8 @@ func (r *Runner) heartbeatLoop(ctx context.Context) {
 	}
 }
 
-// Beat sends one worker heartbeat, which renews and rebalances the runner's leases. Serve and Tick call it
-// automatically.
+// Beat sends one worker heartbeat: it renews the runner's leases and rebalances them with the other workers.
+// Serve and Tick call it automatically.
 func (r *Runner) Beat(ctx context.Context) error {
 	r.heartbeatMu.Lock()
 	defer r.heartbeatMu.Unlock()
@@ -200,9 +200,10 @@ func (r *Runner) seedPeriodicKeys(ctx context.Context) error {
 	return nil
 }
 
-// dispatchLoop polls the work queue and keeps up to Config.Concurrency runs of one reconciler active. Each
-// poll reads more keys than can run at once, so that a backlog does not cost one query per key. Finished keys
-// are deleted in batches: those that finish during one deletion go into the next.
+// dispatchLoop polls the work queue for one reconciler and runs up to Config.Concurrency of its keys at a
+// time. Each poll reads more keys than can run at once, so that a backlog does not cost one query per key.
+// Finished keys are deleted from the queue in batches: while one batch is being deleted, the next one
+// accumulates.
 func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 	ended := make(chan queueItem, r.pollBatchSize())
 	var runs, acks sync.WaitGroup
@@ -256,8 +257,8 @@ const pollBatch = 256
 
 func (r *Runner) pollBatchSize() int { return max(pollBatch, r.config.Concurrency) }
 
-// queueItem is a due row of the work queue, with the lease that covers it. The lease was held before the row
-// was read, so no other worker can have processed the row since.
+// queueItem is a work queue row that is ready to run, and the lease that lets this worker run it. The worker
+// acquires the lease before it reads the row, so no other worker can have processed the row in between.
 type queueItem struct {
 	key        string
 	shard      int
@@ -331,8 +332,9 @@ func (l *reconcilerState) runningKeys() map[string]*runningKey {
 	return maps.Clone(l.running)
 }
 
-// markRunning marks items as running and returns them. It leaves out the items that were already running when
-// the queue was polled: their rows may be stale, so they are polled again after their runs end.
+// markRunning marks polled queue items as running and returns them. It omits an item whose key was already
+// being processed during the poll, because that run may have changed the item's row. Such a key is polled
+// again when its run ends.
 func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[string]*runningKey) []queueItem {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -350,7 +352,8 @@ func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[strin
 	})
 }
 
-// markNotRunning removes key from the running set. Set pollAgain if its queue row may still be due.
+// markNotRunning records that key is no longer being processed. If pollAgain is true, it also wakes the
+// reconciler to check the queue for more work.
 func (l *reconcilerState) markNotRunning(key string, pollAgain bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -127,7 +127,7 @@ func QueueQueryRow(ctx context.Context, tx pgx.Tx, operation, sql string, into .
 // sendWithQueued sends BEGIN (if not yet sent), the queued statements and callerBatch in one round trip. It
 // returns only the results of callerBatch.
 func (t *transaction) sendWithQueued(ctx context.Context, callerBatch *pgx.Batch) pgx.BatchResults {
-	if err := ctx.Err(); err != nil { // leave the statements queued for a later call whose context is not cancelled
+	if err := ctx.Err(); err != nil { // return before taking the queued statements, so that a later call can still send them
 		return pgx.FailedBatchResults(callerBatch, err)
 	}
 	batch, before := &pgx.Batch{}, t.queued
@@ -252,7 +252,8 @@ func (t *transaction) LargeObjects() pgx.LargeObjects {
 }
 
 // Conn returns the underlying connection, or nil after the transaction has ended. If the transaction could
-// not be started, the connection is closed, because statements on it would autocommit.
+// not be started, Conn closes the connection before returning it. Otherwise the caller's statements would
+// silently run outside a transaction.
 func (t *transaction) Conn() *pgx.Conn {
 	if t.Tx == closedTx {
 		return nil

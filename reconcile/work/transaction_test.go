@@ -272,7 +272,7 @@ func TestUnsendableStatementPreventsCommit(t *testing.T) {
 	for name, c := range map[string]struct {
 		sql   string
 		arg   any
-		where string // WHERE clause of the next statement
+		where string // WHERE clause of the UPDATE that runs after sql is queued
 		want  string
 	}{
 		"invalid queued SQL":      {`INSERT INTO mesh.nothing VALUES ($1)`, 1, "true", "insert effect: "},

@@ -9,9 +9,10 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// listenLoop wakes the local workers when another process, or a plain pgx transaction, enqueues work. It uses
-// a dedicated connection. After connecting, it runs LISTEN before waking the workers, so that nothing
-// enqueued in between is missed.
+// listenLoop receives PostgreSQL notifications on a dedicated connection and wakes this process's workers.
+// That covers work enqueued by other processes, or in transactions that this package did not open. After each
+// connect, it first runs LISTEN and then wakes the workers once, so that they find work enqueued while it was
+// not listening.
 func (r *Runner) listenLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := r.listenForWorkUntilError(ctx); err != nil && ctx.Err() == nil {
@@ -45,9 +46,12 @@ func (r *Runner) listenForWorkUntilError(ctx context.Context) error {
 	}
 }
 
-// notifyLoop tells other processes about new work, sending one NOTIFY for all commits since the previous
-// NOTIFY. Notifying inside each transaction would serialise their commits. The NOTIFY uses
-// synchronous_commit=off, because a PostgreSQL crash disconnects the listeners anyway.
+// notifyLoop tells other controller processes about new work with a PostgreSQL NOTIFY. One NOTIFY covers all
+// transactions committed since the previous one. If each transaction sent its own, PostgreSQL would commit
+// them one at a time.
+//
+// The NOTIFY uses synchronous_commit=off. It need not survive a PostgreSQL crash, which disconnects the
+// listeners anyway.
 func (r *Runner) notifyLoop(ctx context.Context) {
 	for {
 		select {

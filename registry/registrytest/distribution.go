@@ -84,8 +84,8 @@ func newTokenSigner(ca *pki.CA) (tokenSigner, error) {
 	return tokenSigner{key: parsed.(*ecdsa.PrivateKey), certificate: first.Bytes}, nil
 }
 
-// testRepositories lists the repositories that tests use. Distribution's tokens do not support patterns, so
-// patterns are expanded against this list.
+// testRepositories lists the repositories that tests use. A token for the Distribution registry cannot
+// contain wildcards, so it names each matching repository from this list instead.
 var testRepositories = []string{
 	"modules/web", "modules/web/server", "modules/web/program", "modules/web/base", "modules/db", "modules/db/server",
 	"modules/db/again", "modules/db/pinned", "modules/old", "modules/old/server", "library/postgres",
@@ -101,7 +101,7 @@ type resourceActions struct {
 func (s tokenSigner) signToken(pattern string, actions []string) string {
 	var access []resourceActions
 	for _, name := range testRepositories {
-		if matchesPattern(pattern, name) {
+		if repositoryMatchesPattern(pattern, name) {
 			access = append(access, resourceActions{Type: "repository", Name: name, Actions: actions})
 		}
 	}

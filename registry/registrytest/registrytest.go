@@ -162,7 +162,7 @@ func (r *Registry) Age(t testing.TB, d time.Duration) {
 	}))
 }
 
-func matchesPattern(pattern, name string) bool {
+func repositoryMatchesPattern(pattern, name string) bool {
 	claims := registry.Claims{Access: []registry.Access{{Repository: pattern, Actions: []string{registry.ActionPull}}}}
 	return claims.Allows(name, registry.ActionPull)
 }

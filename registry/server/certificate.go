@@ -36,8 +36,9 @@ func (c *certReloader) loadKeyPair(certificate, key []byte) error {
 	return err
 }
 
-// getCertificate reloads the certificate for each handshake. It keeps the previous one on error, because the
-// certificate and key files do not match while they are being replaced.
+// getCertificate reloads the certificate from disk for each TLS handshake. If loading fails, it serves the
+// last good certificate. Brief failures are expected during renewal, when only one of the certificate and key
+// files has been replaced.
 func (c *certReloader) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -33,7 +33,7 @@ type idleTimeoutBody struct {
 func (b *idleTimeoutBody) Read(p []byte) (int, error) {
 	_ = b.control.SetReadDeadline(time.Now().Add(serverIdle))
 	n, err := b.ReadCloser.Read(p)
-	if err != nil { // the body has ended; net/http keeps reading to detect a disconnect, which must not time out
+	if err != nil { // clear the deadline: after the body ends, net/http keeps reading the connection to detect a disconnect
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
 	return n, err

@@ -19,9 +19,9 @@ import (
 // blobsRoot is Distribution's blob directory, relative to the storage root.
 const blobsRoot = "/docker/registry/v2/blobs/"
 
-// collectGarbage removes unreferenced blobs that were last used before the given time. Distribution's mark
-// and sweep assumes an idle registry; routing its deletions through [sweepDriver] makes it safe while
-// serving.
+// collectGarbage removes unreferenced blobs that were last used before the given time. It runs the garbage
+// collector of the Distribution registry library, which is normally safe only on an idle registry.
+// [sweepDriver] intercepts the deletions and skips blobs that are in use.
 func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bool) (registry.Collected, error) {
 	sweeper := &sweepDriver{StorageDriver: s.driver, store: s, before: before, dry: dry}
 	namespace, err := storage.NewRegistry(ctx, sweeper)
@@ -43,9 +43,11 @@ type sweepDriver struct {
 	result registry.Collected
 }
 
-// Walk lists the storage tree, treating a missing root as empty. If a directory vanishes during the walk, it
-// wraps the error so that Distribution does not recognise and ignore it. An incomplete listing would make
-// Distribution delete blobs that are still referenced.
+// Walk lists the storage tree, treating a missing root as empty.
+//
+// If a directory disappears during the walk, garbage collection must stop: with an incomplete listing, it
+// would delete blobs that are still in use. The Distribution library ignores a plain "path not found" error,
+// so Walk wraps it.
 func (s *sweepDriver) Walk(ctx context.Context, from string, fn driver.WalkFn, options ...func(*driver.WalkOptions)) error {
 	if _, err := s.Stat(ctx, from); isPathNotFound(err) {
 		return nil

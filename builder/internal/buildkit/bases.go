@@ -81,15 +81,15 @@ func (s *baseImageStore) registerImage(base Base) ([]byte, error) {
 	}
 	for i, layer := range manifest.Layers {
 		s.blobs[layer.Digest] = &baseBlob{size: layer.Size, open: base.Open}
-		// Two base images may contain the same layer with different compression. Pick the same blob
-		// regardless of which image is resolved first.
+		// Two base images may contain the same layer with different compression. Always pick the blob with
+		// the lower digest, so that the result does not depend on which image is resolved first.
 		diffID := config.RootFS.DiffIDs[i]
 		if other, ok := s.layers[diffID]; !ok || layer.Digest < other.Digest {
 			s.layers[diffID] = ocispec.Descriptor{MediaType: ociLayerType(layer.MediaType), Digest: layer.Digest, Size: layer.Size}
 		}
 	}
-	// Supply a history if the image has none. BuildKit would otherwise derive one from its cache records,
-	// which differ between daemons.
+	// Fill in the image's layer history if it is missing. BuildKit would otherwise derive the history from
+	// its cache, so different daemons would produce different images.
 	if len(config.History) == 0 {
 		config.History = slices.Repeat([]ocispec.History{{Created: &epoch}}, len(manifest.Layers))
 	}
@@ -123,13 +123,13 @@ func (s *baseImageStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) 
 	if blob.data != nil {
 		return memoryBlob{bytes.NewReader(blob.data)}, nil
 	}
-	if err := s.download(ctx, desc.Digest, blob); err != nil {
+	if err := s.downloadBlobOnce(ctx, desc.Digest, blob); err != nil {
 		return nil, fmt.Errorf("download base layer %s: %w", desc.Digest, err)
 	}
 	return s.Store.ReaderAt(ctx, desc)
 }
 
-func (s *baseImageStore) download(ctx context.Context, id digest.Digest, blob *baseBlob) error {
+func (s *baseImageStore) downloadBlobOnce(ctx context.Context, id digest.Digest, blob *baseBlob) error {
 	blob.mu.Lock()
 	defer blob.mu.Unlock()
 	if blob.downloaded {

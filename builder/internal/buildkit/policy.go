@@ -20,7 +20,8 @@ var offline = &Network{Env: map[string]string{
 	"npm_config_fetch_retries": "0", "YARN_HTTP_RETRY": "0", "PIP_RETRIES": "0", "UV_HTTP_RETRIES": "0", "CARGO_NET_RETRY": "0",
 }}
 
-// applyPolicy enforces the spec's network, cache, secret and resource rules on one operation.
+// applyPolicy enforces the build's network, cache, secret and resource limits on one operation of the
+// BuildKit build graph.
 func (b *Build) applyPolicy(n *graphOp) error {
 	if source := n.op.GetSource(); source != nil {
 		return b.applySourceOpPolicy(source)
@@ -85,15 +86,16 @@ func (b *Build) isolateStepCaches(step *pb.ExecOp) {
 			b.usesCacheMounts = true
 		}
 	}
-	// Make the step's cache key unique to this repository, by mounting a dummy secret whose ID contains the
-	// cache scope. The step cannot see this mount. Cache keys ignore secret values and cache mount contents,
-	// so the same Dockerfile in another repository would otherwise get this build's result.
+	// BuildKit's cache keys ignore secret values and cache mount contents, so another repository with the
+	// same Dockerfile could get this build's cached result. Secret IDs do affect the key, so mount a dummy
+	// secret whose ID is unique to this repository. The step cannot see the mount.
 	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.cacheScope(), Optional: true}))
 }
 
-// provideStepSecrets supplies the build secrets that a RUN step requests, and prefixes their IDs with
-// "granted/" or "absent/". The prefix separates them from the secrets that carry Mesh's network settings, and
-// changes the step's cache key when a secret is added or removed.
+// provideStepSecrets supplies the build secrets that a RUN step requests. It renames each secret to
+// "granted/<name>" if it is available, or "absent/<name>" if not. The ID is part of the step's cache key, so
+// granting or revoking a secret reruns the step. The prefix also avoids clashes with Mesh's own BuildKit
+// secrets, which hold network settings.
 func (b *Build) provideStepSecrets(step *pb.ExecOp) (err error) {
 	grant := func(name string, optional bool) string {
 		if value, ok := b.spec.Secrets[name]; ok {

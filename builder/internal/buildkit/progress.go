@@ -39,7 +39,7 @@ func (p *progressLogger) logStatusUpdates(statuses <-chan *client.SolveStatus) {
 			p.logStepStartAndEnd(vertex)
 		}
 		for _, output := range status.Logs {
-			p.getOrCreateStepLog(output.Vertex).write(output)
+			p.getOrCreateStepLog(output.Vertex).appendOutput(output)
 		}
 	}
 	for _, step := range p.steps {
@@ -83,7 +83,7 @@ func (p *progressLogger) logStepStartAndEnd(vertex *client.Vertex) {
 	}
 }
 
-func (s *stepLog) write(output *client.VertexLog) {
+func (s *stepLog) appendOutput(output *client.VertexLog) {
 	stream := &s.stdout
 	if output.Stream == syscall.Stderr {
 		stream = &s.stderr

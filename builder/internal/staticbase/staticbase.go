@@ -53,8 +53,8 @@ func buildLayer() ([]byte, error) {
 	return createTar(files, map[string]int64{"tmp": 0o1777, "root": 0o700})
 }
 
-// rootCertificates returns Mozilla's root CA certificates as PEM. It omits those that are distrusted after a
-// certain date, which PEM cannot express.
+// rootCertificates returns Mozilla's root CA certificates as PEM. It omits roots that have a "distrust after"
+// date, because a PEM bundle cannot carry that restriction.
 func rootCertificates() []byte {
 	var all []byte
 	for root := range bundle.Roots() {

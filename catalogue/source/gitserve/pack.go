@@ -87,7 +87,7 @@ func selectObjectsToSend(repository *filesystem.Storage, n *uploadPackRequest) (
 	depth, _ := n.Depth.(packp.DepthCommits)
 	stopAt := shallows
 	if depth > 0 {
-		stopAt = nil // a fetch with a depth may go past the client's current shallow commits
+		stopAt = nil // with --depth, the client may be asking for commits older than those in its shallow clone
 	}
 	wanted, err := walkHistory(repository, n.Wants, int(depth), stopAt)
 	if err != nil {

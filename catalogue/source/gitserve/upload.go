@@ -181,9 +181,8 @@ func serveUploadPack(w http.ResponseWriter, r *http.Request, repository *filesys
 	return lines.Flush()
 }
 
-// packBand writes packfile data to the data channel of git's side-band protocol. It replaces go-git's
-// sideband.Muxer, which does not count a pkt-line's length prefix and so fails on any write that fills a
-// line.
+// packBand writes packfile data to the data channel of git's side-band protocol. go-git's sideband.Muxer
+// fails on large writes, because it leaves no room for each packet's length prefix.
 type packBand struct{ lines *pktline.Encoder }
 
 func (b packBand) Write(p []byte) (written int, err error) {
@@ -199,8 +198,9 @@ func (b packBand) Write(p []byte) (written int, err error) {
 // maxAncestorSearch limits the commits visited to check that a requested commit is reachable from a ref.
 const maxAncestorSearch = 10_000
 
-// checkWantsReachable rejects requested commits (git "wants") that no ref reaches, such as those removed by a
-// force push. It allows ancestors of a ref's tip, because the ref may have advanced since it was advertised.
+// checkWantsReachable rejects requested commits (git "wants") that are not in the history of any ref, such as
+// those removed by a force push. A commit need not be a ref's tip, because the ref may have advanced since
+// the client listed the refs.
 func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) error {
 	refs, err := advertisedRefs(repository)
 	if err != nil {

@@ -28,7 +28,7 @@ func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL str
 			if repository.URL != sourceURL {
 				continue
 			}
-			if repository.State == "ok" || repository.State == "suspended" { // a restored mesh may have suspended it, so no read will come
+			if repository.State == "ok" || repository.State == "suspended" { // a repository restored as suspended is never polled
 				return repository, nil
 			}
 			return repository, fmt.Errorf("catalogue has not read repository %s: state %s: %s", repository.URL, repository.State, repository.Message)

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/environment"
 )
 
-// goToolchain returns this machine's Go, or the carried Go image if Go is not installed. Both produce
-// identical output.
+// goToolchain returns the Go toolchain installed on this machine or, if there is none, the Go container image
+// shipped with the installer. Both produce identical output.
 func (b Build) goToolchain(ctx context.Context) (toolchain.Toolchain, error) {
 	hostGo, err := localGoToolchain(ctx)
 	if !errors.Is(err, toolchain.ErrNotInstalled) {

@@ -34,9 +34,9 @@ func (k *Set) EnsureCertificate(name string, hosts ...string) (certPEM, keyPEM [
 	return certPEM, keyPEM, err
 }
 
-// IssueModuleCertificates issues the TLS certificates of the registry and broker modules. A foundation that
-// runs in containers has no certificate renewal service. The registry therefore gets a separate CA to renew
-// its own certificate with, and the broker gets a certificate that is valid until the mesh's CA expires.
+// IssueModuleCertificates issues TLS certificates for a registry and broker that run in containers. No
+// service renews certificates in that setup. The registry therefore gets its own CA, so that it can renew its
+// certificate itself. The broker gets a certificate that lasts as long as the mesh's CA.
 func (k *Set) IssueModuleCertificates(node string, hosts []string) error {
 	if !fsutil.Exists(k.layout.KeyFile(RegistryServer + ".pem")) {
 		authority, err := pki.NewCA("registry of " + node)
@@ -76,7 +76,8 @@ func (k *Set) RegistryCA() ([]byte, error) {
 	return os.ReadFile(k.layout.KeyFile(RegistryServer + "-ca.pem"))
 }
 
-// writeKeyPair writes the key and then the certificate, whose presence marks the pair as complete.
+// writeKeyPair writes a key and its certificate. It writes the certificate last, so that an existing
+// certificate file means that both are complete.
 func (k *Set) writeKeyPair(name string, certificate, key []byte) error {
 	if err := fsutil.WriteFile(k.layout.KeyFile(name+"-key.pem"), key, 0o600); err != nil {
 		return err

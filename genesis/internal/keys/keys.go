@@ -33,7 +33,8 @@ type Set struct {
 	ControllerAccount, NodeAccount string             // broker passwords of the controller and of this machine's node
 }
 
-// Load reads the installation's keys. It writes nothing, so a missing key is an error.
+// Load reads the installation's existing keys. It returns an error if one is missing, instead of generating
+// it.
 func Load(l layout.Layout) (_ *Set, err error) {
 	k := &Set{layout: l}
 	if err := k.loadCA(); err != nil {

@@ -67,7 +67,8 @@ func (l Layout) MarkerFile() string { return l.Path("genesis", "mark") }
 // TempDir returns the directory for temporary files. The installer empties it at the start of each run.
 func (l Layout) TempDir() string { return l.Path("genesis", "tmp") }
 
-// RestoreStateFile returns the path of a file that exists only if the installation comes from a backup.
+// RestoreStateFile returns the path of the file that records a restore's backup ID and epoch. It exists only
+// if the mesh was restored from a backup.
 func (l Layout) RestoreStateFile() string { return l.Path("genesis", "restore.json") }
 
 // HandOverFile returns the path of the file that records that the controller has taken over from the

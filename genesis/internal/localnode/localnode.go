@@ -79,8 +79,8 @@ func (h Host) WithProblems(err error) error {
 	return errors.Join(problems...)
 }
 
-// ApplyFoundation sets the epoch and generation of the declaration that runs the foundation, then signs and
-// applies it.
+// ApplyFoundation signs and applies the installer's own declaration, which runs the foundation (PostgreSQL,
+// the broker and the registry). It first gives the declaration a fixed epoch and generation.
 func (h Host) ApplyFoundation(ctx context.Context, key ed25519.PrivateKey, declaration schema.Declaration) (err error) {
 	declaration.Epoch, declaration.Generation = foundationEpoch, foundationGeneration
 	if declaration.Hash, err = schema.HashDeclaration(declaration); err != nil {

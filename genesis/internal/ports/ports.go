@@ -14,7 +14,8 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// Set lists an installation's ports. They are unprivileged and are chosen once.
+// Set lists the ports that an installation's servers listen on. The installer chooses unprivileged ports and
+// reuses them on later runs.
 type Set struct {
 	Registry   int `json:"registry"`
 	Postgres   int `json:"postgres"`
@@ -37,7 +38,7 @@ func (p *Set) All() []*int {
 	return []*int{&p.Registry, &p.Postgres, &p.Broker, &p.Management, &p.Dist, &p.EPMD, &p.Proxy, &p.Git, &p.Controller, &p.Metrics, &p.Builder}
 }
 
-// Read returns the recorded ports.
+// Read returns the port numbers that the installer chose and saved in the installation directory.
 func Read(l layout.Layout) (Set, error) {
 	var p Set
 	err := files.ReadJSON(l.PortsFile(), &p)
@@ -93,8 +94,8 @@ func IsFree(address string, port int) bool {
 	return canListen("127.0.0.1", port) && canListen(address, port)
 }
 
-// IsLocalAddress reports whether address belongs to this machine. Listening alone does not prove that,
-// because it also succeeds on 0.0.0.0 and on broadcast addresses.
+// IsLocalAddress reports whether address is one of this machine's IP addresses. Being able to listen on it is
+// not enough, because Listen also accepts 0.0.0.0 and broadcast addresses.
 func IsLocalAddress(address string) bool {
 	ip := net.ParseIP(address)
 	addrs, err := net.InterfaceAddrs()

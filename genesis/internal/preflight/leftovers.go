@@ -68,8 +68,8 @@ func (t Target) checkConflictingFiles() (Check, bool) {
 	}, true
 }
 
-// checkConflictingContainers looks for containers of another mesh's node with the same name. Their names
-// would collide with this node's containers.
+// checkConflictingContainers looks for containers that belong to another mesh whose node has the same name as
+// this one. This node's containers would need the same container names.
 func (t Target) checkConflictingContainers(ctx context.Context) []Check {
 	e, err := engine.Open(t.Engine)
 	if err != nil {

@@ -53,8 +53,8 @@ func (t Target) checkDisk() Check {
 	return space
 }
 
-// checkTraversable checks that other users can traverse to dir. PostgreSQL needs that, because it refuses to
-// run as root.
+// checkTraversable checks that all users have execute permission on dir and its parents. PostgreSQL needs
+// that to reach its data, because it does not run as root.
 func checkTraversable(dir string) error {
 	for at := dir; ; at = filepath.Dir(at) {
 		info, err := os.Stat(at)
@@ -99,7 +99,7 @@ func meminfoBytes(name string) int64 {
 	return 0
 }
 
-// checkClock compares the system clock with this binary's modification time.
+// checkClock checks that the system clock is plausible, using this binary's modification time as a reference.
 func checkClock() Check {
 	self, err := os.Executable()
 	if err != nil {
@@ -112,7 +112,7 @@ func checkClock() Check {
 	return checkClockAgainstBuildTime(time.Now(), info.ModTime())
 }
 
-// checkClockAgainstBuild checks that the system time is between this program's build time and ten years
+// checkClockAgainstBuildTime checks that the system time is between this program's build time and ten years
 // later. A time outside that range suggests a wrong clock, which would cause certificates to be rejected.
 func checkClockAgainstBuildTime(now, built time.Time) Check {
 	const slack = 25 * time.Hour // the binary's modification time may be from another time zone
@@ -143,8 +143,8 @@ func checkMachineID(file string) Check {
 	return okCheck("%s", id)
 }
 
-// checkNameResolution checks that localhost resolves to 127.0.0.1, which RabbitMQ needs for its Erlang node
-// name, and that the hostname of the Go module proxy resolves.
+// checkNameResolution checks that localhost and the Go module proxy's hostname both resolve. RabbitMQ
+// requires localhost to resolve to 127.0.0.1.
 func (t Target) checkNameResolution(ctx context.Context) Check {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()

@@ -48,9 +48,9 @@ func OpenMarker(l layout.Layout) error {
 	return nil
 }
 
-// killOrphans terminates the children of an earlier installer run, which it recognises by their open
-// [layout.Layout.MarkerFile]. It sends SIGTERM first, so that git can remove its lock files, and SIGKILL
-// after a grace period.
+// killOrphans terminates the child processes left by an earlier installer run. It finds them by looking for
+// processes that have [layout.Layout.MarkerFile] open. It sends SIGTERM first, so that git can remove its
+// lock files, and SIGKILL after a grace period.
 func killOrphans(ctx context.Context, l layout.Layout) error {
 	const gracePeriod = 3 * time.Second
 	signalled := map[int]bool{}

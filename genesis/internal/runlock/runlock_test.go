@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// Simulated machines are mount namespaces on one real machine, so different marker files can have the same
-// path. An installer must not mistake another machine's processes for its own orphans.
+// The installer finds its orphaned processes by a marker file that they hold open. Simulated machines are
+// mount namespaces, so each can have its own marker file at the same path. Processes in another namespace
+// must not be reported.
 func TestProcessesWithOpenFileIgnoresOtherMountNamespaces(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

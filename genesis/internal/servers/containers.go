@@ -22,7 +22,7 @@ import (
 // so the servers are not restarted when the controller takes over.
 type containerFoundation struct{ *Foundation }
 
-// foundationModules are the modules that make up a container foundation.
+// foundationModules are the modules that provide Mesh's own servers when those run in containers.
 var foundationModules = []string{"registry", "postgres", "broker"}
 
 // Fixed ports claimed by the foundation modules.

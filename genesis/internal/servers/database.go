@@ -78,8 +78,8 @@ func (f *Foundation) databaseCredential(role, password string) schema.Credential
 	}
 }
 
-// databaseURL returns a connection URL for the foundation's PostgreSQL. TLS is optional with a container
-// foundation, because the postgres module enables it only when configured to.
+// databaseURL returns a connection URL for the foundation's PostgreSQL. The URL requires TLS unless
+// PostgreSQL runs as a container, where the postgres module enables TLS only if configured to.
 func (f *Foundation) databaseURL(user, password, database string) string {
 	mode := "require"
 	if f.Containers {

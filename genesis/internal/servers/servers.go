@@ -50,8 +50,8 @@ type Backend interface {
 	BrokerAdmin() bus.Admin
 }
 
-// Backend returns the container implementation if f.Containers is set, and the process implementation
-// otherwise.
+// Backend returns the backend that runs the registry, PostgreSQL and the broker: as containers if
+// f.Containers is set, and as plain processes otherwise.
 func (f *Foundation) Backend() Backend {
 	if f.Containers {
 		return containerFoundation{f}

@@ -44,8 +44,9 @@ func Import(ctx context.Context, l layout.Layout, location string, excludedModul
 	return importLocalSource(ctx, l, location, excludedModules)
 }
 
-// importLocalSource imports Mesh's source code from a local path. It runs [Assemble] on a checkout, and copies a
-// repository that Assemble created earlier.
+// importLocalSource creates the installation's repository of Mesh's source code from a local path. If the
+// path is a checkout, it runs [Assemble]. Otherwise the path must be an already assembled repository, which
+// is copied.
 func importLocalSource(ctx context.Context, l layout.Layout, location string, excludedModules []string) (commit string, err error) {
 	if fsutil.Exists(filepath.Join(location, "go.mod")) {
 		return Assemble(ctx, location, l.SourceDir(), excludedModules...)
@@ -103,12 +104,13 @@ func Modules(ctx context.Context, l layout.Layout) ([]string, error) {
 	return commit.List("modules")
 }
 
-// Serve starts a temporary HTTP server for Git repositories and Go modules on the catalogue's address. The
-// installer's builds use it because the catalogue is not running yet.
+// Serve starts a temporary HTTP server that provides Git repositories and Go modules to the installer's
+// builds. It stands in for the catalogue, which is not running yet, and listens on the address that the
+// catalogue will use.
 func Serve(ctx context.Context, l layout.Layout, address string) (stop func(), err error) {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return func() {}, nil // an interrupted installation already started the catalogue
+		return func() {}, nil // assume that the catalogue is serving this address, started by an earlier installer run
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start temporary Go module proxy: %w", err)

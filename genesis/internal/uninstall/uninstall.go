@@ -158,8 +158,8 @@ func installerStatePaths(l layout.Layout) []string {
 	return append(names, "genesis")
 }
 
-// removeDirectories removes the directories that the installer created. If other files remain, it lists them
-// instead.
+// removeDirectories removes the directories that the installer created. If the installation directory still
+// contains files that the installer did not create, it keeps the directory and prints their names.
 func removeDirectories(l layout.Layout, out io.Writer, entries []journal.Entry) {
 	left, _ := os.ReadDir(l.Dir)
 	if len(left) > 0 {

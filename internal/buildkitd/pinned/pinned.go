@@ -70,7 +70,7 @@ func compileBuildKitBinary(ctx context.Context, outputPath string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	held, err := waitForLock(ctx, filepath.Join(dir, "lock"))
+	held, err := acquireFileLock(ctx, filepath.Join(dir, "lock"))
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func compileBuildKitBinary(ctx context.Context, outputPath string) error {
 	return os.Rename(outputPath+".part", outputPath)
 }
 
-func waitForLock(ctx context.Context, path string) (*os.File, error) {
+func acquireFileLock(ctx context.Context, path string) (*os.File, error) {
 	for {
 		held, err := lock.Exclusive(path)
 		if !errors.Is(err, lock.ErrHeld) {

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// SearchPath is the PATH in which buildkitd finds the machine's runc, and git for Dockerfile ADD
-// instructions.
+// SearchPath is buildkitd's PATH. buildkitd needs the machine's runc to run build steps, and git for
+// Dockerfile ADD instructions.
 const SearchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // FindRuntime returns the OCI runtime that was installed with the machine's container engine.

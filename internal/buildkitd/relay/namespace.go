@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Address is the IP address of every network namespace attached to the relay, and of its name server. It is
-// the reserved IPv4 dummy address, so it cannot conflict with a real server.
+// Address is the IP address that each network namespace attached to the relay uses, both for itself and for
+// its DNS server. It is reserved as the "IPv4 dummy address", so it cannot conflict with a real server.
 const Address = "192.0.0.8"
 
 // Lock the main goroutine to the main thread, so that inNamespace never runs on that thread. /proc/PID/ns
@@ -37,8 +37,8 @@ func inNamespace(namespace *os.File, f func() error) error {
 	return <-done
 }
 
-// routeToLoopback assigns [Address] in the current network namespace, and adds a default route through the
-// loopback interface.
+// routeToLoopback adds [Address] to the loopback interface of the current network namespace, and makes that
+// interface the default route.
 func routeToLoopback() error {
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {

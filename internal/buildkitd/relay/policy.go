@@ -29,7 +29,7 @@ var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 // checkDestination returns an error if the destination is refused. If allowedURLPaths is not empty, only HTTP
 // downloads below those paths are allowed.
 func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowedURLPaths []string, err error) {
-	refusal := p.checkRestrictions(ctx, to)
+	refusal := p.checkDestinationRestrictions(ctx, to)
 	if refusal == nil {
 		return nil, nil
 	}
@@ -45,7 +45,7 @@ func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowe
 	return allowedURLPaths, refusal
 }
 
-func (p Policy) checkRestrictions(ctx context.Context, to netip.AddrPort) error {
+func (p Policy) checkDestinationRestrictions(ctx context.Context, to netip.AddrPort) error {
 	if !to.Addr().IsGlobalUnicast() {
 		return errors.New("destination is a loopback, link-local or multicast address")
 	}
@@ -58,8 +58,8 @@ func (p Policy) checkRestrictions(ctx context.Context, to netip.AddrPort) error 
 	return checkRouteLeavesMachine(to.Addr())
 }
 
-// checkDenyList returns an error if the destination is on the deny list, or if the list cannot be read or its
-// names resolved.
+// checkDenyList returns an error if the destination is on the deny list. It also fails if the list cannot be
+// read, or if a host name on the list cannot be resolved.
 func (p Policy) checkDenyList(ctx context.Context, to netip.AddrPort) error {
 	if p.Deny == nil {
 		return nil
@@ -117,7 +117,8 @@ func checkRouteLeavesMachine(address netip.Addr) error {
 	return nil
 }
 
-// isContainerBridge reports whether the interface is a bridge with no port other than veth devices.
+// isContainerBridge reports whether the network interface is a bridge that connects only containers: every
+// interface attached to it is a veth device.
 func isContainerBridge(index int) (bool, error) {
 	link, err := netlink.LinkByIndex(index)
 	if err != nil || link.Type() != "bridge" {

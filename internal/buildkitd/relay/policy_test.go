@@ -20,7 +20,7 @@ func enterTestNetworkNamespace(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("a network namespace requires root")
 	}
-	runtime.LockOSThread() // the thread exits with the test
+	runtime.LockOSThread() // never unlocked, so Go discards this thread and its network namespace when the test ends
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatal(err)
 	}

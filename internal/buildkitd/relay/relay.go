@@ -24,7 +24,7 @@ const (
 	maxInFlight = 1024
 )
 
-// Relay forwards the traffic of the namespaces attached to it.
+// Relay forwards outbound traffic from the network namespaces of build steps; see [Relay.Attach].
 type Relay struct {
 	Policy     Policy
 	ResolvConf string // the machine's resolv.conf, read for each query

@@ -1,4 +1,5 @@
-// Package carriedtest puts assembled images into test registries without copying their layers.
+// Package carriedtest imports the images that package carried builds into test registries. It links to their
+// layers instead of copying them.
 package carriedtest
 
 import (
@@ -17,7 +18,7 @@ import (
 // image.Reference. The registry's blobs are symbolic links into image.Dir, so the test must not modify them.
 func Import(t testing.TB, store *registrytest.Registry, image carried.Image) registry.Image {
 	t.Helper()
-	if err := linkBlobs(store, image); err != nil {
+	if err := linkBlobsIntoRegistryStorage(store, image); err != nil {
 		t.Fatal(err)
 	}
 	imported, err := store.Client(t).PushLayout(t.Context(), image.Dir, image.Reference)
@@ -27,7 +28,7 @@ func Import(t testing.TB, store *registrytest.Registry, image carried.Image) reg
 	return imported
 }
 
-func linkBlobs(store *registrytest.Registry, image carried.Image) error {
+func linkBlobsIntoRegistryStorage(store *registrytest.Registry, image carried.Image) error {
 	reference, err := registry.ParseReference(image.Reference)
 	if err != nil {
 		return err

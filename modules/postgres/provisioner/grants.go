@@ -25,7 +25,8 @@ type grant struct {
 	Wishes    map[string]string `json:"wishes"`
 }
 
-// roleLabel returns the start of the role comment that marks a role as managed by this provisioner.
+// roleLabel returns the prefix of the COMMENT to set on the grant's PostgreSQL role. The prefix marks the
+// role as managed by this provisioner.
 func (g grant) roleLabel() string { return labelPrefix + g.Consumer + " on " + g.Node }
 
 const labelPrefix = "mesh grant of "

@@ -86,8 +86,8 @@ func reconcileLoop(ctx context.Context, o options, log *slog.Logger) {
 	}
 }
 
-// pollInterval is how often the grants directory is checked. It is short because a new consumer starts
-// immediately and fails until its role exists.
+// pollInterval is how often the grants directory is checked. It is short because a module that needs a
+// database starts immediately, and cannot connect until the provisioner has created its PostgreSQL role.
 const pollInterval = 100 * time.Millisecond
 
 // directoryModTime returns when a file was last added to or removed from a directory. This detects updates

@@ -27,8 +27,9 @@ type appliedState struct {
 // grants and the superuser's password are unchanged.
 const resyncIntervals = 30
 
-// reconcileGrants makes the server's roles and databases match the grants directory. A failing grant does not
-// block the others. It does not connect if the same inputs were applied recently.
+// reconcileGrants makes PostgreSQL's roles and databases match the consumer credentials in the grants
+// directory. An error with one credential does not block the others. If nothing has changed since a recent
+// successful run, reconcileGrants returns without connecting to PostgreSQL.
 func reconcileGrants(ctx context.Context, o options, last *appliedState, log *slog.Logger) error {
 	grants, unreadable, readErr := readGrants(o.grants)
 	password, err := readSuperuserPassword(o)
@@ -83,8 +84,9 @@ type role struct {
 	login         bool
 }
 
-// listManagedRoles returns the roles whose comment starts with labelPrefix. The comment also has a salted
-// digest of the last password set, which avoids rewriting the password in every reconcile pass.
+// listManagedRoles returns the PostgreSQL roles that Mesh manages: those whose COMMENT starts with
+// labelPrefix. The comment also holds a salted hash of the role's password, so that the provisioner can tell
+// whether the password needs updating.
 func listManagedRoles(ctx context.Context, conn *pgx.Conn) (map[string]role, error) {
 	rows, err := conn.Query(ctx, `
 		SELECT rolname, rolcanlogin, shobj_description(oid, 'pg_authid')

@@ -24,8 +24,8 @@ func readSuperuserPassword(o options) (string, error) {
 	return strings.TrimSpace(string(password)), err
 }
 
-// connectAsSuperuser connects over TCP. If the server rejects the password, it sets that password over the
-// Unix socket and retries.
+// connectAsSuperuser connects to PostgreSQL over TCP. If the password is rejected, it connects through the
+// Unix socket, resets the superuser's password to the given one, and retries.
 func connectAsSuperuser(ctx context.Context, o options, password string, log *slog.Logger) (*pgx.Conn, error) {
 	conn, err := dial(ctx, o, o.host, strconv.Itoa(o.port), password)
 	var refused *pgconn.PgError

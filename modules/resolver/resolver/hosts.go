@@ -29,7 +29,7 @@ func replaceNodeEntries(text string, nodes map[string]net.IP) string {
 		case inBlock && strings.TrimSpace(line)+"\n" == lastLine:
 			inBlock = false
 		case inBlock && len(words) == 2 && strings.HasSuffix(words[1], ".mesh"):
-		default: // keep other lines, even inside the block or when the end marker is missing
+		default: // keep every line that Mesh did not write, even inside Mesh's block
 			out.WriteString(line)
 		}
 	}
@@ -63,7 +63,7 @@ func updateHostsFile(name string, nodes map[string]net.IP) error {
 		return err
 	}
 	defer file.Close()
-	if _, err := file.WriteAt(next, 0); err != nil { // restore the old content, which fits even on a full disk
+	if _, err := file.WriteAt(next, 0); err != nil { // on failure, write the old content back; its disk space is already allocated
 		_, restoreErr := file.WriteAt(current, 0)
 		return errors.Join(fmt.Errorf("write hosts file %s: %w", name, err), restoreErr, file.Truncate(int64(len(current))))
 	}

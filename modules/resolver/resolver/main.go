@@ -49,8 +49,9 @@ func main() {
 	}
 }
 
-// serve serves DNS until ctx is done, then removes its /etc/hosts entries and loopback address. After an
-// error it leaves both in place, because it will be restarted or another resolver may be using the address.
+// serve answers DNS queries until ctx is done, then removes the /etc/hosts entries and loopback address that
+// it added. On an error it skips this cleanup: the process is about to be restarted, or another resolver may
+// be using the address.
 func serve(ctx context.Context, o options, log *slog.Logger) error {
 	remove, err := addLoopbackAddress(o.address)
 	if err != nil {

@@ -49,7 +49,7 @@ func createLink(name string, log *slog.Logger) (*link, error) {
 		created.close()
 		return nil, fmt.Errorf("find interface %s: %w", name, err)
 	}
-	if created.fallback != nil { // log the userspace fallback only on success, because failures are retried every second
+	if created.fallback != nil { // log this only once the interface exists; a failed setup is retried every second and would flood the log
 		log.Info("kernel has no WireGuard support; using the userspace implementation", "interface", name)
 	}
 	return created, nil
@@ -163,8 +163,8 @@ func (l *link) setAddressAndRoutes(wanted network) error {
 	return nil
 }
 
-// checkHealth implements --check: it describes the WireGuard interface, which a separately running tunnel
-// process manages.
+// checkHealth implements --check. It returns a status line for the WireGuard interface, or an error if the
+// interface is not ready. The interface is set up by another process, the running tunnel.
 func checkHealth(o options) (string, error) {
 	wanted, err := readNetworkConfig(o)
 	if err != nil {

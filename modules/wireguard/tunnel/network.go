@@ -31,8 +31,8 @@ type network struct {
 type peer struct {
 	private  netip.Addr
 	endpoint string // the peer's IP address outside the tunnel
-	// keepalive is set if this machine is behind NAT, where peers can reach it only while it keeps the tunnel
-	// open.
+	// keepalive is set if this machine is behind NAT. Peers can then reach the machine only if it sends
+	// packets regularly.
 	keepalive bool
 }
 

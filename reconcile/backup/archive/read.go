@@ -61,8 +61,8 @@ func Open(file io.Reader, key Key) (*Reader, error) {
 // Close releases the Reader's resources. It does not close the underlying file.
 func (r *Reader) Close() { r.decompressor.Close() }
 
-// Next advances to the next entry and returns its name and size. It returns io.EOF only after the whole file
-// has been authenticated.
+// Next advances to the next entry and returns its name and size. It returns io.EOF only after decryption has
+// verified that the whole backup file is intact.
 func (r *Reader) Next() (name string, size int64, err error) {
 	if header := r.peeked; header != nil {
 		r.peeked = nil
@@ -111,7 +111,7 @@ func (j *joinedReader) Read(p []byte) (int, error) {
 			return n, err
 		}
 		if n > 0 {
-			return n, nil // tar returns io.EOF with an entry's last bytes, but another part may follow
+			return n, nil // hide io.EOF, because the data may continue in the next tar entry
 		}
 		name, size, err := j.Next()
 		if err != nil {
@@ -162,7 +162,8 @@ func (n *errorRecorder) Read(p []byte) (int, error) {
 	return count, err
 }
 
-// encryptedFile wraps the raw file, and tracks its header and length for classifying errors.
+// encryptedFile reads the encrypted backup file and records its header and length. If decryption fails, they
+// help to tell a truncated file from a corrupt one.
 type encryptedFile struct {
 	io.Reader
 	n       int64
@@ -198,7 +199,8 @@ func (s *encryptedFile) hasAgeHeader() bool {
 	return bytes.HasPrefix(s.head, []byte(ageMagic)) || s.atEOF && len(s.head) > 0 && bytes.HasPrefix([]byte(ageMagic), s.head)
 }
 
-// endsOnChunkBoundary reports whether the fully read file consists of complete chunks.
+// endsOnChunkBoundary reports whether the file ends exactly at the end of a full-size encryption chunk. Call
+// it only after reading the whole file.
 func (s *encryptedFile) endsOnChunkBoundary() bool {
 	mac := bytes.Index(s.head, []byte("\n--- "))
 	if mac < 0 {

@@ -41,8 +41,8 @@ type Summary struct {
 	// that must be rebuilt after a restore.
 	Held    []Module `json:"held"`
 	Rebuilt []Module `json:"rebuilt"`
-	// Included lists the modules outside the control plane whose newest version is in the backup, so that
-	// they need no rebuild after a restore.
+	// Included lists the modules that need no rebuild after a restore, because the backup contains their
+	// newest version. It excludes the control plane modules.
 	Included []Module `json:"included,omitempty"`
 	// Releases lists the deployed and pinned module versions whose artifacts the backup contains. It is set
 	// only if the backup was requested with images.

@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// chunkSize is the number of bytes that age encrypts at a time.
+// chunkSize is the number of bytes that the "age" encryption library encrypts at a time.
 const chunkSize = 64 << 10
 
 // Writer writes a backup sequentially.
@@ -72,7 +72,8 @@ func (a *Writer) AddJSON(name string, document any) error {
 // partSize is the number of bytes that [Parts] buffers before it writes an entry.
 const partSize = 1 << 20
 
-// Parts writes content of unknown size as consecutive entries with the same name.
+// Parts is an io.Writer for content whose size is not known in advance. A tar entry needs its size first, so
+// Parts splits the content into chunks and writes each as an entry with the same name.
 type Parts struct {
 	to     *Writer
 	name   string
@@ -123,7 +124,8 @@ func (a *Writer) Close() error {
 // Size returns the number of bytes written so far.
 func (a *Writer) Size() int64 { return a.file.n }
 
-// padToChunk pads the plaintext to a chunk boundary with a zstd skippable frame (RFC 8878, 3.1.2).
+// padToChunk pads the compressed stream so that it fills the current encryption chunk. The padding is a zstd
+// skippable frame (RFC 8878, 3.1.2), which decompression ignores.
 func (a *Writer) padToChunk() error {
 	const head = 8
 	left := chunkSize - a.plain.n%chunkSize

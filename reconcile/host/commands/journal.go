@@ -18,7 +18,7 @@ import (
 type Entry struct {
 	Order    command.Order   `json:"order"` // the payload is dropped when the command finishes
 	Accepted time.Time       `json:"accepted"`
-	Begun    json.RawMessage `json:"begun,omitempty"` // state that a command which restarts the host passes to the next host process
+	Begun    json.RawMessage `json:"begun,omitempty"` // state saved before the command restarts the host, for the next host process to resume from
 	Ended    time.Time       `json:"ended,omitzero"`
 	Answer   *command.Answer `json:"answer,omitempty"` // final response; its result payload is dropped once the response has been sent
 	Told     bool            `json:"told,omitempty"`   // the broker has confirmed the response

@@ -93,7 +93,7 @@ func (m *Machine) readContainerLog(ctx context.Context, id string, in command.Lo
 		seen++
 		buffer.add(line)
 	})
-	return buffer.toLog(fmt.Sprintf("%s/%d", last.UTC().Format(time.RFC3339Nano), seen)), err
+	return buffer.toLogResponse(fmt.Sprintf("%s/%d", last.UTC().Format(time.RFC3339Nano), seen)), err
 }
 
 // readServiceLog reads a service's log file from a cursor, which is a byte offset. If rotation has truncated
@@ -142,7 +142,7 @@ func readServiceLog(name string, in command.LogsIn, cursor string, buffer *lineB
 		buffer.add(strings.TrimSuffix(line, "\n"))
 	}
 	buffer.truncated = buffer.truncated || begin > 0 && !atLineStart && (buffer.maxLines == 0 || len(buffer.entries) < buffer.maxLines)
-	log := buffer.toLog(strconv.FormatInt(begin+int64(len(data)), 10))
+	log := buffer.toLogResponse(strconv.FormatInt(begin+int64(len(data)), 10))
 	log.Note = note
 	return log, nil
 }
@@ -173,7 +173,7 @@ func (l *lineBuffer) add(line string) {
 	}
 }
 
-func (l *lineBuffer) toLog(cursor string) command.Log {
+func (l *lineBuffer) toLogResponse(cursor string) command.Log {
 	text := strings.Join(l.entries, "\n")
 	if l.redact != nil { // redact the joined text too, because a secret can span lines
 		text = l.redact(text)

@@ -50,7 +50,8 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// Runner verifies, journals and runs a node's commands.
+// Runner verifies the commands that the controller sends to a node, records them in a journal on disk and
+// runs them.
 type Runner struct {
 	config   Config
 	journal  *journal
@@ -110,16 +111,16 @@ func (r *Runner) Resume(ctx context.Context) {
 // Wait blocks until all background work has finished.
 func (r *Runner) Wait() { r.running.Wait() }
 
-// Take verifies a command and starts it. id is the message's correlation id. A rejected command gets a
-// failure response and is not journalled.
+// Take verifies a command from the controller, writes it to the journal and starts it. id is the broker
+// message's correlation ID. If the command is rejected, Take sends a failure response instead.
 //
-// An error means that the command could not be journalled and must be redelivered. Commands that are safe to
-// retry run even if journalling fails.
+// Take returns an error if it cannot write to the journal; the message must then be redelivered. The
+// exception is a command that is safe to retry, which runs anyway.
 func (r *Runner) Take(ctx context.Context, id string, body []byte) error {
 	order, refusal := command.Verifier{Node: r.config.Node, Key: r.config.Key, Epoch: r.config.Epoch()}.Verify(body)
 	if refusal == nil {
 		if known, ok := r.journal.get(order.ID); ok {
-			if known.Told { // the response was already sent, but the redelivery suggests that it was lost, so send it again
+			if known.Told { // the command arrived again although it was answered; the response may have been lost, so resend it
 				r.running.Go(func() { r.deliverResult(ctx, known) })
 			}
 			return nil
@@ -201,8 +202,8 @@ func (r *Runner) saveCommandStateAndStopHost(ctx context.Context, handler Handle
 	if err := r.journal.put(e); err != nil {
 		return err
 	}
-	// Send the "accepted" response now, or the controller may time out waiting for it while the host
-	// restarts.
+	// This command restarts the host. Send the "accepted" response first, so that the controller does not
+	// time out during the restart.
 	if !r.sendWithRetry(ctx, command.Answer{ID: e.Order.ID, State: command.StateAccepted}) {
 		return nil // the host is already shutting down
 	}

@@ -332,7 +332,7 @@ func TestRunnerRejectsMalformedPayload(t *testing.T) {
 	}
 }
 
-// The command stops the host, and the next host process determines the result.
+// A command that makes mesh-host exit gets its result from the restarted mesh-host process.
 func TestSelfTerminatingCommandCompletesAfterRestart(t *testing.T) {
 	t.Parallel()
 	for _, found := range []string{"expected", "another"} {

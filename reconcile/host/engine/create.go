@@ -20,12 +20,12 @@ import (
 // machine.
 type Definition struct {
 	Name     string
-	Image    string // reference the engine pulled
+	Image    string // reference of an image that the engine has already pulled
 	Resource schema.Resource
-	Env      []string // variables from env-files, then from env
+	Env      []string // environment variables: first those from the resource's env files, then those from its "env" field
 	Labels   map[string]string
-	Maker    map[string]string // the subset of Labels that identifies the host; also set on networks
-	Networks map[string]string // maps each declared network name to the network's name in the engine
+	Maker    map[string]string // the labels that identify the creating host; a subset of Labels, also put on networks it creates
+	Networks map[string]string // the entries of Labels that identify this mesh-host; networks that it creates get them too
 	// NoModuleAlias prevents the module's name from being added as a network alias of the container.
 	NoModuleAlias bool
 }
@@ -228,8 +228,8 @@ func (e *Engine) ensureNetwork(ctx context.Context, name string, ownerLabels map
 	return wrapError("create network", name, err)
 }
 
-// removeDuplicateNetworks removes all but one of the networks that share the given name. Docker ends up with
-// duplicates if the host restarts and creates a network again while the first request is still in progress.
+// removeDuplicateNetworks removes all but one of the networks with the given name. Duplicates arise if
+// mesh-host restarts while Docker is still creating a network, and then asks Docker to create it again.
 func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, ownerLabels map[string]string) error {
 	found, err := e.cli.NetworkList(ctx, client.NetworkListOptions{Filters: labelFilters(ownerLabels)})
 	if err != nil {
@@ -241,7 +241,7 @@ func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, owner
 		if left <= 1 {
 			break
 		}
-		// The engine refuses to remove a network that a container uses, so that network remains.
+		// The engine refuses to remove a network that is in use, so only unused duplicates are removed.
 		if _, err = e.cli.NetworkRemove(ctx, duplicate.ID, client.NetworkRemoveOptions{}); err == nil {
 			left--
 		}

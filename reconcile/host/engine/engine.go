@@ -44,7 +44,7 @@ const (
 	// LabelRestart is the declared restart policy. The engine's policy is cleared while a container is set
 	// aside for rollback.
 	LabelRestart = "mesh.restart"
-	// LabelHealthcheck is the image's [Healthcheck] as JSON.
+	// LabelHealthcheck is the container label that holds the image's [Healthcheck], encoded as JSON.
 	LabelHealthcheck = "mesh.healthcheck"
 	// LabelVolume is a volume's name within its module.
 	LabelVolume = "mesh.volume"
@@ -60,7 +60,7 @@ const (
 // ErrNotFound is wrapped by errors about a container, image or network that does not exist.
 var ErrNotFound = errors.New("not found")
 
-// Engine is a connection to one engine. Safe for concurrent use.
+// Engine is a connection to a Docker or Podman daemon. It is safe for concurrent use.
 type Engine struct {
 	cli *client.Client
 	// networking serialises network creation, because concurrent requests could make Docker create two
@@ -201,8 +201,8 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	for _, m := range in.Mounts {
 		c.Mounts = append(c.Mounts, Mount{Volume: m.Name, Source: m.Source, Target: path.Clean(m.Destination), Writable: m.RW})
 	}
-	// Compare full container names instead of looking for the ".next" suffix, because a resource may itself
-	// be called "next".
+	// During an update, a replacement container's name ends in ".next". So does the ordinary name of a
+	// resource called "next", so compare whole names instead of suffixes.
 	node := c.Labels[LabelNode]
 	c.Previous, c.Next = c.Name == PreviousName(node, c.Resource()), c.Name == NextName(node, c.Resource())
 	if in.HostConfig != nil {
@@ -306,7 +306,7 @@ func (e *Engine) removeContainer(ctx context.Context, id string, removeVolumes b
 		if !isStateConflict(err) || time.Now().After(deadline) {
 			return wrapError("remove container", id, err)
 		}
-		_ = e.Stop(ctx, id) // ends a crash loop; the next removal reports any error that matters
+		_ = e.Stop(ctx, id) // stop a container that keeps restarting; if this fails, the next removal attempt reports the problem
 		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return wrapError("remove container", id, ctx.Err())
 		}
@@ -360,8 +360,10 @@ func (e *Engine) RemoveImages(ctx context.Context, registry string) error {
 }
 
 // PruneImages removes the local images that were pulled from the given registry, except those in
-// keepReferences. It returns the removed references and the approximate bytes freed. An image that a
-// container uses is never removed; it is reported as an error only if keepReferences is nil.
+// keepReferences. It returns the removed references and the approximate bytes freed.
+//
+// Images that a container uses are skipped. A nil keepReferences asks to remove every image, so in that case
+// skipping one is an error.
 func (e *Engine) PruneImages(ctx context.Context, registry string, keepReferences map[string]bool) (removed []string, freed int64, err error) {
 	found, err := e.cli.ImageList(ctx, client.ImageListOptions{SharedSize: keepReferences != nil})
 	if err != nil {

@@ -16,7 +16,8 @@ func matchesLabels(labels, required map[string]string) bool {
 	return true
 }
 
-// labelFilters returns server-side filters for all labels except the optional [LabelKey].
+// labelFilters returns Docker API filters that match the labels. It leaves out [LabelKey], because older
+// mesh-host versions did not set that label.
 func labelFilters(labels map[string]string) client.Filters {
 	filters := client.Filters{}
 	for key, value := range labels {

@@ -32,7 +32,7 @@ func TestEnsureNetworkRemovesDuplicates(t *testing.T) {
 			t.Skipf("this engine makes one of each name: %v", err)
 		}
 	}
-	for range 2 { // the second call finds no duplicate
+	for range 2 { // the first call removes the duplicate network; the second must change nothing
 		if err := e.ensureNetwork(t.Context(), name, labels); err != nil {
 			t.Error(err)
 		}

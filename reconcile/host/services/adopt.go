@@ -18,10 +18,12 @@ func formatServiceLabel(id, spec, stateDir string) string {
 	return serviceLabel + id + " " + spec + " " + stateDir
 }
 
-// findLabelledProcesses finds the running services whose MESH_SERVICE variable names stateDir, and returns
-// them by id. If several session leaders have the same id, the oldest is the service and the others are its
-// descendants. Processes in other pid namespaces are skipped: they may belong to a simulated machine with the
-// same state directory path.
+// findLabelledProcesses returns this host's running services, keyed by service ID. It recognises them by
+// their MESH_SERVICE environment variable, which contains the ID and stateDir.
+//
+// Child processes inherit the variable, so the oldest session leader with each ID is taken as the service.
+// Processes in other PID namespaces are skipped: they may belong to a simulated machine with the same
+// stateDir.
 func findLabelledProcesses(stateDir string) map[string]serviceRecord {
 	found := map[string]serviceRecord{}
 	ownNamespace, _ := os.Readlink("/proc/self/ns/pid")
@@ -67,8 +69,8 @@ func isLauncher(pid int) bool {
 	return err == nil && strings.HasPrefix(string(line), launcherName+"\x00")
 }
 
-// adoptUnrecordedServices adopts running services that have no readable record. Their Program stays unknown
-// until the next reconcile pass calls [Supervisor.Describe].
+// adoptUnrecordedServices resumes supervising running services whose record on disk is missing or unreadable.
+// The supervisor does not know their Program until the next reconcile pass calls [Supervisor.Describe].
 func (s *Supervisor) adoptUnrecordedServices() {
 	for id, r := range findLabelledProcesses(s.config.State) {
 		if known := s.units[id]; known != nil && known.proc != nil {
@@ -82,8 +84,9 @@ func (s *Supervisor) adoptUnrecordedServices() {
 	}
 }
 
-// Describe fills in the program and restart trigger hash of a running service whose record on disk was lost.
-// It does nothing if the program is already known.
+// Describe rebuilds the record of a service that was found running without a state file. It stores the
+// service's program and trigger, the hash of the resources whose changes restart it. It does nothing if the
+// record already has a program.
 func (s *Supervisor) Describe(id, trigger string, p Program) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A host must not adopt services from the machines that mesh-lab simulates. Their processes are visible on
-// the real machine, and may name the same state directory path.
+// The services of machines that mesh-lab simulates are also visible on the real machine, and may be labelled
+// with the same state directory path. The real machine's host must not mistake them for its own services.
 func TestFindLabelledProcessesSkipsOtherPIDNamespaces(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()

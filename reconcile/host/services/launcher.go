@@ -12,12 +12,13 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// launcherName is the argv[0] that makes any binary importing this package act as a service launcher.
+// launcherName is a special argv[0]. A binary that imports this package and is started under this name acts
+// as a launcher: a helper that waits until the host has saved its PID, and then executes a service's program.
 const launcherName = "mesh-held"
 
 // File descriptors that the launcher inherits.
 const (
-	gateFD  = 3 // pipe on which the host sends launchOptions; an early EOF means that the host did not save the pid, so the launcher exits
+	gateFD  = 3 // pipe on which the host sends launchOptions after saving the launcher's PID; the launcher exits if the pipe closes first
 	errorFD = 4 // carries the error back to the host if exec fails
 )
 
@@ -54,8 +55,9 @@ func runLauncher(program string, args []string) {
 	os.Exit(1)
 }
 
-// setUserAndDirectory applies the options to the current process. The launcher does this itself, because the
-// service's user may lack permission to execute the host binary.
+// setUserAndDirectory switches the current process to the service's user and working directory. The launcher
+// cannot simply be started as that user: it runs from the host binary, which the user may not be allowed to
+// execute.
 func (o launchOptions) setUserAndDirectory() error {
 	if c := o.Credential; c != nil {
 		groups := make([]int, 0, len(c.Groups))
@@ -78,8 +80,8 @@ type launcher struct {
 	gate, errorPipe *os.File
 }
 
-// startLauncher starts a helper process that waits for the host's signal and then executes command. The user
-// and working directory come from options, not from command.
+// startLauncher starts a helper process that blocks on a pipe until the host tells it to execute command. The
+// user and working directory come from options, not from command.
 func startLauncher(command *exec.Cmd, options launchOptions) (*launcher, error) {
 	gateReader, gate, err := os.Pipe()
 	if err != nil {
@@ -106,7 +108,8 @@ func (l *launcher) close() {
 	_ = l.errorPipe.Close()
 }
 
-// execProgram lets the launcher execute the program, and returns the error if that fails.
+// execProgram tells the waiting launcher process to exec the service's program. It returns an error if the
+// exec fails.
 func (l *launcher) execProgram() error {
 	defer l.close()
 	if err := json.NewEncoder(l.gate).Encode(l.options); err != nil {

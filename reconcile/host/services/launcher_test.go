@@ -40,8 +40,8 @@ func findServiceProcess(state string) string {
 	return ""
 }
 
-// A service must start even if its user may not execute the host binary, which acts as the service's
-// launcher.
+// Services are launched through the mesh-host binary. A service must start even if it runs as a user who has
+// no permission to execute that binary.
 func TestServiceRunsAsUserWithCleanEnvironment(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("switching users requires root")
@@ -62,8 +62,8 @@ func TestServiceRunsAsUserWithCleanEnvironment(t *testing.T) {
 		t.Errorf("want uid and gid 65534, got:\n%s", status)
 	}
 	for file, want := range map[string]string{"cmdline": "/bin/sleep\x00600\x00", "environ": "ONLY=this\x00MESH_SERVICE=m/s spec " + state + "\x00"} {
-		// Poll, because during exec the kernel closes the launcher's pipes shortly before it updates the
-		// process's files in /proc.
+		// The service counts as started once exec closes the launcher's pipes. The kernel updates /proc
+		// slightly later, so poll until it has.
 		var got []byte
 		for deadline := time.Now().Add(30 * time.Second); string(got) != want; time.Sleep(time.Millisecond) {
 			got, err = os.ReadFile(proc + file)

@@ -38,7 +38,7 @@ type Program struct {
 type process struct {
 	ProcessID
 	exit     chan int
-	launcher *launcher // helper that executes the program; nil for a process adopted from an earlier host process
+	launcher *launcher // helper process that executes the program; nil if the service was started by an earlier run of mesh-host
 }
 
 // ProcessID identifies a process uniquely within one boot, even if its pid is reused.
@@ -59,12 +59,13 @@ func (id ProcessID) Alive() bool {
 	return err == nil && now == id.Start
 }
 
-// unknownExitCode is reported for an adopted process, because only its parent can read the exit status.
+// unknownExitCode is reported for a service that an earlier host process started, because only a process's
+// parent can read its exit status.
 const unknownExitCode = -1
 
-// startPausedProcess starts a launcher that waits before executing p, so that the caller can save the pid
-// first. The process has its own session, so that it survives the host. labelEnv is added to its environment,
-// and its output is appended to the file at logPath.
+// startPausedProcess starts a launcher process that waits before executing p, so that the caller can save the
+// pid first. The process runs in its own Unix session, so it keeps running if mesh-host exits. labelEnv is
+// added to its environment, and its output is appended to the file at logPath.
 func startPausedProcess(p Program, labelEnv, logPath string) (*process, error) {
 	if err := p.checkExecutable(); err != nil {
 		return nil, err
@@ -139,8 +140,8 @@ func lookupUserAndGroups(name string) (*syscall.Credential, error) {
 	return cred, nil
 }
 
-// adoptProcess starts watching a process that is not a child. It fails if the process has exited, even if its
-// pid was reused.
+// adoptProcess starts watching a running process that is not a child of this one. It fails if that process
+// has exited; a new process with the same pid is not mistaken for it.
 func adoptProcess(ctx context.Context, id ProcessID) (*process, error) {
 	fd, err := unix.PidfdOpen(id.Pid, unix.PIDFD_NONBLOCK)
 	if err != nil {

@@ -84,8 +84,8 @@ type serviceRecord struct {
 type Fallback struct {
 	Spec    string  `json:"spec"`
 	Program Program `json:"program"`
-	// Archive is the path of the archive that contains the program, and Version its previous symlink target.
-	// They are set only if the archive changed too.
+	// Archive is the path of the symlink to the unpacked archive that contains the program. Version is the
+	// target that the symlink had before the update. Both are empty unless the update changed the archive.
 	Archive string `json:"archive,omitempty"`
 	Version string `json:"version,omitempty"`
 	// ArchiveID is the archive's resource id.
@@ -151,8 +151,8 @@ func Open(config Config) (*Supervisor, error) {
 	return s, nil
 }
 
-// adoptService resumes supervision of a recorded service. If its process has exited, the next reconcile pass
-// starts it.
+// adoptService resumes supervision of a service that an earlier host process started. If the service has
+// since exited, the next reconcile pass starts it again.
 func (s *Supervisor) adoptService(r serviceRecord) {
 	u := &supervisedService{record: r}
 	s.units[r.ID] = u

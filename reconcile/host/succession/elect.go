@@ -19,9 +19,8 @@ const electedEnv = "MESH_HOST_ELECTED"
 // host falls back to the binary installed on the machine.
 const maxStarts = 5
 
-// Elect selects the host binary that should run. If that is not the running binary, Elect replaces this
-// process with it. Otherwise it returns the running binary's Program. An error means that the selected binary
-// could not be run.
+// Elect decides which version of the host binary should run. If it is the running binary, Elect returns its
+// Program. Otherwise Elect execs the chosen binary, and returns only if that fails.
 func Elect(state string) (Program, error) {
 	if program, ok := electedProgramFromEnv(); ok {
 		return program, nil
@@ -39,7 +38,8 @@ func Elect(state string) (Program, error) {
 		return program, err
 	}
 	err = execBinary(program)
-	// The upgrade watchdog or the next host start rolls back to the previous binary.
+	// execBinary returns only on failure. There is no need to roll back to the previous binary here: the
+	// upgrade watchdog, or the host when it next starts, does that.
 	return Program{}, fmt.Errorf("execute host binary %s: %w", program.Path, err)
 }
 
@@ -55,7 +55,7 @@ func (r *Record) chooseBinary(self string) (Program, error) {
 		r.Trial.Process = process
 		return r.Trial.Program, r.save()
 	case r.Trial != nil && r.Trial.Process.Alive() && r.Trial.Process != process:
-		return Program{}, nil // the new binary is already running, so this process will fail to lock the state directory
+		return Program{}, nil // another process is already running the upgraded binary; this one will exit when it cannot lock the state directory
 	case r.Trial != nil:
 		if err := r.markUpgradeFailed("it exited before sending its first report"); err != nil {
 			return Program{}, err

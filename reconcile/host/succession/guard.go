@@ -13,9 +13,10 @@ import (
 // Watch configures the guard, the watchdog process that supervises an upgrade.
 type Watch struct {
 	State string
-	// Within is how long the new binary may take to send its first report.
+	// Within is how long the upgraded mesh-host may take to send its first report to the controller.
 	Within time.Duration
-	// Runs reports whether a host is running. Start starts a host from the installed binary.
+	// The Runs callback reports whether a mesh-host process is running. The Start callback starts one from
+	// the installed binary.
 	Runs  func() bool
 	Start func() error
 	// Served is true if a service manager restarts the host when it exits.
@@ -46,7 +47,8 @@ func (w Watch) Guard(ctx context.Context) error {
 				return nil
 			}
 		case time.Since(lastAlive) > restartGrace:
-			// If the new binary has died, the host process started here records the failed upgrade in Elect.
+			// The upgraded mesh-host may have crashed. If so, the process started here records the upgrade as
+			// failed when it calls Elect.
 			w.Log.Info("no host is running; starting one")
 			if err := w.Start(); err != nil {
 				w.Log.Error("failed to start the host", "error", err)
@@ -64,8 +66,8 @@ func (w Watch) Guard(ctx context.Context) error {
 	}
 }
 
-// abortTimedOutUpgrade marks the upgrade as failed and kills the new binary's process, which did not report
-// in time.
+// abortTimedOutUpgrade is called when the new host binary has not sent the controller a report in time. It
+// marks the upgrade as failed and kills that binary's process.
 func (w Watch) abortTimedOutUpgrade(r Record) error {
 	process := r.Trial.Process
 	w.Log.Warn("new host binary did not send a report in time", "version", r.Trial.Version, "within", w.Within)

@@ -22,8 +22,8 @@ type Program struct {
 	Version string `json:"version,omitempty"` // Git commit that the binary was built from
 }
 
-// Trial is an upgrade in progress: a new host binary that has not sent its first report yet, and the
-// declaration that requested it.
+// Trial describes a host upgrade in progress. It holds the new host binary and the declaration that requested
+// the upgrade. The trial lasts until the new binary sends its first report.
 type Trial struct {
 	Program
 	Epoch      int64 `json:"epoch"`
@@ -45,7 +45,8 @@ type Record struct {
 	Current   Program  `json:"current"`
 	Trial     *Trial   `json:"trial,omitempty"`
 	Failed    *Failure `json:"failed,omitempty"`
-	// Starts counts the starts of the current binary since it last sent a report.
+	// Starts is how many times the current mesh-host binary has started since it last sent the controller a
+	// report.
 	Starts int `json:"starts,omitempty"`
 
 	stateDir string
@@ -56,8 +57,8 @@ const (
 	programsDir = "programs" // has one subdirectory per binary
 )
 
-// Read returns the record in a state directory. A missing or damaged record reads as empty, which selects the
-// installed binary.
+// Read loads the host's upgrade record from its state directory. If the file is missing or damaged, Read
+// returns an empty record, which means that the originally installed mesh-host binary should run.
 func Read(state string) Record {
 	r := Record{}
 	if err := files.ReadJSON(filepath.Join(state, recordFile), &r); err != nil {
@@ -154,7 +155,8 @@ func (r *Record) removeOldBinaries(previous Program) error {
 	return errors.Join(problems...)
 }
 
-// Withdraw cancels the upgrade in progress, which makes the watchdog process exit.
+// Withdraw cancels the mesh-host upgrade in progress. The watchdog process that monitors the upgrade then
+// exits.
 func (r *Record) Withdraw() error {
 	if r.Trial == nil && r.Failed == nil {
 		return nil

@@ -14,10 +14,10 @@ import (
 // limited together.
 const slice = "mesh.slice"
 
-// Scope describes a systemd scope unit for a service and its children. The host supervises the process, not
-// systemd.
+// Scope describes a systemd scope unit for a service and its child processes. systemd only groups the
+// processes; mesh-host supervises them.
 type Scope struct {
-	Name string // the resource id, in file name form
+	Name string // the service's resource ID, converted to a valid file name
 	Pid  int
 	Host string // systemd unit of the mesh-host that supervises the service
 	// At shutdown, systemd sends Signal and kills the process if it is still running after Patience.
@@ -29,7 +29,7 @@ type Scope struct {
 // process may still exist: systemd may not have collected it yet, or children may still run in it.
 func (s Scope) unitName() string { return fmt.Sprintf("mesh-%s-%d.scope", s.Name, s.Pid) }
 
-// Begin creates the scope and moves the process into it.
+// Begin creates the systemd scope unit and moves the process s.Pid into it.
 func (s Scope) Begin(ctx context.Context) error {
 	property := func(name string, value any) dbus.Property {
 		return dbus.Property{Name: name, Value: godbus.MakeVariant(value)}
@@ -37,7 +37,8 @@ func (s Scope) Begin(ctx context.Context) error {
 	properties := []dbus.Property{
 		dbus.PropDescription(s.Name + " of the mesh"), dbus.PropSlice(slice),
 		dbus.PropPids(uint32(s.Pid)), //nolint:gosec // pids fit in 32 bits
-		// At shutdown, stop the host first, or it would restart the service.
+		// When the machine shuts down, systemd must stop mesh-host before this service. Otherwise mesh-host
+		// would restart the service.
 		dbus.PropBefore(s.Host),
 		property("CollectMode", "inactive-or-failed"),
 		property("KillSignal", int32(s.Signal)), //nolint:gosec // signal numbers fit in 32 bits

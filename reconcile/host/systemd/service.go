@@ -30,8 +30,8 @@ func Packaged() string {
 	return text
 }
 
-// generatedMarker starts the unit files that mesh-host wrote. A file without it is never overwritten or
-// removed.
+// generatedMarker is the text at the start of every unit file that mesh-host writes. A file without it is
+// never overwritten or removed.
 const generatedMarker = "# Written by mesh-host, and removed by mesh-host stop. Change it with: systemctl edit "
 
 // Service describes the systemd service that runs a host.
@@ -106,8 +106,8 @@ func (s Service) Start(ctx context.Context) error {
 	})
 }
 
-// hasPackagedUnit reports whether the Debian package's unit file exists for this host. Stop must stop that
-// unit too, because an operator may have started it.
+// hasPackagedUnit reports whether the Debian package installed a systemd unit for this host. An operator may
+// have started that unit, so [Service.Stop] stops it too.
 func (s Service) hasPackagedUnit() bool {
 	_, err := os.Stat(packagedUnit)
 	return s.Root == "" && err == nil

@@ -59,8 +59,9 @@ func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer
 	return out, nil
 }
 
-// relatedModules returns in.Module with its dependents if in.Dependents is set, and otherwise with its
-// transitive dependencies, including every candidate for an ambiguous requirement.
+// relatedModules returns in.Module and its transitive dependencies. If several modules can provide a
+// requirement, all are included. If in.Dependents is set, it instead returns in.Module and the modules that
+// depend on it.
 func relatedModules(deps *graph.Graph, in api.GraphIn) []string {
 	if in.Dependents {
 		shown := append(deps.Dependents(in.Module), in.Module)

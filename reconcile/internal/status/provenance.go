@@ -147,14 +147,14 @@ func encodePublicKeyPEM(key provenance.Key) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// fetchSBOMs downloads the SBOMs listed in the provenance of each traced manifest.
+// fetchSBOMs downloads the SBOMs that each chain's provenance statement lists.
 func (s *statusService) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
 	found := []api.SBOM{}
 	for _, chain := range chains {
 		if chain.Check == nil || len(chain.Check.SBOMs) == 0 {
 			continue
 		}
-		more, err := s.fetchChainSBOMs(ctx, q, chain)
+		more, err := s.fetchSBOMsForTrace(ctx, q, chain)
 		if err != nil {
 			return nil, err
 		}
@@ -163,7 +163,7 @@ func (s *statusService) fetchSBOMs(ctx context.Context, q inventory.Queryer, cha
 	return found, nil
 }
 
-func (s *statusService) fetchChainSBOMs(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
+func (s *statusService) fetchSBOMsForTrace(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
 	client, err := s.Registry(ctx, q)
 	if err != nil {
 		return nil, err

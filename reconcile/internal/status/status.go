@@ -26,7 +26,8 @@ type Config struct {
 // statusService implements the API methods behind `mesh status`, `mesh why` and related commands.
 type statusService struct{ Config }
 
-// Extension returns the extension for the controller to register. Plugins refer to it by its name, "glance".
+// Extension returns the status extension for the controller to register. Its registered name is "glance",
+// which must not change because plugins may depend on it.
 func Extension(config Config) extension.Extension {
 	s := &statusService{config}
 	type mc = extension.MethodContext
@@ -36,13 +37,15 @@ func Extension(config Config) extension.Extension {
 		Catalog:  extension.Catalog{Actions: []string{api.SystemStatus.Action, api.ModuleBehind.Action}},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
-				// LongPoll avoids holding a transaction open while querying the broker.
+				// The LongPoll option runs the handler outside a transaction, so that none stays open while
+				// it queries the broker.
 				extension.Handle(api.SystemStatus, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.Status, error) {
 					return s.meshStatus(ctx, c.Context)
 				}),
-				// These methods first wait for recent changes to be composed into declarations.
+				// The next three methods are long polls, because they wait for the nodes' declarations to
+				// reflect recent changes.
 				extension.Handle(api.ModuleBehind, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.BehindOut, error) {
-					return s.listOutOfDate(ctx, c.Context)
+					return s.listOutOfDateModulesAndNodes(ctx, c.Context)
 				}),
 				extension.Handle(api.ModuleWhy, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, in api.WhyIn) (api.WhyOut, error) {
 					return s.explainModule(ctx, c.Context, in)
@@ -86,7 +89,7 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.Context) (a
 	return status, err
 }
 
-func (s *statusService) listOutOfDate(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
+func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
 	out := api.BehindOut{Modules: []api.ModuleStatus{}}
 	if err := s.Delivery.Await(ctx, c, nil); err != nil {
 		return out, err

@@ -118,8 +118,8 @@ func (t *deploymentTracer) traceNode(ctx context.Context, out *api.TraceOut) err
 
 func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
 
-// traceHexPrefix traces every module whose source commit, or one of whose builds, matches the prefix in
-// out.Subject.
+// traceHexPrefix treats out.Subject as an abbreviated commit, digest or build ID. It adds a trace for each
+// module with a matching build or source commit.
 func (t *deploymentTracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
 	prefix := digestHex(out.Subject)
 	matches, err := t.api.Builds.FindByPrefix(ctx, t.c.Store, prefix)
@@ -133,7 +133,7 @@ func (t *deploymentTracer) traceHexPrefix(ctx context.Context, out *api.TraceOut
 			continue
 		}
 		groups[key{build.Module, build.Commit}] = append(groups[key{build.Module, build.Commit}], build)
-		out.Kind = buildFieldMatchingPrefix(build, prefix)
+		out.Kind = classifyHexPrefix(build, prefix)
 	}
 	for _, module := range t.modules {
 		if strings.HasPrefix(module.Commit, prefix) && groups[key{module.Module, module.Commit}] == nil {
@@ -167,7 +167,7 @@ func (t *deploymentTracer) traceHexPrefix(ctx context.Context, out *api.TraceOut
 	return nil
 }
 
-func buildFieldMatchingPrefix(build api.Build, prefix string) string {
+func classifyHexPrefix(build api.Build, prefix string) string {
 	switch {
 	case strings.HasPrefix(build.Commit, prefix):
 		return "commit"
@@ -177,9 +177,9 @@ func buildFieldMatchingPrefix(build api.Build, prefix string) string {
 	return "build"
 }
 
-// traceRepositoryHead handles a hex prefix that matches no module's commit or build. If the prefix matches
-// the head of a watched repository, it reports that the commit changed no module. Otherwise it returns a
-// not-found error.
+// traceRepositoryHead is the fallback when the abbreviated hash given to `mesh trace` matches no module's
+// commit or build. If the hash is the latest commit of a watched repository, out reports that this commit
+// changed no module. Otherwise it returns a not-found error.
 func (t *deploymentTracer) traceRepositoryHead(ctx context.Context, out *api.TraceOut, prefix string) error {
 	repositories, err := builds.Repositories(ctx, t.c.Store)
 	if err != nil {
@@ -222,7 +222,7 @@ func (t *deploymentTracer) appendManifestTrace(
 		}
 		chain.Builds = found
 	}
-	if matches == nil && digest == "" { // the module has no manifest yet, so show its last build, which explains why
+	if matches == nil && digest == "" { // the module has never built successfully, so show its last build attempt
 		last, err := t.api.Builds.Last(ctx, t.c.Store, module.Module)
 		if err != nil {
 			return err
@@ -248,7 +248,7 @@ func (t *deploymentTracer) appendManifestTrace(
 			}
 		}
 	}
-	chain.Answer, chain.Next = summarizeChain(chain, module)
+	chain.Answer, chain.Next = summarizeDeployment(chain, module)
 	out.Chains = append(out.Chains, chain)
 	return nil
 }
@@ -329,8 +329,9 @@ func isCurrentDeclarationPushed(node api.Node) bool {
 	})
 }
 
-// summarizeChain returns a one-sentence deployment status and the suggested next command.
-func summarizeChain(chain api.TraceChain, module api.ModuleStatus) (text, next string) {
+// summarizeDeployment describes in one sentence how far a module's deployment has progressed, and suggests
+// the next command to run.
+func summarizeDeployment(chain api.TraceChain, module api.ModuleStatus) (text, next string) {
 	nodesByState := map[string][]string{}
 	for _, node := range chain.Nodes {
 		nodesByState[node.State] = append(nodesByState[node.State], node.Node)

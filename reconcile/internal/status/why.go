@@ -25,7 +25,7 @@ func (s *statusService) explainModule(ctx context.Context, c *extension.Context,
 	if err != nil {
 		return api.WhyOut{}, err
 	}
-	return details.buildExplanation(), nil
+	return details.explainModuleState(), nil
 }
 
 // moduleDetails is the data from which mesh why explains a module.
@@ -99,7 +99,7 @@ func (e *explanation) addFact(fact api.Fact, fixCommand string) {
 
 func (e *explanation) suggestNextCommand(command string) { e.Next = cmp.Or(e.Next, command) }
 
-func (d moduleDetails) buildExplanation() api.WhyOut {
+func (d moduleDetails) explainModuleState() api.WhyOut {
 	var e explanation
 	d.explainSource(&e)
 	d.explainBuild(&e)
@@ -127,7 +127,7 @@ func (d moduleDetails) explainSource(e *explanation) {
 		if m.Error != "" {
 			fact.Message, fact.Reason = m.Error, m.State
 			if m.State != catalogue.StateInvalid && m.State != catalogue.StateRemoved {
-				fact.Reason = catalogue.StateConflict // the module is usable, but a second source has the same name
+				fact.Reason = catalogue.StateConflict // the module is usable, but another module.json declares the same name
 			}
 		}
 		e.addFact(fact, d.sourceRemedy())
@@ -144,7 +144,8 @@ func (d moduleDetails) explainSource(e *explanation) {
 	}
 }
 
-// sourceRemedy returns the suggested fix for a source that cannot be built.
+// sourceRemedy returns the suggested fix for a module that the catalogue lists as removed, invalid or
+// conflicting.
 func (d moduleDetails) sourceRemedy() string {
 	m := d.module
 	switch {
@@ -189,7 +190,7 @@ func (d moduleDetails) explainOutOfDate(e *explanation) {
 		next := "mesh build --behind"
 		switch {
 		case reason.Code == catalogue.Suspended:
-			next = "" // an earlier iteration has already suggested the resume command
+			next = "" // the resume command was already suggested for an earlier reason
 		case d.module.Suspended != "" && d.repository != nil && d.repository.State == "suspended":
 			next = "mesh repo resume " + d.module.Repository
 		case d.module.Suspended != "":
