@@ -54,7 +54,7 @@ type Builder struct {
 	// one, image artifacts fail.
 	BuildKit string
 	Network  Network
-	// Engine runs toolchain containers. It is nil if the machine has neither Docker nor Podman.
+	// Engine runs toolchain containers. It is nil if no container engine is configured.
 	Engine *engine.Engine
 	// Trust is ignored.
 	//

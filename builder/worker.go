@@ -20,10 +20,10 @@ import (
 // Dropping does not affect the log in the build result.
 const progressBuffer = 512
 
-// Worker consumes build jobs from the queue, one at a time. It acknowledges a job only after publishing its
-// result, so the broker redelivers the job if the builder crashes. The broker also redelivers a job that runs
-// past the acknowledgement timeout. In that case the worker continues the running build instead of starting
-// again.
+// Worker consumes build jobs from the queue, one at a time. It acknowledges a job only after the broker has
+// confirmed its result, so the broker redelivers the job if the builder crashes. The broker also redelivers a
+// job that runs past the acknowledgement timeout. In that case the worker continues the running build instead
+// of starting again.
 type Worker struct {
 	Builder *Builder
 	Bus     *bus.Conn

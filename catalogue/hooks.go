@@ -102,7 +102,7 @@ func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byt
 		if !acquireSemaphore(ctx, s.hooks.largeBodySlots) {
 			return nil, &webhookResult{http.StatusServiceUnavailable, outcomeFailed, "", "too many concurrent large webhooks; retry later"}
 		}
-		defer releaseSlot(s.hooks.largeBodySlots)
+		defer releaseSemaphore(s.hooks.largeBodySlots)
 		var rest []byte
 		rest, err = io.ReadAll(limited)
 		body = append(body, rest...)

@@ -40,7 +40,7 @@ type repositoryWebhook struct {
 // limit, and counts not yet written to the database.
 type webhookState struct {
 	largeBodySlots chan struct{} // limits how many large bodies are read concurrently
-	dummySecret    string        // used to verify webhooks for unknown repositories, so that timing does not reveal which repositories exist
+	dummySecret    string        // used to verify webhooks for unknown repositories, so that timing does not reveal which are watched
 
 	cacheMu  sync.Mutex // held while secrets are reloaded, so that concurrent webhooks share one query
 	loadedAt time.Time

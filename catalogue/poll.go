@@ -96,7 +96,7 @@ func (s *Service) lsRemote(ctx context.Context, repo repository, auth *git.Crede
 	if !acquireSemaphore(ctx, limits.lsRemote) {
 		return git.Head{}, ctx.Err()
 	}
-	defer releaseSlot(limits.lsRemote)
+	defer releaseSemaphore(limits.lsRemote)
 	ctx, cancel := context.WithTimeout(ctx, s.config.AskTimeout)
 	defer cancel()
 	return s.git.LsRemote(ctx, repo.URL, repo.Ref, auth)
@@ -144,7 +144,7 @@ func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, aut
 	if !acquireSemaphore(ctx, limits.fetch) {
 		return ctx.Err()
 	}
-	defer releaseSlot(limits.fetch)
+	defer releaseSemaphore(limits.fetch)
 	bounded, cancel := context.WithTimeout(ctx, s.config.FetchTimeout)
 	defer cancel()
 	snapshot, err := s.git.Fetch(bounded, repo.URL, repo.Ref, auth)
@@ -324,4 +324,4 @@ func acquireSemaphore(ctx context.Context, slots chan struct{}) bool {
 	}
 }
 
-func releaseSlot(slots chan struct{}) { <-slots }
+func releaseSemaphore(slots chan struct{}) { <-slots }

@@ -95,7 +95,7 @@ func (s *Service) reencryptSecretForRecipient(ctx context.Context, m pendingSeal
 		return nil
 	}
 	// Store the newly encrypted copy only if the secret still has the version that was read. The row lock
-	// prevents the secret from changing during the insert.
+	// prevents the secret from changing during the insert, which would leave a copy of the old value behind.
 	_, err = s.pool.Exec(ctx, `
 WITH current AS (SELECT FROM catalogue.secrets WHERE repository_id = $1 AND purpose = $2 AND version = $3 FOR SHARE)
 INSERT INTO catalogue.sealed (repository_id, purpose, recipient, info, data) SELECT $1, $2, $4::text, $5::text, $6::bytea FROM current ON CONFLICT DO NOTHING`,

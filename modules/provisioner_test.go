@@ -319,7 +319,8 @@ func TestProvisionerResyncsPeriodically(t *testing.T) {
 		})
 		return time.Now()
 	}
-	// The provisioner resyncs once every 30 poll intervals. The interval here is 100 ms, so expect about 3 s.
+	// The provisioner resyncs once every 30 reconcile intervals. The interval here is 100 ms, so expect about
+	// 3 s.
 	if first, second := waitForResync(), waitForResync(); second.Sub(first) < 2*time.Second {
 		t.Errorf("time between resyncs = %s, want 3s", second.Sub(first))
 	}

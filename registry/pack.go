@@ -16,7 +16,7 @@ type Piece struct {
 	Size       int64    `json:"size"`
 	MediaType  string   `json:"mediaType,omitempty"` // empty for a blob
 	Tags       []string `json:"tags,omitempty"`      // empty for a blob
-	From       string   `json:"from,omitempty"`      // set if the blob was already exported from another repository; names that repository
+	From       string   `json:"from,omitempty"`      // if the blob was already exported from another repository, Unpack mounts it from there
 }
 
 // Pack exports a published module, including its images and attachments. It calls the callback once per

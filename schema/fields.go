@@ -213,13 +213,13 @@ func (f fieldSet) typesWithField(name string) []string {
 	var owners []string
 	for _, kind := range order {
 		if kind != f.kind && slices.Contains(table[kind], name) {
-			owners = append(owners, pluralizeResourceType(kind))
+			owners = append(owners, pluralizeKind(kind))
 		}
 	}
 	return owners
 }
 
-func pluralizeResourceType(kind string) string {
+func pluralizeKind(kind string) string {
 	if kind == TypeDirectory {
 		return "directories"
 	}

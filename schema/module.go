@@ -14,8 +14,8 @@ type Module struct {
 	Settings     map[string]Setting  `json:"settings,omitempty"`
 	Artifacts    map[string]Artifact `json:"artifacts,omitempty"`
 	Resources    []Resource          `json:"resources,omitempty"`
-	// Secrets maps the name of a service that the module requires to the path of the file that receives the
-	// service's credential.
+	// Secrets maps the name of a provision that the module requires to the path of the file that receives its
+	// credential.
 	Secrets map[string]string `json:"secrets,omitempty"`
 	// OwnSecrets declares, by name, the secrets that belong to the module rather than to a provision.
 	OwnSecrets map[string]OwnSecret `json:"own-secrets,omitempty"`

@@ -53,7 +53,7 @@ func (r Reference) String() string {
 	return "${" + string(r.Kind) + "." + r.Name + "." + r.Field + "}"
 }
 
-// credentialFields lists the connection details of a required service whose values come from the encrypted
+// credentialFields lists the connection details of a required provision whose values come from the encrypted
 // [Credential].
 var credentialFields = []string{"url", "user", "password", "database"}
 

@@ -125,7 +125,8 @@ var checkedSeparately = map[reflect.Type]bool{
 }
 
 // definitionNameFor returns the name of the CUE definition that validates the JSON object n. It returns "" if
-// the object's "type" or "kind" field is missing or unrecognised.
+// a resource's "type" or an artifact's "kind" is missing or unrecognised, or if a claim names no role, port
+// or device.
 func definitionNameFor(n *jsonNode, s *jsonShape, doc documentKind) string {
 	switch s.goType {
 	case reflect.TypeFor[Resource]():

@@ -130,8 +130,8 @@ func (p *pythonProject) addRequirements(lines []string) {
 	}
 }
 
-// joinMissingPackageNames returns the comma-separated names of the pyproject.toml dependencies that are
-// missing from lines, a list of pip requirements.
+// joinMissingPackageNames returns the comma-separated names of the required packages that are missing from
+// lines, a list of pip requirements.
 func (p *pythonProject) joinMissingPackageNames(lines []string) string {
 	missing := map[string]bool{}
 	for _, name := range p.required {

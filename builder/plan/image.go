@@ -103,7 +103,7 @@ func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error)
 }
 
 // checkImage validates an image artifact without building it, and checks that the files its Dockerfile copies
-// exist.
+// exist. In a real build, BuildKit reports missing files.
 func (m Module) checkImage(s Step) error {
 	image, err := m.Image(s)
 	if err != nil {

@@ -88,8 +88,8 @@ func (m Module) CheckInputs() error {
 func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 
 // Entries lists the files under dir that the build may read: those in the module's directory or its "inputs".
-// Names are relative to dir. If a symbolic link points to such a file outside dir, the entry holds the file's
-// content instead of the link.
+// Names are relative to dir. If a symbolic link points to such a file or directory outside dir, the target's
+// content replaces the link.
 func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.listUnignoredEntries(dir, nil) }
 
 func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {

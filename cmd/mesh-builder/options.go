@@ -221,7 +221,8 @@ func (o *options) acquireWorkDir() error {
 // engine, so that it cleans up only its own. This is normally the builder's name.
 //
 // Manual `mesh-builder build` runs on one machine share a default name, the hostname. To tell them apart,
-// each appends a dot and a hash of its working directory.
+// each appends a dot and a hash of its working directory. The dot prevents a clash with another builder's
+// name.
 func (o *options) containerOwnerName() string {
 	if !o.manual {
 		return o.name

@@ -255,7 +255,7 @@ func (o *options) printPlan(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-func (o *options) computePlan(ctx context.Context) (computePlan []host.Step, err error) {
+func (o *options) computePlan(ctx context.Context) (steps []host.Step, err error) {
 	method, body := http.MethodGet, []byte(nil)
 	if o.file != "" {
 		method = http.MethodPost
@@ -263,9 +263,9 @@ func (o *options) computePlan(ctx context.Context) (computePlan []host.Step, err
 			return nil, err
 		}
 	}
-	err = host.CallControlSocket(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &computePlan)
+	err = host.CallControlSocket(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &steps)
 	if !errors.Is(err, host.ErrNotRunning) {
-		return computePlan, err
+		return steps, err
 	}
 	h, err := o.openHost()
 	if err != nil {

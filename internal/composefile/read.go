@@ -120,8 +120,8 @@ func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
 	return list
 }
 
-// warnOfValuesChangedByYAML warns about unquoted values that YAML parses as numbers and so alters. For
-// example, 1.10 becomes 1.1.
+// warnOfValuesChangedByYAML warns about unquoted values that YAML alters when it parses them. For example,
+// 1.10 becomes 1.1.
 func (p *project) warnOfValuesChangedByYAML(document *yaml.Node, file string) {
 	for section, mapping := range mappingEntries(document) {
 		if !slices.Contains([]string{"environment", "args", "labels"}, section.Value) {

@@ -25,7 +25,7 @@ func TestEveryEnvironmentVariableIsDocumented(t *testing.T) {
 
 func TestEveryEventIsDocumented(t *testing.T) {
 	lines := sourceLines(t, "Event", "Type", ` = "`)
-	events := []string{"rollout.resumed"} // listed explicitly, because the source search below does not find it
+	events := []string{"rollout.resumed"} // published instead of rollout.running; the search below does not find it
 	for _, name := range findAll(`(?:Event\{\s*Type: +|publish\w*Event\([^"\n]*|\bevent[\w., ]* = )"([a-z]+\.[a-z-]*)"`, lines) {
 		subject, isPrefix := strings.CutSuffix(name, ".")
 		if !isPrefix {

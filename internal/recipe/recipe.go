@@ -35,7 +35,8 @@ const Go = "go"
 const Images = "dockerfile"
 
 // ImageFormat versions the way that Mesh builds images from Dockerfiles. Change it when the same Dockerfile
-// would produce a different image. Each image built with BuildKit records it as its toolchain version.
+// would produce a different image. Each image built with BuildKit records it as its toolchain version; images
+// from Docker's classic builder have none.
 //
 // It is not part of a manifest's recipe hash, so that older controllers can still compute that hash.
 const ImageFormat = "buildkit-1"

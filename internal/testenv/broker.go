@@ -22,7 +22,7 @@ type BrokerInfo struct {
 	Password    string
 	Fingerprint string // fingerprint of the broker's TLS certificate
 	Host        string // host:port of URL
-	CA          string // the broker's host:port
+	CA          string // PEM certificate of the CA that issued the broker's certificate
 }
 
 // Broker returns the RabbitMQ server that the tests of this binary share, so use unique node and client

@@ -21,7 +21,7 @@ const blobsRoot = "/docker/registry/v2/blobs/"
 
 // collectGarbage removes unreferenced blobs that were last used before the given time. It runs the garbage
 // collector of the Distribution registry library, which is normally safe only on an idle registry.
-// [sweepDriver] intercepts the deletions and skips blobs that are in use.
+// [sweepDriver] intercepts the deletions and skips recently used blobs.
 func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bool) (registry.Collected, error) {
 	sweeper := &sweepDriver{StorageDriver: s.driver, store: s, before: before, dry: dry}
 	namespace, err := storage.NewRegistry(ctx, sweeper)

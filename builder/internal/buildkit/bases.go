@@ -89,7 +89,7 @@ func (s *baseImageStore) registerImage(base Base) ([]byte, error) {
 		}
 	}
 	// Fill in the image's layer history if it is missing. BuildKit would otherwise derive the history from
-	// its cache, so different daemons would produce different images.
+	// its cache, so different daemons could produce different images.
 	if len(config.History) == 0 {
 		config.History = slices.Repeat([]ocispec.History{{Created: &epoch}}, len(manifest.Layers))
 	}

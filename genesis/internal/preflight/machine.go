@@ -144,7 +144,7 @@ func checkMachineID(file string) Check {
 }
 
 // checkNameResolution checks that localhost and the Go module proxy's hostname both resolve. RabbitMQ
-// requires localhost to resolve to 127.0.0.1.
+// requires localhost to resolve to 127.0.0.1 for its Erlang node name.
 func (t Target) checkNameResolution(ctx context.Context) Check {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()

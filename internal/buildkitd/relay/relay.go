@@ -24,7 +24,8 @@ const (
 	maxInFlight = 1024
 )
 
-// Relay forwards outbound traffic from the network namespaces of build steps; see [Relay.Attach].
+// Relay forwards outbound traffic from the network namespaces of buildkitd and its build steps; see
+// [Relay.Attach].
 type Relay struct {
 	Policy     Policy
 	ResolvConf string // the machine's resolv.conf, read for each query
