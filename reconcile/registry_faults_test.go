@@ -190,7 +190,7 @@ func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	m.waitForRegistryCopy("registry@n1")
 	const kills = 8
-	all := int(other.requests.Load()) * 9 / 10 // the number of requests per move varies, so plan kills only in the first 90%
+	all := int(other.requests.Load()) * 9 / 10 // cross-repository blob mounts make the request count vary, so kill only in the first 90%
 	after := 0                                 // number of restarts after the target registry became active
 	for i := range kills {
 		m.resetToInitialRegistry(other)

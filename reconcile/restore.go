@@ -137,7 +137,7 @@ func (in ResumeInput) recordRestoreTarget(ctx context.Context, tx pgx.Tx) error 
 }
 
 // recordControlPlaneDeclaration signs and stores the control-plane node's first declaration after a restore.
-// It includes only the foundation servers and the modules that the backup contains.
+// It includes only the foundation servers and the control-plane modules, which every backup contains.
 func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.Tx) (AdoptOutput, error) {
 	var out AdoptOutput
 	node := in.Backup.Node

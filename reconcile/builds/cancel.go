@@ -99,7 +99,7 @@ func (b *Builds) recordCancelledResult(ctx context.Context, tx pgx.Tx, id string
 
 // syncCancellationSignal tells builders that a build is cancelled. The signal is a RabbitMQ queue binding
 // named after the build, which builders poll for. The job may still be queued, so the binding is removed only
-// after a builder has sent a result for it.
+// after a builder has sent a result for it, or sweepCancelledBuilds finds the queue empty.
 func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var cancelled, answered *time.Time
 	var bound bool

@@ -81,7 +81,7 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 }
 
 // cancelOlderPendingBuilds cancels the unfinished builds that a successful build makes obsolete: those
-// requested earlier for the same repository, path and ref.
+// requested earlier for the same repository, path and ref. Their manifests would be ignored.
 func (b *Builds) cancelOlderPendingBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
 	if result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil

@@ -108,7 +108,7 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING i
 	}
 	lost, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("schedule lost build jobs to be sent again: %w", err)
+		return fmt.Errorf("requeue build jobs that are missing from the broker: %w", err)
 	}
 	return c.Work.EnqueueMany(ctx, tx, workPublish, lost)
 }

@@ -37,7 +37,8 @@ type Kind struct {
 	SelfTerminating bool
 	// Attested is set if the node must sign its responses to this kind of command.
 	Attested bool
-	// Destructive marks commands that delete data from the machine.
+	// Destructive marks commands that delete data from the machine. Like all commands, they run only if
+	// signed.
 	Destructive bool
 	// Roles is reserved for restricting a command to some agents. The only role, and the default, is [RoleNode].
 	Roles []string

@@ -19,8 +19,8 @@ type PublicKey struct {
 	Key                string // base64
 }
 
-// privateAddress returns the node's address on the private network, which is 100.80.0.0 plus n.Number. It
-// returns "" if the node cannot create a network tunnel.
+// privateAddress returns the node's address on the private network (100.80.0.0/12), which is 100.80.0.0 plus
+// n.Number. It returns "" if the node cannot create a network tunnel.
 func (n Node) privateAddress() string {
 	if n.Number == 0 || !slices.Contains(n.Capabilities, schema.CapabilityTunnel) {
 		return ""

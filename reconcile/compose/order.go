@@ -56,8 +56,8 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 
 // orderedResources returns all modules' resources, providers first, and adjusts their start order. A
 // container or service that uses the node's private address starts after the module that sets up that
-// address. Dependencies on resources that no longer exist are dropped; a blocked module's old version may
-// still list them.
+// address, because it cannot bind the address earlier. Dependencies on resources that no longer exist are
+// dropped; a blocked module's old version may still list them.
 func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
 	var networkPrograms []string

@@ -90,7 +90,7 @@ type Host struct {
 	clock       *clock
 	metrics     *metrics
 	methods     map[string]*route // API methods, keyed by URL path relative to the API's base path
-	order       []string          // keyed by URL path, relative to the API's base path
+	order       []string          // the keys of methods, in registration order
 	migrations  []store.Migration
 	runners     []*work.Runner
 	openSlots   chan struct{} // semaphore for unauthenticated calls

@@ -87,7 +87,7 @@ type Batch struct {
 	By       string    // the requester
 }
 
-// Quorum decides whether a command for many nodes (a batch) needs approval from other operators.
+// Quorum decides whether a batch of commands needs approval from other operators.
 type Quorum interface {
 	Create(ctx context.Context, tx pgx.Tx, b Batch) (api.BatchOut, error)
 	// Admit reports whether a host command must be held until its batch is approved. It returns an error if

@@ -17,8 +17,8 @@ const (
 // sinkBatch is the maximum number of items passed to a sink in one call.
 const sinkBatch = 100
 
-// builtInReconcilers returns the reconcilers that belong to no extension. One deletes expired idempotency
-// keys, and the others deliver events to event sinks.
+// builtInReconcilers returns the reconcilers of the built-in "server" extension. One deletes expired
+// idempotency keys, and the others deliver events to event sinks.
 func (h *Host) builtInReconcilers() []Reconciler {
 	reconcilers := []Reconciler{{
 		Name: pruneResponsesKind, ShardBy: ShardNone, Periodic: []Periodic{{Key: "all", Every: time.Hour}},

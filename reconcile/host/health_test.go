@@ -37,7 +37,7 @@ func TestTCPProbeFailsIfContainerClosesConnection(t *testing.T) {
 	keepOpen := func(c *net.TCPConn) { t.Cleanup(func() { _ = c.Close() }) }
 	for name, c := range map[string]struct {
 		serve   func(*net.TCPConn)
-		healthy bool // expected result when probing a container; probing a service must succeed in every case
+		healthy bool // expected result for a container; a service is not behind the engine's port proxy, so its check always passes
 	}{
 		"waits for client": {keepOpen, true},
 		"sends greeting":   {func(c *net.TCPConn) { _, _ = c.Write([]byte("220")); keepOpen(c) }, true},

@@ -159,7 +159,7 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 	case failed:
 		status.Message = f.cause
 		if unproven && item.Running {
-			status.Phase = PhaseFailing // it is running now, but this version has never passed its health check
+			status.Phase = PhaseFailing // it is running now, but has not passed its health check since the host started it
 		} else if status.Phase != PhaseRunning && status.Phase != PhaseFailing {
 			status.Phase = PhaseFailed
 		}

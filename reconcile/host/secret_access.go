@@ -151,7 +151,7 @@ func encodeACL(mode fs.FileMode, uids []int) []byte {
 }
 
 // sharedFileInfo wraps the FileInfo of a secret file that has a POSIX ACL, and hides the group read bit. The
-// kernel reports that bit because of the ACL, and the host would otherwise mistake it for drift.
+// kernel reports the ACL's mask in the group bits, and the host would otherwise mistake it for drift.
 type sharedFileInfo struct{ fs.FileInfo }
 
 func (i sharedFileInfo) Mode() fs.FileMode { return i.FileInfo.Mode() &^ 0o040 }

@@ -99,8 +99,9 @@ type dependencyError string
 
 func (e dependencyError) Error() string { return "waits for " + string(e) + ", which failed" }
 
-// removeObsoleteResources removes resources that the module no longer needs. It runs before any module is
-// updated, so that new resources can reuse their ports, names and paths.
+// removeObsoleteResources removes the containers and services that the module no longer needs, and resources
+// whose type changes. It runs before any module is updated, so that new resources can reuse their ports,
+// names and paths.
 func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 	u.failRemovalsIfEngineDown()
 	for _, step := range slices.Backward(u.steps) {

@@ -130,7 +130,7 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 			v.Module, v.Name, _ = strings.Cut(key, "/")
 		} else if !found.Carries(labels) || v.Name == "" {
 			continue
-		} else if adopted[v.Module+"/"+v.Name] != "" { // this volume is obsolete: an older mesh-host gave the container an anonymous volume instead
+		} else if adopted[v.Module+"/"+v.Name] != "" { // this volume was superseded: an older mesh-host gave the container an anonymous volume instead
 			v.Name += ".superseded"
 		}
 		if id, target, ofImage := strings.Cut(v.Name, ":"); ofImage {

@@ -60,7 +60,7 @@ func allocateDevicesWithDependencies(ctx context.Context, c *extension.Context, 
 		if err != nil {
 			return nil, err
 		}
-		modules = byNode[node] // rebuild the list from the dependencies actually added, which may be fewer than predicted
+		modules = byNode[node] // list only the dependencies actually added; a provider added for an earlier node may make some unnecessary
 		for _, dependency := range added {
 			modules = append(modules, dependency.Module)
 		}

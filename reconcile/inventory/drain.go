@@ -62,8 +62,9 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 }
 
 // unmovableStatefulModules returns the stateful modules that a drain must leave on the node, each with a
-// reason. Modules that the scheduler placed stay unless relocateStateful is set. Their stateful dependencies,
-// such as a database, always stay: a moved module can still reach them from its new node.
+// reason. Modules that the scheduler placed stay unless relocateStateful is set. A stateful provider that the
+// scheduler did not place stays if a consumer will still need it; the consumer can reach it from another
+// node.
 func unmovableStatefulModules(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool,
 ) (map[string]string, error) {

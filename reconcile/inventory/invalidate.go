@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// providedSQL defines the CTE "provided", which lists the services that the modules in $1 provide. It
-// considers every stored version of each module, because a node may run an older version that provides
-// different services.
+// providedSQL defines the CTE "provided", which lists the provisions of the modules in $1. It considers every
+// stored version of each module, because a pinned or just-unpinned version may have different provisions from
+// the newest.
 const providedSQL = `WITH provided AS (
   SELECT p->>'name' AS name, p->>'scope' AS scope
   FROM mesh.manifest_documents, jsonb_array_elements(document->'provides') p WHERE module = ANY($1))
@@ -86,7 +86,7 @@ UNION SELECT node FROM mesh.assignments WHERE module IN (`+nodeListUsersSQL+` AN
 }
 
 // HoldNodesOf adds to nodeSet every node that the module is assigned to. It also blocks changes to
-// assignments until tx ends, so the module cannot be assigned to another node in the meantime.
+// assignments until tx ends, so a concurrent assignment waits and then sees the changes made in tx.
 func HoldNodesOf(ctx context.Context, tx pgx.Tx, module string, nodeSet map[string]bool) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err

@@ -119,7 +119,8 @@ type candidateNode struct {
 	total float64
 }
 
-// compare orders candidate nodes best first: by fewest peer replicas, then by highest score, then by name.
+// compare orders candidate nodes best first: by fewest peer replicas, then by highest score, then by name. It
+// is on the hot path, so it compares names only to break ties.
 func (r *candidateNode) compare(other *candidateNode) int {
 	switch {
 	case r.peers != other.peers:
@@ -158,7 +159,8 @@ func (p *planner) nextShortlist(nodes []*Node, lastSeen *candidateNode) []candid
 }
 
 // topCandidates returns up to maxCount of the best-ranked nodes for which fits returns true. If lastSeen is
-// not nil, it considers only nodes that rank below lastSeen.
+// not nil, it considers only nodes that rank below lastSeen. It discards the rest, because callers rarely
+// need more.
 func (p *planner) topCandidates(nodes []*Node, lastSeen *candidateNode, maxCount int, fits func(*Node) bool) []candidateNode {
 	top := make([]candidateNode, 0, maxCount+1)
 	for _, node := range nodes {

@@ -451,7 +451,7 @@ func TestApartSpreadsReplicas(t *testing.T) {
 	for i, n := range nodes {
 		withLabel("zone", string("abc"[i%3]))(n)
 	}
-	nodes[2].Used.CPU, nodes[5].Used.CPU = 100, 50 // make the nodes in zone c the fullest, so that bin packing also prefers them
+	nodes[2].Used.CPU, nodes[5].Used.CPU = 100, 50 // zone c has no replica; make its nodes the fullest, so that bin packing also prefers them
 	r := newRequest(func(r *placement.Request) { r.Apart, r.Peers = "zone", []string{"n0000", "n0001"} })
 	for seed := range uint64(20) {
 		if node := placement.Plan(r, nodes, placement.Options{Seed: seed}).Chosen[0].Node; node != "n0002" && node != "n0005" {

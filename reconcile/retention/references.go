@@ -20,8 +20,8 @@ import (
 )
 
 // reasonRank orders the reasons for keeping registry content. If several apply, the highest is used. Reasons
-// from plugins rank 0. StaysRecent means "unused, but too new to delete", so it must rank below every reason
-// that means "in use".
+// from plugins rank 0. StaysRecent means "unused, but among its module's newest builds", so it must rank
+// below every reason that means "in use".
 var reasonRank = map[string]int{api.StaysDeclared: 4, api.StaysRunning: 3, api.StaysCurrent: 2, api.StaysGenesis: 1, api.StaysRecent: -1}
 
 // readReferencedDigests returns the digests that must stay in the registry, each with the reason why. They

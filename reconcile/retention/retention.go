@@ -111,7 +111,8 @@ func (r *Retention) requestRetentionPlan(ctx context.Context, c *extension.Metho
 }
 
 // startPeriodicScan queues a scan for unneeded registry content. Such content can be deleted only after a
-// grace period, which starts when a scan first finds it.
+// grace period, which starts when a scan first finds it. Periodic scans start that period without waiting for
+// an operator.
 func startPeriodicScan(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := createRetentionRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: api.DefaultKeep, Grace: int64(api.DefaultGrace / time.Second)})

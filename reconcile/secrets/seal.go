@@ -50,7 +50,7 @@ func lockNodeAndReadSealingKey(ctx context.Context, tx pgx.Tx, node string) (rec
 }
 
 // sealValue encrypts plaintext to the node's public key. The ciphertext is bound to the mesh name, the node,
-// its key, the resource ID "<module>/<name>" and the version. Decryption fails if any of them differs.
+// its key, the resource ID "<module>/<name>" and the version. It is valid only for that combination.
 func (s *Secrets) sealValue(r recipientNode, module, name string, version int, plaintext []byte) (schema.Sealed, error) {
 	info := pki.SealInfo(s.config.Mesh, r.node, r.fingerprint, module, name, strconv.Itoa(version))
 	sealed, err := pki.Seal(r.key, info, plaintext)

@@ -218,7 +218,8 @@ func (w *chaosTest) reviveAll(t *testing.T) {
 }
 
 // generateWork increments the desired version of random keys and enqueues them, until ctx is done. About half
-// of its transactions send no PostgreSQL NOTIFY, so workers must find those keys by polling.
+// of its transactions send no PostgreSQL NOTIFY, because they use Transact and this process runs no
+// notifyLoop. Workers must find those keys by polling.
 func (w *chaosTest) generateWork(ctx context.Context, random *rand.Rand) (requestCount int) {
 	silently := func(ctx context.Context, fn func(pgx.Tx) error) error { return Transact(ctx, w.Pool, fn) }
 	for ctx.Err() == nil {

@@ -77,7 +77,8 @@ func insertSideEffectRow(tx pgx.Tx, worker, key string, epoch int64) error {
 
 // A worker is paused with SIGSTOP, either just before or during a transaction. Its lease expires and a second
 // worker does the work. When the first worker resumes, its transaction must not commit. This depends on the
-// lease check locking the lease row FOR SHARE.
+// lease check locking the lease row FOR SHARE, which makes the second worker wait for the paused transaction
+// to end.
 func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 	t.Parallel()
 	for _, breakpoint := range []string{"within", "before"} {

@@ -57,11 +57,11 @@ type reconcilerState struct {
 	running map[string]*runningKey // runs in progress, by work queue key
 }
 
-// runningKey is a work queue key that is being processed. It exists from the time the key is dequeued until
-// the reconciler's result is stored.
+// runningKey is a work queue key that is being processed. It exists from the time the key is read from the
+// queue until the reconciler's result is stored.
 type runningKey struct {
 	shard    int16
-	dueAgain bool // the key became due again during this run, so poll the queue when the run ends
+	dueAgain bool // a poll returned the key while it was running, so poll again when the run ends
 }
 
 // NewRunner returns a runner for the reconcilers that have config.Role.
@@ -353,7 +353,7 @@ func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[strin
 }
 
 // markNotRunning records that key is no longer being processed. If pollAgain is true, it also wakes the
-// reconciler to check the queue for more work.
+// reconciler to poll the queue; set it if the key's row may still be due.
 func (l *reconcilerState) markNotRunning(key string, pollAgain bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -25,7 +25,7 @@ type Definition struct {
 	Env      []string // environment variables: first those from the resource's env files, then those from its "env" field
 	Labels   map[string]string
 	Maker    map[string]string // the labels that identify the creating host; a subset of Labels, also put on networks it creates
-	Networks map[string]string // the entries of Labels that identify this mesh-host; networks that it creates get them too
+	Networks map[string]string // maps each declared network name to the network's name in the engine
 	// NoModuleAlias prevents the module's name from being added as a network alias of the container.
 	NoModuleAlias bool
 }

@@ -222,7 +222,7 @@ func (t *deploymentTracer) appendManifestTrace(
 		}
 		chain.Builds = found
 	}
-	if matches == nil && digest == "" { // the module has never built successfully, so show its last build attempt
+	if matches == nil && digest == "" { // the module has no manifest yet, so show its last build, which explains why
 		last, err := t.api.Builds.Last(ctx, t.c.Store, module.Module)
 		if err != nil {
 			return err
