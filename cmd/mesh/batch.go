@@ -25,7 +25,7 @@ func (a *app) batchCommand() *cobra.Command {
 						b.ID, b.State, fmt.Sprintf("%d of %d", len(b.Approvals), b.Required), b.By, describeBatchScope(b.Scope), b.Reason,
 					})
 				}
-				printTable(a.stdout, "no batches", []string{"BATCH", "STATE", "APPROVED", "BY", "WHAT", "WHY"}, rows)
+				printTable(a.stdout, "no batches", []string{"BATCH", "STATE", "APPROVED", "BY", "OPERATION", "REASON"}, rows)
 			})
 		},
 	}

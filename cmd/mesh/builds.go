@@ -138,7 +138,7 @@ func (a *app) printBuilds(builds []api.Build) {
 			formatElapsed(b.Started, b.Ended), orDash(b.Builder), note,
 		})
 	}
-	printTable(a.stdout, "no builds", []string{"BUILD", "MODULE", "STATE", "MANIFEST", "COMMIT", "ASKED", "TOOK", "BUILDER", "NOTE"}, rows)
+	printTable(a.stdout, "no builds", []string{"BUILD", "MODULE", "STATE", "MANIFEST", "COMMIT", "REQUESTED", "DURATION", "BUILDER", "NOTE"}, rows)
 }
 
 // describeBuiltCommit returns the commit that was built, with a note if it is newer than the last commit that

@@ -182,5 +182,5 @@ func (a *app) printDrainPlan(plan api.DrainPlan) {
 		}
 		rows = append(rows, []string{m.Module, action, strings.Join(notes, "\n")})
 	}
-	printTable(a.stdout, "nothing is assigned to "+plan.Node, []string{"MODULE", "THEN", "NOTE"}, rows)
+	printTable(a.stdout, "nothing is assigned to "+plan.Node, []string{"MODULE", "ACTION", "NOTE"}, rows)
 }

@@ -54,7 +54,7 @@ func TestDrainAndUncordonRestoreAssignments(t *testing.T) {
 	before := decodeOutput[api.NodeShowOut](m.run("node", "show", "n1", "-o", "json").wantExit(exitDone)).Node.Modules
 
 	m.run("node", "drain", "n1").wantExit(exitUsage).wantStderr("cannot ask for confirmation").
-		wantStdout("db      stays  shop on n2 needs its sql", "proxy   stops  runs on n2 as well", "warning: it runs nowhere else",
+		wantStdout("db      stays   shop on n2 needs its sql", "proxy   stops   runs on n2 as well", "warning: it runs nowhere else",
 			"its data stays on the machine: /var/lib/mesh/web", "its user-supplied secrets are retained: licence")
 	if m.Node("n1").Cordoned != "" {
 		t.Error("the node was cordoned without confirmation")

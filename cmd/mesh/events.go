@@ -93,7 +93,7 @@ func (a *app) webhookCommand() *cobra.Command {
 				for _, w := range out.Webhooks {
 					rows = append(rows, []string{w.ID, w.URL, formatEventTypes(w.Types), strconv.Itoa(w.Waiting), strconv.Itoa(w.Dead), orDash(w.Problem)})
 				}
-				printTable(a.stdout, "no webhooks", []string{"WEBHOOK", "ADDRESS", "TYPES", "WAITING", "GIVEN UP", "PROBLEM"}, rows)
+				printTable(a.stdout, "no webhooks", []string{"WEBHOOK", "ADDRESS", "TYPES", "PENDING", "EXPIRED", "PROBLEM"}, rows)
 			})
 		},
 	}
@@ -166,7 +166,7 @@ func (a *app) auditCommand() *cobra.Command {
 						r.Method, orDash(strings.Join(r.Resources, " ")), r.Outcome,
 					})
 				}
-				printTable(a.stdout, "no audit records", []string{"NUMBER", "AT", "BY", "METHOD", "ON", "OUTCOME"}, rows)
+				printTable(a.stdout, "no audit records", []string{"NUMBER", "TIME", "BY", "METHOD", "RESOURCES", "OUTCOME"}, rows)
 			})
 		},
 	}

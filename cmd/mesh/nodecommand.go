@@ -96,7 +96,7 @@ func (a *app) nodeDriftCommand() *cobra.Command {
 				for _, d := range out.Nodes {
 					rows = append(rows, []string{d.Node, timeAgo(d.Since), d.What})
 				}
-				printTable(a.stdout, "every node matches its declaration", []string{"NODE", "SINCE", "WHAT"}, rows)
+				printTable(a.stdout, "every node matches its declaration", []string{"NODE", "SINCE", "DRIFT"}, rows)
 			})
 		},
 	}

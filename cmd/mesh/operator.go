@@ -36,7 +36,7 @@ func (a *app) operatorCommand() *cobra.Command {
 					}
 					rows = append(rows, []string{o.Name, orDash(strings.Join(roles, ", ")), expires})
 				}
-				printTable(a.stdout, "no operators", []string{"OPERATOR", "MAY", "UNTIL"}, rows)
+				printTable(a.stdout, "no operators", []string{"OPERATOR", "PERMISSIONS", "EXPIRES"}, rows)
 			})
 		},
 	}

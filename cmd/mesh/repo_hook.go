@@ -102,5 +102,5 @@ func (a *app) printWebhookCounts(heading string, notices []api.NoticeCount) {
 	for _, n := range notices {
 		rows = append(rows, []string{n.Outcome, n.Forge, fmt.Sprint(n.Count), timeAgo(n.Last), orDash(n.Subject)})
 	}
-	printTable(a.stdout, "", []string{"NOTICES", "FORGE", "COUNT", "LAST", "OF"}, rows)
+	printTable(a.stdout, "", []string{"OUTCOME", "FORGE", "COUNT", "LAST", "SUBJECT"}, rows)
 }

@@ -101,7 +101,7 @@ func (a *app) printReservations(all []api.Reservation) {
 	for _, r := range all {
 		rows = append(rows, []string{r.ID, orDash(r.Module), r.State, formatReservedNodes(r), formatRequirements(r.Wanted), timeAgo(r.Created), r.Reason})
 	}
-	printTable(a.stdout, "nothing is reserved", []string{"RESERVATION", "MODULE", "STATE", "ON", "WANTS", "MADE", "NOTE"}, rows)
+	printTable(a.stdout, "nothing is reserved", []string{"RESERVATION", "MODULE", "STATE", "NODES", "REQUESTS", "CREATED", "NOTE"}, rows)
 }
 
 func formatRequirements(w api.Wanted) string {
@@ -196,7 +196,7 @@ func (a *app) poolCommand() *cobra.Command {
 				strconv.Itoa(len(p.Nodes)),
 			})
 		}
-		printTable(a.stdout, "no pools", []string{"POOL", "STATE", "WHOSE", "OF", "NODES"}, rows)
+		printTable(a.stdout, "no pools", []string{"POOL", "STATE", "TENANT", "SELECTOR", "NODES"}, rows)
 	}
 	all := &cobra.Command{
 		Use:     "ls",
@@ -285,7 +285,7 @@ func (a *app) capacityCommand() *cobra.Command {
 				for _, m := range out.Moves {
 					rows = append(rows, []string{m.Module, m.From, m.To, fmt.Sprintf("+%.2f", m.Gain), m.Reservation})
 				}
-				printTable(a.stdout, "no moves to suggest", []string{"MODULE", "ON", "BETTER ON", "SCORE", "RESERVATION"}, rows)
+				printTable(a.stdout, "no moves to suggest", []string{"MODULE", "NODE", "SUGGESTED NODE", "SCORE", "RESERVATION"}, rows)
 			})
 		},
 	}
@@ -309,7 +309,7 @@ func (a *app) capacityCommand() *cobra.Command {
 				for _, resource := range slices.Sorted(maps.Keys(out.Used)) {
 					rows = append(rows, []string{resource, formatResourceHours(resource, out.Used[resource])})
 				}
-				printTable(a.stdout, "nothing was reserved", []string{"WHAT", "HOURS"}, rows)
+				printTable(a.stdout, "nothing was reserved", []string{"RESOURCE", "HOURS"}, rows)
 			})
 		},
 	}
@@ -376,7 +376,7 @@ func (a *app) printCapacity(out api.CapacityOut) {
 			orDash(strings.Join(counts, "\n")), orDash(strings.Join(held, "\n")),
 		})
 	}
-	printTable(a.stdout, "there are no nodes", []string{"NODE", "CORES FREE", "MEMORY FREE", "DISK FREE", "DEVICES FREE", "HELD"}, rows)
+	printTable(a.stdout, "there are no nodes", []string{"NODE", "CORES FREE", "MEMORY FREE", "DISK FREE", "DEVICES FREE", "CLAIMS"}, rows)
 }
 
 func (a *app) quotaCommand() *cobra.Command {
@@ -390,7 +390,7 @@ func (a *app) quotaCommand() *cobra.Command {
 				})
 			}
 		}
-		printTable(a.stdout, "no quotas", []string{"TENANT", "WHAT", "RESERVED", "AT MOST"}, rows)
+		printTable(a.stdout, "no quotas", []string{"TENANT", "RESOURCE", "RESERVED", "LIMIT"}, rows)
 	}
 	all := &cobra.Command{
 		Use:     "ls",

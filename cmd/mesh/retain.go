@@ -139,7 +139,7 @@ func (a *app) printRetentionPlan(plan api.Retention) {
 			r.Repository, strconv.Itoa(r.Goes), formatBytes(r.Bytes), strconv.Itoa(r.Waits), strconv.Itoa(r.Kept), orDash(strings.Join(why, ", ")),
 		})
 	}
-	printTable(a.stdout, "the registry has no unused content", []string{"REPOSITORY", "GO", "BYTES", "WAIT", "STAY", "WHY"}, rows)
+	printTable(a.stdout, "the registry has no unused content", []string{"REPOSITORY", "DELETE", "BYTES", "LATER", "KEEP", "REASONS"}, rows)
 	fmt.Fprintf(a.stdout, "\n%d to delete (%s), %d in the grace period, %d retained\n", p.Goes, formatBytes(p.Bytes), p.Waits, p.Kept)
 	if p.Unnamed.Blobs > 0 {
 		fmt.Fprintf(a.stdout, "also to delete: %s in %s\n", formatBytes(p.Unnamed.Bytes), pluralize(p.Unnamed.Blobs, "unreferenced blob"))

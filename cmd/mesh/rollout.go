@@ -25,7 +25,7 @@ func (a *app) rolloutCommand() *cobra.Command {
 				for _, r := range out.Rollouts {
 					rows = append(rows, []string{r.ID, r.State, formatRolloutProgress(r), r.By, timeAgo(r.Created), orDash(explainRolloutState(r))})
 				}
-				printTable(a.stdout, "no rollouts", []string{"ROLLOUT", "STATE", "APPLIED", "BY", "BEGAN", "NOTE"}, rows)
+				printTable(a.stdout, "no rollouts", []string{"ROLLOUT", "STATE", "APPLIED", "BY", "STARTED", "NOTE"}, rows)
 			})
 		},
 	}

@@ -60,7 +60,7 @@ func (a *app) secretCommand() *cobra.Command {
 					}
 					rows = append(rows, []string{s.Node, s.Module, s.Name, s.Origin, cmp.Or(s.Provider, "-"), timeAgo(s.Made), usable})
 				}
-				printTable(a.stdout, "no secrets", []string{"NODE", "MODULE", "SECRET", "ORIGIN", "OF", "MADE", "USABLE"}, rows)
+				printTable(a.stdout, "no secrets", []string{"NODE", "MODULE", "SECRET", "ORIGIN", "PROVIDER", "CREATED", "USABLE"}, rows)
 			})
 		},
 	}

@@ -134,7 +134,7 @@ func (a *app) printBuilders(builders []api.Builder) {
 		rows = append(rows, []string{b.Node, b.Account, state, timeAgo(b.LastBuild)})
 	}
 	printTable(a.stdout, "no builders; add one with mesh builder issue --node NODE and mesh assign builder --node NODE",
-		[]string{"BUILDER ON", "ACCOUNT", "STATE", "LAST BUILD"}, rows)
+		[]string{"BUILDER NODE", "ACCOUNT", "STATE", "LAST BUILD"}, rows)
 }
 
 func (a *app) behindCommand() *cobra.Command {
@@ -241,7 +241,7 @@ func (a *app) whyCommand() *cobra.Command {
 					}
 					rows = append(rows, []string{fact.Fact, mark, timeAgoOrDash(fact.At), shortHashes(fact.Message)})
 				}
-				printTable(a.stdout, "nothing is known", []string{"FACT", "", "WHEN", "WHAT"}, rows)
+				printTable(a.stdout, "nothing is known", []string{"FACT", "", "WHEN", "DETAILS"}, rows)
 				if why.Next != "" {
 					fmt.Fprintln(a.stdout, "\nnext: "+why.Next)
 				}

@@ -115,7 +115,7 @@ func (a *app) printTraceChain(chain api.TraceChain) {
 			rows = append(rows, formatTraceNodeRow(node))
 		}
 		fmt.Fprintln(a.stdout)
-		printTable(a.stdout, "", []string{"NODE", "STATE", "GENERATION", "PUSHED", "BY", "APPLIED", "RUNS", "NOTE"}, rows)
+		printTable(a.stdout, "", []string{"NODE", "STATE", "GENERATION", "PUSHED", "BY", "APPLIED", "RUNNING", "NOTE"}, rows)
 		fmt.Fprintln(a.stdout)
 	}
 	line("answer", "%s", chain.Answer)
