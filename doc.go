@@ -51,7 +51,7 @@ var _ = []any{
 	(*source.Client).Fetch,
 	schema.ParseModule,
 
-	// Behind: the controller finds the modules that need a build.
+	// Behind (out of date): the controller finds the modules that need a build.
 	(*builds.Builds).Statuses,
 	catalogue.Behind,
 

@@ -13,8 +13,9 @@ import (
 // space-separated list of table names.
 type tableLayer struct{ pkg, reads string }
 
-// tableLayers lists each package together with the other packages' tables that it may read. A package must
-// come after the packages whose tables it reads. See docs/development/table-ownership.md.
+// tableLayers restricts access to database tables. Each entry names a package and the tables that it may read
+// but does not own. The owners of those tables must appear earlier in the list. See
+// docs/development/table-ownership.md.
 var tableLayers = []tableLayer{
 	{"catalogue", ""},
 	{"reconcile/work", ""},
@@ -90,7 +91,7 @@ func TestTableLayersFollowImports(t *testing.T) {
 type tableOwnershipCheck struct {
 	layers     []tableLayer
 	owners     map[string]string  // maps each schema-qualified table, view or function to the package that creates it
-	readsUsed  map[[2]string]bool // for each allowed {package, table} read, whether any SQL performs it
+	readsUsed  map[[2]string]bool // keys are the {package, table} pairs allowed to read; true once such a query is found
 	violations []string
 }
 

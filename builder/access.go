@@ -25,7 +25,7 @@ const nodesFile = "mesh-nodes"
 func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error) {
 	if sealed, ok := r.job.Access[r.builder.Name]; ok {
 		if err := r.unsealLoginsAndSecrets(sealed); err != nil {
-			return nil, fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push it, then build again",
+			return nil, fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push to that node, then build again",
 				"decrypt the build's registry logins and secrets: %w", err)
 		}
 	}

@@ -30,15 +30,15 @@ func newBaseImages(r *buildRun, artifact string) *baseImages {
 	}
 }
 
-func (b *baseImages) resolve(ctx context.Context, reference, platform string) (buildkit.Base, error) {
+func (b *baseImages) resolveBaseImage(ctx context.Context, reference, platform string) (buildkit.Base, error) {
 	if strings.HasPrefix(reference, schema.RegistryName+"/") {
-		reference = strings.TrimSuffix(reference, ":latest") // BuildKit adds ":latest", but the mesh's registry names the newest build by omitting the tag
+		reference = strings.TrimSuffix(reference, ":latest") // BuildKit appends ":latest", but Mesh refers to a module's newest image without a tag
 	}
 	key := [2]string{reference, platform}
 	if base, ok := b.resolved[key]; ok {
 		return base, nil
 	}
-	stored, err := b.storeImage(ctx, reference, platform)
+	stored, err := b.copyBaseImageToRegistry(ctx, reference, platform)
 	if err != nil {
 		return buildkit.Base{}, err
 	}
@@ -57,8 +57,9 @@ func (b *baseImages) resolve(ctx context.Context, reference, platform string) (b
 	return b.resolved[key], nil
 }
 
-// storeImage stores an image in the mesh's registry and records its digest.
-func (b *baseImages) storeImage(ctx context.Context, reference, platform string) (registry.Base, error) {
+// copyBaseImageToRegistry copies a Dockerfile's base image into the mesh's registry, unless it is already
+// there, and records the image's digest.
+func (b *baseImages) copyBaseImageToRegistry(ctx context.Context, reference, platform string) (registry.Base, error) {
 	r := b.run
 	if r.builder.Registry == nil {
 		return registry.Base{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential",

@@ -17,7 +17,7 @@ import (
 
 // buildBundle compiles and packs a bundle. If a container uses the bundle, it also creates an image.
 func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
-	b, err := r.moduleSource().Bundle(s)
+	b, err := r.moduleWithClonedFiles().Bundle(s)
 	if err != nil {
 		return nil, classifyPackError(err)
 	}
@@ -43,7 +43,8 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	return artifact, err
 }
 
-// compileBundle compiles a bundle in BuildKit, or else with the language's local or container toolchain.
+// compileBundle compiles a bundle's source code. It uses BuildKit if shouldCompileInBuildKit selects it, and
+// otherwise the toolchain configured for the language.
 func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle) (compile.Product, error) {
 	scratch, err := r.createScratchDir(s.Name, "compile")
 	if err != nil {
@@ -111,7 +112,7 @@ func (r *buildRun) compileInBuildKit(ctx context.Context, s plan.Step, c toolcha
 		return j.Finish(c.Source)
 	}
 	r.logf(s.Name, "compiled in %s, %s", image.Name, image.Digest)
-	s.Artifact.Network = "" // allow network access to download dependencies; the generated Dockerfile disables it for individual steps
+	s.Artifact.Network = "" // downloading dependencies needs the network; the generated Dockerfile restricts network access per step instead
 	sandbox := toolchain.Sandbox(func(ctx context.Context, dockerfile []byte, files []archive.Entry, dir string) error {
 		_, err := r.buildDockerfileIntoDir(ctx, s, dockerfile, files, dir)
 		var failure *fault.Error
@@ -157,7 +158,7 @@ func classifyCompileError(err error) error {
 // bundleLanguages returns the language of each bundle, by artifact name. The build needs them before it
 // computes the recipe hash, which includes the versions of only those toolchains that the module uses.
 func (r *buildRun) bundleLanguages() (map[string]string, error) {
-	found, err := r.moduleSource().Languages()
+	found, err := r.moduleWithClonedFiles().Languages()
 	for _, language := range found {
 		if r.builder.Toolchains[language] == nil {
 			return nil, fault.Failed(ReasonNoToolchain, "start a builder with this toolchain", "this builder has no toolchain for %s", language)
@@ -166,14 +167,14 @@ func (r *buildRun) bundleLanguages() (map[string]string, error) {
 	return found, err
 }
 
-// moduleSource returns the module together with the files of the cloned commit.
-func (r *buildRun) moduleSource() plan.Module {
+// moduleWithClonedFiles returns the module together with the files of the cloned commit.
+func (r *buildRun) moduleWithClonedFiles() plan.Module {
 	return plan.Module{Module: r.module, Files: r.clone, Path: r.path}
 }
 
 // planArtifacts determines and logs the inputs of each artifact.
 func (r *buildRun) planArtifacts(context.Context) (err error) {
-	r.plan, err = r.moduleSource().Steps()
+	r.plan, err = r.moduleWithClonedFiles().Steps()
 	for _, s := range r.plan {
 		r.logf(s.Name, "%s: %s", s.Artifact.Kind, s)
 	}

@@ -20,7 +20,7 @@ import (
 // createBundleImage creates a container image by adding the bundle's tar as a layer on top of its base image.
 func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product compile.Product, artifact *stagedArtifact) error {
 	entrypoint, err := s.Entrypoint(product)
-	if err != nil && r.moduleSource().NeedsEntrypoint(s) {
+	if err != nil && r.moduleWithClonedFiles().NeedsEntrypoint(s) {
 		return err
 	}
 	spec := registry.BundleImage{
@@ -46,11 +46,11 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *registry.BundleImage, artifact *stagedArtifact) (err error) {
 	switch {
 	case s.Base != "":
-		spec.Base, err = r.storeConfiguredBase(ctx, s)
+		spec.Base, err = r.copyBaseImageToRegistry(ctx, s)
 	case s.Artifact.Base != "": // module.json asks for "scratch", so there is no base image
 	case compile.NeedsBase(s.Language):
-		// Default to the toolchain image: it has the interpreter and the libraries that native code was
-		// linked with.
+		// The bundle specifies no base image, so use the toolchain image. It contains the interpreter, and
+		// the shared libraries that the bundle's native code needs.
 		image, err := r.toolchainImage(ctx, s.Language)
 		if err != nil {
 			return err
@@ -63,9 +63,9 @@ func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *re
 	return err
 }
 
-// storeConfiguredBase copies the bundle's base image, as set in module.json, into the mesh's registry. It
-// uses the digest resolved earlier in this build, and returns the copy's reference.
-func (r *buildRun) storeConfiguredBase(ctx context.Context, s plan.Step) (string, error) {
+// copyBaseImageToRegistry copies the base image that module.json sets for a bundle into the mesh's registry,
+// and returns the copy's reference. It uses the image digest that was resolved earlier in this build.
+func (r *buildRun) copyBaseImageToRegistry(ctx context.Context, s plan.Step) (string, error) {
 	stored, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
 	if err != nil {
 		return "", fault.Failed(ReasonUpstream, "check that the base image exists for "+platform, "copy base image %s to the registry: %w", s.Base, err)
@@ -90,17 +90,17 @@ func (r *buildRun) toolchainImage(ctx context.Context, language string) (toolcha
 	return image, nil
 }
 
-// baseRuntime describes the Node or Python interpreter in the base image that module.json sets for a bundle.
+// baseRuntime describes the Node or Python interpreter in a bundle's custom base image.
 type baseRuntime struct {
-	compile.Runtime // holds only the values in which the base image differs from the build toolchain
+	compile.Runtime // a field is set only if the base image's value differs from the build toolchain's
 	reference       string
 	installer       bool // the base image has pip or npm
 }
 
 var pythonLibrary = regexp.MustCompile(`/lib(?:64)?/python(3\.\d+)/os\.py$`)
 
-// inspectBaseImageRuntime finds how the interpreter version and C library in a Node or Python bundle's base
-// image differ from the toolchain's.
+// inspectBaseImageRuntime detects the interpreter version and C library in the base image of a Node or Python
+// bundle. They may differ from those of the toolchain that builds the bundle.
 func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (found baseRuntime, err error) {
 	if !s.AsImage || s.Base == "" || !compile.NeedsBase(s.Language) {
 		return found, nil
@@ -108,12 +108,12 @@ func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (fo
 	if c, ok := r.builder.Toolchains[s.Language].(*toolchain.Container); ok && c.Image == s.Base {
 		return found, nil
 	}
-	if found.reference, err = r.storeConfiguredBase(ctx, s); err != nil {
+	if found.reference, err = r.copyBaseImageToRegistry(ctx, s); err != nil {
 		return found, err
 	}
 	r.logf(s.Name, "checking the interpreter in base image %s", s.Base)
 	installer := map[string]string{compile.Node: "/npm/bin/npm-cli.js", compile.Python: "/pip/__main__.py"}[s.Language]
-	debian := false // Debian images use glibc even if the musl package is installed
+	debian := false // whether the image is based on Debian, which uses glibc even if musl is installed
 	env, err := r.builder.Registry.WalkImage(ctx, found.reference, platform, func(name string) {
 		found.Musl = found.Musl || strings.HasPrefix(path.Base(name), "ld-musl-")
 		found.installer = found.installer || strings.HasSuffix(name, installer)

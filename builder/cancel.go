@@ -49,9 +49,9 @@ func (w *Worker) watchCancellation(ctx context.Context, id string) (context.Cont
 	}
 }
 
-// isCancelled reports whether a user has cancelled the build. The controller records a cancellation by
-// creating a queue binding on the broker. isCancelled tests for that binding by publishing a message that is
-// unroutable without it. Any error counts as not cancelled, since the caller polls again.
+// isCancelled reports whether a user has cancelled the build. To signal a cancellation, the controller binds
+// a build-specific routing key to a broker queue. isCancelled publishes a probe with that key, which succeeds
+// only if the binding exists. Any error counts as not cancelled, since the caller polls again.
 func (w *Worker) isCancelled(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, cancelPollTimeout)
 	defer cancel()

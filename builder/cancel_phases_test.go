@@ -221,7 +221,7 @@ func TestCancelInEachPhase(t *testing.T) {
 		for name, setUp := range cancelPoints[phase] {
 			t.Run(strings.TrimSpace(string(phase)+" "+name), func(t *testing.T) {
 				t.Parallel()
-				checkCancellation(t, newTestRig(t, "one", registrytest.Start(t)), phase, setUp)
+				checkCancelledBuildCleansUp(t, newTestRig(t, "one", registrytest.Start(t)), phase, setUp)
 			})
 		}
 	}
@@ -229,14 +229,15 @@ func TestCancelInEachPhase(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			testenv.EachEngine(t, func(t *testing.T, address string) {
-				checkCancellation(t, newTestRig(t, "one", registrytest.Start(t)).withEngine(address), schema.PhaseBuild, setUp)
+				checkCancelledBuildCleansUp(t, newTestRig(t, "one", registrytest.Start(t)).withEngine(address), schema.PhaseBuild, setUp)
 			})
 		})
 	}
 }
 
-// checkCancellation cancels a build at the point that setUp chooses, and checks for leftovers.
-func checkCancellation(t *testing.T, r *testRig, phase schema.Phase, setUp func(*blockedBuild) func(schema.Progress)) {
+// checkCancelledBuildCleansUp cancels a build at the point that setUp chooses, and checks that the build
+// leaves nothing behind.
+func checkCancelledBuildCleansUp(t *testing.T, r *testRig, phase schema.Phase, setUp func(*blockedBuild) func(schema.Progress)) {
 	t.Helper()
 	s := &blockedBuild{testRig: r, repo: testenv.Git(t), reached: make(chan struct{})}
 	progress := setUp(s)

@@ -105,7 +105,7 @@ var hostileContents = map[string]struct {
 	"a package that looks like an option": {func(t *testing.T, repo *testenv.Repo) {
 		repo.Write("module.json", `{"name": "m", "artifacts": {"b": {"kind": "bundle", "path": "b", "package": "-toolexec=touch"}}}`)
 		repo.Write("b/go.mod", "module example.org/x\n\ngo 1.24\n")
-		repo.Write("b/main.go", "package main\n\nfunc main() {}\n") // compiled only if the go command treats -toolexec=touch as a flag
+		repo.Write("b/main.go", "package main\n\nfunc main() {}\n") // decoy: go would build this if it mistook the package name for a flag
 		repo.Write("b/-toolexec=touch/lib.go", "package lib\n")
 		repo.Commit("an option")
 	}, builder.ReasonCompile},

@@ -17,7 +17,7 @@ import (
 
 // buildImage builds a Dockerfile and stages the result as an OCI layout.
 func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
-	source, err := r.moduleSource().Image(s)
+	source, err := r.moduleWithClonedFiles().Image(s)
 	if err != nil {
 		return nil, classifyPackError(err)
 	}
@@ -34,9 +34,10 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	}
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
-		// Resetting file modification times makes an image reproducible, but breaks web servers that derive
-		// ETags from them. A build that uses the network may not be reproducible anyway, so it keeps the
-		// times. A reproducibility check always resets them, or they would hide every other difference.
+		// File modification times are normally reset, to make the image reproducible. That breaks web servers
+		// that derive ETags from them. So keep the times if the build uses the network, since it may not be
+		// reproducible anyway. Never keep them in a reproducibility check, where they would make the two
+		// builds differ.
 		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
 		image, err = build.Image(ctx, daemon, out)
 		return err
@@ -93,7 +94,7 @@ func (r *buildRun) runBuildKit(
 	}
 	defer os.RemoveAll(spec.Dir)
 	bases := newBaseImages(r, s.Name)
-	spec.Resolve = bases.resolve
+	spec.Resolve = bases.resolveBaseImage
 	build, err := buildkit.Prepare(ctx, spec)
 	if err != nil {
 		return nil, r.classifyImageError(s, ReasonDockerfile, err)

@@ -80,7 +80,7 @@ func TestImageWithoutNetworkIsReproducible(t *testing.T) {
 	warm, cold := newImageRig(t), newImageRig(t)
 	cold.BuildKit = testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address
 	warm.Network = builder.Network{Enabled: true, Proxy: "http://proxy.invalid"}
-	warm.mustBuild(newImageBuildJob(t, "", steps, "file", t.Name())) // cache the COPY step with a current file timestamp, which must not leak into the builds below
+	warm.mustBuild(newImageBuildJob(t, "", steps, "file", t.Name())) // warm the cache; the timestamp of the file copied here must not affect the builds below
 
 	job := newImageBuildJob(t, `"network": "none"`, steps, "file", t.Name())
 	want := cold.mustBuild(job)

@@ -33,12 +33,12 @@ func (r *buildRun) classifyImageError(s plan.Step, defaultReason string, err err
 	case errors.Is(err, syscall.ENOSPC):
 		return fault.Failed(ReasonDiskShort, remedyDiskShort, "%w", err)
 	case errors.As(err, &step):
-		return r.classifyStepError(s, defaultReason, step)
+		return r.stepErrorToBuildFailure(s, defaultReason, step)
 	}
 	return fault.Failed(defaultReason, "", "%w", err)
 }
 
-func (r *buildRun) classifyStepError(s plan.Step, reason string, step *buildkit.StepError) error {
+func (r *buildRun) stepErrorToBuildFailure(s plan.Step, reason string, step *buildkit.StepError) error {
 	remedy, enableNetwork := "see the step's output in the build log", r.networkAccessHint(s)
 	switch limit := r.builder.Limits.Memory; {
 	case step.DiskFull():

@@ -17,7 +17,7 @@ func TestResetConnectionPointsAtTheAllowList(t *testing.T) {
 		{Err: errors.New("failed"), ExitCode: 1, Output: "npm error ECONNRESET"}: "network-allow",
 		{Err: errors.New("failed"), ExitCode: 1, Output: "syntax error"}:         "build log",
 	} {
-		if _, got := toBuildError(r.classifyStepError(plan.Step{}, ReasonImage, step)); !strings.Contains(got.Remedy, want) {
+		if _, got := toBuildError(r.stepErrorToBuildFailure(plan.Step{}, ReasonImage, step)); !strings.Contains(got.Remedy, want) {
 			t.Errorf("remedy for %v (%s) = %q, want %q in it", step, step.Output, got.Remedy, want)
 		}
 	}

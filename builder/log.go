@@ -41,8 +41,7 @@ func (l *buildLog) addSecretToRedact(secret string) {
 	slices.SortStableFunc(l.secrets, func(a, b string) int { return len(b) - len(a) })
 }
 
-// minToken is a length threshold: words of at least this length within a secret are also redacted
-// individually.
+// Besides whole secrets, the build log redacts each word of a secret that is at least minToken long.
 const minToken = 8
 
 // addSecretPartsToRedact registers each line and each long word of a secret for redaction. A secret can be a

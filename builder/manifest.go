@@ -61,9 +61,9 @@ func imageReference(module, artifact, digest string) string {
 	return schema.RegistryName + "/" + registry.ImageRepository(module, artifact) + "@" + digest
 }
 
-// verifyOutput recomputes the digests of the built tar files, assembles the manifest and checks that it
+// verifyArtifactsAndAssembleManifest recomputes the digests of the built tar files, assembles the manifest and checks that it
 // parses.
-func (r *buildRun) verifyOutput(ctx context.Context) error {
+func (r *buildRun) verifyArtifactsAndAssembleManifest(ctx context.Context) error {
 	built := map[string]schema.Built{}
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
 		s := r.staged[name]
@@ -106,9 +106,9 @@ func verifyFileDigest(ctx context.Context, name, digest string) error {
 	return nil
 }
 
-// publish uploads the images, then the blobs, and the manifest last, so that an interrupted upload never
+// publishArtifactsAndManifest uploads the images, then the blobs, and the manifest last, so that an interrupted upload never
 // exposes an incomplete build.
-func (r *buildRun) publish(ctx context.Context) error {
+func (r *buildRun) publishArtifactsAndManifest(ctx context.Context) error {
 	if r.unchanged != nil { // already published: this build ran only to check reproducibility
 		r.finishWithExistingManifest()
 		return nil

@@ -25,7 +25,7 @@ func (r *buildRun) checkImageCycle(ctx context.Context, usage, reference string)
 	}
 	chain, err := r.findBaseImageCycle(ctx, module, map[string]bool{})
 	if err != nil {
-		return fault.Failed(ReasonUpstream, "check that the registry is reachable", "%s %s: check for a base image cycle: %w", usage, reference, err)
+		return fault.Failed(ReasonUpstream, "check that the registry is reachable", "%s %s: base image cycle check failed: %w", usage, reference, err)
 	}
 	if len(chain) == 0 {
 		return nil

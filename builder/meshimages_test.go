@@ -69,8 +69,8 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 		t.Errorf("base = %s, want the newer SDK %s", got, newer.Manifest.Artifacts["image"].Digest)
 	}
 
-	// Revert the SDK and rebuild it against its first manifest. The outcome is "unchanged", but the build
-	// must still move the "newest" tag from the newer manifest back to the first.
+	// Revert the SDK's source, and request a build that names the first manifest as the current one. The
+	// outcome is "unchanged", but the "newest" tag must still move back to that first build.
 	repo.Write("sdk/sdk", "of sdk")
 	repo.Commit("the SDK as it was")
 	if result := r.build(newRebuildJob(repo, sdk)); result.Outcome != schema.OutcomeUnchanged {

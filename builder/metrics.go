@@ -30,8 +30,8 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	return m
 }
 
-// trackRunning counts a build as in progress until the caller calls done.
-func (m *metrics) trackRunning() (done func()) {
+// trackRunningBuild counts a build as in progress until the caller calls done.
+func (m *metrics) trackRunningBuild() (done func()) {
 	if m == nil {
 		return func() {}
 	}

@@ -32,8 +32,8 @@ const (
 	stepCargoConfig = "/.cargo/config.toml" // cargo's mirror can be set only in a file; cargo finds this one by searching parent directories up to /
 )
 
-// maxCABundle is the maximum size of the CA bundle. The bundle is passed to steps as a BuildKit secret, which
-// cannot be larger.
+// maxCABundle is the maximum size of the CA bundle. It equals BuildKit's size limit for secrets, because
+// build steps receive the bundle as a secret.
 const maxCABundle = 500 << 10
 
 // canGiveStepsNetworkAccess reports whether this builder can run steps with network access.

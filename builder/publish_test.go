@@ -162,7 +162,7 @@ func TestSoakPublishIsAtomicUnderRequestFailures(t *testing.T) {
 			}
 		}
 		result := r.build(schema.Job{Repository: url})
-		done := front.countdown.Load() > 0 // true if publishing finished before the fault injected at request n
+		done := front.countdown.Load() > 0 // publishing took fewer than n requests, so no fault was injected
 		front.countdown.Store(1 << 40)
 		checkManifestsComplete(t, reg, direct)
 		if done {

@@ -45,7 +45,7 @@ func (w *Worker) startOrResumeBuild(ctx context.Context, d bus.Delivery) *active
 	w.current = active
 	go func() {
 		defer close(active.done)
-		defer w.metrics.trackRunning()()
+		defer w.metrics.trackRunningBuild()()
 		active.result = w.runJob(buildCtx, d)
 		w.metrics.observeResult(active.result)
 	}()

@@ -34,7 +34,7 @@ func (r *buildRun) checkReproducible(ctx context.Context, s plan.Step, first *st
 	reproduction := schema.Reproduction{Same: rebuilt.built.Digest == first.built.Digest && rebuilt.built.Image == first.built.Image}
 	if !reproduction.Same {
 		if reproduction.Difference, err = describeDifference(first, rebuilt); err != nil {
-			return fmt.Errorf("compare the two builds: %w", err)
+			return fmt.Errorf("compare the artifact with its rebuild to check reproducibility: %w", err)
 		}
 		if r.networked[s.Name] {
 			reproduction.Difference = schema.DifferenceNetwork + reproduction.Difference

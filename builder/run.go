@@ -41,7 +41,7 @@ type buildRun struct {
 	recipe    string
 	engine    string // BuildKit's name and version; empty until the build uses it
 	access    schema.BuildAccess
-	networked map[string]bool // by artifact: whether a step had network access
+	networked map[string]bool // whether each artifact, by name, was built with network access
 	plan      []plan.Step
 	staged    map[string]*stagedArtifact
 	// unchanged is the module's already published manifest, if the build inputs have not changed since it was
@@ -74,8 +74,8 @@ func (r *buildRun) runPhases(ctx context.Context) (err error) {
 		{schema.PhaseRead, r.readModule},
 		{schema.PhasePlan, r.planArtifacts},
 		{schema.PhaseBuild, r.buildArtifacts},
-		{schema.PhaseVerify, r.verifyOutput},
-		{schema.PhasePublish, r.publish},
+		{schema.PhaseVerify, r.verifyArtifactsAndAssembleManifest},
+		{schema.PhasePublish, r.publishArtifactsAndManifest},
 	}
 	for _, s := range steps {
 		if r.done {
@@ -157,7 +157,7 @@ func (r *buildRun) unsealGitCredential(req *clone.Request) error {
 	}
 	sealed, ok := r.job.Credentials[r.builder.Name]
 	if !ok || r.builder.Open == nil {
-		return fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push it, then build again",
+		return fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push to that node, then build again",
 			"the repository credential is not sealed to builder %s", r.builder.Name)
 	}
 	data, err := r.builder.Open(r.job.Repository, sealed)
@@ -194,13 +194,13 @@ func (r *buildRun) readModule(ctx context.Context) error {
 		r.logf("", "module.json names the module %s, but the job names it %s", r.module.Name, r.job.Module)
 	}
 	r.result.Module = r.module.Name
-	if err := r.moduleSource().CheckInputs(); err != nil {
+	if err := r.moduleWithClonedFiles().CheckInputs(); err != nil {
 		return err
 	}
 	if r.result.Tree, err = r.clone.SourceHash(r.path, r.module.Inputs); err != nil {
 		return err
 	}
-	if r.module.Resources, err = r.moduleSource().InlineFiles(); err != nil {
+	if r.module.Resources, err = r.moduleWithClonedFiles().InlineFiles(); err != nil {
 		return err
 	}
 	if r.versions, err = r.toolchainVersions(ctx); err != nil {
@@ -251,8 +251,8 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		r.logf("", "base image %s has changed since the last build: building it again", changedBase)
 		return nil
 	}
-	// Point the registry's "newest" tag at the current manifest. The tag may be missing, because older
-	// releases did not set it, or may point to a later manifest that the controller never accepted.
+	// The module is unchanged, but its "newest" tag in the registry may be wrong, so set it again. Older Mesh
+	// versions did not set the tag, and a build whose result the controller never accepted may have moved it.
 	if err := r.builder.Registry.SetNewest(ctx, r.module.Name, current.Digest); err != nil {
 		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
@@ -264,9 +264,9 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	return nil
 }
 
-// finishWithExistingManifest ends the build with the outcome "unchanged" and the already published manifest.
-// Any rebuilt output is ignored, because a non-reproducible module would otherwise get a new manifest from
-// every build.
+// finishWithExistingManifest ends the build with the outcome "unchanged", reusing the module's current
+// manifest. Newly built artifacts are discarded. Otherwise a module that does not build reproducibly would
+// get a new version on every build.
 func (r *buildRun) finishWithExistingManifest() {
 	r.result.Outcome, r.result.Digest, r.result.Manifest = schema.OutcomeUnchanged, r.job.Current.Digest, r.unchanged
 	r.done = true
@@ -276,7 +276,7 @@ func (r *buildRun) finishWithExistingManifest() {
 func (r *buildRun) finalizeResult(ctx context.Context, err error) schema.Result {
 	if err != nil {
 		r.result.Digest, r.result.Manifest, r.result.Provenance = "", nil, ""
-		r.result.Outcome, r.result.Error = r.classifyFailure(ctx, err)
+		r.result.Outcome, r.result.Error = r.classifyBuildFailure(ctx, err)
 		r.result.Error.Message = r.log.redact(r.result.Error.Message)
 		r.logf("", "%s: %s: %s", r.result.Outcome, r.result.Error.Reason, r.result.Error.Message)
 	}
@@ -285,7 +285,7 @@ func (r *buildRun) finalizeResult(ctx context.Context, err error) schema.Result 
 	return r.result
 }
 
-func (r *buildRun) classifyFailure(ctx context.Context, err error) (schema.Outcome, *schema.BuildError) {
+func (r *buildRun) classifyBuildFailure(ctx context.Context, err error) (schema.Outcome, *schema.BuildError) {
 	var diskErr *fault.Error
 	switch {
 	case ctx.Err() == nil:

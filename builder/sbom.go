@@ -37,7 +37,7 @@ func (r *buildRun) generateSBOM(s plan.Step, source []archive.Entry, product com
 	}
 	components := make([]cdx.Component, 0, len(parts))
 	for _, part := range parts {
-		components = append(components, toCycloneDX(part))
+		components = append(components, toCycloneDXComponent(part))
 	}
 	bom.Components = &components
 	var out bytes.Buffer
@@ -47,7 +47,7 @@ func (r *buildRun) generateSBOM(s plan.Step, source []archive.Entry, product com
 	return out.Bytes(), nil
 }
 
-func toCycloneDX(part compile.Component) cdx.Component {
+func toCycloneDXComponent(part compile.Component) cdx.Component {
 	purl := packageurl.NewPackageURL(part.Type, part.Namespace, part.Name, part.Version, nil, "").ToString()
 	c := cdx.Component{
 		BOMRef: purl, PackageURL: purl, Type: cdx.ComponentTypeLibrary, Name: part.Name, Version: part.Version, Scope: cdx.ScopeRequired,

@@ -62,7 +62,7 @@ func (r *buildRun) buildArtifact(ctx context.Context, s plan.Step) (*stagedArtif
 	case schema.KindUpstream:
 		return r.resolveUpstream(ctx, s)
 	case schema.KindArchive:
-		entries, err := r.moduleSource().Entries(s.Path)
+		entries, err := r.moduleWithClonedFiles().Entries(s.Path)
 		if err != nil {
 			return nil, classifyPackError(err)
 		}

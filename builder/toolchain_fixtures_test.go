@@ -73,8 +73,8 @@ func (r *testRig) importToolchainImage(s sampleProject) string {
 	return image.Reference
 }
 
-// shellProject is a Node.js project whose build script needs only a shell, so it builds in the image from
-// importFakeNodeJSImage.
+// shellProject is a Node.js project whose build script is plain shell. It can therefore be built in the fake
+// Node.js image that importFakeNodeJSImage provides.
 var shellProject = projectFiles{
 	"package.json":      `{"name": "hello", "version": "1.0.0", "main": "index.js", "scripts": {"build": "sh build.sh"}}`,
 	"package-lock.json": `{"lockfileVersion": 3, "packages": {"": {"name": "hello", "version": "1.0.0"}}}`,

@@ -28,8 +28,9 @@ type Worker struct {
 	Builder *Builder
 	Bus     *bus.Conn
 	Log     *slog.Logger
-	// Grace is how long a build keeps running after the broker requeues its job, in case the job is
-	// redelivered to this worker. Zero means DefaultGrace.
+	// Grace is how long a build keeps running after the broker has requeued the build job. If this worker
+	// receives the job again within that time, the build continues instead of restarting. Zero means
+	// DefaultGrace.
 	Grace time.Duration
 
 	current *activeBuild
@@ -83,7 +84,7 @@ func (w *Worker) runJob(ctx context.Context, d bus.Delivery) schema.Result {
 	}
 	w.Log.Info("build started", "build", job.ID, "repository", giturl.Redact(job.Repository), "path", job.Path, "attempt", d.Attempts)
 	progress := w.startProgressSender(ctx, job.ID)
-	defer progress.close()
+	defer progress.flushAndClose()
 	// Only the build uses buildCtx. The log sender keeps ctx, so that a cancelled build can still send its
 	// last lines.
 	buildCtx, stop := w.watchCancellation(ctx, job.ID)
@@ -158,8 +159,8 @@ func (s *progressSender) send(p schema.Progress) {
 	}
 }
 
-// close flushes the queued log lines, so that none is sent after the build's result.
-func (s *progressSender) close() {
+// flushAndClose waits until the queued log lines are sent, so that none arrives after the build's result.
+func (s *progressSender) flushAndClose() {
 	close(s.lines)
 	<-s.done
 }

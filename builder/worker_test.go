@@ -237,7 +237,8 @@ func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {
 		}
 	}
 	conn := mesh.Dial(strings.Replace(mesh.BuilderURL("one"), mesh.Host, relay.Address, 1))
-	// Open all publishing channels first, because opening one needs a response from the broker.
+	// Publish enough messages to open every pooled AMQP channel now. Once the relay drops the broker's
+	// responses, no channel can be opened.
 	for range 64 {
 		err := conn.Publish(t.Context(), bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("warm"), Body: []byte("{}")})
 		if !errors.Is(err, bus.ErrUnrouted) {

@@ -2,8 +2,8 @@ package catalogue
 
 import "fmt"
 
-// States of a module. The catalogue stores ok, invalid, conflict or removed for the module's source
-// directory. [State] derives behind, failed and suspended.
+// Module states. The catalogue stores "ok", "invalid", "conflict" and "removed" in its database. The others
+// are computed by [State].
 const (
 	StateOK       = "ok"
 	StateInvalid  = "invalid"
@@ -68,13 +68,14 @@ type BuildFacts struct {
 	Message string
 }
 
-// Behind returns the reasons why a module's manifest is out of date, most relevant first, or nil if it is
-// current. recipe is the recipe that a new build would use.
+// Behind returns the reasons why a module needs rebuilding, most relevant first. recipe is the recipe that a
+// new build would use. It returns nil if the module is up to date, or if its source is invalid, conflicting
+// or removed.
 //
-// It compares the module's tree hash, so a commit elsewhere in the repository has no effect. An invalid,
-// conflicting or removed source is never behind, and its running modules are not affected. [LastBuildFailed]
-// is appended if the last build failed on the same tree and recipe, and [Suspended] if the module or its
-// repository is suspended; see [Buildable].
+// Source changes are detected by the module's tree hash, so commits elsewhere in the repository do not count.
+//
+// The list may end with reasons not to build (see [Buildable]). [LastBuildFailed] means that the same source
+// and recipe have already failed. [Suspended] means that the module or its repository is suspended.
 func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, recipe string) []Reason {
 	if source.State != StateOK {
 		return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// behindReasons returns why a module needs a build, by comparing its catalogue entry with manifest.
-func (r *catalogueFixture) behindReasons(module string, manifest *catalogue.ManifestFacts) []catalogue.Reason {
+// reasonsToRebuild returns why a module needs a build, by comparing its catalogue entry with manifest.
+func (r *catalogueFixture) reasonsToRebuild(module string, manifest *catalogue.ManifestFacts) []catalogue.Reason {
 	r.t.Helper()
 	s := r.loadModuleSource(module)
 	return catalogue.Behind(catalogue.SourceFacts{State: s.State, Commit: s.Commit, Tree: s.Tree}, manifest, nil, "recipe")
@@ -57,7 +57,7 @@ func TestModulesAreFoundInRootAndSubdirectories(t *testing.T) {
 		t.Fatalf("got %d sources, want 68 including the root", len(sources))
 	}
 	for _, s := range sources {
-		if s.State != "ok" || !s.Document || len(r.behindReasons(s.Module, nil)) != 1 {
+		if s.State != "ok" || !s.Document || len(r.reasonsToRebuild(s.Module, nil)) != 1 {
 			t.Errorf("source = %+v, want it valid and never built", s)
 		}
 	}
@@ -80,11 +80,11 @@ func TestUnrelatedCommitLeavesModuleCurrent(t *testing.T) {
 	later := *m0 // a manifest of the unchanged module, as if it were built from the newer commit
 	later.Commit = hash
 	for _, built := range []*catalogue.ManifestFacts{m0, &later} {
-		if reasons := r.behindReasons("m0", built); len(reasons) > 0 {
+		if reasons := r.reasonsToRebuild("m0", built); len(reasons) > 0 {
 			t.Errorf("m0 built from %s: reasons = %v, want none", built.Commit, reasons)
 		}
 	}
-	reasons := r.behindReasons("m1", m1)
+	reasons := r.reasonsToRebuild("m1", m1)
 	if len(reasons) != 1 || reasons[0].Code != catalogue.SourceChanged {
 		t.Fatalf("m1 reasons = %v, want SourceChanged", reasons)
 	}
@@ -102,14 +102,14 @@ func TestModuleIsBehindAfterCommit(t *testing.T) {
 	r.addRepository(repo.URL(), "")
 	r.waitForRepositoryState(repo.URL(), "ok")
 	built := r.simulateBuild("m0")
-	if reasons := r.behindReasons("m0", built); len(reasons) > 0 {
+	if reasons := r.reasonsToRebuild("m0", built); len(reasons) > 0 {
 		t.Fatalf("reasons before the commit = %v, want none", reasons)
 	}
 	repo.Write("modules/m0/file", "two")
 	hash := repo.Commit("second")
 	r.requestRefresh(repo.URL())
 	r.waitForCommit(repo.URL(), hash)
-	if reasons := r.behindReasons("m0", built); len(reasons) == 0 {
+	if reasons := r.reasonsToRebuild("m0", built); len(reasons) == 0 {
 		t.Error("module is not behind after the commit")
 	}
 }
@@ -153,7 +153,7 @@ func TestTrackedRefIsNeverPinned(t *testing.T) {
 		if x := r.loadRepository(repo.URL()); x.Ref != "main" || x.HeadRef != "refs/heads/main" {
 			t.Errorf("repository = %+v, want ref main", x)
 		}
-		if len(r.behindReasons("m0", built)) == 0 {
+		if len(r.reasonsToRebuild("m0", built)) == 0 {
 			t.Errorf("module is not behind after commit %d", i)
 		}
 	}
@@ -188,7 +188,7 @@ func TestChangeToOneModuleCostsOneFetchAndParse(t *testing.T) {
 	}
 	var behind []string
 	for name, manifest := range built {
-		if len(r.behindReasons(name, manifest)) > 0 {
+		if len(r.reasonsToRebuild(name, manifest)) > 0 {
 			behind = append(behind, name)
 		}
 	}
@@ -347,7 +347,7 @@ func TestInvalidModuleFilesFailIndividually(t *testing.T) {
 			t.Errorf("%s: %q, want %q", path, got, want)
 		}
 	}
-	if len(r.behindReasons("m0", nil)) != 1 || len(invalid) != 5 {
+	if len(r.reasonsToRebuild("m0", nil)) != 1 || len(invalid) != 5 {
 		t.Errorf("invalid sources = %v, want 5, with m0 unaffected", invalid)
 	}
 
@@ -362,7 +362,7 @@ func TestInvalidModuleFilesFailIndividually(t *testing.T) {
 	if s := r.loadModuleSource("m0"); s.State != "invalid" || !strings.Contains(s.Error, "modules/m0/module.json:1:") {
 		t.Errorf("m0 = %+v, want invalid with a syntax error", s)
 	}
-	if reasons := r.behindReasons("m0", nil); len(reasons) > 0 {
+	if reasons := r.reasonsToRebuild("m0", nil); len(reasons) > 0 {
 		t.Errorf("reasons for an invalid source = %v, want none", reasons)
 	}
 	repo.Run("update-ref", "refs/heads/main", hash)

@@ -24,8 +24,8 @@ const (
 	// name a new repository URL in every request. Once the limit is reached, webhooks with new URLs are
 	// counted under an empty URL.
 	maxPendingCounts = 256
-	// maxUnmatchedRows is the maximum number of database rows that count incoming webhooks for repositories
-	// that are not watched. The newest rows are retained.
+	// maxUnmatchedRows limits how many webhook counters are stored for repositories that Mesh does not watch.
+	// The oldest counters are deleted first.
 	maxUnmatchedRows = 100
 	// webhookCountRetention is how long a counter is retained after its last update.
 	webhookCountRetention = "90 days"
@@ -33,10 +33,10 @@ const (
 
 func (s *Service) countWebhook(result webhookResult, forge string) {
 	s.metrics.notices.WithLabelValues(forge, result.outcome).Inc()
-	s.hooks.addCount(webhookCountKey{result.subject, result.outcome, forge}, webhookCount{1, time.Now(), time.Now()})
+	s.hooks.addToWebhookCounter(webhookCountKey{result.subject, result.outcome, forge}, webhookCount{1, time.Now(), time.Now()})
 }
 
-func (b *webhookState) addCount(key webhookCountKey, c webhookCount) {
+func (b *webhookState) addToWebhookCounter(key webhookCountKey, c webhookCount) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if _, ok := b.counts[key]; !ok && len(b.counts) >= maxPendingCounts {
@@ -47,7 +47,7 @@ func (b *webhookState) addCount(key webhookCountKey, c webhookCount) {
 		if have.first.Before(c.first) {
 			c.first = have.first
 		}
-		if have.last.After(c.last) { // c is older if it is being restored after a failed flush
+		if have.last.After(c.last) { // c can be the older count if it is being put back in the buffer after a failed database write
 			c.last = have.last
 		}
 	}
@@ -74,7 +74,7 @@ func (s *Service) flushWebhookCounts(ctx context.Context) {
 			s.log.Warn("failed to flush webhook counts", "error", err)
 		}
 		for key, c := range counts {
-			s.hooks.addCount(key, c)
+			s.hooks.addToWebhookCounter(key, c)
 		}
 	}
 }
@@ -106,7 +106,7 @@ DELETE FROM catalogue.hooks WHERE outcome = $1 AND ctid NOT IN
 	}
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error { return tx.SendBatch(ctx, batch).Close() })
 	if err != nil {
-		return fmt.Errorf("store webhook counts: %w", err)
+		return fmt.Errorf("store the counts of received webhooks: %w", err)
 	}
 	return nil
 }

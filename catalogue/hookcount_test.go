@@ -12,7 +12,7 @@ func TestWebhookCountsMergeInEitherOrder(t *testing.T) {
 	for name, counts := range map[string][]webhookCount{"older first": {older, newer}, "newer first": {newer, older}} {
 		state := &webhookState{counts: map[webhookCountKey]webhookCount{}}
 		for _, count := range counts {
-			state.addCount(webhookCountKey{}, count)
+			state.addToWebhookCounter(webhookCountKey{}, count)
 		}
 		if got := state.counts[webhookCountKey{}]; got != want {
 			t.Errorf("%s: count = %+v, want %+v", name, got, want)

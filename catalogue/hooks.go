@@ -122,7 +122,7 @@ func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byt
 // authenticateWebhookAndSchedulePolls finds the watched repositories that match the URLs in the webhook, and schedules a
 // poll of each one whose secret authenticates the webhook.
 func (s *Service) authenticateWebhookAndSchedulePolls(ctx context.Context, n *notice.Notice) webhookResult {
-	matched, err := s.hooks.findWebhooks(ctx, s, n.Repositories)
+	matched, err := s.hooks.findWebhookSecrets(ctx, s, n.Repositories)
 	if err != nil {
 		s.log.Warn("failed to load webhook secrets", "error", err)
 		return webhookResult{http.StatusServiceUnavailable, outcomeFailed, "", "catalogue database is unavailable; retry later"}

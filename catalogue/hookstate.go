@@ -40,7 +40,7 @@ type repositoryWebhook struct {
 // limit, and counts not yet written to the database.
 type webhookState struct {
 	largeBodySlots chan struct{} // limits how many large bodies are read concurrently
-	dummySecret    string        // used to verify webhooks for unknown repositories, so that timing does not reveal which are watched
+	dummySecret    string        // stands in for an unknown repository's secret, so that response times do not reveal which repositories are watched
 
 	cacheMu  sync.Mutex // held while secrets are reloaded, so that concurrent webhooks share one query
 	loadedAt time.Time
@@ -64,12 +64,12 @@ func newWebhookState() *webhookState {
 // them apart.
 func repositoryLookupKey(u giturl.URL) string { return strings.ToLower(u.Key()) }
 
-// findWebhooks returns the webhook secrets of the repositories with the given URLs.
-func (b *webhookState) findWebhooks(ctx context.Context, s *Service, addresses []giturl.URL) ([]repositoryWebhook, error) {
+// findWebhookSecrets returns the webhook secrets of the repositories with the given URLs.
+func (b *webhookState) findWebhookSecrets(ctx context.Context, s *Service, addresses []giturl.URL) ([]repositoryWebhook, error) {
 	b.cacheMu.Lock()
 	defer b.cacheMu.Unlock()
 	if time.Since(b.loadedAt) > hookCacheTTL {
-		list, err := s.loadWebhooks(ctx, b.byKey)
+		list, err := s.loadWebhookSecrets(ctx, b.byKey)
 		if err != nil {
 			return nil, err
 		}
@@ -88,9 +88,9 @@ func (b *webhookState) findWebhooks(ctx context.Context, s *Service, addresses [
 	return found, nil
 }
 
-// loadWebhooks loads all webhook secrets, indexed by [repositoryLookupKey]. It reuses the decrypted secrets
+// loadWebhookSecrets loads all webhook secrets, indexed by [repositoryLookupKey]. It reuses the decrypted secrets
 // in previousResult if they have not changed.
-func (s *Service) loadWebhooks(ctx context.Context, previousResult map[string][]repositoryWebhook) (map[string][]repositoryWebhook, error) {
+func (s *Service) loadWebhookSecrets(ctx context.Context, previousResult map[string][]repositoryWebhook) (map[string][]repositoryWebhook, error) {
 	opened := map[int64]repositoryWebhook{}
 	for _, list := range previousResult {
 		for _, h := range list {
@@ -168,7 +168,7 @@ func (s *Service) flushWebhookStateLoop(ctx context.Context) {
 		for _, h := range s.hooks.takeDuePollRequests() {
 			if err := s.scheduleRepositoryPoll(ctx, h); err != nil && ctx.Err() == nil {
 				s.log.Warn("failed to schedule repository poll after incoming webhook", "error", err)
-				s.hooks.deferPollRequest(h)
+				s.hooks.deferRepositoryPoll(h)
 			}
 		}
 		s.flushWebhookCounts(ctx)
@@ -198,7 +198,7 @@ func (b *webhookState) takeDuePollRequests() []repositoryWebhook {
 	return list
 }
 
-func (b *webhookState) deferPollRequest(h repositoryWebhook) {
+func (b *webhookState) deferRepositoryPoll(h repositoryWebhook) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.deferred[h.repository] = h

@@ -30,7 +30,7 @@ func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 		commit := repo.Commit("change")
 		r.requestRefresh(repo.URL())
 		r.waitForCommit(repo.URL(), commit)
-		if got := r.behindReasons("web", built); (len(got) > 0) != step.behind || (r.loadModuleSource("web").Commit == commit) != step.behind {
+		if got := r.reasonsToRebuild("web", built); (len(got) > 0) != step.behind || (r.loadModuleSource("web").Commit == commit) != step.behind {
 			t.Errorf("after changing %s: reasons = %v, source = %+v, want behind = %t", step.file, got, r.loadModuleSource("web"), step.behind)
 		}
 		built = r.simulateBuild("web")

@@ -61,8 +61,9 @@ UPDATE catalogue.instances SET led_at = catalogue.mesh_now(), seen_at = catalogu
 	return nil
 }
 
-// pruneInstances deletes expired instances and the secrets sealed to them.
-func (s *Service) pruneInstances(ctx context.Context) error {
+// pruneExpiredCatalogueInstances deletes the records of catalogue processes that have not been seen for
+// instanceRetention, along with the secrets encrypted to their keys.
+func (s *Service) pruneExpiredCatalogueInstances(ctx context.Context) error {
 	_, err := s.pool.Exec(ctx, `
 WITH gone AS (DELETE FROM catalogue.instances WHERE seen_at < catalogue.mesh_now() - $1::interval RETURNING fingerprint)
 DELETE FROM catalogue.sealed s USING gone WHERE s.recipient = gone.fingerprint`, instanceRetention)

@@ -50,7 +50,7 @@ func createKeyFile(path string) (Key, error) {
 		return Key{}, err
 	}
 	if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
-		err = writeFileExclusive(path, key.private)
+		err = createNewFileAtomically(path, key.private)
 	}
 	if errors.Is(err, os.ErrExist) {
 		return LoadKey(path)
@@ -61,7 +61,7 @@ func createKeyFile(path string) (Key, error) {
 	return key, nil
 }
 
-func writeFileExclusive(path string, data []byte) error {
+func createNewFileAtomically(path string, data []byte) error {
 	file, err := os.CreateTemp(filepath.Dir(path), ".key-") // created with mode 0600
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ func TestStandbyRenewsRegistration(t *testing.T) {
 	readSeenAt()
 	acquired := make(chan error, 1)
 	go func() { acquired <- service.acquireLeadership(t.Context(), waiting, 20*time.Millisecond) }()
-	for range 3 { // expect several heartbeats (seen_at), because the first precedes the wait for the lock
+	for range 3 { // heartbeats must continue while waiting for the lock; check several, since the first is sent before the wait
 		for before := seen; !seen.After(before); {
 			select {
 			case err := <-acquired:

@@ -136,7 +136,7 @@ func TestDeletedModuleIsOnlyMarkedRemoved(t *testing.T) {
 	if after := []sourceRow{r.loadModuleSource("m1"), r.loadModuleSource("m2")}; !slices.Equal(before, after) {
 		t.Errorf("other modules = %+v, want them unchanged", after)
 	}
-	if reasons := r.behindReasons("m0", nil); len(reasons) > 0 {
+	if reasons := r.reasonsToRebuild("m0", nil); len(reasons) > 0 {
 		t.Errorf("reasons for a removed module = %v, want none", reasons)
 	}
 	var removed []string

@@ -74,12 +74,13 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 	if err != nil {
 		return s.recordPollFailure(ctx, repo, err)
 	}
-	head, err := s.lsRemote(ctx, repo, auth, limits)
+	head, err := s.lookUpRemoteHead(ctx, repo, auth, limits)
 	if err != nil {
 		return s.recordPollFailure(ctx, repo, err)
 	}
-	// Skip the fetch if the commit, the ref name and the parsing rules are unchanged. head.Ref is empty when
-	// the repository is pinned to a commit that no ref points to, so an empty name counts as unchanged.
+	// Skip the fetch if this commit and ref were already recorded by the current parser version. Do not
+	// compare ref names if head.Ref is empty, which happens when the repository is pinned to a commit that no
+	// ref points to.
 	if head.Commit == repo.Commit && (head.Ref == repo.HeadRef || head.Ref == "") && repo.Reader == readerVersion {
 		return s.recordUnchangedPoll(ctx, repo)
 	}
@@ -92,7 +93,7 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 	return nil
 }
 
-func (s *Service) lsRemote(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) (git.Head, error) {
+func (s *Service) lookUpRemoteHead(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) (git.Head, error) {
 	if !acquireSemaphore(ctx, limits.lsRemote) {
 		return git.Head{}, ctx.Err()
 	}
@@ -102,9 +103,9 @@ func (s *Service) lsRemote(ctx context.Context, repo repository, auth *git.Crede
 	return s.git.LsRemote(ctx, repo.URL, repo.Ref, auth)
 }
 
-// shouldUpdateLastChecked reports whether to update last_checked after a poll that found no change. It is
-// updated every ten poll intervals, and after a refresh request, because the requester waits for last_checked
-// to advance.
+// shouldUpdateLastChecked reports whether to write a repository's last_checked column after a poll that found
+// no change. Normally it is written only once every ten poll intervals. After a refresh request it is written
+// at once, because the requester is waiting for it to advance.
 func (s *Service) shouldUpdateLastChecked(repo repository) bool {
 	return time.Since(repo.LastChecked) > 10*s.config.Poll || repo.Refresh.After(repo.LastChecked)
 }
@@ -217,7 +218,7 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 	if c.meshFile, err = readMeshFile(repo, snapshot); err != nil {
 		return c, err
 	}
-	gone := removedPaths(slices.Collect(maps.Keys(trees)), c.files)
+	gone := removedModuleDirs(slices.Collect(maps.Keys(trees)), c.files)
 	c.changedPaths = append(c.changedPaths, gone...)
 	c.modules -= len(gone)
 	return c, nil

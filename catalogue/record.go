@@ -54,8 +54,8 @@ func scanRepository(r pgx.Row) (repository, error) {
 	return x, err
 }
 
-// loadRepositories returns the watched repositories, and the removed ones whose modules are not yet marked as
-// removed.
+// loadRepositories returns the watched repositories. It also returns each removed repository that still has
+// modules to be marked as removed.
 func (s *Service) loadRepositories(ctx context.Context) ([]repository, error) {
 	rows, err := s.pool.Query(ctx, `SELECT `+repositoryColumns+` FROM catalogue.repositories r
 WHERE NOT removed OR EXISTS (SELECT FROM catalogue.sources s WHERE s.repository_id = r.id AND s.state <> 'removed')
@@ -151,8 +151,8 @@ committed_at = $4, reader = $5, last_checked = $6, last_success = $6, modules = 
 	return changes, nil
 }
 
-// markRepositoryModulesRemoved marks the modules of a repository that is no longer watched as removed. It
-// does not affect running modules.
+// markRepositoryModulesRemoved sets the state of all of repo's modules to "removed", once the catalogue has
+// stopped watching repo. Modules that are running on nodes keep running.
 func (s *Service) markRepositoryModulesRemoved(ctx context.Context, repo repository) error {
 	trees, err := s.loadModuleTreeHashes(ctx, repo.ID)
 	if err != nil {
@@ -273,7 +273,7 @@ func writeSourceChanges(ctx context.Context, tx pgx.Tx, c commit, diff commitDif
 		}
 	}
 	for rows := range slices.Chunk(planned.Write, insertBatchSize) {
-		if err := insertSources(ctx, tx, rows); err != nil {
+		if err := insertModuleSourceRows(ctx, tx, rows); err != nil {
 			return changeSummary{}, err
 		}
 	}
@@ -284,7 +284,7 @@ func writeSourceChanges(ctx context.Context, tx pgx.Tx, c commit, diff commitDif
 // thousands of modules.
 const insertBatchSize = 500
 
-func insertSources(ctx context.Context, tx pgx.Tx, rows []*sourceRow) error {
+func insertModuleSourceRows(ctx context.Context, tx pgx.Tx, rows []*sourceRow) error {
 	batch := &pgx.Batch{}
 	for _, r := range rows {
 		batch.Queue(`INSERT INTO catalogue.sources

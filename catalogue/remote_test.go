@@ -226,7 +226,7 @@ func TestRepositoryChangesOverEveryTransport(t *testing.T) {
 	}
 	executable := repo.Commit("change only the mode")
 	refreshEach(func(url string) { r.waitForCommit(url, executable) })
-	if len(r.behindReasons("m0", built)) == 0 {
+	if len(r.reasonsToRebuild("m0", built)) == 0 {
 		t.Error("module is not behind after a file became executable")
 	}
 

@@ -40,8 +40,9 @@ WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredentia
 	return &c, nil
 }
 
-// pendingSeal is a repository secret that still has to be encrypted for a recipient, such as a new builder.
-// Public is the recipient's public key. Mine is the secret as encrypted for this catalogue instance.
+// pendingSeal is a repository secret that has not yet been encrypted for one recipient, such as a new
+// builder. The catalogue decrypts its own copy (Mine) and encrypts the result to the recipient's key
+// (Public).
 type pendingSeal struct {
 	Repository int64
 	URL        string
@@ -51,10 +52,10 @@ type pendingSeal struct {
 	Public     []byte
 }
 
-// resealSecrets encrypts a copy of each repository secret for every recipient that has none yet. Git
-// credentials go to other catalogue instances and builders; webhook secrets go only to catalogue instances.
-// It skips secrets that this instance cannot decrypt.
-func (s *Service) resealSecrets(ctx context.Context) error {
+// shareSecretsWithNewRecipients re-encrypts repository secrets for the catalogue instances and builders that
+// cannot read them yet. Builders get only Git credentials; catalogue instances also get webhook secrets.
+// Secrets that this instance cannot decrypt are skipped.
+func (s *Service) shareSecretsWithNewRecipients(ctx context.Context) error {
 	rows, err := s.pool.Query(ctx, `
 SELECT r.id, r.url, c.purpose, c.version, mine.recipient, mine.info, mine.data, t.public_key
 FROM catalogue.secrets c
@@ -77,14 +78,14 @@ ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 		return fmt.Errorf("list repository secrets to encrypt for new recipients: %w", err)
 	}
 	for _, m := range list {
-		if err := s.reencryptSecretForRecipient(ctx, m); err != nil {
+		if err := s.reencryptRepositorySecret(ctx, m); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Service) reencryptSecretForRecipient(ctx context.Context, m pendingSeal) error {
+func (s *Service) reencryptRepositorySecret(ctx context.Context, m pendingSeal) error {
 	plaintext, err := pki.OpenRepository(s.config.Key.private, m.Purpose, m.URL, m.Mine)
 	var sealed schema.Sealed
 	if err == nil {
@@ -94,8 +95,8 @@ func (s *Service) reencryptSecretForRecipient(ctx context.Context, m pendingSeal
 		s.log.Warn("failed to seal repository secret to a new recipient", "repository", m.URL, "purpose", m.Purpose, "error", err)
 		return nil
 	}
-	// Store the newly encrypted copy only if the secret still has the version that was read. The row lock
-	// prevents the secret from changing during the insert, which would leave a copy of the old value behind.
+	// The secret may have been replaced since it was read. To avoid storing an outdated value, insert the
+	// ciphertext only if the secret's version is unchanged, and lock its row during the insert.
 	_, err = s.pool.Exec(ctx, `
 WITH current AS (SELECT FROM catalogue.secrets WHERE repository_id = $1 AND purpose = $2 AND version = $3 FOR SHARE)
 INSERT INTO catalogue.sealed (repository_id, purpose, recipient, info, data) SELECT $1, $2, $4::text, $5::text, $6::bytea FROM current ON CONFLICT DO NOTHING`,

@@ -181,7 +181,7 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 	}
 	s.leading.Store(true)
 	s.log.Info("became leader")
-	if err := errors.Join(s.pruneEventsAndWebhookCounts(ctx), s.pruneInstances(ctx)); err != nil {
+	if err := errors.Join(s.pruneEventsAndWebhookCounts(ctx), s.pruneExpiredCatalogueInstances(ctx)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -195,7 +195,7 @@ func (s *Service) runAsLeader(ctx context.Context) error {
 	for {
 		// Reload the repository list periodically, in case a PostgreSQL notification was lost.
 		if time.Since(lastSync) >= s.config.Poll {
-			if err := errors.Join(pollers.syncPollers(ctx), s.resealSecrets(ctx)); err != nil {
+			if err := errors.Join(pollers.syncPollers(ctx), s.shareSecretsWithNewRecipients(ctx)); err != nil {
 				return err
 			}
 			lastSync = time.Now()

@@ -90,8 +90,8 @@ func TestSilentServerTimesOut(t *testing.T) {
 	}
 }
 
-// Some repositories, newly added or already failing, have git servers that hang. They must not use up the
-// poll slots of a healthy repository, or its commits would never be read.
+// The catalogue limits how many repositories it polls at once. Newly added or failing repositories whose git
+// servers hang must not use up that limit, or a healthy repository would never be polled.
 func TestHangingServersDoNotBlockHealthyRepository(t *testing.T) {
 	t.Parallel()
 	var hangs atomic.Bool
@@ -218,8 +218,8 @@ func TestReplacedDirectoryIsWatchedAgain(t *testing.T) {
 		if err := os.Rename(replacement, repo.Bare); err != nil {
 			t.Fatal(err)
 		}
-		// Commit twice. The poll triggered by renaming the directory may find the first commit, but the
-		// second is found only if the new directory is watched.
+		// Check that the catalogue watches the replacement directory. One commit would not prove that,
+		// because the rename itself triggers a poll that may find the commit. So commit twice.
 		for range 2 {
 			repo.Write("modules/m0/file", fmt.Sprint(i, time.Now().UnixNano()))
 			r.waitForCommit(local, repo.Commit("into the replacement"))

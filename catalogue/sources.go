@@ -37,7 +37,7 @@ type moduleFile struct {
 	Tree     string
 	Blob     string
 	Known    bool // true if the directory is unchanged since the last recorded commit, so module.json was not read
-	Same     bool // true if module.json was read and this module is unchanged; modules in subdirectories may still have changed
+	Same     bool // true if module.json was read but the module turned out to be unchanged; does not cover nested modules
 	Module   string
 	Document json.RawMessage
 	Error    string
@@ -76,7 +76,7 @@ type sourceChangePlanner struct {
 	commit  commit
 	rows    map[*sourceRow]bool // all loaded rows; true if the row must be written
 	deleted []int64
-	names   map[string]bool // module names to recheck, to decide which source directory owns each name
+	names   map[string]bool // names of the modules whose source directory must be chosen again
 	report  changeSummary
 }
 
@@ -97,10 +97,10 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChang
 	}
 	for _, file := range files {
 		if !file.Known && !file.Same {
-			p.updateRowFromFile(byPath[file.Path], file)
+			p.updateSourceRowFromModuleJSON(byPath[file.Path], file)
 		}
 	}
-	for _, dir := range removedPaths(sortedKeys(byPath), files) {
+	for _, dir := range removedModuleDirs(sortedKeys(byPath), files) {
 		p.removeSourceRow(byPath[dir])
 	}
 	byName := map[string][]*sourceRow{}
@@ -112,12 +112,13 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChang
 	for _, name := range sortedKeys(p.names) {
 		p.resolveNameOwner(name, byName[name])
 	}
-	return p.collectChanges()
+	return p.sortedRowChanges()
 }
 
-// removedPaths returns the recorded module directories that no longer have a module.json. The files list
-// omits modules nested inside an unchanged directory, so those do not count as removed.
-func removedPaths(recorded []string, files []moduleFile) []string {
+// removedModuleDirs returns the directories in recorded that no longer have a module.json. files holds the
+// module.json files found in the new commit. That search skips unchanged directories, so a module below one
+// still exists even though it is not in files.
+func removedModuleDirs(recorded []string, files []moduleFile) []string {
 	found, unchanged := map[string]bool{}, map[string]bool{}
 	for _, r := range files {
 		found[r.Path] = true
@@ -142,7 +143,7 @@ func isBelowAny(dir string, directories map[string]bool) bool {
 	return false
 }
 
-func (p *sourceChangePlanner) updateRowFromFile(r *sourceRow, file moduleFile) {
+func (p *sourceChangePlanner) updateSourceRowFromModuleJSON(r *sourceRow, file moduleFile) {
 	if r != nil && r.Holder && file.Document != nil && r.Module != file.Module {
 		p.markRemoved(r, fmt.Sprintf("%s: module was renamed to %q", p.moduleFilePath(r.Path), file.Module))
 		r = nil
@@ -165,7 +166,7 @@ func (p *sourceChangePlanner) updateRowFromFile(r *sourceRow, file moduleFile) {
 	case r.Holder:
 		r.State = StateOK
 		p.report.Changed = append(p.report.Changed, r.Module)
-	default: // this source does not own the module name; mark it as conflicting until resolveNameOwner picks the owner
+	default: // this module.json does not own its module name, so it is in conflict until resolveNameOwner picks an owner
 		r.State = StateConflict
 		r.Module = file.Module
 	}
@@ -179,8 +180,9 @@ func (p *sourceChangePlanner) moduleFilePath(moduleDir string) string {
 	return path.Join(moduleDir, source.FileName)
 }
 
-// removeSourceRow handles a source whose module.json no longer exists. If the source owns a module name, its
-// row is marked as removed. Otherwise the row is deleted.
+// removeSourceRow updates the row of a directory whose module.json no longer exists. Several directories can
+// declare the same module name, but only one owns it. The owner's row is kept and marked as removed; any
+// other row is deleted.
 func (p *sourceChangePlanner) removeSourceRow(r *sourceRow) {
 	if r.Module != "" {
 		p.names[r.Module] = true
@@ -229,7 +231,7 @@ func (p *sourceChangePlanner) resolveNameOwner(name string, rows []*sourceRow) {
 			claims = append(claims, r)
 		}
 	}
-	slices.SortFunc(claims, func(a, b *sourceRow) int { return p.compareNameOwnerCandidates(holder, a, b) })
+	slices.SortFunc(claims, func(a, b *sourceRow) int { return p.compareCandidatesForModuleName(holder, a, b) })
 	if (holder == nil || holder.State == StateRemoved) && len(claims) > 0 {
 		successor := claims[0]
 		claims = claims[1:]
@@ -255,7 +257,7 @@ func (p *sourceChangePlanner) resolveNameOwner(name string, rows []*sourceRow) {
 	}
 }
 
-func (p *sourceChangePlanner) compareNameOwnerCandidates(previousOwner, a, b *sourceRow) int {
+func (p *sourceChangePlanner) compareCandidatesForModuleName(previousOwner, a, b *sourceRow) int {
 	if previousOwner != nil && (a.Repository == previousOwner.Repository) != (b.Repository == previousOwner.Repository) {
 		if a.Repository == previousOwner.Repository {
 			return -1
@@ -271,7 +273,7 @@ func (p *sourceChangePlanner) compareNameOwnerCandidates(previousOwner, a, b *so
 	return cmp.Or(cmp.Compare(a.ID, b.ID), strings.Compare(a.Path, b.Path))
 }
 
-func (p *sourceChangePlanner) collectChanges() sourceRowChanges {
+func (p *sourceChangePlanner) sortedRowChanges() sourceRowChanges {
 	o := sourceRowChanges{Delete: p.deleted, Report: p.report}
 	for r, write := range p.rows {
 		if write {

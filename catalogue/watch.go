@@ -17,12 +17,14 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// watcher watches the ref directories of local repositories and calls onChange when a ref may have moved. It
-// watches directories because git replaces files by renaming, which ends a file watch. Replacing a directory
-// also ends its watch silently, so [watcher.syncWatches] compares the watches with the file system. After an
-// event overflow, every repository counts as changed.
+// watcher uses file system notifications to detect new commits in local repositories. It calls onChange when
+// a ref may have moved. If notifications overflow, it calls onChange for every repository.
 //
-// If watches are exhausted or unsupported, polling still finds changes. syncWatches retries failed watches.
+// It watches directories, because git replaces ref files by renaming, which would end a watch on the file. A
+// watch also ends silently if its directory is replaced. [watcher.syncWatches] restores such watches and
+// retries failed ones.
+//
+// If watches are exhausted or unsupported, polling still finds changes.
 type watcher struct {
 	log      *slog.Logger
 	onChange func(id int64)
@@ -75,7 +77,7 @@ func (w *watcher) run(ctx context.Context) {
 			if !ok {
 				return
 			}
-			w.handleEvent(event)
+			w.handleFileSystemEvent(event)
 		case err, ok := <-w.events.Errors:
 			if !ok {
 				return
@@ -88,7 +90,7 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
-func (w *watcher) handleEvent(event fsnotify.Event) {
+func (w *watcher) handleFileSystemEvent(event fsnotify.Event) {
 	if strings.HasSuffix(event.Name, ".lock") || event.Has(fsnotify.Chmod) && event.Op == fsnotify.Chmod {
 		return
 	}
@@ -133,7 +135,7 @@ func (w *watcher) setDirectory(repositoryID int64, root string) {
 	case root == "" && v != nil:
 		delete(w.repos, repositoryID)
 		for name := range v.directories {
-			w.unwatch(name)
+			w.unwatchDirIfUnused(name)
 		}
 	case root == "":
 	case v == nil:
@@ -161,7 +163,7 @@ func (w *watcher) syncWatches(repositoryID int64) {
 			continue
 		}
 		delete(v.directories, name)
-		w.unwatch(name)
+		w.unwatchDirIfUnused(name)
 	}
 	for name, info := range wanted {
 		if err := w.events.Add(name); err != nil {
@@ -172,8 +174,8 @@ func (w *watcher) syncWatches(repositoryID int64) {
 	}
 }
 
-// unwatch removes a directory's watch unless another repository uses it. The caller must hold mu.
-func (w *watcher) unwatch(dir string) {
+// unwatchDirIfUnused stops watching dir unless a repository still uses it. The caller must hold mu.
+func (w *watcher) unwatchDirIfUnused(dir string) {
 	for _, v := range w.repos {
 		if _, ok := v.directories[dir]; ok {
 			return

@@ -47,10 +47,10 @@ func newRootCommand(plugins []extension.Extension) *cobra.Command {
 		Short:         "Run the mesh's control plane",
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Version:       buildVersion(),
+		Version:       versionFromBuildInfo(),
 	}
 	initialise := &cobra.Command{Use: "init", Short: "Initialise a new mesh"}
-	initialise.AddCommand(newAdoptCommand())
+	initialise.AddCommand(newAdoptInstallerStateCommand())
 	root.AddCommand(newServeCommand(plugins), initialise)
 	return root
 }
@@ -72,7 +72,7 @@ func newServeCommand(plugins []extension.Extension) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if v := buildVersion(); v != unversioned || config.Version == "" {
+			if v := versionFromBuildInfo(); v != unversioned || config.Version == "" {
 				config.Version = v
 			}
 			if config.Roles, err = parseRoles(roles); err != nil {
@@ -116,7 +116,7 @@ func runController(ctx context.Context, config reconcile.Config, log *slog.Logge
 	return controller.Serve(ctx)
 }
 
-func newAdoptCommand() *cobra.Command {
+func newAdoptInstallerStateCommand() *cobra.Command {
 	var file, state string
 	cmd := &cobra.Command{
 		Use:     "adopt --config FILE --state FILE",
@@ -162,16 +162,16 @@ func importInstallerState(ctx context.Context, out io.Writer, config reconcile.C
 		return err
 	}
 	if err := json.NewEncoder(out).Encode(adopted); err != nil {
-		return errors.Join(errors.New("print the first declaration"), err)
+		return errors.Join(errors.New("write the node's first declaration as JSON"), err)
 	}
 	return nil
 }
 
-// unversioned is the version that Go reports for a program not built from a tagged module, such as one that a
-// mesh builds itself.
+// unversioned is the version that Go reports for a binary that was not built from a tagged release. A
+// controller compiled by the mesh's own builder has this version.
 const unversioned = "(devel)"
 
-func buildVersion() string {
+func versionFromBuildInfo() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok || info.Main.Version == "" {
 		return unversioned

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// A node in another network namespace joins. With the networking module on both, it resolves and reaches a
-// module on the first node over the private network.
+// A second node joins from another network namespace, and both nodes run the networking module. The second
+// node must be able to look up a module of the first node in DNS, and connect to it over the private network.
 func TestNetworkingProvidesPrivateNetworkAndDNS(t *testing.T) {
 	l := sharedMesh(t)
 	second, host, root := testenv.StartNeighbour(t), filepath.Join(shared.bin, "mesh-host"), t.TempDir()

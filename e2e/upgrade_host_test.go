@@ -16,8 +16,8 @@ func (l testMesh) hostVersion() (version string, status api.Node) {
 	return shown.Node.Host, shown.Node
 }
 
-// Assigning the host module replaces the host without restarting containers or services. A broken host is
-// rolled back.
+// Deploying the "host" module upgrades the mesh-host agent without restarting containers or services. If the
+// new agent crashes, the previous one is restored.
 func TestHostUpgradeAndRollback(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
@@ -38,7 +38,7 @@ func TestHostUpgradeAndRollback(t *testing.T) {
 	}
 
 	s.insertAfter("host/cmd/mesh-host/main.go", "func main() {\n", "\tif len(os.Args) > 1 && os.Args[1] == \"run\" {\n\t\tpanic(\"this host crashes\")\n\t}\n")
-	s.commitAndWaitBehind("host: crash on start", "host")
+	s.commitAndExpectOutdatedModules("host: crash on start", "host")
 	l.mustRun("mesh", "build", "--behind")
 	if out, err := l.tryRun("mesh", "push", "--behind", "-y"); err == nil || !strings.Contains(out, api.NodeRolledBack) {
 		t.Errorf("push of a crashing host: err = %v, want a rollback\n%s", err, out)
@@ -49,7 +49,7 @@ func TestHostUpgradeAndRollback(t *testing.T) {
 
 	s.mustRun("git", "-C", s.dir, "revert", "--no-edit", "HEAD")
 	s.insertAfter("host/cmd/mesh-host/main.go", "func main() {\n", "\t_ = \"corrected\"\n")
-	commit := s.commitAndWaitBehind("host: corrected", "host")
+	commit := s.commitAndExpectOutdatedModules("host: corrected", "host")
 	l.mustRun("mesh", "build", "--behind")
 	l.mustRun("mesh", "push", "--behind", "-y")
 	if version, _ := l.hostVersion(); version != commit {

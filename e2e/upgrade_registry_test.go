@@ -67,8 +67,8 @@ func TestRegistryUpgradesByBuildAndPush(t *testing.T) {
 	l.importRegistryImage("11")
 	s := l.cloneSource()
 	s.insertAfter("registry/module.json", "ghcr.io/mesh-control/mesh-registry:1", "1")
-	s.commitAndWaitBehind("registry: the next version", "registry")
+	s.commitAndExpectOutdatedModules("registry: the next version", "registry")
 	l.upgradeAndVerify("registry")
-	l.buildProbeModule("published").remove() // checks that the new registry accepts builds
+	l.buildProbeModule("published").unassignAndRemoveRepository() // checks that the new registry accepts builds
 	script("registry_move_back")
 }

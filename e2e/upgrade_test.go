@@ -51,8 +51,9 @@ func (s sourceClone) replaceFirst(file, oldText, newText string) {
 	}
 }
 
-// commitAndWaitBehind commits and pushes the edits, and checks that exactly these modules become behind.
-func (s sourceClone) commitAndWaitBehind(message string, modules ...string) (commit string) {
+// commitAndExpectOutdatedModules commits and pushes the edits, and checks that exactly the given modules then
+// need a rebuild.
+func (s sourceClone) commitAndExpectOutdatedModules(message string, modules ...string) (commit string) {
 	s.t.Helper()
 	s.mustRun("git", "-C", s.dir, "commit", "-q", "--all", "-m", message)
 	s.mustRun("git", "-C", s.dir, "push", "-q")
@@ -142,7 +143,7 @@ func TestControlPlaneUpgradesByBuildAndPush(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
 	s.insertAfter(controllerMain, `"Run the mesh's control plane`, " of today")
-	commit := s.commitAndWaitBehind("controller: change help text", "controller")
+	commit := s.commitAndExpectOutdatedModules("controller: change help text", "controller")
 	l.upgradeAndVerify("controller")
 	if version := l.controllerVersion(); version != commit {
 		t.Errorf("controller version = %s, want %s", version, commit)
@@ -150,9 +151,9 @@ func TestControlPlaneUpgradesByBuildAndPush(t *testing.T) {
 	for _, module := range []string{"catalogue", "builder"} {
 		s.insertAfter(module+"/cmd/mesh-"+module+"/main.go", "func main() {\n", "\tprintln(\"another\")\n")
 	}
-	s.commitAndWaitBehind("catalogue, builder: print a line", "builder", "catalogue")
+	s.commitAndExpectOutdatedModules("catalogue, builder: print a line", "builder", "catalogue")
 	l.upgradeAndVerify("builder", "catalogue")
-	l.buildProbeModule("noticed").remove() // checks that the new catalogue and builder work
+	l.buildProbeModule("noticed").unassignAndRemoveRepository() // building a throwaway module shows that the upgraded catalogue and builder work
 }
 
 // Builds and pushes run continuously during the upgrade. None may be rejected, and all must be recorded.
@@ -161,7 +162,7 @@ func TestControllerUpgradeLosesNoRequests(t *testing.T) {
 	s := l.cloneSource()
 	probe := l.buildProbeModule("streamed")
 	s.insertAfter(controllerMain, `"Run the mesh's control plane`, " of another day")
-	commit := s.commitAndWaitBehind("controller: change help text", "controller")
+	commit := s.commitAndExpectOutdatedModules("controller: change help text", "controller")
 	l.mustRun("mesh", "build", "controller")
 
 	replaced := make(chan struct{})
@@ -227,11 +228,11 @@ func TestControllerUpgradeLosesNoRequests(t *testing.T) {
 	if time.Since(shown.Node.LastReport) > time.Minute || shown.Node.Applied != shown.Node.Pushed {
 		t.Errorf("applied = %d, want %d; last report at %s, want within a minute", shown.Node.Applied, shown.Node.Pushed, shown.Node.LastReport)
 	}
-	probe.remove()
+	probe.unassignAndRemoveRepository()
 }
 
-// Two components crash and one hangs. The host must roll them back by itself, the CLI must show the cause,
-// and a corrected commit must deploy.
+// The test deploys a catalogue and a builder that crash, and a controller that hangs. The host must roll them
+// back by itself, the CLI must show the cause, and a corrected commit must then deploy.
 func TestBrokenControlPlaneUpgradeRollsBack(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
@@ -251,7 +252,7 @@ func TestBrokenControlPlaneUpgradeRollsBack(t *testing.T) {
 	}
 	s.replaceFirst("controller/module.json", `"window": 60`, `"window": 15`) // shorten the wait for the rollback
 	version := l.controllerVersion()
-	s.commitAndWaitBehind("none of these starts", "builder", "catalogue", "controller")
+	s.commitAndExpectOutdatedModules("none of these starts", "builder", "catalogue", "controller")
 	l.mustRun("mesh", "build", "--behind")
 	out, err := l.tryRun("mesh", "push", "--behind", "-y")
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 4 || !strings.Contains(out, api.NodeRolledBack) {
@@ -276,13 +277,13 @@ func TestBrokenControlPlaneUpgradeRollsBack(t *testing.T) {
 	}
 	s.mustRun("git", "-C", s.dir, "revert", "--no-edit", "HEAD")
 	s.insertAfter(controllerMain, `"Run the mesh's control plane`, ", corrected")
-	s.commitAndWaitBehind("corrected", "builder", "catalogue", "controller")
+	s.commitAndExpectOutdatedModules("corrected", "builder", "catalogue", "controller")
 	l.mustRun("mesh", "build", "--behind")
 	l.mustRun("mesh", "push", "--behind", "-y")
 	if now := l.controllerVersion(); now == version {
 		t.Errorf("controller version is still %s, want the corrected one", now)
 	}
-	l.buildProbeModule("corrected").remove()
+	l.buildProbeModule("corrected").unassignAndRemoveRepository()
 }
 
 // probeModule is a small module for checking that commits can be built and pushed.
@@ -326,8 +327,7 @@ func (s probeModule) commitNumberedChange(round int) {
 	s.mustRun("git", "-C", s.dir, "push", "-q", "origin", "HEAD:main")
 }
 
-// remove unassigns the module and removes its repository.
-func (s probeModule) remove() {
+func (s probeModule) unassignAndRemoveRepository() {
 	s.t.Helper()
 	if slices.ContainsFunc(s.listAssignments(), func(a api.Assignment) bool { return a.Module == s.name }) {
 		s.mustRun("mesh", "unassign", s.name, "--node", node, "-y")

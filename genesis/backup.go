@@ -21,7 +21,7 @@ import (
 func (in *Installer) storeInstallationFilesInDatabase(ctx context.Context) error {
 	installation, err := in.readInstallationFiles()
 	if err != nil {
-		return fmt.Errorf("read installation files for backups: %w", err)
+		return fmt.Errorf("read this machine's keys and configuration to include in backups: %w", err)
 	}
 	pool, err := store.WaitOpen(ctx, in.servers.ControllerDatabase().URL)
 	if err != nil {
@@ -31,8 +31,9 @@ func (in *Installer) storeInstallationFilesInDatabase(ctx context.Context) error
 	return pool.Tx(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.Declaration, installation) })
 }
 
-// readInstallationFiles reads the files that a restore cannot recreate: the keys, the node's identity, and
-// the records of which ports, kind of foundation and server images the installer chose.
+// readInstallationFiles reads the files that a backup must include because a restore cannot recreate them.
+// These are the mesh's keys, the node's keys, and the installer's saved choices: the ports, the server
+// images, and whether the servers run as containers.
 func (in *Installer) readInstallationFiles() (backup.Installation, error) {
 	l := in.layout()
 	installation := backup.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}

@@ -15,9 +15,10 @@ import (
 	"github.com/mesh-control/mesh/internal/carried"
 )
 
-// importCarriedImagesAndGoModules imports the container images and Go modules shipped with the installer (--carried). If none
-// of the images were shipped, it builds them from this machine's installed packages.
-func (in *Installer) importCarriedImagesAndGoModules(ctx context.Context) (string, error) {
+// importShippedImagesAndGoModules imports the container images and Go modules shipped with the installer
+// (--carried). If no images were shipped, it assembles the required ones from this machine's installed
+// packages.
+func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (string, error) {
 	all, err := carried.ReadIndex(in.carriedDirectory())
 	fromBundle := len(all) > 0
 	if err == nil && !fromBundle {

@@ -121,8 +121,8 @@ func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
 	return "temporary registry at " + in.servers.PublishURL(), nil
 }
 
-// initFoundationConfig stores k in in.keys and initialises in.servers. in.servers gets a copy of the
-// installer's options and ports, so those must be final before this call.
+// initFoundationConfig records the keys, addresses and ports of the database, broker and registry. It copies
+// the installer's options and ports, so those must be final before this call.
 func (in *Installer) initFoundationConfig(k *keys.Set) {
 	in.keys = k
 	in.servers = servers.Foundation{

@@ -201,9 +201,9 @@ func (in *Installer) apiClient() *apiclient.Client {
 	})
 }
 
-// assignBuilder creates a builder account, assigns the builder module to this node and pushes the node's
-// declaration. Once that has succeeded, re-running the installer does not repeat it: a second push would also
-// deploy any changes that an operator has made since.
+// assignBuilder deploys the builder on this node: it creates the builder's account, assigns the module and
+// pushes. If an earlier installer run already did so, it only waits for the builder. Pushing again could
+// deploy changes that an operator has made but not yet pushed.
 func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()
@@ -239,7 +239,7 @@ func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 	return controlplane.AwaitBuilderConnected(ctx, client, in.Node)
 }
 
-func (in *Installer) awaitCatalogue(ctx context.Context) (string, error) {
+func (in *Installer) waitForCatalogueToReadSource(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()
 	return controlplane.AwaitCatalogue(ctx, client, in.sourceURL())

@@ -32,14 +32,16 @@ type Installer struct {
 	Port     int    // lowest port to use; default 7400
 	Out      io.Writer
 	// Foundation selects how the registry, PostgreSQL and the broker run: FoundationProcesses or
-	// FoundationContainers. The default is containers if their images were carried, and processes otherwise.
+	// FoundationContainers. The default is containers if the installer ships with their images, and processes
+	// otherwise.
 	Foundation string
 	// Marks lets the next installer run kill child processes that this run leaves behind. Each child inherits
 	// an open marker file, which identifies it later. This affects all children of the current process, so
 	// set Marks only in a dedicated installer program.
 	Marks bool
-	// Offline makes public image names, such as busybox:1.35, resolve to the images built from this machine's
-	// packages, so that they are not pulled from upstream. Installing from carried images implies it.
+	// Offline avoids pulling public images such as busybox:1.35. Their names resolve instead to substitutes
+	// built from this machine's packages. Offline is always on when installing from images shipped with the
+	// installer.
 	Offline bool
 	// Toolchains lists the languages, besides Go, for which a toolchain image is built from this machine's
 	// packages.
@@ -53,7 +55,7 @@ type Installer struct {
 
 	toolchains     map[string]string // imported toolchain images, by language
 	machineGoProxy string            // this machine's GOPROXY, used for the installer's own builds
-	builderGoProxy string            // GOPROXY for the builder module's settings: machineGoProxy, or "" if that contains credentials
+	builderGoProxy string            // GOPROXY that the installed builder uses; same as machineGoProxy, but "" if that URL contains credentials
 }
 
 func (in *Installer) layout() layout.Layout { return layout.Layout{Dir: in.Dir} }
@@ -79,21 +81,21 @@ func (in *Installer) Install(ctx context.Context) error {
 	}
 	defer unlock()
 	defer in.servers.StopBootstrapRegistry()
-	return journal.Run(ctx, in.layout(), in.Out, in.phases())
+	return journal.Run(ctx, in.layout(), in.Out, in.installationPhases())
 }
 
-func (in *Installer) phases() []journal.Phase {
+func (in *Installer) installationPhases() []journal.Phase {
 	return []journal.Phase{
 		{Name: "preflight", Run: in.runPreflight},
 		{Name: "keys", Run: in.installKeysAndPrograms},
 		{Name: "registry", Run: in.ensureRegistry},
-		{Name: "carry", Run: in.importCarriedImagesAndGoModules},
+		{Name: "carry", Run: in.importShippedImagesAndGoModules},
 		{Name: "source", Run: in.fetchSource},
 		{Name: "init build", Run: in.buildInitialModules},
 		{Name: "foundation", Run: in.startFoundation},
 		{Name: "database", Run: in.servers.PrepareDatabase},
 		{Name: "hand-over", Run: in.handOverToController},
-		{Name: "watch", Run: in.awaitCatalogue},
+		{Name: "watch", Run: in.waitForCatalogueToReadSource},
 		{Name: "builder", Run: in.assignBuilder},
 		{Name: "proof", Run: in.verifyImages},
 	}
@@ -128,7 +130,7 @@ func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 // writeAddressesScript writes the installation's addresses and ports to addresses.sh, for scripts to source.
 func (in *Installer) writeAddressesScript() error {
 	text := fmt.Sprintf("address=%s\ngit_url=%s\nrepositories='%s'\ncontroller_port=%d\nproxy_port=%d\n",
-		in.Address, in.gitURL(), in.layout().NodePath(layout.Repositories), in.ports.Controller, in.ports.Proxy)
+		in.Address, in.gitServerURL(), in.layout().NodePath(layout.Repositories), in.ports.Controller, in.ports.Proxy)
 	return fsutil.WriteFile(in.layout().Path("addresses.sh"), []byte(text), 0o644)
 }
 
@@ -147,7 +149,7 @@ func (in *Installer) controllerURL() string {
 }
 
 // Phases returns the names of the installation phases, in order.
-func Phases() []string { return journal.Names((&Installer{}).phases()) }
+func Phases() []string { return journal.Names((&Installer{}).installationPhases()) }
 
 // prepareAndLockDirectory creates and locks the installation directory, and terminates processes left by an earlier run. The
 // caller must call unlock when it is done.

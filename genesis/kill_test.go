@@ -213,8 +213,8 @@ func TestInstallStopsBeforeBuildingIfRegistryFails(t *testing.T) {
 	i.checkUnchanged(before)
 }
 
-// checkSnapshotDetectsMesh checks that a snapshot shows every kind of object that an installation creates.
-// Otherwise, checkUnchanged could pass vacuously.
+// checkSnapshotDetectsMesh checks that a snapshot of the machine shows the running mesh's files, processes,
+// ports, containers and images. If snapshots missed those, checkUnchanged could not detect leftovers.
 func (i *installation) checkSnapshotDetectsMesh(before machineSnapshot) {
 	i.t.Helper()
 	kinds := map[string]bool{}

@@ -65,13 +65,13 @@ func (in *Installer) preflightTarget() preflight.Target {
 	}
 }
 
-// runPreflight is the first installation phase. It checks the machine, then saves the chosen ports and kind
-// of foundation.
+// runPreflight is the first installation phase. It checks the machine, then saves the chosen ports and
+// whether PostgreSQL, the broker and the registry will run as processes or containers.
 func (in *Installer) runPreflight(ctx context.Context) (string, error) {
 	if err := in.requirePreflightSuccess(ctx, in.Out); err != nil {
 		return "", err
 	}
-	if err := in.recordPortsAndFoundation(); err != nil {
+	if err := in.chooseAndSaveServerSettings(); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("node %s at %s, ports from %d", in.Node, in.Address, in.ports.Registry), nil
@@ -108,9 +108,9 @@ func (in *Installer) preflightNewInstallation(ctx context.Context) error {
 	return nil
 }
 
-// recordPortsAndFoundation chooses the address and ports, and saves the ports and the kind of foundation
-// (processes or containers) in the installation directory.
-func (in *Installer) recordPortsAndFoundation() (err error) {
+// chooseAndSaveServerSettings chooses the address and ports of the mesh's servers. It saves the ports in the
+// installation directory, along with whether the servers run as processes or containers.
+func (in *Installer) chooseAndSaveServerSettings() (err error) {
 	in.setDefaultAddress()
 	isTaken := func(port *int) bool { return *port != 0 && !ports.IsFree(in.Address, *port) }
 	if recorded, err := ports.Read(in.layout()); err == nil && !in.layout().PortsAreFinal() && slices.ContainsFunc(recorded.All(), isTaken) {

@@ -59,7 +59,7 @@ func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	if checks := preflightChecksNamed(t, in, "ports"); len(checks) != 1 || checks[0].Level != OK {
 		t.Errorf("checks = %+v, want one ok", checks)
 	}
-	if err := in.recordPortsAndFoundation(); err != nil || in.ports.Registry == port || in.ports.Registry == 0 {
+	if err := in.chooseAndSaveServerSettings(); err != nil || in.ports.Registry == port || in.ports.Registry == 0 {
 		t.Errorf("want a port other than %d, got %d, %v", port, in.ports.Registry, err)
 	}
 }

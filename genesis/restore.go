@@ -23,7 +23,7 @@ import (
 
 // Restorer restores a mesh on a bare machine. It needs only a backup and its key.
 type Restorer struct {
-	Installer // its Mesh and Node fields, and the default for Address, are read from the backup
+	Installer // the backup supplies Installer.Mesh, Installer.Node and the default Installer.Address
 	File      string
 	Key       archive.Key
 	// Plugins configures how the data of controller plugins is restored. It is needed only if the backup
@@ -88,13 +88,13 @@ func (r *Restorer) phases() []journal.Phase {
 		{Name: "preflight", Run: r.runPreflight},
 		{Name: "keys", Run: r.restoreKeys},
 		{Name: "registry", Run: r.ensureRegistry},
-		{Name: "carry", Run: r.importCarriedImagesAndGoModules},
+		{Name: "carry", Run: r.importShippedImagesAndGoModules},
 		{Name: "modules", Run: r.restoreArtifacts},
 		{Name: "source", Run: r.fetchSource},
 		{Name: "foundation", Run: r.startFoundation},
 		{Name: "database", Run: r.restoreDatabase},
 		{Name: "hand-over", Run: r.resumeControlPlane},
-		{Name: "watch", Run: r.awaitCatalogue},
+		{Name: "watch", Run: r.waitForCatalogueToReadSource},
 		{Name: "builder", Run: r.awaitBuilder},
 		{Name: "proof", Run: r.verifyImagesAfterHostReport},
 	}
@@ -134,7 +134,7 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 				"choose another --dir, or run mesh-genesis uninstall. Nothing was changed", r.Dir, name)
 		}
 	}
-	for _, port := range r.backupPorts() {
+	for _, port := range r.portsRecordedInBackup() {
 		if !ports.IsFree("127.0.0.1", port) {
 			return fmt.Errorf("restore: port %d, which the restored mesh needs, is in use: "+
 				"stop the process that ss -ltnp 'sport = :%d' shows. Nothing was changed", port, port)
@@ -144,8 +144,9 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	return nil
 }
 
-// resolveMigrations updates the backup's list of database migrations with the plugin options in r.Plugins,
-// and checks that every listed migration is available.
+// resolveMigrations checks that every database migration listed in the backup is available. Before checking,
+// it drops the migrations of plugins that the user chose to discard, and loads any migration files that the
+// user supplied.
 func (r *Restorer) resolveMigrations() (err error) {
 	if len(r.Plugins.Migrations) > 0 && len(r.backup.Checksums) == 0 {
 		fmt.Fprintln(r.Out, "      warning: this backup has no checksums, so the restored controller verifies the migration files when it starts.\n"+
@@ -157,8 +158,8 @@ func (r *Restorer) resolveMigrations() (err error) {
 	return reconcile.CheckMigrations(r.backup)
 }
 
-// backupPorts returns the ports of the backed-up installation.
-func (r *Restorer) backupPorts() []int {
+// portsRecordedInBackup returns the ports of the backed-up installation.
+func (r *Restorer) portsRecordedInBackup() []int {
 	byName := map[string]int{}
 	_ = json.Unmarshal(r.installation.Files["genesis/ports.json"], &byName)
 	var all []int

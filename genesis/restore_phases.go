@@ -58,7 +58,7 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err
 			}
-			return catalogue.RewriteRepositoryURLs(ctx, tx, r.gitURLAtBackupTime()+"/", r.gitURL()+"/")
+			return catalogue.RewriteRepositoryURLs(ctx, tx, r.gitURLAtBackupTime()+"/", r.gitServerURL()+"/")
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
@@ -134,11 +134,12 @@ func (r *Restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser
 	return func() (io.ReadCloser, error) { return os.Open(name) }, errors.Join(err, file.Close())
 }
 
-// resumeControlPlane starts the restored controller: it records the new epoch in the database, has the host
-// apply the epoch's first declaration, and waits for the controller to respond.
+// resumeControlPlane starts the controller on the restored database. It records a new epoch, which makes
+// hosts reject the old controller. It then has the local host apply the first declaration after the restore,
+// and waits for the controller to respond.
 func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 	if !r.layout().HandedOver() {
-		input, err := r.buildControllerResumeInput(ctx)
+		input, err := r.collectRestoredControllerInput(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -153,7 +154,7 @@ func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 	return r.handOverToController(ctx)
 }
 
-func (r *Restorer) buildControllerResumeInput(ctx context.Context) (reconcile.ResumeInput, error) {
+func (r *Restorer) collectRestoredControllerInput(ctx context.Context) (reconcile.ResumeInput, error) {
 	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address}
 	var err error
 	if input.Config, err = r.controllerConfig(); err != nil {

@@ -69,11 +69,11 @@ func (in *Installer) omitURLWithCredentials(module, setting, url string) string 
 	return ""
 }
 
-// goProxyForBuilds returns the GOPROXY value for builds, or "" for Go's default. If Go modules were shipped with the
-// installer, the catalogue serves them and takes precedence over externalProxy.
+// goProxyForBuilds returns the GOPROXY value for builds, or "" for Go's default. If the installer shipped Go
+// modules, the catalogue acts as a Go module proxy for them, and its URL is listed before externalProxy.
 func (in *Installer) goProxyForBuilds(externalProxy string) string {
 	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
 		return externalProxy
 	}
-	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
+	return in.gitServerURL() + "/" + gitserve.GoProxy + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
 }

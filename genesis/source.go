@@ -40,9 +40,11 @@ func (in *Installer) fetchSource(ctx context.Context) (string, error) {
 	return fmt.Sprintf("commit %.12s in %s", commit, in.sourceURL()), nil
 }
 
-func (in *Installer) gitURL() string { return fmt.Sprintf("http://%s:%d", in.Address, in.ports.Git) }
+func (in *Installer) gitServerURL() string {
+	return fmt.Sprintf("http://%s:%d", in.Address, in.ports.Git)
+}
 
-func (in *Installer) sourceURL() string { return in.gitURL() + "/mesh.git" }
+func (in *Installer) sourceURL() string { return in.gitServerURL() + "/mesh.git" }
 
 // buildInitialModules builds and publishes Mesh's own modules, unless the mesh is already running.
 func (in *Installer) buildInitialModules(ctx context.Context) (string, error) {

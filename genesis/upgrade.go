@@ -22,7 +22,7 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
 	return in.rerunPhases(ctx,
-		journal.Phase{Name: "carry", Run: in.importCarriedImagesAndGoModules},
+		journal.Phase{Name: "carry", Run: in.importShippedImagesAndGoModules},
 		journal.Phase{Name: "source", Run: in.fetchSource},
 		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
 	)
@@ -32,7 +32,7 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 // [Installer.Upgrade], it does not import Mesh's source code.
 func (in *Installer) ImportImages(ctx context.Context) error {
 	return in.rerunPhases(ctx,
-		journal.Phase{Name: "carry", Run: in.importCarriedImagesAndGoModules},
+		journal.Phase{Name: "carry", Run: in.importShippedImagesAndGoModules},
 		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
 	)
 }
@@ -72,8 +72,8 @@ func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) 
 		return "", err
 	}
 	defer client.Close()
-	// Use the toolchain image's digest in the suggested upgrade command. A builder resolves each tag only
-	// once, so with a tag it would keep using the old image.
+	// The upgrade command that we suggest must name the toolchain image by digest. A tag would not work:
+	// builders cache what a tag resolves to, and would keep using the old image.
 	image := in.toolchains["go"]
 	if image == "" {
 		return "no Go toolchain was carried; builders need " + runtime.Version(), nil

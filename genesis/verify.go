@@ -92,7 +92,7 @@ func findRunningImagesInRegistry(ctx context.Context, client *apiclient.Client, 
 			return nil, err
 		}
 		if len(images) == 0 {
-			problems = append(problems, fmt.Errorf("module %s has no running image reported on node %s; see mesh node show %s", c.module, c.node, c.node))
+			problems = append(problems, fmt.Errorf("no image of module %s is reported as running on node %s; see mesh node show %s", c.module, c.node, c.node))
 		}
 		for _, image := range images {
 			if err := store.Resolve(ctx, registry.ImageRepository(c.module, c.artifact), image); err != nil {

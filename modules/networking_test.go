@@ -229,7 +229,8 @@ func TestTunnelConnectsNodes(t *testing.T) {
 	}
 }
 
-// A node without a private address gets no interface, and its log and health check report that.
+// On a node without a private address, no WireGuard interface is created. The tunnel's log and health check
+// must both say that traffic is unencrypted.
 func TestTunnelReportsUnencryptedFallback(t *testing.T) {
 	t.Parallel()
 	n := newPrivateNode(t, "wc", "127.0.0.1", 3, exec.CommandContext)

@@ -24,8 +24,8 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// provisioner runs the provisioner program against a real server. These tests cannot run in parallel, because
-// each provisioner would revoke the others' roles.
+// provisioner is a fixture that runs the provisioner program against a real PostgreSQL server. Tests that use
+// it cannot run in parallel, because each would revoke the others' database roles.
 type provisioner struct {
 	t      *testing.T
 	server *url.URL

@@ -134,7 +134,7 @@ type upstreamRegistry struct {
 func newUpstreamRegistry(t *testing.T) *upstreamRegistry {
 	t.Helper()
 	o := &upstreamRegistry{Registry: registrytest.Start(t)}
-	pushRegistryImage(t, o.Client(t)) // stores the image under carried/ghcr.io, where upstreamRegistry.RoundTrip sends requests for ghcr.io
+	pushRegistryImage(t, o.Client(t)) // pushes to carried/ghcr.io; RoundTrip redirects ghcr.io requests there
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(o.CA))
 	o.transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
@@ -177,9 +177,9 @@ func (o *upstreamRegistry) binaryLayerDigest(t *testing.T) string {
 	return slices.MaxFunc(contents[0].Blobs, func(a, b registry.Blob) int { return cmp.Compare(a.Size, b.Size) }).Digest
 }
 
-// Only the first build may contact the upstream registry. The test then runs the registry module on two
-// nodes, copies the mesh's artifacts into the new registry and rebuilds the module against it, and expects no
-// further upstream request.
+// The registry module's first build downloads its image from the upstream registry. No later step may contact
+// the upstream registry: running the module on two nodes, copying the mesh's artifacts into it, or rebuilding
+// it.
 func TestRegistryImageIsFetchedFromUpstreamOnce(t *testing.T) {
 	t.Parallel()
 	public, store := newUpstreamRegistry(t), registrytest.Start(t)

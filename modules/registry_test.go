@@ -124,8 +124,8 @@ func startRegistry(t *testing.T) *registryNode {
 	return startRegistryAt(t, "", store, buildRegistryModule(t, store.Client(t)))
 }
 
-// startRegistryAt runs the registry module on a new node, which pulls the module's image from the registry
-// passed as store. An empty address selects a unique loopback address.
+// startRegistryAt deploys the registry module on a new node at address, or at a unique loopback address if
+// address is empty. store is an existing registry, from which the node pulls the module's image.
 func startRegistryAt(t *testing.T, address string, store *registrytest.Registry, manifest compose.Manifest) *registryNode {
 	t.Helper()
 	number, pid := registryNodes.Add(1), os.Getpid()

@@ -61,7 +61,7 @@ const adoptedBy = inventory.OriginGenesis
 // already exist, because the repository is added in the same transaction.
 func Adopt(ctx context.Context, pool *store.Pool, in AdoptInput) (AdoptOutput, error) {
 	var out AdoptOutput
-	err := migrateAndTransactWithoutBroker(ctx, in.Config, pool, func(_ *extension.Context, tx pgx.Tx) error {
+	err := runInstallerTransaction(ctx, in.Config, pool, func(_ *extension.Context, tx pgx.Tx) error {
 		if err := recordInitialState(ctx, tx, in); err != nil {
 			return err
 		}
@@ -75,10 +75,10 @@ func Adopt(ctx context.Context, pool *store.Pool, in AdoptInput) (AdoptOutput, e
 	return out, nil
 }
 
-// migrateAndTransactWithoutBroker migrates the core extensions' tables and then calls fn in one transaction,
-// without starting workers or connecting to the broker. An advisory lock serialises the transactions, so
-// concurrent installers cannot both record a first declaration.
-func migrateAndTransactWithoutBroker(ctx context.Context, config Config, pool *store.Pool, fn func(*extension.Context, pgx.Tx) error) error {
+// runInstallerTransaction migrates the core extensions' tables and then calls fn in one transaction. It
+// starts no workers and does not connect to the broker. An advisory lock stops concurrent installers from
+// both recording a first declaration.
+func runInstallerTransaction(ctx context.Context, config Config, pool *store.Pool, fn func(*extension.Context, pgx.Tx) error) error {
 	host, err := extension.New(extension.Config{
 		Store: pool, Mesh: config.Mesh, Manual: true,
 		Extensions: []extension.Extension{

@@ -99,8 +99,8 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 	}
 }
 
-// expectRebuildReadyToPush rebuilds the module web with a different digest, and checks that the result
-// becomes current and appears in the node's plan.
+// expectRebuildReadyToPush builds a new version of the module "web". It checks that the controller records
+// the version, and that a push to node would then have changes.
 func (m *mesh) expectRebuildReadyToPush(version, node string) {
 	m.t.Helper()
 	rebuilt := buildResult(newManifest("web", version, withCurrentRecipe))

@@ -236,7 +236,7 @@ func TestForgedResultsAreRefusedAndRecorded(t *testing.T) {
 
 	unasked := buildResult(newManifest("web", "1", withCurrentRecipe)) // a result for a build that was never requested
 	builder.Answer(unasked)
-	elsewhere := buildResult(newManifest("controller", "9", withCurrentRecipe)) // a result with the requested build's ID but another module's source
+	elsewhere := buildResult(newManifest("controller", "9", withCurrentRecipe)) // right build ID, wrong module
 	elsewhere.ID = id
 	builder.Answer(elsewhere)
 	posing := buildResult(newManifest("web", "1", func(m *schema.Manifest) { // right source, wrong module name

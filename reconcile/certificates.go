@@ -30,7 +30,7 @@ func certificatesExtension(config Config) extension.Extension {
 	return extension.Extension{
 		Name: "certificates",
 		SelfCheck: func(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
-			return checkCertificates(ctx, config, c.Store, time.Now())
+			return checkCertificateExpiry(ctx, config, c.Store, time.Now())
 		},
 	}
 }
@@ -41,13 +41,13 @@ type tlsServer struct {
 	fetchChain func(context.Context) ([]*x509.Certificate, error)
 }
 
-func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now time.Time) ([]api.Finding, error) {
+func checkCertificateExpiry(ctx context.Context, config Config, pool *store.Pool, now time.Time) ([]api.Finding, error) {
 	registries, err := inventory.Registries(ctx, pool)
 	if err != nil {
 		return nil, err
 	}
 	servers := []tlsServer{
-		{"the broker", foundationRenewalRemedy, certificateFetcher(config.Broker.URL)},
+		{"the broker", foundationRenewalRemedy, newTLSCertificateFetcher(config.Broker.URL)},
 		{"the database", foundationRenewalRemedy, func(ctx context.Context) ([]*x509.Certificate, error) { return fetchDatabaseCertificates(ctx, pool) }},
 	}
 	for _, r := range registries {
@@ -55,7 +55,7 @@ func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now
 		if r.Node != "" {
 			fix = "mesh registry issue --node " + r.Node + ", then mesh push --behind"
 		}
-		servers = append(servers, tlsServer{"registry " + r.Name(), fix, certificateFetcher(r.URL)})
+		servers = append(servers, tlsServer{"registry " + r.Name(), fix, newTLSCertificateFetcher(r.URL)})
 	}
 	if len(config.Certificate) > 0 {
 		servers = append(servers, tlsServer{
@@ -106,7 +106,7 @@ func (s tlsServer) checkExpiry(chain []*x509.Certificate, now time.Time) []api.F
 	return []api.Finding{finding}
 }
 
-func certificateFetcher(address string) func(context.Context) ([]*x509.Certificate, error) {
+func newTLSCertificateFetcher(address string) func(context.Context) ([]*x509.Certificate, error) {
 	return func(ctx context.Context) ([]*x509.Certificate, error) {
 		u, err := url.Parse(address)
 		if err != nil {

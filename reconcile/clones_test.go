@@ -38,8 +38,8 @@ func (s *hostSession) sendReport(version string) {
 	s.m.Transact(func(tx pgx.Tx) error { return inventory.Report(s.m.t.Context(), s.m.Host.Context(), tx, report) })
 }
 
-// clonedMessage returns the status message that says several machines report as this node, or "" if there is
-// none.
+// clonedMessage returns the node's "Cloned" status message, or "" if it has none. That status means that
+// several machines claim to be the same node.
 func (m *mesh) clonedMessage(node string) string {
 	m.t.Helper()
 	n := m.Node(node)

@@ -51,7 +51,7 @@ type File struct {
 	Certificate    string            `json:"certificate"`
 	Key            string            `json:"key"`
 	DeclarationKey string            `json:"declarationKey"`       // PEM, PKCS 8, ed25519
-	RegistryKey    string            `json:"registryKey"`          // PEM, PKCS 8, ed25519; signs registry tokens
+	RegistryKey    string            `json:"registryKey"`          // path of the ed25519 key (PKCS 8 PEM) that signs registry tokens
 	Toolchains     map[string]string `json:"toolchains,omitempty"` // toolchain version for each language; Go defaults to the version that built this binary
 	// UpstreamInterval is how often upstream image tags are polled. The default is "1h"; "0" disables
 	// polling.
@@ -122,7 +122,7 @@ const defaultUpstreamInterval = time.Hour
 // and a rollback restores a configuration that the older release understands.
 func Load(pathOrJSON string) (Config, error) {
 	var file File
-	read := readJSON
+	read := readJSONConfigFile
 	if strings.HasPrefix(pathOrJSON, "{") {
 		read = decodeStrictJSON
 	}
@@ -143,7 +143,7 @@ func Load(pathOrJSON string) (Config, error) {
 	}
 	var database, broker, admin schema.Credential
 	for into, path := range map[*schema.Credential]string{&database: file.Database, &broker: file.Broker, &admin: file.BrokerAdmin} {
-		if err := readJSON(path, into); err != nil {
+		if err := readJSONConfigFile(path, into); err != nil {
 			return c, err
 		}
 	}
@@ -177,7 +177,7 @@ func Load(pathOrJSON string) (Config, error) {
 		}
 	}
 	for _, sink := range file.AuditSinks {
-		if sink == "" { // an unset module setting expands to ""
+		if sink == "" { // the configuration has an empty entry when no audit sink is set
 			continue
 		}
 		part, err := auditsinks.Parse(sink)
@@ -208,7 +208,7 @@ func (f File) advertisedAddress() string {
 	return ""
 }
 
-func readJSON(path string, into any) error {
+func readJSONConfigFile(path string, into any) error {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
@@ -336,7 +336,7 @@ func (c Config) toolchainVersions() map[string]string {
 	return map[string]string{"go": runtime.Version()}
 }
 
-func (s Scheduler) schedulerComponents() []extension.Part {
+func (s Scheduler) pluginsAsExtensionParts() []extension.Part {
 	parts := make([]extension.Part, len(s.Plugins))
 	for i, plugin := range s.Plugins {
 		parts[i] = extension.Scheduler(plugin)

@@ -125,16 +125,15 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
-		Parts:   slices.Concat(config.Scheduler.schedulerComponents(), config.Parts), Table: iamActionsByRoute(),
+		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),
 	})
 }
 
 // Start migrates and starts the extensions and their workers.
 func (c *Controller) Start(ctx context.Context) error {
 	err := c.Host.Initialize(ctx)
-	// Backups need the SQL of every applied plugin migration. Record it even if Initialize failed, because
-	// any migrations that it applied remain in the database when the controller is rolled back to its
-	// previous version.
+	// Record the SQL of the applied plugin migrations, which backups need. Do so even if Initialize failed,
+	// because it may have committed some migrations first.
 	recordErr := backup.RecordPlugins(ctx, c.pool, c.config.Plugins)
 	if err == nil && recordErr != nil {
 		return errors.Join(recordErr, c.Host.Stop(context.WithoutCancel(ctx)))

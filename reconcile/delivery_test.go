@@ -240,8 +240,8 @@ func TestFailedApplyIsReportedAndRetriedByPush(t *testing.T) {
 	}
 }
 
-// When a host refuses a declaration, its report sets Refused but does not advance Seen. A client waiting for
-// that push must still stop waiting, and the next push must create a new generation.
+// A host that refuses a declaration reports its generation in the Refused field, not in Seen. A client
+// waiting for that push must still get a result, and the next push must create a new generation.
 func TestRefusedDeclarationIsReportedAndRetriedByPush(t *testing.T) {
 	m := newMesh(t)
 	n, first := m.pushWebToNewNode()
@@ -272,8 +272,8 @@ func TestWatchDoesNotWaitForHostThatNeverReported(t *testing.T) {
 	}
 }
 
-// `mesh why` and `mesh behind` must reflect the caller's latest change, although declarations are composed
-// asynchronously.
+// Declarations are recomputed in the background after a change. `mesh why` and `mesh behind` must wait for
+// that to finish, so that they do not show stale results.
 func TestWhyAndBehindWaitForComposition(t *testing.T) {
 	m := newMesh(t)
 	n := m.addNode("n1")

@@ -33,12 +33,12 @@ var (
 	drawnProvisions = []string{"x", "y", compose.PrivateNetwork}
 )
 
-// meshMutator applies random changes to a mesh. Methods whose names start with "draw" or end in "Step" each
-// return a function, which applies one change and returns its description.
+// meshMutator generates random changes to a mesh. Each change is a function that modifies the mesh and
+// returns a description of what it did. The methods named draw… and …Step return such functions.
 type meshMutator struct {
 	*mesh
 	keys     map[string]api.NodeAddIn
-	versions int // last module version used
+	versions int // counter for generating unique module versions
 }
 
 func TestSoakInvalidationMatchesFullRecompose(t *testing.T) {
@@ -245,7 +245,7 @@ func (c *meshMutator) checkPartialLoadGivesSameDeclarations(t rapid.TB, changeDe
 func (c *meshMutator) applyRandomChanges(t *rapid.T) string {
 	kinds := map[string]func(*rapid.T) func() (string, error){
 		"add": c.drawAddNodeStep, "move": c.drawChangeAddressStep, "rejoin": c.drawRejoinNodeStep,
-		"forget": c.drawForgetNodeStep, "label": c.drawLabelNodeStep, "report": c.drawNodeReportStep,
+		"forget": c.drawForgetNodeStep, "label": c.drawLabelNodeStep, "report": c.randomNodeReportStep,
 		"build": c.drawBuildModuleStep, "build again": c.drawBuildModuleStep, "build more": c.drawBuildModuleStep,
 		"assign": c.drawAssignModuleStep, "assign again": c.drawAssignModuleStep, "assign more": c.drawAssignModuleStep,
 		"unassign": c.drawUnassignModuleStep, "unassign more": c.drawUnassignModuleStep, "apply": c.drawChangeAssignmentsStep,
@@ -369,9 +369,9 @@ func (c *meshMutator) drawLabelNodeStep(t *rapid.T) func() (string, error) {
 	}
 }
 
-// drawNodeReportStep returns a step in which a node reports random capabilities and marks the last
+// randomNodeReportStep returns a step in which a node reports random capabilities and marks the last
 // declaration as applied.
-func (c *meshMutator) drawNodeReportStep(t *rapid.T) func() (string, error) {
+func (c *meshMutator) randomNodeReportStep(t *rapid.T) func() (string, error) {
 	name := drawNodeName(t)
 	return c.reportStep(name, rapid.SliceOfDistinct(rapid.SampledFrom([]string{schema.CapabilityTunnel, "gpu"}), rapid.ID).Draw(t, "capabilities")...)
 }
@@ -395,8 +395,9 @@ SELECT coalesce(max(sequence), 0) + 1, (SELECT coalesce(max(generation), 0) FROM
 	}
 }
 
-// drawManifest returns a random manifest with features that make nodes depend on each other.
-func drawManifest(t *rapid.T, name, version string) schema.Manifest {
+// randomManifest generates a manifest with random provisions, requirements and placeholders, so that a change
+// on one node can affect other nodes' declarations.
+func randomManifest(t *rapid.T, name, version string) schema.Manifest {
 	return newManifest(name, version, func(m *schema.Manifest) {
 		m.Secrets, m.OwnSecrets = map[string]string{}, map[string]schema.OwnSecret{}
 		content := ""
@@ -444,7 +445,7 @@ func (c *meshMutator) drawBuildModuleStep(t *rapid.T) func() (string, error) {
 
 func (c *meshMutator) randomBuildStep(t *rapid.T, name string) func() (string, error) {
 	c.versions++
-	return c.buildStep(drawManifest(t, name, strconv.Itoa(c.versions)))
+	return c.buildStep(randomManifest(t, name, strconv.Itoa(c.versions)))
 }
 
 func (c *meshMutator) buildStep(m schema.Manifest) func() (string, error) {

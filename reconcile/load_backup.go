@@ -133,8 +133,9 @@ func LoadBackup(ctx context.Context, databases Databases, summary archive.Summar
 	return withPool(ctx, databases.Catalogue, catalogue.Migrate) // also grants the controller read access
 }
 
-// dropSchemas drops any database schemas that an interrupted restore left behind. They may record migrations
-// newer than the backup as already applied, so those migrations would never run on the restored rows.
+// dropSchemas drops the database schemas left by an interrupted restore. That restore may already have run
+// migrations that are newer than the backup. If they stayed marked as applied, they would not run again on
+// the rows loaded this time.
 func dropSchemas(ctx context.Context, pool *store.Pool) error {
 	for _, name := range []string{extension.Schema, catalogue.Schema} {
 		if _, err := pool.Exec(ctx, `DROP SCHEMA IF EXISTS `+pgx.Identifier{name}.Sanitize()+` CASCADE`); err != nil {

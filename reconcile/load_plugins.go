@@ -20,20 +20,21 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// PluginOptions specifies how to restore a plugin's tables when the backup names the plugin's migrations but
-// lacks their SQL.
+// PluginOptions controls how plugin tables are restored. It is needed when a backup lists a plugin's
+// migrations without including their SQL.
 type PluginOptions struct {
-	// Migrations maps a plugin's name to the directory of its <nnnn>_<slug>.sql files. For a migration
-	// written as a Go function, <nnnn>_<slug>.func.sql holds the schema changes that the function makes, and
-	// may be empty.
+	// Migrations maps a plugin's name to the directory that holds its migration files, named
+	// <nnnn>_<slug>.sql. A migration written as a Go function needs a file named <nnnn>_<slug>.func.sql
+	// instead. That file contains the function's schema changes as SQL, or is empty if there are none.
 	Migrations map[string]string
 	// Discard lists plugins whose tables are not restored. If it is set, load the backup with
 	// [backup.LoadExisting], which skips missing tables.
 	Discard []string
 }
 
-// Apply returns a copy of a backup's summary that omits the migrations of the plugins in o.Discard and uses
-// the migration files in o.Migrations. Pass the result to [CheckMigrations] and [LoadBackup].
+// Apply returns a copy of a backup's summary with its plugin migrations adjusted. Migrations of the plugins
+// in o.Discard are removed. For plugins in o.Migrations, the SQL is read from the given directory. Pass the
+// result to [CheckMigrations] and [LoadBackup].
 func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
 	if err := o.checkPluginNames(summary); err != nil {
 		return summary, err
@@ -67,9 +68,9 @@ func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
 	return out, nil
 }
 
-// checkPluginNames checks that every plugin name in the options refers to a plugin in the backup. Built-in
-// extensions are rejected, because naming one would bypass the check that refuses backups from a newer
-// release.
+// checkPluginNames checks that every plugin name in the options refers to a plugin in the backup. It rejects
+// the names of built-in extensions. Otherwise a user could treat one as a plugin, and so restore a backup
+// that is too new for this release.
 func (o PluginOptions) checkPluginNames(summary archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {

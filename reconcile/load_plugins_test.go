@@ -84,7 +84,8 @@ func (m pluginTestMesh) takeBackup() ([]byte, archive.Summary) {
 	return file, summary
 }
 
-// restoreInPlace stops the controller and replaces its database, as the retry of an interrupted restore would.
+// restoreInPlace stops the controller and loads a backup over its existing database. This simulates retrying
+// an interrupted restore.
 func (m pluginTestMesh) restoreInPlace(file []byte, from archive.Summary, load func(context.Context, pgx.Tx, *archive.Reader) error) error {
 	m.Stop()
 	entries, err := archive.Open(bytes.NewReader(file), m.key)

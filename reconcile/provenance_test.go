@@ -109,7 +109,7 @@ func (n *signingMesh) recordResult(r schema.Result) {
 
 func (n *signingMesh) traceProvenance(r schema.Result) api.ProvenanceCheck {
 	n.t.Helper()
-	chain := n.traceSingleManifest(r.Digest)
+	chain := n.mustGetSingleTrace(r.Digest)
 	if chain.Check == nil {
 		n.t.Fatalf("trace has no provenance check: %+v", chain)
 	}

@@ -225,7 +225,8 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 	if plan := m.planNode("n2"); len(plan.Changes) > 0 || len(plan.Blocked) > 0 {
 		t.Errorf("plan for n2 = %+v, want no changes from an inactive registry", plan)
 	}
-	// The target registry is not running yet. The move to it waits for it and survives a controller restart.
+	// Start switching to the new registry before it is running. The copy must wait for that registry, and
+	// must resume after a controller restart.
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	waitUntil(t, "the move waits", func() bool { return m.registryStatus("registry@n1").Copy.State == api.CopyWaiting })
 	if why := m.registryStatus("registry@n1").Copy.Message; !strings.Contains(why, "registry@n1 is unavailable") {
@@ -371,8 +372,8 @@ func TestRegistryMoveIsExclusiveAndCancellable(t *testing.T) {
 	if copied := m.waitForRegistryCopy("registry@n1"); copied.InUse {
 		t.Error("a cancelled move switched registries")
 	}
-	// Start a registry move to n3, then one to n1 that declares the active registry lost. The second move
-	// must cancel the first.
+	// Start moving the registry to n3. Then start a move to n1 with Lost set, as if the active registry had
+	// been destroyed. The second move must cancel the first.
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
 	if cancelled := m.registryStatus("registry@n3"); cancelled.InUse || cancelled.Copy != nil {

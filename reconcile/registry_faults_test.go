@@ -91,9 +91,9 @@ func (m *registryMesh) expectPullable(when string, store *registrytest.Registry,
 	}
 }
 
-// publishAndRecord pushes a version of a module to the mesh's first registry, and records it as the module's
+// publishModuleVersion pushes a version of a module to the mesh's first registry, and records it as the module's
 // current manifest.
-func (m *registryMesh) publishAndRecord(module, version string) schema.Result {
+func (m *registryMesh) publishModuleVersion(module, version string) schema.Result {
 	m.t.Helper()
 	r, err := reconciletest.Publish(m.t.Context(), m.first.Client(m.t), module, version)
 	if err != nil {
@@ -106,7 +106,7 @@ func (m *registryMesh) publishAndRecord(module, version string) schema.Result {
 func TestRegistryMoveRecoversFromFaults(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
-	web := m.publishAndRecord("web", "1")
+	web := m.publishModuleVersion("web", "1")
 	first, other := m.addFaultyRegistry("", m.first), m.addFaultyRegistry("n1", registrytest.Start(t))
 	abort := func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		if n >= 20 {
@@ -184,13 +184,13 @@ func TestRegistryMoveRecoversFromFaults(t *testing.T) {
 func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
-	web := m.publishAndRecord("web", "1")
+	web := m.publishModuleVersion("web", "1")
 	other := m.addFaultyRegistry("n1", registrytest.Start(t))
 	other.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) { pass.ServeHTTP(w, r) })
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	m.waitForRegistryCopy("registry@n1")
 	const kills = 8
-	all := int(other.requests.Load()) * 9 / 10 // cross-repository blob mounts make the request count vary, so kill only in the first 90%
+	all := int(other.requests.Load()) * 9 / 10 // kill only within the first 90% of requests, because a later copy may need fewer
 	after := 0                                 // number of restarts after the target registry became active
 	for i := range kills {
 		m.resetToInitialRegistry(other)
@@ -229,7 +229,7 @@ func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
-	web := m.publishAndRecord("web", "1")
+	web := m.publishModuleVersion("web", "1")
 	other := m.addFaultyRegistry("n1", registrytest.Start(t))
 	for name, digest := range map[string]string{
 		"archive": web.Manifest.Artifacts["site"].Digest, "image": web.Manifest.Artifacts["server"].Digest, "manifest": web.Digest,
@@ -249,7 +249,7 @@ func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
 		if lost := strings.Join(stalled.Copy.Missing, " "); !strings.Contains(lost, strings.TrimPrefix(digest, "sha256:")) {
 			t.Errorf("lost %s is not listed as missing: %s", name, lost)
 		}
-		m.publishAndRecord("web", "1")
+		m.publishModuleVersion("web", "1")
 		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 		if moved := m.waitForRegistryCopy("registry@n1"); !moved.InUse {
 			t.Errorf("registry after the rebuild = %+v, want active", moved)
@@ -263,7 +263,7 @@ func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
 func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
-	web := m.publishAndRecord("web", "1")
+	web := m.publishModuleVersion("web", "1")
 	first, other := m.addFaultyRegistry("", m.first), m.addFaultyRegistry("n1", registrytest.Start(t))
 	var moved atomic.Bool
 	first.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -276,8 +276,8 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 		}
 		pass.ServeHTTP(w, r)
 	})
-	// Pause the registry move while it verifies the target registry's content, the only step that reads
-	// module blobs from that registry.
+	// Pause the registry move during its verification step. Only that step downloads module blobs from the
+	// target registry, so block the first such download.
 	checking, proceed := make(chan struct{}), make(chan struct{})
 	var last atomic.Bool
 	other.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -290,7 +290,7 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	<-checking
-	late := m.publishAndRecord("late", "1")
+	late := m.publishModuleVersion("late", "1")
 	close(proceed)
 	stalled := m.waitForRegistryCopyFailure("registry@n1")
 	if !stalled.InUse || !moved.Load() || !strings.Contains(stalled.Copy.Message, "the mesh uses registry@n1 now") ||
@@ -387,7 +387,7 @@ func TestRegistryCopyFollowsActiveRegistry(t *testing.T) {
 func TestRetentionDuringMovePreservesNeededContent(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
-	old, web := m.publishAndRecord("web", "1"), m.publishAndRecord("web", "2")
+	old, web := m.publishModuleVersion("web", "1"), m.publishModuleVersion("web", "2")
 	other := m.addFaultyRegistry("n1", registrytest.Start(t))
 	retain := func() api.Retention {
 		plan := mustCall(m.mesh, api.RegistryPlan, api.RegistryPlanIn{Keep: 1})

@@ -40,7 +40,7 @@ type ResumeInput struct {
 // control-plane modules, because the registry contains nothing else yet. Resume is idempotent.
 func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 	err = withPool(ctx, in.Config.Database, func(ctx context.Context, pool *store.Pool) error {
-		return migrateAndTransactWithoutBroker(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
+		return runInstallerTransaction(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
 			out, err = in.activateRestoredMesh(ctx, c, tx)
 			return err
 		})
@@ -59,7 +59,7 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	if pushed != nil && pushed.Epoch == in.Epoch {
 		return AdoptOutput{Declaration: *pushed}, nil
 	}
-	if err := in.startEpoch(ctx, tx); err != nil {
+	if err := in.recordRestoreAndRunHooks(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
 	if err := in.recordRestoreTarget(ctx, tx); err != nil {
@@ -72,8 +72,8 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	return out, inventory.InvalidateAll(ctx, c, tx)
 }
 
-// Resumed reports whether [Resume] has completed for the given epoch, by reading the current epoch from the
-// database at url.
+// Resumed reports whether [Resume] has finished for a restore. epoch is the new epoch that the restore
+// assigns; Resumed compares it with the current epoch in the database at url.
 func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err error) {
 	err = withPool(ctx, url, func(ctx context.Context, pool *store.Pool) error {
 		current, err := backup.Epoch(ctx, pool)
@@ -83,10 +83,10 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 	return resumed, err
 }
 
-// startEpoch records the restore under a new epoch and runs the built-in extensions' AfterRestore hooks. The
-// hooks use only tx, so the extensions need no configuration. This code runs in the installer, which contains
-// no plugins; plugin hooks run later, when the controller starts.
-func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
+// recordRestoreAndRunHooks records the restore in the database and runs the built-in extensions' AfterRestore
+// hooks. Plugin hooks run later, when the controller starts, because the installer calls this function and
+// contains no plugins.
+func (in ResumeInput) recordRestoreAndRunHooks(ctx context.Context, tx pgx.Tx) error {
 	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
 	for _, m := range in.Backup.Held {
 		backedUp = append(backedUp, m.Digest)

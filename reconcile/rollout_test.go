@@ -36,8 +36,8 @@ func (m *mesh) waitForRolloutState(id, state string) api.Rollout {
 	return m.getRollout(id)
 }
 
-// A rollout must not push to a node before that node's wave starts. This also delays host upgrades, which
-// arrive in declarations.
+// A rollout must not push to a node before that node's wave starts. The same rule covers mesh-host upgrades,
+// because a push delivers those too.
 func TestRolloutWaitsForPreviousWave(t *testing.T) {
 	m := newMesh(t)
 	m.recordBuilds(newManifest("web", "1", nil))

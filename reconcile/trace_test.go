@@ -15,9 +15,9 @@ func (m *mesh) buildModuleAtPath(path string) api.Build {
 	return m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: path}).Builds)[0]
 }
 
-// traceSingleManifest runs `mesh trace` for a module, node, commit or digest, and fails the test unless there
+// mustGetSingleTrace runs `mesh trace` for a module, node, commit or digest, and fails the test unless there
 // is exactly one result.
-func (m *mesh) traceSingleManifest(subject string) api.TraceChain {
+func (m *mesh) mustGetSingleTrace(subject string) api.TraceChain {
 	m.t.Helper()
 	out := mustCall(m, api.ModuleTrace, api.TraceIn{Subject: subject})
 	if len(out.Chains) != 1 {
@@ -37,13 +37,13 @@ func stateOnNode(chain api.TraceChain, node string) string {
 func TestTraceLinksCommitToBuild(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	if before := m.traceSingleManifest("web"); before.Digest != "" || !strings.Contains(before.Answer, "not been built") || before.Next != "mesh build --behind" {
+	if before := m.mustGetSingleTrace("web"); before.Digest != "" || !strings.Contains(before.Answer, "not been built") || before.Next != "mesh build --behind" {
 		t.Errorf("trace before the build = %+v, want unbuilt with next step mesh build --behind", before)
 	}
 	m.startBuilder("n1", successfulBuildFunc("1"))
 	build := m.buildModuleAtPath("modules/web")
 	want := buildResult(newManifest("web", "1", withCurrentRecipe))
-	chain := m.traceSingleManifest("web")
+	chain := m.mustGetSingleTrace("web")
 	if chain.Digest != want.Digest || chain.Commit != want.Commit || !chain.Current {
 		t.Errorf("the entry is %s of commit %s, want %s of %s", chain.Digest, chain.Commit, want.Digest, want.Commit)
 	}
@@ -77,7 +77,7 @@ func TestTraceShowsDeploymentStage(t *testing.T) {
 	m.Source("web", "3")
 	third := hex40("web3")
 
-	pushed, built, seen := m.traceSingleManifest(first), m.traceSingleManifest(second), m.traceSingleManifest(third)
+	pushed, built, seen := m.mustGetSingleTrace(first), m.mustGetSingleTrace(second), m.mustGetSingleTrace(third)
 	if stateOnNode(pushed, "n1") != "running" || stateOnNode(pushed, "n2") != "" || pushed.Current {
 		t.Errorf("trace of the deployed commit = %+v, want running on n1 only", pushed)
 	}
@@ -96,15 +96,15 @@ func TestTraceShowsDeploymentStage(t *testing.T) {
 	}
 
 	m.planAndPush("n1")
-	if sent := m.traceSingleManifest(second); stateOnNode(sent, "n1") != "pushed" ||
+	if sent := m.mustGetSingleTrace(second); stateOnNode(sent, "n1") != "pushed" ||
 		sent.Answer != "it is pushed to and not applied by n1; is built and not pushed to n2" {
 		t.Errorf("trace after the push = %+v, want pushed to n1 only", sent)
 	}
 	n.reportApplied(n.nextDeclaration())
-	if old := m.traceSingleManifest(first); stateOnNode(old, "n1") != "replaced" || old.Nodes[0].PushedAt.IsZero() {
+	if old := m.mustGetSingleTrace(first); stateOnNode(old, "n1") != "replaced" || old.Nodes[0].PushedAt.IsZero() {
 		t.Errorf("trace of the old commit = %+v, want replaced on n1", old)
 	}
-	if now := m.traceSingleManifest(second[:8]); stateOnNode(now, "n1") != "running" || now.Nodes[0].Generation != 2 || now.Nodes[0].PushedBy != "anna" {
+	if now := m.mustGetSingleTrace(second[:8]); stateOnNode(now, "n1") != "running" || now.Nodes[0].Generation != 2 || now.Nodes[0].PushedBy != "anna" {
 		t.Errorf("trace of the new commit = %+v, want running in generation 2", now)
 	}
 }
@@ -135,7 +135,7 @@ func TestTraceAcceptsEverySubjectKind(t *testing.T) {
 		}
 	}
 	m.buildModuleAtPath("modules/bad")
-	if bad := m.traceSingleManifest(hex40("bad1")); !strings.Contains(bad.Answer, "it does not compile") || !strings.HasPrefix(bad.Next, "mesh builds show ") {
+	if bad := m.mustGetSingleTrace(hex40("bad1")); !strings.Contains(bad.Answer, "it does not compile") || !strings.HasPrefix(bad.Next, "mesh builds show ") {
 		t.Errorf("trace of a failed build = %+v, want its error and mesh builds show", bad)
 	}
 	expectAPIError(m, api.ModuleTrace, api.TraceIn{Subject: "nothing"}, api.CodeNotFound, `"nothing"`, "mesh status")

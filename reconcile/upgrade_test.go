@@ -62,7 +62,8 @@ ALTER TABLE mesh.declarations ADD COLUMN later int`}}
 	}
 }
 
-// breakingDDL matches statements that can break the previous release.
+// breakingDDL matches SQL statements that change the schema so that the previous Mesh release may no longer
+// work with it.
 var breakingDDL = regexp.MustCompile(`(?i)\b(DROP (TABLE|COLUMN|FUNCTION|VIEW)|RENAME (TO|COLUMN)|ALTER (COLUMN )?\w+ (SET DATA )?TYPE|SET NOT NULL|` +
 	`ADD COLUMN (IF NOT EXISTS )?\w+ [^,;]*NOT NULL(?:[^,;]*(?:DEFAULT|GENERATED))?)`)
 

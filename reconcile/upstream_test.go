@@ -22,7 +22,7 @@ import (
 // it cannot be pulled from upstream.
 const tag = "127.0.0.1:1/borrowed:1"
 
-// pushRandomImageToTag points tag at a new random image and returns its digest.
+// pushRandomImageToTag pushes a new random image under the test's fixed tag and returns the image's digest.
 func pushRandomImageToTag(t *testing.T, client *registry.Client) string {
 	t.Helper()
 	image, err := random.Image(1024, 1)

@@ -43,27 +43,29 @@ type Referrer struct {
 	Annotations  map[string]string
 }
 
-// ErrNotAttached means that a manifest is not an attachment.
+// ErrNotAttached means that an OCI manifest has no "subject" field, so it is not an attachment of another
+// manifest.
 var ErrNotAttached = errors.New("manifest has no subject")
 
 // titleAnnotation is the annotation that holds a layer's file name.
 const titleAnnotation = "org.opencontainers.image.title"
 
-// referrersAttempts limits retries when concurrent writers overwrite a referrers index.
+// referrersAttempts is how many times to try adding an attachment to an OCI referrers index. An attempt can
+// be lost when another client writes the index at the same time.
 const referrersAttempts = 5
 
 // Attach uploads an attachment, such as an SBOM, and registers it as an OCI referrer of the manifest given by
 // to. That manifest need not exist yet. Attach returns the attachment's digest. It is idempotent: the same
 // arguments always give the same digest.
 func (c *Client) Attach(ctx context.Context, to Subject, a Attachment) (string, error) {
-	digest, err := c.attach(ctx, to, a)
+	digest, err := c.uploadAttachment(ctx, to, a)
 	if err != nil {
 		return "", fmt.Errorf("store attachment of type %s for manifest %s@%s: %w", a.ArtifactType, to.Repository, to.Digest, err)
 	}
 	return digest, nil
 }
 
-func (c *Client) attach(ctx context.Context, to Subject, a Attachment) (string, error) {
+func (c *Client) uploadAttachment(ctx context.Context, to Subject, a Attachment) (string, error) {
 	if err := checkRepoAndDigest(to.Repository, to.Digest); err != nil {
 		return "", err
 	}
@@ -127,10 +129,11 @@ type ociIndex struct {
 	Manifests     []ociDescriptor `json:"manifests"`
 }
 
-// supersededIndexDigests returns the digests of all earlier versions of d, an OCI referrers index (the list
-// of a manifest's attachments). Those versions stay in the registry, untagged, until retention deletes them.
-// They can be recomputed from d, because [Client.addReferrer] only ever appends entries. The result is nil if
-// d is not a referrers index.
+// supersededIndexDigests returns the digests of the earlier versions of the OCI referrers index d, or nil if
+// d is not such an index.
+//
+// A referrers index lists a manifest's attachments. Adding an attachment uploads a new index and leaves the
+// old one in the registry. Entries are only ever appended, so each old version is a prefix of d.
 func supersededIndexDigests(d rawManifest) ([]string, error) {
 	if d.mediaType != mediaTypeIndex {
 		return nil, nil
@@ -167,7 +170,7 @@ func (c *Client) readReferrers(ctx context.Context, repository, digest string) (
 		return index, err
 	}
 	if d.mediaType != mediaTypeIndex {
-		return index, fmt.Errorf("tag %s is a %s, not an index", ReferrersTag(digest), d.mediaType)
+		return index, fmt.Errorf("tag %s points to media type %s, not an index", ReferrersTag(digest), d.mediaType)
 	}
 	return index, json.Unmarshal(d.data, &index)
 }
@@ -188,8 +191,8 @@ func (c *Client) Referrers(ctx context.Context, repository, digest string) ([]Re
 	return found, nil
 }
 
-// Attachment reads and verifies the attachment with the given digest. It also returns the digest of its
-// subject.
+// Attachment reads and verifies the attachment with the given digest. subject is the digest of the manifest
+// that it is attached to.
 func (c *Client) Attachment(ctx context.Context, repository, digest string) (a Attachment, subject string, err error) {
 	a, subject, err = c.readAttachment(ctx, repository, digest)
 	if err != nil {

@@ -26,14 +26,14 @@ func (c *Client) WalkImage(ctx context.Context, reference, platform string, visi
 		return nil, fmt.Errorf("read image %s: %w", reference, err)
 	}
 	for _, layer := range image.manifest.Layers {
-		if err := image.walkLayer(ctx, layer, visit); err != nil {
+		if err := image.visitLayerFileNames(ctx, layer, visit); err != nil {
 			return nil, fmt.Errorf("read layer %s of image %s: %w", layer.Digest, reference, err)
 		}
 	}
 	return image.config.Config.Env, nil
 }
 
-func (b *baseImage) walkLayer(ctx context.Context, layer v1.Descriptor, visit func(name string)) error {
+func (b *baseImage) visitLayerFileNames(ctx context.Context, layer v1.Descriptor, visit func(name string)) error {
 	body, err := b.source.openBlob(ctx, layer.Digest.String(), layer.Size)
 	if err != nil {
 		return err

@@ -102,10 +102,10 @@ func (c *Client) uploadLocation(header http.Header) (*url.URL, error) {
 // abortTimeout limits the cleanup after a failed or cancelled upload.
 const abortTimeout = 2 * time.Second
 
-// abortUpload tries to delete an upload session, even if ctx is cancelled. The session URL changes as the
-// registry writes data, so after a failure abortUpload asks for the current URL and retries (Distribution 2.8
-// does not support asking). Failures are ignored, because registries purge abandoned uploads: Distribution
-// after a week, Mesh's embedded registry after a day.
+// abortUpload tries to delete an upload session, even if ctx is cancelled. The session's URL changes as data
+// is uploaded, so location may be stale. Before each retry, abortUpload therefore requests the current URL,
+// which Distribution 2.8 does not provide. Errors are ignored, because abandoned uploads expire: after a week
+// in Distribution, and after a day in Mesh's embedded registry.
 func (c *Client) abortUpload(ctx context.Context, location *url.URL) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()

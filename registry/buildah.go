@@ -19,8 +19,8 @@ const buildahLabel = "io.buildah.version"
 // the step itself may have created it.
 type podmanCleaner struct {
 	isRunLayer []bool // whether each layer comes from a RUN step; nil if Podman did not build the image
-	// lowerRunDir is the tar header of /run in the earlier layers. Podman adds /run to every RUN step's
-	// layer, so cleanLayer drops an empty /run with the same mode and owner.
+	// lowerRunDir is the tar header of /run from the layers processed so far. Podman adds /run to the layer
+	// of every RUN step. cleanLayer drops that entry if it is empty and its mode and owner match this header.
 	lowerRunDir *tar.Header
 }
 
@@ -37,8 +37,8 @@ func newPodmanCleaner(config *v1.ConfigFile) *podmanCleaner {
 	return s
 }
 
-// cleanLayer removes Podman's leftovers from the entries of layer i. It must be called for every layer in
-// order, including those of the base.
+// cleanLayer removes the empty mount points that Podman leaves in layer i after a RUN step. It must be called
+// for every layer in order, starting with the base image's layers.
 func (s *podmanCleaner) cleanLayer(i int, entries []layerEntry) []layerEntry {
 	if i >= len(s.isRunLayer) {
 		return entries

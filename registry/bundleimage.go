@@ -179,11 +179,12 @@ func (b *baseImage) copyLayer(ctx context.Context, dir string, layer v1.Descript
 	if err != nil {
 		return err
 	}
-	return writeFile(blobPath(dir, layer.Digest.String()), body)
+	return copyToFileAndClose(blobPath(dir, layer.Digest.String()), body)
 }
 
-// copyLayersToLayout copies the base image's layers into the OCI layout in dir. If onOmittedLayer is not nil
-// and the image is already in the mesh's registry, it copies nothing and passes each layer to that callback.
+// copyLayersToLayout copies the base image's layers into the OCI layout in dir. To avoid copying an image
+// that is already in the mesh's registry, pass onOmittedLayer, which then receives each layer's location
+// instead.
 func (b *baseImage) copyLayersToLayout(ctx context.Context, dir string, onOmittedLayer func(StoredBlob)) ([]imageLayer, error) {
 	var layers []imageLayer
 	for i, l := range b.manifest.Layers {
@@ -204,7 +205,7 @@ func (b *baseImage) copyLayersToLayout(ctx context.Context, dir string, onOmitte
 	return layers, nil
 }
 
-func writeFile(name string, body io.ReadCloser) error {
+func copyToFileAndClose(name string, body io.ReadCloser) error {
 	defer body.Close()
 	f, err := os.Create(name)
 	if err != nil {

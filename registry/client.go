@@ -304,7 +304,7 @@ func (c *Client) retry(ctx context.Context, f func() error) error {
 	delay := c.delay
 	for attempt := 1; ; attempt++ {
 		err := f()
-		if err == nil || !isTransient(err) || ctx.Err() != nil || attempt >= c.attempts {
+		if err == nil || !isRetryableError(err) || ctx.Err() != nil || attempt >= c.attempts {
 			return err
 		}
 		wait := delay/2 + rand.N(delay/2)
@@ -325,7 +325,7 @@ type permanentError struct{ error }
 
 func (p permanentError) Unwrap() error { return p.error }
 
-func isTransient(err error) bool {
+func isRetryableError(err error) bool {
 	var status *StatusError
 	if errors.As(err, &status) {
 		return status.Status == http.StatusTooManyRequests ||

@@ -33,8 +33,8 @@ type Content struct {
 	Children     []string // for an index, the digests of its manifests in the same repository
 	Subject      string   // for an attachment or referrers index, the digest of the manifest that it describes
 	Blobs        []Blob   // config and layers
-	// Earlier holds the digests of the previous versions of a referrers index. They are untagged, so the
-	// registry does not list them.
+	// Earlier is set for an OCI referrers index, the list of a manifest's attachments. It holds the digests
+	// of the index's previous versions, which have no tag and so appear in no registry listing.
 	Earlier []string
 }
 
@@ -122,7 +122,7 @@ func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, 
 			content.Tags = append(content.Tags, tag)
 			continue
 		}
-		content, err := parseContent(repository, d)
+		content, err := contentFromManifest(repository, d)
 		if err != nil {
 			return nil, nil, fmt.Errorf("parse manifest %s:%s: %w", repository, tag, err)
 		}
@@ -140,7 +140,7 @@ func (c *Client) Content(ctx context.Context, repository, digest string) (Conten
 	d, err := c.getRawManifest(ctx, repository, digest)
 	var content Content
 	if err == nil {
-		content, err = parseContent(repository, d)
+		content, err = contentFromManifest(repository, d)
 	}
 	if err != nil {
 		return content, fmt.Errorf("read manifest %s@%s: %w", repository, digest, err)
@@ -245,7 +245,7 @@ func (r manifestReferences) allDigests() []string {
 	return digests
 }
 
-func parseContent(repository string, d rawManifest) (Content, error) {
+func contentFromManifest(repository string, d rawManifest) (Content, error) {
 	r, err := parseManifestReferences(d.data)
 	if err != nil {
 		return Content{}, err

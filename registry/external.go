@@ -93,7 +93,7 @@ func (e externalRepository) resolveTag(ctx context.Context, tag string) (string,
 	if err == nil {
 		return descriptor.Digest.String(), nil
 	}
-	err = e.convertError(err)
+	err = e.toStatusError(err)
 	var status *StatusError
 	var network net.Error
 	if errors.As(err, &network) || errors.As(err, &status) && status.Status != http.StatusMethodNotAllowed {
@@ -110,7 +110,7 @@ func (e externalRepository) getRawManifest(ctx context.Context, reference string
 	}
 	descriptor, err := remote.Get(target, e.remoteOptions(ctx)...)
 	if err != nil {
-		return rawManifest{}, e.convertError(err)
+		return rawManifest{}, e.toStatusError(err)
 	}
 	return rawManifest{mediaType: string(descriptor.MediaType), data: descriptor.Manifest}, nil
 }
@@ -118,18 +118,18 @@ func (e externalRepository) getRawManifest(ctx context.Context, reference string
 func (e externalRepository) openBlob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
 	layer, err := remote.Layer(e.repository.Digest(digest), e.remoteOptions(ctx)...)
 	if err != nil {
-		return nil, e.convertError(err)
+		return nil, e.toStatusError(err)
 	}
 	body, err := layer.Compressed()
 	if err != nil {
-		return nil, e.convertError(err)
+		return nil, e.toStatusError(err)
 	}
 	return newVerifyingReader(body, digest, size), nil
 }
 
-// convertError converts a go-containerregistry error to a [StatusError], and adds a login hint to a 401 or
+// toStatusError converts a go-containerregistry error to a [StatusError], and adds a login hint to a 401 or
 // 403.
-func (e externalRepository) convertError(err error) error {
+func (e externalRepository) toStatusError(err error) error {
 	var remoteErr *transport.Error
 	if !errors.As(err, &remoteErr) {
 		return err
@@ -171,7 +171,7 @@ func (t requireTLS) RoundTrip(r *http.Request) (*http.Response, error) {
 	host := r.URL.Hostname()
 	loopback := host == "localhost" || net.ParseIP(host).IsLoopback()
 	if r.URL.Scheme != "https" && !loopback && r.Header.Get("Authorization") != "" {
-		return nil, permanentError{fmt.Errorf("refusing to send a login to %s without TLS", r.URL.Host)}
+		return nil, permanentError{fmt.Errorf("refusing to send credentials to %s without TLS", r.URL.Host)}
 	}
 	return t.next.RoundTrip(r)
 }

@@ -45,7 +45,7 @@ func (t *idleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	response, err := t.next.RoundTrip(sent)
 	if err != nil {
-		err = watch.errorOrStallCause(err)
+		err = watch.translateIdleTimeoutError(err)
 		watch.stop()
 		return nil, err
 	}
@@ -66,9 +66,9 @@ func (w *idleTimer) stop() {
 	w.cancel(nil)
 }
 
-// errorOrStallCause returns an [ErrStalled] error if the idle timeout expired, and err otherwise. The HTTP
+// translateIdleTimeoutError returns an [ErrStalled] error if the idle timeout expired, and err otherwise. The HTTP
 // transport itself reports that timeout only as a cancelled context.
-func (w *idleTimer) errorOrStallCause(err error) error {
+func (w *idleTimer) translateIdleTimeoutError(err error) error {
 	if stalled := context.Cause(w.ctx); errors.Is(stalled, ErrStalled) {
 		return stalled
 	}
@@ -108,7 +108,7 @@ func (d *idleDownload) Read(p []byte) (int, error) {
 	n, err := d.body.Read(p)
 	d.timer.Stop()
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = d.errorOrStallCause(err)
+		err = d.translateIdleTimeoutError(err)
 	}
 	return n, err
 }

@@ -40,8 +40,8 @@ func checkPublished(t *testing.T, store *registrytest.Registry, p publishScenari
 	return checkReferences(t, store, attached)
 }
 
-// checkIntegrity checks every manifest of the module web and its artifacts. It returns the number of module
-// manifests found.
+// checkIntegrity checks that every published version of the module "web" is intact in the registry, including
+// its artifacts. It returns the number of versions found.
 func checkIntegrity(t *testing.T, store *registrytest.Registry) (modules int) {
 	t.Helper()
 	return checkReferences(t, store, 0)
@@ -98,7 +98,7 @@ func (w *integrityChecker) checkManifestOrIndex(repository, reference string) {
 		w.checkBlob(repository, layer.Digest.String())
 	}
 	if m.Config.MediaType == schema.MediaTypeConfig {
-		if reference != registry.NewestTag { // do not count a manifest twice: it also has an m-<hex> tag
+		if reference != registry.NewestTag { // the newest manifest is also visited under its m-<hex> tag, so count it only there
 			w.modules++
 		}
 		w.checkModuleArtifacts(repository, m.Config.Digest.String())

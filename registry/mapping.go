@@ -96,9 +96,9 @@ func (c *Client) Alias(ctx context.Context, existingName, newName string) (bool,
 	return true, nil
 }
 
-// Map completes the import of an image, so that the given image name resolves to it. The image's blobs must
-// already be in the name's [Reference.CarriedRepository]. The documents argument holds the image's OCI
-// manifests and indexes in dependency order; Map uploads them and tags the last.
+// Map finishes importing an image, so that builds can refer to it by name. The caller must first upload the
+// image's blobs to [Reference.CarriedRepository]. Map then uploads the OCI manifests and indexes in
+// documents, in order, and tags the last one. Each index must come after the manifests that it lists.
 func (c *Client) Map(ctx context.Context, name Reference, documents [][]byte) (Mapping, error) {
 	var root rawManifest
 	var err error

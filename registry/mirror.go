@@ -54,7 +54,7 @@ func ParseReference(text string) (Reference, error) {
 	return r, nil
 }
 
-// CarriedRepository returns the repository in the mesh's registry where an image imported as r is stored.
+// CarriedRepository returns the repository that stores the imported copy of image r in the mesh's registry.
 func (r Reference) CarriedRepository() string {
 	return "carried/" + strings.ReplaceAll(strings.ToLower(r.Host), ":", "_") + "/" + r.Path
 }
@@ -174,7 +174,7 @@ func (c *Client) PushLayout(ctx context.Context, dir, reference string) (Image, 
 		return Image{}, fmt.Errorf("import image %s: %w", reference, err)
 	}
 	if r.Digest != "" && image.Digest != r.Digest {
-		return Image{}, fmt.Errorf("import image %s: %w: the layout contains %s", reference, ErrDigest, image.Digest)
+		return Image{}, fmt.Errorf("import image %s: %w: the image in the OCI layout has digest %s", reference, ErrDigest, image.Digest)
 	}
 	return image, nil
 }

@@ -85,8 +85,8 @@ func (c *Client) findMeshBuiltImage(ctx context.Context, r Reference) (imageRead
 	return from, root, err
 }
 
-// ByDigest returns an image reference with its tag replaced by the current digest, if the mesh built the
-// image. It returns other references unchanged.
+// ByDigest replaces the tag in an image reference with the image's current digest. It does so only for images
+// that the mesh built, and returns other references unchanged.
 func (c *Client) ByDigest(ctx context.Context, reference string) (string, error) {
 	r, err := ParseReference(reference)
 	if err != nil {

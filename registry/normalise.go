@@ -93,11 +93,11 @@ func convertSavedImageToReproducibleLayout(f *os.File, dir string, keep []string
 			}
 			entries = cleaner.cleanLayer(i, entries)
 		}
-		write := func(w io.Writer) error { return writeEntries(w, section, entries) }
+		write := func(w io.Writer) error { return writeSortedLayerTar(w, section, entries) }
 		if verbatim {
 			write = func(w io.Writer) error { return copySection(w, section) }
 		} else if len(entries) == 0 {
-			continue // engines differ on whether a step that changes no file creates a layer
+			continue // drop empty layers: only some engines create them, and the image must be the same with every engine
 		}
 		layer, err := storeLayer(dir, write)
 		if err != nil {
@@ -214,9 +214,9 @@ type layerEntry struct {
 // allocation per file.
 const copyBufferSize = 128 << 10
 
-// writeEntries writes a layer's entries sorted by name. Hard links come last, so that they follow their
+// writeSortedLayerTar writes a layer's entries sorted by name. Hard links come last, so that they follow their
 // targets.
-func writeEntries(w io.Writer, layer *io.SectionReader, entries []layerEntry) error {
+func writeSortedLayerTar(w io.Writer, layer *io.SectionReader, entries []layerEntry) error {
 	slices.SortStableFunc(entries, func(a, b layerEntry) int {
 		return cmp.Or(
 			cmp.Compare(hardLinksLastSortKey(a.header), hardLinksLastSortKey(b.header)),
@@ -245,7 +245,7 @@ func hardLinksLastSortKey(h *tar.Header) int {
 func readLayerEntries(layer *io.SectionReader) ([]layerEntry, error) {
 	var start [4]byte
 	if n, _ := layer.ReadAt(start[:], 0); n == 4 && (bytes.HasPrefix(start[:], []byte{0x1f, 0x8b}) || bytes.Equal(start[:], []byte{0x28, 0xb5, 0x2f, 0xfd})) {
-		return nil, fmt.Errorf("the engine saved a compressed layer, which is not supported")
+		return nil, fmt.Errorf("the container engine exported an image with a compressed layer; only uncompressed layers are supported")
 	}
 	var entries []layerEntry
 	tr := tar.NewReader(layer)

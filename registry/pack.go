@@ -26,8 +26,8 @@ func (c *Client) Pack(ctx context.Context, module, digest string, each func(Piec
 	return c.NewPacker(each).Module(ctx, module, digest)
 }
 
-// NewPacker returns a Packer that passes every exported manifest and blob to the callback, as [Client.Pack]
-// does.
+// NewPacker returns a Packer that exports content from this registry. Like [Client.Pack], it calls the
+// callback for every manifest and blob.
 func (c *Client) NewPacker(each func(Piece, io.Reader) error) *Packer {
 	return &Packer{from: c, each: each, blobRepos: map[string]string{}, done: map[string]bool{}}
 }
@@ -83,7 +83,7 @@ func (p *Packer) exportManifest(ctx context.Context, repository, reference strin
 		return nil
 	}
 	p.done[repository+"@"+reference] = true
-	content, err := parseContent(repository, d)
+	content, err := contentFromManifest(repository, d)
 	if err != nil {
 		return err
 	}

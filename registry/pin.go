@@ -8,9 +8,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Pin resolves an image reference for one platform, so that all builders get the same digest. The first call
-// copies the imported or external image into repository, and later calls return that copy even if the
-// upstream tag has moved. Each reference is pinned separately.
+// Pin resolves an image reference to a fixed digest, so that all builders use the same image. The first call
+// for a reference and platform copies the image into repository. Later calls return that copy, even if the
+// upstream tag has moved.
 func (c *Client) Pin(ctx context.Context, reference, platform, repository string) (Image, error) {
 	sum := sha256.Sum256([]byte(platform + " " + reference))
 	tag := fmt.Sprintf("pin-%x", sum[:16])
@@ -40,9 +40,8 @@ func (c *Client) copyPlatformImage(ctx context.Context, reference, platform stri
 	if local, carried := from.(meshSource); carried {
 		to.mountFrom = local.repository
 	}
-	// For a multi-platform image, pin the requested platform's manifest, whose digest is the same as in the
-	// upstream registry. Removing the other platforms from the index instead would produce a digest that is
-	// unknown upstream.
+	// For a multi-platform image, pin only the requested platform's manifest. Its digest also exists in the
+	// upstream registry, whereas an index reduced to one platform would have a new digest.
 	if types.MediaType(root.mediaType).IsIndex() {
 		wanted, err := splitPlatform(platform)
 		if err != nil {

@@ -54,8 +54,8 @@ func TestPinIsStableWhenUpstreamTagMoves(t *testing.T) {
 	})
 }
 
-// Each tag must produce a different image ID. Container engines deduplicate identical images, so builders
-// that share an engine could otherwise remove each other's image.
+// Saving the same image under two tags must produce two image IDs. Otherwise a container engine shared by two
+// builders would store one image, and one builder could delete it while the other needs it.
 func TestSaveImageConfigDiffersPerTag(t *testing.T) {
 	t.Parallel()
 	upstream := newExternalRegistry(t)

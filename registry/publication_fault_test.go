@@ -54,14 +54,16 @@ func (d *discardWriter) Header() http.Header         { return d.header }
 func (d *discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discardWriter) WriteHeader(int)             {}
 
-// forEachFault runs test with one failing HTTP request at a time, for each registry, publish scenario and
-// kind of fault. It first publishes without faults to count the requests. Only `make soak` tries all
-// combinations; other runs try a fifth of them, chosen by a seed.
+// forEachFault calls test repeatedly, each time with a different HTTP request chosen to fail. It covers each
+// registry, publish scenario and kind of fault. To learn which requests a scenario makes, it first publishes
+// without faults.
+//
+// Only `make soak` tries all combinations; other runs try a random fifth of them.
 func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int)) {
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		for name, prepare := range publications {
-			// Bundles, mirrors and signed modules differ from archives and images only on the client side, so
-			// they are tested only against the embedded registry.
+			// Run the "bundle", "mirror" and "signed" scenarios only against the embedded registry. To a
+			// registry, they look the same as publishing an archive or image.
 			if testing.Short() && name != "archive" || store.Process != nil && (name == "bundle" || name == "mirror" || name == "signed") {
 				continue
 			}

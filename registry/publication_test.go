@@ -18,7 +18,7 @@ import (
 type publishScenario struct {
 	built      builtModule
 	pushImages func(context.Context, *registry.Client) error // runs before the manifest is published
-	upstream   http.RoundTripper                             // source of mirrored images
+	upstream   http.RoundTripper                             // transport to the external registry that images are mirrored from
 	signed     bool                                          // also publish an SBOM and a provenance attachment
 }
 

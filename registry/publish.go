@@ -63,14 +63,14 @@ var emptyDescriptor = ociDescriptor{MediaType: emptyType, Digest: schema.Digest(
 func (c *Client) PublishManifest(
 	ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error,
 ) (string, error) {
-	digest, err := c.publish(ctx, manifest, layers, attach)
+	digest, err := c.uploadLayersAndManifest(ctx, manifest, layers, attach)
 	if err != nil {
 		return "", fmt.Errorf("publish module %s: %w", manifest.Module, err)
 	}
 	return digest, nil
 }
 
-func (c *Client) publish(ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error) (string, error) {
+func (c *Client) uploadLayersAndManifest(ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error) (string, error) {
 	repository := ManifestRepository(manifest.Module)
 	if !IsRepository(repository) || manifest.Module == "" {
 		return "", permanentError{fmt.Errorf("invalid module name %q", manifest.Module)}

@@ -144,7 +144,7 @@ func (r *replicator) copyRepository(ctx context.Context, repository string, cont
 			} else if ok {
 				err = visit(childContent)
 			} else {
-				err = r.damageErrorUnlessDeleted(ctx, content, fmt.Errorf("manifest %s is missing", child))
+				err = r.classifySourceReadError(ctx, content, fmt.Errorf("manifest %s is missing", child))
 			}
 		}
 		if err == nil {
@@ -190,7 +190,7 @@ func (r *replicator) copyManifestAndBlobs(ctx context.Context, content Content, 
 	for _, blob := range content.Blobs {
 		var lost sourceDamagedError
 		if err := r.copyBlob(ctx, content.Repository, blob); errors.As(err, &lost) {
-			return r.damageErrorUnlessDeleted(ctx, content, lost)
+			return r.classifySourceReadError(ctx, content, lost)
 		} else if err != nil {
 			return err
 		}
@@ -203,10 +203,10 @@ func (r *replicator) copyManifestAndBlobs(ctx context.Context, content Content, 
 	return nil
 }
 
-// damageErrorUnlessDeleted handles a manifest whose content could not be read from the source registry. If
+// classifySourceReadError handles a manifest whose content could not be read from the source registry. If
 // the manifest has been deleted in the meantime, that is expected and it returns nil. Otherwise it wraps
 // cause in a sourceDamagedError.
-func (r *replicator) damageErrorUnlessDeleted(ctx context.Context, content Content, cause error) error {
+func (r *replicator) classifySourceReadError(ctx context.Context, content Content, cause error) error {
 	err := r.from.Resolve(ctx, content.Repository, content.Digest)
 	if NotFound(err) {
 		return nil
@@ -217,9 +217,9 @@ func (r *replicator) damageErrorUnlessDeleted(ctx context.Context, content Conte
 	return sourceDamagedError{cause}
 }
 
-// missingTags returns the tags of a manifest that must still be pushed to the destination registry. Every
-// manifest needs its [ContentTag], which protects it from garbage collection. destTags lists the
-// destination's existing tags. They are verified too, because a crash or a full disk may have corrupted them.
+// missingTags returns the tags that must still be pushed to the destination registry for a manifest. It
+// checks the manifest's own tags and its [ContentTag], which prevents garbage collection. A tag that the
+// destination already lists in destTags counts as missing if it is corrupt, as can happen after a crash.
 func (r *replicator) missingTags(ctx context.Context, content Content, destTags []string) ([]string, error) {
 	var missing []string
 	contentTag := ContentTag(content.Digest)
@@ -251,10 +251,10 @@ func isMissingOrBrokenTag(err error) bool {
 	return NotFound(err) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
 }
 
-// shouldPushTag reports whether a mutable tag must be set in the destination registry.
-//
-// The tag of an OCI referrers index is not overwritten. If the two registries have different indexes,
-// shouldPushTag merges the source's into the destination's and returns false.
+// shouldPushTag reports whether a mutable tag must be pushed to the destination registry. A tag that names an
+// OCI referrers index (the list of a manifest's attachments) must not be overwritten. If that index differs
+// between the registries, shouldPushTag adds the source registry's entries to the destination's index and
+// returns false.
 func (r *replicator) shouldPushTag(ctx context.Context, content Content, tag string, destTags []string) (bool, error) {
 	if _, found := slices.BinarySearch(destTags, tag); !found {
 		return true, nil

@@ -58,7 +58,7 @@ type tokenClaims struct {
 	Expires  int64    `json:"exp,omitempty"`
 }
 
-// maxTokenBytes limits the input parsed before the signature is verified.
+// maxTokenBytes is the maximum length of a token. It limits how much unauthenticated input is parsed.
 const maxTokenBytes = 16 << 10
 
 // SignToken returns a JWT (RFC 7519) signed with EdDSA (RFC 8037).

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// UpstreamRepository caches the external images that builds have used. It is below modules/ because builders'
-// tokens can push only there.
+// UpstreamRepository is the repository in the mesh's registry that caches external images used by builds. Its
+// name starts with modules/ because builders may push only under that prefix.
 const UpstreamRepository = "modules/builder/upstream-images"
 
 // mediaTypeUpstreamIndex is the OCI artifact type under which an external image index is cached as a blob.
@@ -24,7 +24,7 @@ const mediaTypeUpstreamIndex = "application/vnd.mesh.upstream-index.v1+json"
 
 // Base is a base image in the mesh's registry.
 type Base struct {
-	Upstream   string // digest in the original registry; the copy is retained while a module manifest references this digest
+	Upstream   string // the image's digest in the external registry; Mesh retains its copy while a module manifest lists this digest
 	Repository string // repository in the mesh's registry
 	Digest     string // digest of the copy; differs from Upstream if some platforms were not copied
 	Mapped     bool   // the name resolved to an imported image instead of an external one
@@ -45,7 +45,7 @@ func (c *Client) KeepBase(ctx context.Context, reference string, platforms []str
 	if local, ok := from.(meshSource); ok {
 		return Base{Upstream: root.digest(), Repository: local.repository, Digest: root.digest(), Mapped: r.Host != schema.RegistryName}, nil
 	}
-	if supported := supportedPlatforms(root, platforms); len(supported) > 0 {
+	if supported := wantedPlatformsInIndex(root, platforms); len(supported) > 0 {
 		platforms = supported
 	}
 	digest, err := c.cacheUpstreamImage(ctx, from, root, platformsToCopy(ctx, root, platforms))
@@ -65,18 +65,18 @@ func parseReferenceDefaultingToLatest(reference string) (Reference, error) {
 	return r, err
 }
 
-// platformsToCopy returns named if it is not empty. Otherwise it takes the default platforms from the
-// [UpstreamOptions] in ctx, and returns those that the image supports.
+// platformsToCopy returns the explicitly requested platforms, if there are any. Otherwise it takes the
+// default platforms from the [UpstreamOptions] in ctx, and returns those that the image supports.
 func platformsToCopy(ctx context.Context, root rawManifest, named []string) []string {
 	if len(named) > 0 {
 		return named
 	}
-	return supportedPlatforms(root, upstreamSessionFromContext(ctx).Platforms)
+	return wantedPlatformsInIndex(root, upstreamSessionFromContext(ctx).Platforms)
 }
 
-// supportedPlatforms returns those of the requested platforms that an image index lists, without variants
-// such as "/v8".
-func supportedPlatforms(root rawManifest, wanted []string) []string {
+// wantedPlatformsInIndex returns the platforms that are both in wanted and in the image index root. Each has
+// the form "os/arch"; variants such as "/v8" are ignored.
+func wantedPlatformsInIndex(root rawManifest, wanted []string) []string {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(root.data))
 	if err != nil {
 		return nil
@@ -96,10 +96,10 @@ func supportedPlatforms(root rawManifest, wanted []string) []string {
 
 // cacheUpstreamImage copies an external image into [UpstreamRepository] and returns the copy's digest.
 //
-// If only some platforms are copied, the registry would reject the original multi-platform index, because it
-// lists images that are missing. In that case, the function stores an index of only the copied platforms, and
-// saves the original index as a plain blob. Both are linked to the original digest by an OCI subject field,
-// so they are retained while any module manifest references that digest.
+// Registries reject an index that lists missing images. So if only some platforms are copied, the function
+// stores a reduced index for those platforms, and saves the original index as a plain blob. The reduced index
+// and the blob are attached to the original digest through an OCI subject field. This protects them from
+// deletion while a module manifest references that digest.
 func (c *Client) cacheUpstreamImage(ctx context.Context, from imageReader, root rawManifest, platforms []string) (_ string, err error) {
 	cached := root
 	if len(platforms) > 0 && types.MediaType(root.mediaType).IsIndex() {

@@ -138,7 +138,7 @@ type PhaseTime struct {
 }
 
 // ReasonBaseNotPublished is the [BuildError] reason when a module's base image comes from another module that
-// has not been built yet. The same source can be built once the base image is published.
+// has not been built yet. Retry the build after building that module; no source change is needed.
 const ReasonBaseNotPublished = "BaseNotPublished"
 
 // BuildError explains why a build failed and how to fix it. Reason is a code such as "RepositoryUnreachable".
@@ -168,7 +168,7 @@ type Report struct {
 	AppliedHash  string                     `json:"appliedHash,omitempty"`
 	Sequence     int64                      `json:"sequence"`          // increases with each report
 	Outcome      string                     `json:"outcome,omitempty"` // result of the last apply: applied, rolled-back, failed or refused
-	Cause        string                     `json:"cause,omitempty"`   // first error of the last apply
+	Cause        string                     `json:"cause,omitempty"`   // first error that occurred when the host last applied a declaration
 	Refused      int64                      `json:"refused,omitempty"` // generation that the host refused, if any
 	Resources    []ResourceStatus           `json:"resources"`
 	Agent        Agent                      `json:"agent"`
@@ -208,7 +208,8 @@ type Device struct {
 	// Class is gpu, nvidia, kvm, tun, fuse, serial, video or an operator-defined name.
 	Class string `json:"class"`
 	Path  string `json:"path"`
-	// Attributes come from the kernel (for a GPU, the PCI IDs "vendor" and "device", and the address "pci") and from the operator.
+	// Attributes describe the device. Some are set by the operator, and others come from the kernel. For a
+	// GPU, the kernel supplies "vendor" and "device" (PCI IDs) and "pci" (PCI address).
 	Attributes map[string]string `json:"attributes,omitempty"`
 	// Links maps a link type, such as "nvlink", to the paths of the connected devices of the same class.
 	// Links are symmetric.

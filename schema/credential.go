@@ -30,7 +30,8 @@ func (c Credential) ConnectionURL(provision string) string {
 	return u.String()
 }
 
-// Field returns the value of ${provision.NAME.FIELD} for url, user, password and database, and "" for other fields.
+// Field returns one field of the credential, to expand a ${provision.NAME.FIELD} reference. field is "url",
+// "user", "password" or "database"; any other name yields "".
 func (c Credential) Field(provision, field string) string {
 	switch field {
 	case "url":

@@ -83,8 +83,8 @@ type ModuleNode struct {
 	Keys map[string]string `json:"keys,omitempty"`
 }
 
-// Grant is a consumer's request for an account with a provider. It is delivered as the file
-// "<consumer>.<node>.json" in the provider's grants directory.
+// Grant tells a provider module, such as a database, to create an account for a module that uses it (the
+// consumer). Mesh writes it to "<consumer>.<node>.json" in the provider's grants directory.
 type Grant struct {
 	Schema    int               `json:"schema"`
 	Consumer  string            `json:"consumer"` // module name

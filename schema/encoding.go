@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// detectWideEncoding recognises JSON in UTF-16 or UTF-32, by its byte order mark or by the zero
-// bytes around its first character. It returns "" for any other text.
-func detectWideEncoding(data []byte) string {
+// detectUTF16Or32 returns "UTF-16" or "UTF-32" if the JSON in data uses that encoding, and "" otherwise. It
+// looks for a byte order mark or for zero bytes around the first character.
+func detectUTF16Or32(data []byte) string {
 	if len(data) < 4 {
 		return ""
 	}

@@ -70,8 +70,8 @@ func (f *errorCollector) add(offset int, path, format string, args ...any) {
 	f.list = append(f.list, offsetError{offset, path, fmt.Sprintf(format, args...)})
 }
 
-// toErrors returns the collected errors with their lines and columns, or nil if there are none.
-func (f *errorCollector) toErrors(file string, data []byte) error {
+// errorsWithPositions returns the collected errors with their lines and columns, or nil if there are none.
+func (f *errorCollector) errorsWithPositions(file string, data []byte) error {
 	if len(f.list) == 0 {
 		return nil
 	}

@@ -43,7 +43,7 @@ func payloadFields(doc documentKind, resourceType string) []string {
 	return nil
 }
 
-func containerFileFields(doc documentKind) []string {
+func allowedContainerFileFields(doc documentKind) []string {
 	if doc == documentModule {
 		return []string{"target", "source", "content", "mode", "owner"}
 	}
@@ -100,17 +100,17 @@ func (c *checker) allowedFields(n *jsonNode, s *jsonShape, path string, doc docu
 		if set.kind == "" {
 			return set
 		}
-		set.noun = withArticle(set.kind)
+		set.noun = prependIndefiniteArticle(set.kind)
 		set.allowed = slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, set.kind), resourceFields[set.kind])
 	case reflect.TypeFor[Artifact]():
 		set.kind = c.readTypeOrKindField(n, path, "kind", "artifact kind", artifactKinds)
 		if set.kind == "" {
 			return set
 		}
-		set.noun = withArticle(set.kind) + " artifact"
+		set.noun = prependIndefiniteArticle(set.kind) + " artifact"
 		set.allowed = append([]string{"kind"}, artifactFields[set.kind]...)
 	case reflect.TypeFor[ContainerFile]():
-		set.allowed = containerFileFields(doc)
+		set.allowed = allowedContainerFileFields(doc)
 	}
 	return set
 }
@@ -136,10 +136,12 @@ func (c *checker) readTypeOrKindField(n *jsonNode, path, field, description stri
 	return d.text
 }
 
-// unknownFieldMessage explains why a field is not allowed, and suggests the field that was probably intended.
-// It calls suggest with that field's name to get an example value. suggest returns the user's value converted
-// to that field's syntax, or "" if no conversion is needed. For "artifacts", the example must be a single
-// artifact, not a map.
+// unknownFieldMessage explains why the named field is not allowed and, if possible, proposes a replacement
+// field.
+//
+// The suggest callback supplies an example value for the replacement: the user's value rewritten in the right
+// syntax, or "" for no example. When asked about "artifacts", it must return one artifact instead of the
+// whole map.
 func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string) string) string {
 	if renamed := renamedFields[f.goType][name]; renamed != "" {
 		return fmt.Sprintf("is called %q now; rename it", renamed)
@@ -159,7 +161,7 @@ func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string)
 	}
 	message := "not a field of " + f.noun
 	if owners := f.typesWithField(name); len(owners) > 0 {
-		message += fmt.Sprintf(" (%s)", describeTypesWithField(owners))
+		message += fmt.Sprintf(" (%s)", hintWhichTypesHaveField(owners))
 	}
 	if hint := fieldHints[f.goType][name]; hint != "" && slices.Contains(f.allowed, hint) {
 		return message + didYouMeanSuffix(hint, suggest(hint))
@@ -200,7 +202,8 @@ func unresolvedArtifactMessage(doc documentKind) string {
 	return fmt.Sprintf("%s must not contain \"artifact\": every artifact is replaced by its digest when it is built", nouns[documentTypes[doc]])
 }
 
-// typesWithField returns the plural names of the other resource types or artifact kinds that have the field.
+// typesWithField lists the resource types or artifact kinds, other than f.kind, that accept the named field.
+// The results are plural, such as "containers", for use in an error message.
 func (f fieldSet) typesWithField(name string) []string {
 	var table map[string][]string
 	var order []string
@@ -226,7 +229,7 @@ func pluralizeKind(kind string) string {
 	return kind + "s"
 }
 
-func withArticle(noun string) string {
+func prependIndefiniteArticle(noun string) string {
 	if strings.ContainsRune("aeiou", rune(noun[0])) {
 		return "an " + noun
 	}
@@ -237,7 +240,7 @@ func joinWithOr(values []string) string {
 	return strings.Join(values[:len(values)-1], ", ") + " or " + values[len(values)-1]
 }
 
-func describeTypesWithField(pluralTypeNames []string) string {
+func hintWhichTypesHaveField(pluralTypeNames []string) string {
 	if len(pluralTypeNames) == 1 {
 		return pluralTypeNames[0] + " have it"
 	}

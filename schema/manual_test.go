@@ -54,8 +54,8 @@ func parseDefinitions(t *testing.T) map[string]*ast.Field {
 type fieldPage struct {
 	t           *testing.T
 	definitions map[string]*ast.Field
-	objects     []string          // names of the CUE definitions to render; referenced definitions are appended while rendering
-	formats     map[string]string // description of the values that each format allows, keyed by the format's title on the page
+	objects     []string          // queue of CUE definition names to render; grows when one definition refers to another
+	formats     map[string]string // rows of the table of value formats: maps each title to its description
 	text        strings.Builder
 }
 

@@ -14,10 +14,11 @@ type Module struct {
 	Settings     map[string]Setting  `json:"settings,omitempty"`
 	Artifacts    map[string]Artifact `json:"artifacts,omitempty"`
 	Resources    []Resource          `json:"resources,omitempty"`
-	// Secrets maps the name of a provision that the module requires to the path of the file that receives its
-	// credential.
+	// Secrets specifies where to write the credential for each service that the module requires. The key is
+	// the provision's name, and the value is a file path on the node.
 	Secrets map[string]string `json:"secrets,omitempty"`
-	// OwnSecrets declares, by name, the secrets that belong to the module rather than to a provision.
+	// OwnSecrets declares the module's own secrets, keyed by name. Credentials that a provider issues to the
+	// module are listed in Secrets instead.
 	OwnSecrets map[string]OwnSecret `json:"own-secrets,omitempty"`
 	// Inputs lists paths outside the module's directory that its builds can read, relative to the repository
 	// root. A change to any of these paths makes the module need a new build.
@@ -31,8 +32,8 @@ type Provision struct {
 	Port  int    `json:"port,omitempty"`
 	// Host is the IP address that consumers connect to. It defaults to the node's address.
 	Host string `json:"host,omitempty"`
-	// Grants is the directory on the provider's node that receives one sealed [Grant] file per consumer. If
-	// it is empty, consumers get an address but no credential.
+	// Grants is the directory on the provider's node where Mesh delivers the consumers' credentials, one
+	// [Grant] file per consumer. If Grants is not set, consumers get an address but no credential.
 	Grants string `json:"grants,omitempty"`
 }
 
@@ -77,8 +78,8 @@ type Artifact struct {
 	Kind string `json:"kind"`
 	// Path is the source directory of an archive or bundle, relative to the module. "." is the whole module.
 	Path string `json:"path,omitempty"`
-	// Language of a bundle: "go", "node", "rust", "python". Implied by the files in Path
-	// when there is exactly one of go.mod, package.json, Cargo.toml, pyproject.toml.
+	// Language is a bundle's language: "go", "node", "rust" or "python". It may be omitted if Path contains
+	// exactly one of go.mod, package.json, Cargo.toml and pyproject.toml.
 	Language string `json:"language,omitempty"`
 	// Package is the main package a Go bundle is built from, as "./cmd/x"; default ".".
 	Package string `json:"package,omitempty"`
@@ -105,7 +106,7 @@ type Artifact struct {
 	Network string `json:"network,omitempty"`
 	// CGO enables cgo in a Go bundle.
 	CGO bool `json:"cgo,omitempty"`
-	// Files are files and directories, relative to Path, that ship with a compiled bundle.
+	// Files lists extra files and directories to include in a compiled bundle, relative to Path.
 	Files []string `json:"files,omitempty"`
 }
 
@@ -130,7 +131,7 @@ type OwnSecret struct {
 	Mode  string `json:"mode,omitempty"`
 	// Given means that an operator must supply the value; it is never generated.
 	Given bool `json:"given,omitempty"`
-	// KeyPair, if set to "x25519", makes the secret a base64 private key. The public key is available in
-	// ${module.nodes}.
+	// KeyPair, if set to "x25519", makes the secret a base64-encoded private key. The module's files can get
+	// each node's public key from the ${module.nodes} reference.
 	KeyPair string `json:"key-pair,omitempty"`
 }

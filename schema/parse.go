@@ -72,7 +72,7 @@ func parseDocument[T any](file string, data []byte, doc documentKind, validate f
 	found := &errorCollector{}
 	root := scanJSON(data, limit, found)
 	if root == nil {
-		return nil, found.toErrors(file, data)
+		return nil, found.errorsWithPositions(file, data)
 	}
 	c := &checker{document: doc, errs: found, root: root}
 	c.checkShape(root, shapes()[doc], "", doc)
@@ -90,7 +90,7 @@ func parseDocument[T any](file string, data []byte, doc documentKind, validate f
 	if len(found.list) == 0 && c.fallbackError != "" {
 		found.add(root.start, "", "%s", c.fallbackError)
 	}
-	if err := found.toErrors(file, data); err != nil {
+	if err := found.errorsWithPositions(file, data); err != nil {
 		return nil, err
 	}
 	return value, nil

@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// Kinds of [OwnedPath] for paths that do not belong to a resource. A resource's path has the resource's type
-// as its kind.
+// Kinds of [OwnedPath] for secrets and for consumers' credentials. Other paths use a resource type, such as
+// "file", as their kind.
 const (
 	PathSecret = "secret"
 	PathGrants = "grants"
 )
 
-// OwnedPath is a path that Mesh manages on a node. The path holds a resource (directory, file or archive), a
-// secret, or the credentials of a provision's consumers. Owner names the resource, secret or provision, for
-// error messages.
+// OwnedPath is a path that Mesh manages on a node: a directory, file, unpacked archive, secret, or the
+// credentials delivered to a provider. Owner is the name of the resource, secret or provision that the path
+// belongs to, for use in error messages.
 type OwnedPath struct {
 	Path  string
 	Kind  string
@@ -41,7 +41,7 @@ func PathConflicts(paths []OwnedPath) []PathConflict {
 		}
 	}
 	// Sorting "/" before all other characters puts a path's descendants directly after it.
-	slices.SortStableFunc(order, func(a, b int) int { return comparePaths(paths[a].Path, paths[b].Path) })
+	slices.SortStableFunc(order, func(a, b int) int { return comparePathsBySegment(paths[a].Path, paths[b].Path) })
 	var conflicts []PathConflict
 	var outer []int // ancestors of the current path, outermost first
 	for _, i := range order {
@@ -49,7 +49,7 @@ func PathConflicts(paths []OwnedPath) []PathConflict {
 			outer = outer[:len(outer)-1]
 		}
 		for _, o := range outer {
-			if message := describeConflict(paths[o], paths[i]); message != "" {
+			if message := describePathConflict(paths[o], paths[i]); message != "" {
 				// Report the conflict at the entry that was declared later.
 				conflicts = append(conflicts, PathConflict{min(o, i), max(o, i), message})
 				break
@@ -63,8 +63,8 @@ func PathConflicts(paths []OwnedPath) []PathConflict {
 	return conflicts
 }
 
-// describeConflict explains why two equal or nested paths cannot coexist. It returns "" if they can.
-func describeConflict(outer, inner OwnedPath) string {
+// describePathConflict explains why two equal or nested paths cannot coexist. It returns "" if they can.
+func describePathConflict(outer, inner OwnedPath) string {
 	switch {
 	case outer.Path == inner.Path:
 		if outer.Kind != inner.Kind && min(outer.Kind, inner.Kind) == TypeDirectory && max(outer.Kind, inner.Kind) == PathGrants {
@@ -85,7 +85,7 @@ func isWithin(path, dir string) bool {
 	return path == dir || dir == "/" || strings.HasPrefix(path, dir) && path[len(dir)] == '/'
 }
 
-func comparePaths(a, b string) int {
+func comparePathsBySegment(a, b string) int {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {
 			switch {

@@ -26,9 +26,8 @@ const (
 	RefSecret    RefKind = "secret"
 )
 
-// ModuleNodes is the reference that expands to the list of a module's nodes. It is allowed only in file
-// content. When that list changes, the controller searches file content for this string to find the modules
-// to update.
+// ModuleNodes expands to the list of nodes that run the module. It is allowed only in a file's content. The
+// controller searches for this string to find the modules to update when their nodes change.
 const ModuleNodes = "${module.nodes}"
 
 // Reference is one ${…} in a resource's string value. Name is empty for node and module references. Field
@@ -53,8 +52,8 @@ func (r Reference) String() string {
 	return "${" + string(r.Kind) + "." + r.Name + "." + r.Field + "}"
 }
 
-// credentialFields lists the connection details of a required provision whose values come from the encrypted
-// [Credential].
+// credentialFields lists the secret fields of a ${provision.NAME.FIELD} reference. Their values come from the
+// encrypted [Credential].
 var credentialFields = []string{"url", "user", "password", "database"}
 
 // SecretKey returns the key under which [Resource.Secrets] holds the referenced secret: "secret.NAME" for a

@@ -11,11 +11,11 @@ const (
 	TypeService   = "service"
 )
 
-// Resource is one entry in the resources of a module.json, manifest or declaration. The field comments list
-// the types that each field applies to; the parser rejects it for other types.
+// Resource is one entry in the "resources" list of a module.json, manifest or declaration. Most fields apply
+// only to some resource types, as noted below, and the parser rejects them on other types.
 //
-// A module.json refers to build output by Artifact. Manifests and declarations use Source and Digest for
-// archives, and Image for containers.
+// A module.json names a build output in the Artifact field. Manifests and declarations instead use Source and
+// Digest for archives, and Image for containers.
 type Resource struct {
 	// ID is unique in its module; in a declaration it is "<module>/<id>".
 	ID    string   `json:"id"`
@@ -34,8 +34,8 @@ type Resource struct {
 	Source string `json:"source,omitempty"` // for archives: https://registry.mesh/v2/modules/<module>/blobs/<digest>
 	Digest string `json:"digest,omitempty"` // for archives: sha256:<hex> of the uncompressed tar
 	Strip  int    `json:"strip,omitempty"`  // for archives: number of leading path components to remove
-	// SyncTo is a persistent directory into which the host copies the archive's files, retaining files that
-	// containers wrote there. The field requires a host with [CapabilityApplications].
+	// SyncTo is a persistent directory that the host copies the archive's files into. Files that containers
+	// have written there are kept. Only hosts that report [CapabilityApplications] support this field.
 	SyncTo string `json:"sync-to,omitempty"`
 
 	Image        string            `json:"image,omitempty"` // for containers: registry.mesh/<repository>@sha256:<hex>
@@ -49,7 +49,7 @@ type Resource struct {
 	DNS          []string          `json:"dns,omitempty"`      // DNS server addresses, tried before the node's own
 	Devices      []string          `json:"devices,omitempty"`
 	Limits       *Limits           `json:"limits,omitempty"`
-	User         string            `json:"user,omitempty"` // for containers and services
+	User         string            `json:"user,omitempty"` // user that the container or service runs as
 	Capabilities []string          `json:"capabilities,omitempty"`
 	ReadOnly     bool              `json:"read-only,omitempty"`
 	Restart      string            `json:"restart,omitempty"` // for containers and services: "always" (default), "on-failure" or "no"
@@ -58,7 +58,7 @@ type Resource struct {
 	Health       *Health           `json:"health,omitempty"`       // for containers and services
 	Labels       map[string]string `json:"labels,omitempty"`
 
-	// The container fields in this group need a host with [CapabilityApplications].
+	// The following container fields work only on nodes that report [CapabilityApplications].
 	Files            []ContainerFile   `json:"files,omitempty"`
 	EnvFileFormat    string            `json:"env-file-format,omitempty"` // [EnvFileCompose], or empty to read env file values literally
 	RunOnce          bool              `json:"run-once,omitempty"`        // run to completion; dependent resources wait for exit code 0
@@ -132,7 +132,7 @@ type Health struct {
 	Interval int      `json:"interval,omitempty"`
 	Window   int      `json:"window,omitempty"`  // seconds that the container or service may take to become healthy
 	Timeout  int      `json:"timeout,omitempty"` // timeout of a single check, in seconds
-	Path     string   `json:"path,omitempty"`    // for containers: HTTP path, requested from the container directly
+	Path     string   `json:"path,omitempty"`    // for containers: URL path of an HTTP health check that is sent directly to the container
 	Port     int      `json:"port,omitempty"`    // container port to request Path from; default is the first published or exposed port
 	Disable  bool     `json:"disable,omitempty"` // for containers: ignore the image's HEALTHCHECK
 }
@@ -143,5 +143,5 @@ type Health struct {
 type Sealed struct {
 	Recipient string `json:"recipient"` // fingerprint of the sealing key, sha256:<hex>
 	Info      string `json:"info"`
-	Data      []byte `json:"data"` // encapsulated key followed by ciphertext
+	Data      []byte `json:"data"` // the HPKE encapsulated key, followed by the ciphertext
 }

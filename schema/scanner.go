@@ -155,7 +155,7 @@ func scanJSON(data []byte, limit scanLimits, errs *errorCollector) *jsonNode {
 		errs.add(0, "", "starts with a byte order mark; save the file as plain UTF-8")
 		return nil
 	}
-	if encoding := detectWideEncoding(data); encoding != "" {
+	if encoding := detectUTF16Or32(data); encoding != "" {
 		errs.add(0, "", "is encoded as %s; save the file as plain UTF-8", encoding)
 		return nil
 	}

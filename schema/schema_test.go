@@ -108,13 +108,13 @@ func TestFieldTablesMatchCUEDefinitions(t *testing.T) {
 			n := &jsonNode{kind: '{', children: []*jsonNode{{kind: '"', key: "type", text: kind}}}
 			fields := slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, kind), resourceFields[kind])
 			if doc == documentManifest && kind == TypeContainer {
-				fields = append(fields, "secrets") // manifests and declarations share one CUE definition for containers, which has "secrets"
+				fields = append(fields, "secrets") // the CUE container definition allows "secrets" in manifests too, because declarations use the same definition
 			}
 			checkFields(definitionNameFor(n, shapes()[doc].fields["resources"].elem, doc), fields)
 		}
 	}
-	checkFields("ModuleContainerFile", containerFileFields(documentModule))
-	checkFields("ContainerFile", containerFileFields(documentManifest))
+	checkFields("ModuleContainerFile", allowedContainerFileFields(documentModule))
+	checkFields("ContainerFile", allowedContainerFileFields(documentManifest))
 }
 
 func TestCanonicalIsRFC8785(t *testing.T) {
@@ -230,7 +230,7 @@ func TestPathConflictsMatchesBruteForce(t *testing.T) {
 		}
 		for i, outer := range list {
 			for j, inner := range list {
-				if i != j && isWithin(inner.Path, outer.Path) && describeConflict(outer, inner) != "" && !reported[i] && !reported[j] {
+				if i != j && isWithin(inner.Path, outer.Path) && describePathConflict(outer, inner) != "" && !reported[i] && !reported[j] {
 					t.Fatalf("conflict between %v and %v was not reported", outer, inner)
 				}
 			}

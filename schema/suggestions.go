@@ -21,13 +21,13 @@ import (
 // maxSuggestionBytes limits the length of a suggestion in an error message.
 const maxSuggestionBytes = 300
 
-// suggestValue returns corrected JSON to show in an error message, by converting the value n to the expected
-// structure s. It returns "" if n already has that structure or no conversion is known.
+// suggestValue returns an example of valid JSON to show in an error message. It builds the example by
+// converting the user's value n to the expected structure s. It returns "" if it has no suggestion.
 func (c *checker) suggestValue(n *jsonNode, s *jsonShape) string {
 	if c.document != documentModule || s == nil || matchesShape(n, s) && n.key != "test" {
 		return ""
 	}
-	if form := formatSuggestion(c.convertToShape(n, s)); form != "" {
+	if form := formatSuggestedValueAsJSON(c.convertComposeValue(n, s)); form != "" {
 		return form
 	}
 	return fallbackExamples[s.goType]
@@ -40,12 +40,11 @@ var fallbackExamples = map[reflect.Type]string{
 	reflect.TypeFor[Mount](): `for example {"source": "/srv/web", "target": "/data"}`,
 }
 
-// identifierFields are the JSON fields that hold identifiers. For other string fields, the error for a
-// numeric value suggests adding quotes. These fields get no such hint, because "123" is not a valid
-// identifier either.
+// identifierFields lists the JSON fields that hold identifiers. If one of them is given a number, the error
+// does not suggest quoting it, because "123" is not a valid identifier either.
 var identifierFields = []string{"name", "kind", "type", "id"}
 
-func formatSuggestion(value any) string {
+func formatSuggestedValueAsJSON(value any) string {
 	if value == nil {
 		return ""
 	}
@@ -69,7 +68,7 @@ func (c *checker) suggestRestartPolicy(n *jsonNode) string {
 	if c.document != documentModule || n.key != "restart" {
 		return ""
 	}
-	return formatSuggestion(convertRestartPolicy(n))
+	return formatSuggestedValueAsJSON(convertRestartPolicy(n))
 }
 
 // matchesShape reports whether n and its elements have the JSON kinds that s requires.
@@ -78,9 +77,9 @@ func matchesShape(n *jsonNode, s *jsonShape) bool {
 		(s.elem == nil || !slices.ContainsFunc(n.children, func(child *jsonNode) bool { return !matchesShape(child, s.elem) }))
 }
 
-// convertToShape converts a value in Docker Compose syntax to the JSON structure s. It returns nil if no
-// conversion is known.
-func (c *checker) convertToShape(n *jsonNode, s *jsonShape) any {
+// convertComposeValue converts n, a value written in Docker Compose syntax, to its module.json equivalent. s
+// describes the expected type. It returns nil if no conversion is known.
+func (c *checker) convertComposeValue(n *jsonNode, s *jsonShape) any {
 	scalar := n.kind == '"' || n.kind == '0'
 	switch {
 	case scalar && s.goType == reflect.TypeFor[Port]():
@@ -96,7 +95,7 @@ func (c *checker) convertToShape(n *jsonNode, s *jsonShape) any {
 	case s.kind == shapeMap && s.elem.kind == shapeString:
 		return convertToStringMap(n)
 	case s.kind == shapeString && !slices.Contains(identifierFields, n.key):
-		return convertToString(n)
+		return suggestStringValue(n)
 	case n.kind == '"' && (s.kind == shapeInteger || s.kind == shapeNumber):
 		return parseSizeOrDuration(n.key, n.text, s.kind)
 	}
@@ -124,7 +123,7 @@ func (c *checker) convertToList(n *jsonNode, elem *jsonShape) any {
 		}
 	case n.kind == '[':
 		for _, child := range n.children {
-			list = append(list, c.convertToShape(child, elem))
+			list = append(list, c.convertComposeValue(child, elem))
 		}
 		if n.key == "test" && len(list) > 1 && list[0] == "CMD" {
 			list = list[1:]
@@ -132,7 +131,7 @@ func (c *checker) convertToList(n *jsonNode, elem *jsonShape) any {
 			list = []any{"/bin/sh", "-c", list[1]}
 		}
 	case n.kind != '{':
-		list = append(list, c.convertToShape(n, elem))
+		list = append(list, c.convertComposeValue(n, elem))
 	}
 	for _, item := range list {
 		if item == nil {
@@ -161,7 +160,7 @@ func splitCommandLine(line string) any {
 func convertToStringMap(n *jsonNode) any {
 	values := map[string]any{}
 	for _, child := range n.children {
-		name, value := child.key, convertToString(child)
+		name, value := child.key, suggestStringValue(child)
 		if n.kind == '[' {
 			var hasValue bool
 			// Suggest nothing for a NAME without a value: Docker Compose takes the value from the shell, and
@@ -181,8 +180,9 @@ func convertToStringMap(n *jsonNode) any {
 	return values
 }
 
-// convertToString returns a scalar as a string, or nil for any other value.
-func convertToString(n *jsonNode) any {
+// suggestStringValue returns the string to suggest in place of a JSON scalar. It returns nil for null, arrays
+// and objects.
+func suggestStringValue(n *jsonNode) any {
 	switch {
 	case n.key == "restart" && n.kind != '0':
 		return convertRestartPolicy(n)
@@ -215,8 +215,8 @@ func parseComposePort(text string) any {
 	if protocol == "tcp" {
 		protocol = ""
 	}
-	rest, container := cutLastColon(text)
-	address, host := cutLastColon(rest)
+	rest, container := splitAtLastColon(text)
+	address, host := splitAtLastColon(rest)
 	port := Port{Address: strings.Trim(address, "[]"), Protocol: protocol}
 	var err error
 	if port.Container, err = strconv.Atoi(container); err != nil {
@@ -231,7 +231,7 @@ func parseComposePort(text string) any {
 	return port
 }
 
-func cutLastColon(text string) (before, after string) {
+func splitAtLastColon(text string) (before, after string) {
 	at := strings.LastIndexByte(text, ':')
 	return text[:max(at, 0)], text[at+1:]
 }

@@ -94,9 +94,9 @@ func (c *checker) checkModule(m *Module) {
 	mc.checkAllModuleFields()
 }
 
-func (c *checker) checkManifest(m *Manifest) { c.checkManifestAt(nil, m) }
+func (c *checker) checkManifest(m *Manifest) { c.checkManifestAtJSONPath(nil, m) }
 
-func (c *checker) checkManifestAt(at jsonPath, m *Manifest) {
+func (c *checker) checkManifestAtJSONPath(at jsonPath, m *Manifest) {
 	base, exists := c.root.lookupPath(at...)
 	if !exists {
 		return
@@ -167,7 +167,7 @@ func (c *checker) checkArtifacts(m *Module) {
 		case !known:
 			c.addError(jsonPath{"artifacts", name, "base"}, "unknown artifact %s%s", quote(base), c.suggestClosestName(base, sortedKeys(m.Artifacts)))
 		case slices.Contains(artifactKinds, baseArtifact.Kind) && baseArtifact.Kind != KindUpstream:
-			c.addError(jsonPath{"artifacts", name, "base"}, "a bundle's base must be an upstream artifact; %s is %s", quote(base), withArticle(baseArtifact.Kind))
+			c.addError(jsonPath{"artifacts", name, "base"}, "a bundle's base must be an upstream artifact; %s is %s", quote(base), prependIndefiniteArticle(baseArtifact.Kind))
 		}
 	}
 	allowedKinds := map[string][]string{TypeArchive: {KindArchive, KindBundle}, TypeContainer: {KindImage, KindUpstream, KindBundle}}
@@ -182,7 +182,7 @@ func (c *checker) checkArtifacts(m *Module) {
 				quote(r.ID), quote(r.Artifact), c.suggestClosestName(r.Artifact, sortedKeys(m.Artifacts)))
 		case slices.Contains(artifactKinds, artifact.Kind) && allowedKinds[r.Type] != nil && !slices.Contains(allowedKinds[r.Type], artifact.Kind):
 			c.addError(jsonPath{"resources", i, "artifact"}, "%s requires an artifact of kind %s; %s is %s",
-				withArticle(r.Type), joinWithOr(allowedKinds[r.Type]), quote(r.Artifact), withArticle(artifact.Kind))
+				prependIndefiniteArticle(r.Type), joinWithOr(allowedKinds[r.Type]), quote(r.Artifact), prependIndefiniteArticle(artifact.Kind))
 		}
 	}
 }
@@ -255,10 +255,10 @@ func (mc moduleChecker) checkSettings() {
 		s, at := mc.settings[name], mc.at.child("settings", name)
 		numeric := s.Type == "integer" || s.Type == "number"
 		if s.Type != "" && !numeric && (s.Minimum != nil || s.Maximum != nil) {
-			mc.addError(at, "minimum and maximum apply only to integers and numbers; this is %s", withArticle(s.Type))
+			mc.addError(at, "minimum and maximum apply only to integers and numbers; this is %s", prependIndefiniteArticle(s.Type))
 		}
 		if s.Type != "" && s.Type != "string" && len(s.Enum) > 0 {
-			mc.addError(at.child("enum"), "enum applies only to strings; this is %s", withArticle(s.Type))
+			mc.addError(at.child("enum"), "enum applies only to strings; this is %s", prependIndefiniteArticle(s.Type))
 		}
 		if s.Minimum != nil && s.Maximum != nil && *s.Minimum > *s.Maximum {
 			mc.addError(at.child("maximum"), "is below the minimum")

@@ -28,7 +28,7 @@ func (c *checker) checkContainer(at jsonPath, r Resource) {
 	}
 }
 
-func (c *checker) checkHealth(at jsonPath, r Resource) {
+func (c *checker) validateHealthCheck(at jsonPath, r Resource) {
 	h := r.Health
 	if h == nil {
 		return
@@ -39,8 +39,8 @@ func (c *checker) checkHealth(at jsonPath, r Resource) {
 			checks++
 		}
 	}
-	// Allow at most one kind of health check. Only a container may set interval, window or timeout without a
-	// check; they then apply to the image's HEALTHCHECK.
+	// At most one type of health check may be set. Setting an interval, window or timeout with no type is
+	// valid only for containers, where these timings apply to the image's HEALTHCHECK.
 	if checks > 1 || checks == 0 && r.Type != TypeContainer && (h.Interval != 0 || h.Window != 0 || h.Timeout != 0) {
 		c.addError(at, `a health check needs exactly one of "path", "http", "tcp", "exec" and "disable"; this has %d of them`, checks)
 	}

@@ -53,6 +53,6 @@ func (c *checker) checkBuildResult(r *Result) {
 		}
 	}
 	if r.Manifest != nil {
-		c.checkManifestAt(jsonPath{"manifest"}, r.Manifest)
+		c.checkManifestAtJSONPath(jsonPath{"manifest"}, r.Manifest)
 	}
 }

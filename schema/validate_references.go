@@ -22,7 +22,7 @@ func (mc moduleChecker) checkReferences(requiredProvisions map[string]bool) {
 		container := kind != nil && kind.text == TypeContainer
 		for _, field := range resource.children {
 			if !slices.Contains(literalFields, field.key) {
-				mc.checkReferencesIn(field, appendJSONPath(at, field.key), container, requiredProvisions)
+				mc.checkReferencesInJSONTree(field, appendJSONPath(at, field.key), container, requiredProvisions)
 			}
 		}
 	}
@@ -31,7 +31,7 @@ func (mc moduleChecker) checkReferences(requiredProvisions map[string]bool) {
 // secretFieldPattern matches the container fields in which the host expands secret values.
 var secretFieldPattern = regexp.MustCompile(`^(manifest\.)?resources\[\d+\]\.(env[.\[]|files\[\d+\]\.content$)`)
 
-func (mc moduleChecker) checkReferencesIn(n *jsonNode, at string, inContainer bool, requiredProvisions map[string]bool) {
+func (mc moduleChecker) checkReferencesInJSONTree(n *jsonNode, at string, inContainer bool, requiredProvisions map[string]bool) {
 	if n.kind == '"' {
 		_, err := Expand(n.text, func(r Reference) (string, error) {
 			if r.String() == ModuleNodes && !strings.HasSuffix(at, "].content") {
@@ -51,11 +51,12 @@ func (mc moduleChecker) checkReferencesIn(n *jsonNode, at string, inContainer bo
 		if n.kind == '{' {
 			childPath = appendJSONPath(at, child.key)
 		}
-		mc.checkReferencesIn(child, childPath, inContainer, requiredProvisions)
+		mc.checkReferencesInJSONTree(child, childPath, inContainer, requiredProvisions)
 	}
 }
 
-// checkReferenceTarget returns an error if the module does not declare the target of r.
+// checkReferenceTarget returns an error if a ${…} reference names a setting, provision or secret that the
+// module does not declare.
 func (mc moduleChecker) checkReferenceTarget(r Reference, requiredProvisions map[string]bool) error {
 	switch r.Kind {
 	case RefSetting:

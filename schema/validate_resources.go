@@ -28,7 +28,7 @@ func (c *checker) checkResources(at jsonPath, resources []Resource) {
 				}
 			}
 		}
-		c.checkHealth(at.child(i, "health"), r)
+		c.validateHealthCheck(at.child(i, "health"), r)
 		c.checkContainer(at.child(i), r)
 	}
 	c.checkDependencyCycles(at, resources, index)
@@ -95,8 +95,8 @@ func (c *checker) checkPorts(at jsonPath, resources []Resource) {
 	}
 }
 
-// checkPaths verifies that the module's resources, secrets and grants directories do not use conflicting
-// paths on the node, and that containers do not mount single files.
+// checkPaths checks for conflicts among the paths that the module uses on the node: those of its resources,
+// its secret files and its directories for grants. It also checks that no container mounts a single file.
 func (mc moduleChecker) checkPaths() {
 	var owned []OwnedPath
 	var locations []jsonPath

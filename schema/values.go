@@ -245,8 +245,9 @@ func isIntendedAsField(child *jsonNode, name string) bool {
 		slices.Contains(payload, child.key) && slices.Contains(payload, name))
 }
 
-// toCUEExpr converts n to a CUE expression. It omits values that were already rejected. For each nested
-// object with its own CUE definition, it appends a validation function to nestedChecks.
+// toCUEExpr converts the JSON value n to a CUE expression, omitting values that have already failed
+// validation. A nested object that has its own CUE definition is also omitted; a function that validates it
+// separately is appended to nestedChecks.
 func (c *checker) toCUEExpr(n *jsonNode, s *jsonShape, path string, doc documentKind, nestedChecks *[]func(), isRoot bool) ast.Expr {
 	if !isRoot && checkedSeparately[s.goType] {
 		*nestedChecks = append(*nestedChecks, func() { c.checkAgainstDefinition(n, s, path, doc) })
@@ -326,14 +327,14 @@ func (c *checker) addCUEError(err cueerrors.Error, base *jsonNode, path string, 
 		if e == nil && at.kind == '[' {
 			step = index
 		}
-		if at.kind != '"' { // an object written in string shorthand has no fields to descend into
+		if at.kind != '"' { // if the user wrote a string as shorthand for an object, report the error at that string
 			path = appendJSONPath(path, step)
 			if exists {
 				at, exists = at.lookupPath(step)
 			}
 		}
 		if constraint, badKey = childConstraint(constraint, step); badKey {
-			break // an invalid key has no constraints to descend into
+			break // the key itself is invalid, so the schema has no constraints for the rest of the path
 		}
 	}
 	format, args := err.Msg()

@@ -46,7 +46,7 @@ type runCounter struct {
 	started chan time.Time // receives each job's start time; the time is dropped if no receiver is waiting
 }
 
-func (r *runCounter) recordRun() {
+func (r *runCounter) countAndSignalRun() {
 	r.count.Add(1)
 	select {
 	case r.started <- time.Now():
@@ -54,9 +54,9 @@ func (r *runCounter) recordRun() {
 	}
 }
 
-// result holds the measurements of one queue.
+// jobs per second: with a backlog (drained), with a write per job (written), with constant arrivals (steady)
 type result struct {
-	drained, written, steady float64 // jobs per second when emptying a backlog; when each job also writes to the database; and while jobs keep arriving
+	drained, written, steady float64 // jobs per second. drained: with a backlog. written: with a database write in each job. steady: while jobs keep arriving.
 	p50, p99                 time.Duration
 	size                     int64
 }
@@ -73,12 +73,12 @@ func main() {
 }
 
 func compareQueues(ctx context.Context, total int) error {
-	server, err := startServer(ctx)
+	server, err := startPostgresServer(ctx)
 	if err != nil {
 		return err
 	}
 	defer server.stop()
-	ours, err := measureQueue(ctx, server, "mesh", openMesh, total)
+	ours, err := measureQueue(ctx, server, "mesh", openMeshQueue, total)
 	if err != nil {
 		return err
 	}

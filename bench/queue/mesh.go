@@ -20,13 +20,13 @@ type meshQueue struct {
 	next           int
 }
 
-func openMesh(ctx context.Context, url string, counter *runCounter) (benchQueue, error) {
+func openMeshQueue(ctx context.Context, url string, counter *runCounter) (benchQueue, error) {
 	m := &meshQueue{queue: work.NewQueue("sender"), counter: counter}
 	var err error
-	if m.sender, err = openStore(ctx, url); err != nil {
+	if m.sender, err = openDatabasePool(ctx, url); err != nil {
 		return nil, err
 	}
-	if m.worker, err = openStore(ctx, url); err != nil {
+	if m.worker, err = openDatabasePool(ctx, url); err != nil {
 		return nil, err
 	}
 	if err := store.Migrate(ctx, m.sender, "mesh", work.Migrations()); err != nil {
@@ -34,15 +34,15 @@ func openMesh(ctx context.Context, url string, counter *runCounter) (benchQueue,
 	}
 	// The enqueueing side also needs a work runner. It processes no jobs, and only notifies workers of new
 	// ones.
-	m.stop = startRunner(ctx, work.Config{Store: m.sender, Queue: m.queue, ID: "sender"})
+	m.stop = startWorkQueueRunner(ctx, work.Config{Store: m.sender, Queue: m.queue, ID: "sender"})
 	return m, nil
 }
 
-func openStore(ctx context.Context, url string) (*store.Pool, error) {
+func openDatabasePool(ctx context.Context, url string) (*store.Pool, error) {
 	return store.Open(ctx, url+"&pool_max_conns="+strconv.Itoa(connections))
 }
 
-func startRunner(ctx context.Context, config work.Config) (stop func()) {
+func startWorkQueueRunner(ctx context.Context, config work.Config) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -67,14 +67,14 @@ func (m *meshQueue) Enqueue(ctx context.Context, n int) error {
 }
 
 func (m *meshQueue) Work(ctx context.Context, insertRows bool) (func(), error) {
-	return startRunner(ctx, work.Config{
+	return startWorkQueueRunner(ctx, work.Config{
 		Store: m.worker, Queue: work.NewQueue("worker"), ID: "worker", Concurrency: concurrent,
 		Reconcilers: []work.Reconciler{{Name: "bench", ShardBy: work.ShardNode, Run: func(ctx context.Context, run *work.Run, key string) (string, error) {
-			m.counter.recordRun()
+			m.counter.countAndSignalRun()
 			if !insertRows {
 				return work.Done, nil
 			}
-			return work.Done, run.Tx(ctx, func(tx pgx.Tx) error { return insertRow(ctx, tx) })
+			return work.Done, run.Tx(ctx, func(tx pgx.Tx) error { return insertBenchmarkRow(ctx, tx) })
 		}}},
 	}), nil
 }

@@ -26,10 +26,10 @@ func (job) Kind() string { return "bench" }
 func openRiver(ctx context.Context, url string, counter *runCounter) (benchQueue, error) {
 	r := &riverQueue{counter: counter}
 	var err error
-	if r.sender, err = openStore(ctx, url); err != nil {
+	if r.sender, err = openDatabasePool(ctx, url); err != nil {
 		return nil, err
 	}
-	if r.worker, err = openStore(ctx, url); err != nil {
+	if r.worker, err = openDatabasePool(ctx, url); err != nil {
 		return nil, err
 	}
 	migrator, err := rivermigrate.New(riverpgxv5.New(r.sender.Pool), nil)
@@ -55,12 +55,12 @@ func (r *riverQueue) Enqueue(ctx context.Context, n int) error {
 func (r *riverQueue) Work(ctx context.Context, insertRows bool) (func(), error) {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(ctx context.Context, j *river.Job[job]) error {
-		r.counter.recordRun()
+		r.counter.countAndSignalRun()
 		if !insertRows {
 			return nil
 		}
 		return r.worker.Tx(ctx, func(tx pgx.Tx) error {
-			if err := insertRow(ctx, tx); err != nil {
+			if err := insertBenchmarkRow(ctx, tx); err != nil {
 				return err
 			}
 			_, err := river.JobCompleteTx[*riverpgxv5.Driver](ctx, tx, j)

@@ -23,20 +23,20 @@ type server struct {
 	cmd    *exec.Cmd
 }
 
-func startServer(ctx context.Context) (*server, error) {
+func startPostgresServer(ctx context.Context) (*server, error) {
 	dir, err := os.MkdirTemp("", "mesh-bench-")
 	if err != nil {
 		return nil, err
 	}
 	s := &server{dir: dir, recipe: foundation.Postgres{Dir: filepath.Join(dir, "postgres"), Password: "bench"}}
-	if err := s.start(ctx); err != nil {
+	if err := s.startPostgres(ctx); err != nil {
 		s.stop()
 		return nil, fmt.Errorf("start PostgreSQL: %w", err)
 	}
 	return s, nil
 }
 
-func (s *server) start(ctx context.Context) error {
+func (s *server) startPostgres(ctx context.Context) error {
 	if os.Geteuid() == 0 {
 		s.recipe.User = "postgres" // PostgreSQL refuses to run as root; this user must be able to traverse dir
 	}
@@ -93,8 +93,8 @@ func (s *server) stop() {
 	_ = os.RemoveAll(s.dir)
 }
 
-// insertRow is the work that each job does in the benchmark of jobs that write to the database.
-func insertRow(ctx context.Context, tx pgx.Tx) error {
+// insertBenchmarkRow inserts one row. It is the whole workload of a job in the database write benchmark.
+func insertBenchmarkRow(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `INSERT INTO effects DEFAULT VALUES`)
 	return err
 }

@@ -66,7 +66,7 @@ func BenchmarkPack10000Files(b *testing.B) {
 	benchmarkPack(b, dir)
 }
 
-// BenchmarkPack2GBFile packs one file.
+// BenchmarkPack2GBFile creates an archive from a single sparse 2 GiB file.
 func BenchmarkPack2GBFile(b *testing.B) { benchmarkPack(b, sparseFileDir(b, 2<<30)) }
 
 // Files are streamed, so memory use does not depend on their size.

@@ -74,13 +74,15 @@ func newRefusedError(name, format string, args ...any) error {
 
 // Pack writes the entries as a deterministic tar, whatever their order. It returns an error for any entry
 // that [Unpack] would reject.
-func Pack(w io.Writer, entries []Entry) error { return validateAndPack(w, entries, true) }
+func Pack(w io.Writer, entries []Entry) error { return validateEntriesAndWriteTar(w, entries, true) }
 
 // PackContext is like [Pack], but allows names that differ only in case. Use it for a tar that a container
 // engine reads.
-func PackContext(w io.Writer, entries []Entry) error { return validateAndPack(w, entries, false) }
+func PackContext(w io.Writer, entries []Entry) error {
+	return validateEntriesAndWriteTar(w, entries, false)
+}
 
-func validateAndPack(w io.Writer, entries []Entry, foldCase bool) error {
+func validateEntriesAndWriteTar(w io.Writer, entries []Entry, foldCase bool) error {
 	all, err := validateEntries(entries, foldCase)
 	if err != nil {
 		return err
@@ -103,21 +105,21 @@ func validateEntries(entries []Entry, foldCase bool) ([]Entry, error) {
 }
 
 func sortAndIndexEntries(entries []Entry, foldCase bool) ([]Entry, *entryIndex, error) {
-	all, err := sortWithParents(entries)
+	all, err := addParentDirsAndSort(entries)
 	if err != nil {
 		return nil, nil, err
 	}
 	tree := newEntryIndex()
 	for _, e := range all {
-		if err := tree.add(e.Name, e.Kind, e.Target, foldCase); err != nil {
+		if err := tree.addEntry(e.Name, e.Kind, e.Target, foldCase); err != nil {
 			return nil, nil, err
 		}
 	}
 	return all, tree, nil
 }
 
-// sortWithParents adds the entries' parent directories and returns everything in tar order.
-func sortWithParents(entries []Entry) ([]Entry, error) {
+// addParentDirsAndSort adds the entries' parent directories and returns everything in tar order.
+func addParentDirsAndSort(entries []Entry) ([]Entry, error) {
 	dirs := map[string]bool{}
 	all := make([]Entry, 0, len(entries)+len(entries)/4)
 	for _, e := range entries {

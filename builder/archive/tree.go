@@ -17,8 +17,9 @@ const (
 	maxName    = 255      // bytes of one path component
 )
 
-// Limits for resolving one symbolic link. maxLinks matches the kernel's limit. maxSteps counts path
-// components, and only a malicious archive reaches it.
+// Limits for resolving one symbolic link. maxLinks is the number of links that may be followed, as in the
+// kernel. maxSteps is the number of path components that may be visited; only a malicious archive needs that
+// many.
 const (
 	maxLinks = 40
 	maxSteps = 1024
@@ -47,7 +48,7 @@ func (b *Budget) Take(name, target string) string {
 type entryIndex struct {
 	kinds    map[string]Kind
 	explicit map[string]bool   // names that have their own entry, as opposed to implied parent directories
-	folded   map[string]string // original name by case-folded name
+	folded   map[string]string // maps each case-folded name to its original spelling, to detect names that differ only in case
 	targets  map[string]string
 	budget   Budget
 }
@@ -75,9 +76,9 @@ func describeInvalidName(name string) string {
 	return ""
 }
 
-// add records an entry whose name is a clean path. If foldCase is set, it rejects names that differ only in
-// case.
-func (t *entryIndex) add(name string, kind Kind, target string, foldCase bool) error {
+// addEntry validates and records an archive entry. name must be a clean path. If foldCase is set, it rejects
+// a name that differs from an earlier one only in case.
+func (t *entryIndex) addEntry(name string, kind Kind, target string, foldCase bool) error {
 	if problem := t.budget.Take(name, target); problem != "" {
 		return newRefusedError(name, "%s", problem)
 	}
@@ -89,14 +90,14 @@ func (t *entryIndex) add(name string, kind Kind, target string, foldCase bool) e
 		if known { // the ancestors of a known directory are already recorded
 			break
 		}
-		if err := t.recordName(dir, Directory, foldCase); err != nil {
+		if err := t.addEntryName(dir, Directory, foldCase); err != nil {
 			return err
 		}
 	}
 	if existing, ok := t.kinds[name]; ok && (existing != Directory || kind != Directory || t.explicit[name]) {
 		return newRefusedError(name, "appears twice")
 	}
-	if err := t.recordName(name, kind, foldCase); err != nil {
+	if err := t.addEntryName(name, kind, foldCase); err != nil {
 		return err
 	}
 	t.explicit[name] = true
@@ -106,7 +107,7 @@ func (t *entryIndex) add(name string, kind Kind, target string, foldCase bool) e
 	return nil
 }
 
-func (t *entryIndex) recordName(name string, kind Kind, foldCase bool) error {
+func (t *entryIndex) addEntryName(name string, kind Kind, foldCase bool) error {
 	if foldCase {
 		folded := strings.ToLower(strings.ToUpper(name))
 		if other, ok := t.folded[folded]; ok && other != name {
@@ -137,8 +138,8 @@ func (t *entryIndex) checkLinks() error {
 	return nil
 }
 
-// describeInvalidLink resolves a link as the kernel would, and describes why it is invalid or returns "". A dangling
-// link is valid if it stays inside the archive.
+// describeInvalidLink returns the reason why a symbolic link is invalid, or "" if it is valid. It follows the
+// link as the kernel would. The target need not exist, but must be inside the archive.
 func (t *entryIndex) describeInvalidLink(name string) string {
 	current := "" // the directory resolved so far
 	if dir := path.Dir(name); dir != "." {

@@ -108,7 +108,7 @@ func (u *unpacker) extractEntry(header *tar.Header, r io.Reader) error {
 	if err != nil || name == "" {
 		return err
 	}
-	if err := u.tree.add(name, kind, header.Linkname, true); err != nil {
+	if err := u.tree.addEntry(name, kind, header.Linkname, true); err != nil {
 		return err
 	}
 	switch kind {

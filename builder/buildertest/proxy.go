@@ -27,9 +27,9 @@ func Careless(t testing.TB, engine string) string {
 	})
 }
 
-// Tell starts a container engine proxy and returns its address. When the engine starts responding to a POST
-// request, the proxy calls onResponse with the last two path elements, such as "containers/create". The proxy
-// stops with the test.
+// Tell lets a test observe container engine requests. It runs a proxy to the engine until the test ends, and
+// returns the proxy's address. When the response to a POST arrives, it calls onResponse with the end of the
+// URL path, such as "containers/create".
 func Tell(t testing.TB, engine string, onResponse func(request string)) string {
 	t.Helper()
 	return testenv.StartEngineProxy(t, engine, func(engine *httputil.ReverseProxy) http.Handler {

@@ -74,8 +74,7 @@ func BenchmarkCloneAndPack5000Files(b *testing.B) {
 // BenchmarkCloneAndPackSource clones the first 5,000 files of Go's source tree (62 MB).
 func BenchmarkCloneAndPackSource(b *testing.B) { benchmarkCloneGoSource(b, math.MaxInt64) }
 
-// BenchmarkCloneAndPackSmallSource clones 5,000 files of Go's source tree that are under 256 KiB each (40
-// MB).
+// BenchmarkCloneAndPackSmallSource clones 40 MB of Go's source tree: 5,000 files, each under 256 KiB.
 func BenchmarkCloneAndPackSmallSource(b *testing.B) { benchmarkCloneGoSource(b, 256<<10) }
 
 func benchmarkCloneGoSource(b *testing.B, maxSize int64) {
@@ -90,8 +89,8 @@ func benchmarkCloneGoSource(b *testing.B, maxSize int64) {
 	benchmarkClone(b, repo)
 }
 
-// commitSourceTree commits the given number of files from dir, skipping those of maxSize bytes or more. Each
-// later commit appends a line to one file.
+// commitSourceTree fills repo with the given numbers of files and commits. The first commit adds the files,
+// taken from those in dir that are smaller than maxSize bytes. Each later commit appends a line to one file.
 func commitSourceTree(repo *testenv.Repo, dir string, maxSize int64, files, commits int) error {
 	var names []string
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {

@@ -92,7 +92,7 @@ func (r *repository) loadGitmodules() error {
 	if err != nil || entry.Mode == filemode.Symlink || entry.Mode == filemode.Dir {
 		return nil //nolint:nilerr // without the file no submodule has an address
 	}
-	data, err := readFile(r, entry.Hash, path.Join(r.dir, modulesFile))
+	data, err := readGitBlob(r, entry.Hash, path.Join(r.dir, modulesFile))
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeE
 		return known, nil
 	}
 	if parent.nesting == maxNesting || len(c.submodules) == maxSubmodules {
-		return nil, fault.Failed(ReasonSubmodule, "commit the files directly",
+		return nil, fault.Failed(ReasonSubmodule, "replace some submodules with ordinary files in the repository",
 			"%s: repository has more than %d submodules, or they are nested more than %d deep", dir, maxSubmodules, maxNesting)
 	}
 	rawURL, err := parent.submoduleURL(dir)

@@ -120,10 +120,10 @@ func (c *Clone) Read(name string) ([]byte, error) {
 	case found.mode == filemode.Dir:
 		return nil, fmt.Errorf("read %s: is a directory: %w", name, ErrNotFound)
 	}
-	return readFile(found.repository, found.hash, name)
+	return readGitBlob(found.repository, found.hash, name)
 }
 
-func readFile(r *repository, hash plumbing.Hash, name string) ([]byte, error) {
+func readGitBlob(r *repository, hash plumbing.Hash, name string) ([]byte, error) {
 	file := treeNode{repository: r, hash: hash}
 	size, err := file.size()
 	if err != nil {
@@ -246,8 +246,8 @@ func (n treeNode) open() (io.ReadCloser, error) {
 	return blobReader{reader}, nil
 }
 
-// blobReader reads a git blob and gives read errors the reason ReasonUnreadable. A corrupt blob may open
-// successfully and fail only when it is read.
+// blobReader reads a git blob and tags any read error with ReasonUnreadable. It is needed because a corrupt
+// blob may open successfully and fail only when it is read.
 type blobReader struct{ io.ReadCloser }
 
 func (c blobReader) Read(b []byte) (int, error) {

@@ -28,7 +28,8 @@ type Product struct {
 	Image       string
 	ImageDigest string
 
-	// WorkingDir, Env and Path configure the container image. Path is prepended to the base's PATH.
+	// WorkingDir, Env and Path configure the container image. Path lists directories to prepend to the base
+	// image's PATH variable.
 	WorkingDir string
 	Env        []string
 	Path       []string
@@ -79,8 +80,8 @@ func Files() map[string]string {
 	return files
 }
 
-// Detect returns the project files that exist in a directory, such as go.mod, each mapped to its language. It
-// ignores requirements.txt if there is another project file, because non-Python projects often have a
+// Detect finds a directory's project files and maps each to its language, such as go.mod to Go. It reports
+// go.work or requirements.txt only if it finds no other project file: non-Python projects often have a
 // requirements.txt just for their tooling.
 func Detect(exists func(name string) bool) map[string]string {
 	found := Files()
@@ -117,7 +118,8 @@ func Asks(name string) (commands [][]string, env []string) {
 	return languages[name].versionCommands, env
 }
 
-// Version parses a toolchain's version from the output of each command returned by [Asks].
+// Version returns the toolchain version for the named language. The caller runs the version commands listed
+// by [Asks] and passes their outputs.
 func Version(name string, outputs []string) (string, error) {
 	return languages[name].parseVersion(outputs)
 }
@@ -143,8 +145,8 @@ type Job struct {
 	Source []archive.Entry
 	// NeedsSandbox, if not nil, explains why the job can run only in BuildKit with network access enabled.
 	NeedsSandbox *fault.Error
-	// Unclear is a message explaining why the bundle has no default start command. It is empty unless the
-	// problem can be detected before compiling.
+	// Unclear explains why no default start command can be chosen for the bundle. It is set only if that is
+	// already known before compiling.
 	Unclear  string
 	Warnings []string
 	// MinSeries is the oldest Node or Python version that the project supports, such as "22" or "3.13".
@@ -163,7 +165,8 @@ func (j *Job) addWarning(format string, args ...any) {
 	j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
 }
 
-// markNeedsBuildKit records the first reason why the job needs BuildKit.
+// markNeedsBuildKit records that the job needs BuildKit, and why. If a reason is already recorded, it is
+// kept.
 func (j *Job) markNeedsBuildKit(reason, remedy, format string, args ...any) {
 	if j.NeedsSandbox == nil {
 		j.NeedsSandbox = &fault.Error{Reason: reason, Remedy: remedy, Err: fmt.Errorf(format, args...)}
@@ -187,8 +190,8 @@ func (j *Job) warnUnlockedDependencies(cause, remedy string) {
 	j.addWarning("dependencies are not fully locked: %s; the SBOM lists the resolved versions. To lock them, %s", cause, remedy)
 }
 
-// Step is one command in the compilation of a bundle. Unless BuildKit runs it, a step that executes project
-// or dependency code has no network access and cannot write to caches.
+// Step is one command in the compilation of a bundle. Some steps execute code from the project or its
+// dependencies. Outside the BuildKit sandbox, those steps get no network access and cannot write to caches.
 type Step struct {
 	What    string // description for messages, such as "compile"
 	Args    []string
@@ -221,7 +224,7 @@ type Options struct {
 	Files   []string // paths or globs of extra files that the program needs at run time, relative to Dir
 	Secrets []string // names of build secrets
 
-	Container bool // a container runs the bundle
+	Container bool // true if the module runs the bundle in a container
 	OwnBase   bool // module.json sets a base image
 	OwnStart  bool // module.json names an entrypoint
 	OwnArgs   bool // module.json sets "command" on a container that runs the bundle
@@ -264,7 +267,7 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 		return nil, fmt.Errorf("unsupported language %q", name)
 	}
 	tree := newSourceFiles(files)
-	if err := o.validate(name, tree.subtree(o.Dir)); err != nil {
+	if err := o.validateBundleOptions(name, tree.subtree(o.Dir)); err != nil {
 		return nil, err
 	}
 	j, err := l.plan(tree, o, at)
@@ -289,7 +292,7 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 	return j, nil
 }
 
-func (o Options) validate(language string, src sourceFiles) error {
+func (o Options) validateBundleOptions(language string, src sourceFiles) error {
 	if o.Package != "" && o.Package != "." && NeedsBase(language) {
 		return fault.Failed(ReasonSource, `remove "package", and set "path" to the project's directory`, `"package" is not supported for a %s bundle`, language)
 	}

@@ -56,7 +56,7 @@ func (c Component) sortKey() string {
 func listGoDependencies(_ sourceFiles, p Product) ([]Component, error) {
 	var found []Component
 	for _, e := range p.Entries {
-		info, err := readBuildInfo(e)
+		info, err := readGoBuildInfo(e)
 		if err != nil {
 			return nil, fmt.Errorf("read Go build information from executable %s: %w", e.Name, err)
 		}
@@ -78,7 +78,7 @@ func listGoDependencies(_ sourceFiles, p Product) ([]Component, error) {
 	return found, nil
 }
 
-func readBuildInfo(e archive.Entry) (*buildinfo.BuildInfo, error) {
+func readGoBuildInfo(e archive.Entry) (*buildinfo.BuildInfo, error) {
 	r, err := e.Open()
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func listNPMLockDependencies(src sourceFiles, _ Product) ([]Component, error) {
 		return nil, nil
 	}
 	var p packageJSON
-	if err := decodeJSON(src, "package.json", &p); err != nil {
+	if err := readRequiredJSONFile(src, "package.json", &p); err != nil {
 		return nil, err
 	}
 	lock, err := decodeNPMLock(src)
@@ -182,7 +182,7 @@ func listInstalledNodePackages(app sourceFiles) []Component {
 	found := []Component{}
 	for _, e := range app.entries() {
 		var p struct{ Name, Version string }
-		if !installedPackage.MatchString(e.Name) || decodeJSON(app, e.Name, &p) != nil || p.Name == "" {
+		if !installedPackage.MatchString(e.Name) || readRequiredJSONFile(app, e.Name, &p) != nil || p.Name == "" {
 			continue
 		}
 		namespace, name := path.Split(p.Name)

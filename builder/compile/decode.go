@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// decodeJSON reads a JSON file that must exist.
-func decodeJSON(src sourceFiles, name string, into any) error {
+// readRequiredJSONFile decodes the named JSON file. A missing file is an error.
+func readRequiredJSONFile(src sourceFiles, name string, into any) error {
 	if !src.hasFile(name) {
 		return fault.Failed(ReasonSource, `commit it, or correct "path"`, "there is no %s", name)
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 )
 
-// goBuildCache names the cache that is used as GOCACHE.
+// goBuildCache is the name of the builder's cache directory for compiled Go packages (GOCACHE).
 const goBuildCache = "build"
 
 var golang = language{
 	file: "go.mod", caches: []string{goBuildCache, "mod"}, path: []string{"/usr/local/go/bin"},
 	versionCommands: [][]string{{"go", "env", "GOVERSION"}},
-	parseVersion:    parseBareVersion,
+	parseVersion:    parseSingleLineVersion,
 	plan:            planGoBuild,
 
 	components: listGoDependencies,

@@ -119,7 +119,7 @@ func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
 			switch local := p.localPackageDir(imported); {
 			case len(files[local]) > 0 && p.isDirInLocalModule(local):
 				queue = append(queue, local)
-			case !p.isStdlibOrDependency(imported) && !slices.ContainsFunc(pathAndAncestors(local), p.tree.hasFile): // allow paths that may go through a symlink
+			case !p.isStdlibOrDependency(imported) && !slices.ContainsFunc(pathAndAncestors(local), p.tree.hasFile): // a file on the path may be a symlink to the package
 				return missingInputError("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
 					"package %s imports %s, which is neither in the bundle's source nor listed in go.sum", relativeGoPackagePattern(queue[0]), imported)
 			case !cgo && (imported == "github.com/mattn/go-sqlite3" || imported == "gorm.io/driver/sqlite"):

@@ -17,7 +17,7 @@ import (
 // command.
 type goProject struct {
 	tree     sourceFiles
-	local    map[string]string // directory of each module in the tree, by module path
+	local    map[string]string // maps the path of each Go module in the source tree to its directory
 	known    []string          // paths of the Go modules listed in go.sum or vendor/
 	vendored bool
 	workFile string   // path of go.work; empty outside a workspace
@@ -25,8 +25,9 @@ type goProject struct {
 	warnings []string
 }
 
-// loadGoProject reads the Go module in dir and checks the packages that pattern selects. It uses the nearest
-// go.work, if any. A module at the root of tree is first tried without go.work.
+// loadGoProject reads the Go module in dir and checks the imports and cgo use of the packages that match
+// pattern. It uses the nearest go.work, if any. If dir is the root of tree, it uses go.work only if the
+// module fails to load on its own.
 func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject, error) {
 	workDir, workspace := tree.nearestDirWith(dir, "go.work")
 	load := func(read func(*goProject) error) (*goProject, error) {
@@ -37,7 +38,7 @@ func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject,
 		return p, p.checkImportsAndCGO(dir, pattern, cgo)
 	}
 	if !workspace || dir == "" {
-		p, err := load(func(p *goProject) error { return p.loadWithoutWorkspace(dir) })
+		p, err := load(func(p *goProject) error { return p.loadNearestGoModule(dir) })
 		if !workspace || err == nil || errors.Is(err, ErrNeedsCGO) {
 			return p, err
 		}
@@ -45,7 +46,7 @@ func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject,
 	return load(func(p *goProject) error { return p.loadWorkspace(workDir, dir) })
 }
 
-func (p *goProject) loadWithoutWorkspace(dir string) error {
+func (p *goProject) loadNearestGoModule(dir string) error {
 	root, ok := p.tree.nearestDirWith(dir, "go.mod")
 	if !ok {
 		return fault.Failed(ReasonSource, `run go mod init and commit go.mod, or set "path" to the directory that contains go.mod`, "there is no go.mod")
@@ -56,8 +57,9 @@ func (p *goProject) loadWithoutWorkspace(dir string) error {
 	return p.loadGoMod(root)
 }
 
-// loadWorkspace reads go.work and its member modules. Members that are missing from the bundle's source are
-// dropped from go.work, so that "inputs" in module.json needs to list only the members that the program uses.
+// loadWorkspace reads go.work and the Go modules that it lists. If one of those modules is not among the
+// build's source files, it is dropped from go.work. That lets module.json leave unused Go modules out of its
+// "inputs".
 func (p *goProject) loadWorkspace(root, dir string) error {
 	name := path.Join(root, "go.work")
 	data, err := p.tree.read(name)
@@ -77,7 +79,7 @@ func (p *goProject) loadWorkspace(root, dir string) error {
 		}
 	}
 	if own, ok := p.tree.nearestDirWith(dir, "go.mod"); ok && !slices.Contains(members, own) {
-		return p.loadWithoutWorkspace(dir)
+		return p.loadNearestGoModule(dir)
 	}
 	work.Cleanup()
 	p.workFile = name
@@ -106,7 +108,7 @@ func (p *goProject) loadGoMod(dir string) error {
 		return fault.Failed(ReasonSource, "", "%w", err)
 	}
 	if mod.Module == nil {
-		return fault.Failed(ReasonSource, "run go mod init", "%s has no module line", name)
+		return fault.Failed(ReasonSource, "run go mod init", "%s has no module directive", name)
 	}
 	p.local[mod.Module.Mod.Path] = dir
 	mod.Syntax.Stmt = slices.DeleteFunc(mod.Syntax.Stmt, func(e modfile.Expr) bool { return !isReplaceDirective(e) })

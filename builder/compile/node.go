@@ -52,9 +52,9 @@ type nodeProject struct {
 	rootPkg  packageJSON
 	yarnLock archive.Entry // the original yarn.lock; the build may use a copy whose URLs point to the package mirror
 	command  string        // start command, from the Procfile or scripts.start
-	// preferMain makes "bin" or "main" in package.json take precedence over the Procfile and scripts.start.
-	// Older Mesh releases always used "bin" or "main", and upgrading Mesh must not change a project's
-	// entrypoint.
+	// preferMain takes the entrypoint from "bin" or "main" in package.json, even if there is a Procfile or
+	// scripts.start. This matches older Mesh releases, so that existing projects keep their entrypoint after
+	// an upgrade.
 	preferMain bool
 }
 
@@ -65,7 +65,7 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	}
 	engines, _ := n.pkg.Engines.(map[string]any)
 	wanted, _ := engines["node"].(string)
-	j := &Job{Finish: n.assembleProduct, MinSeries: minimumInterpreterVersion(Node, wanted)}
+	j := &Job{Finish: n.assembleNodeBundle, MinSeries: minimumInterpreterVersion(Node, wanted)}
 	if err := n.addInstallAndBuildSteps(j, at); err != nil {
 		return nil, err
 	}
@@ -89,13 +89,13 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 
 func loadNodeProject(tree sourceFiles, o Options) (*nodeProject, error) {
 	n := &nodeProject{Options: o, tree: tree, root: path.Clean(o.Dir)}
-	if err := decodeJSON(tree, path.Join(o.Dir, "package.json"), &n.pkg); err != nil {
+	if err := readRequiredJSONFile(tree, path.Join(o.Dir, "package.json"), &n.pkg); err != nil {
 		return nil, err
 	}
 	n.rootPkg = n.pkg
 	if root, ok := tree.nearestDirWith(o.Dir, nodeLockFiles...); ok && root != n.root {
 		var parent packageJSON
-		if err := decodeJSON(tree, path.Join(root, "package.json"), &parent); err != nil {
+		if err := readRequiredJSONFile(tree, path.Join(root, "package.json"), &parent); err != nil {
 			return nil, err
 		}
 		if parent.Workspaces != nil || tree.hasFile(path.Join(root, pnpmWorkspace)) {
@@ -147,7 +147,7 @@ func (n *nodeProject) missingDependencies(exists func(name string) bool) []strin
 	})
 }
 
-func (n *nodeProject) assembleProduct(collected []archive.Entry) (Product, error) {
+func (n *nodeProject) assembleNodeBundle(collected []archive.Entry) (Product, error) {
 	app := newSourceFiles(prefixEntries(collected, "", isPackageManagerStateFile))
 	if n.yarnLock.Name != "" {
 		app[n.yarnLock.Name] = n.yarnLock
@@ -172,7 +172,7 @@ func (n *nodeProject) assembleProduct(collected []archive.Entry) (Product, error
 	if n.detectPackageManager() != "npm" {
 		return p, nil
 	}
-	locked, err := listNPMLockDependencies(app.subtree(n.root), p) // npm writes a lock file if there was none
+	locked, err := listNPMLockDependencies(app.subtree(n.root), p) // if the project had no lock file, npm created one during the build
 	p.Components = slices.Insert(p.Components, 0, locked...)
 	return p, err
 }
@@ -184,7 +184,7 @@ func findUncompiledNativeAddon(app sourceFiles) string {
 		dir := path.Dir(e.Name)
 		var p packageJSON
 		if path.Base(e.Name) != "binding.gyp" || dir != "." && !installedPackage.MatchString(dir+"/package.json") ||
-			decodeJSON(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
+			readRequiredJSONFile(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
 			continue
 		}
 		if !slices.ContainsFunc(app.subtree(dir).entries(), func(e archive.Entry) bool { return path.Ext(e.Name) == ".node" }) {

@@ -45,16 +45,16 @@ func (n *nodeProject) needsDependencyInstall() bool {
 
 var gitHooks = regexp.MustCompile(`husky|lefthook|git-hooks|\bgit\s`)
 
-// prepareScriptBuildsPackage reports whether package.json has a "prepare" script that the build should run.
+// shouldRunPrepareScript reports whether package.json has a "prepare" script that the build should run.
 // Most "prepare" scripts install git hooks, and those are skipped.
-func (n *nodeProject) prepareScriptBuildsPackage() bool {
+func (n *nodeProject) shouldRunPrepareScript() bool {
 	script := n.pkg.Scripts["prepare"]
 	return script != "" && !gitHooks.MatchString(script)
 }
 
 func (n *nodeProject) hasInstallScript() bool {
 	s := n.pkg.Scripts
-	return s["preinstall"]+s["install"]+s["postinstall"] != "" || n.prepareScriptBuildsPackage() || n.tree.hasFile(path.Join(n.Dir, "binding.gyp"))
+	return s["preinstall"]+s["install"]+s["postinstall"] != "" || n.shouldRunPrepareScript() || n.tree.hasFile(path.Join(n.Dir, "binding.gyp"))
 }
 
 func (n *nodeProject) addInstallAndBuildSteps(j *Job, at Place) error {
@@ -160,7 +160,7 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	} else if len(scripted) > 0 {
 		j.addWarning("skipped the install scripts of %s: they require BuildKit with network access turned on", strings.Join(scripted, ", "))
 	}
-	if n.Sandbox && n.prepareScriptBuildsPackage() {
+	if n.Sandbox && n.shouldRunPrepareScript() {
 		run(`run the script "prepare"`, n.Dir, "npm", "run", "prepare")
 	}
 	if builds {
@@ -249,8 +249,8 @@ func (n *nodeProject) configureYarn(lock []byte, at Place) packageManager {
 	if at.Proxy != "" {
 		m.env = append(m.env, "YARN_NPM_REGISTRY_SERVER="+at.Proxy, "YARN_UNSAFE_HTTP_WHITELIST="+hostnameFromURL(at.Proxy))
 	}
-	// Remove devDependencies, except in two cases: Yarn 2 and 3 need a plugin to do so, and Yarn 4 would
-	// rerun any install scripts that the project has.
+	// Remove devDependencies after the build. Skip this on Yarn 2 and 3, where the command needs a plugin.
+	// Also skip it if the project has install scripts, which Yarn 4 would run again.
 	if major != "2" && major != "3" && !n.hasInstallScript() {
 		m.prune = []string{"yarn", "workspaces", "focus", "--all", "--production"}
 	}

@@ -54,7 +54,7 @@ func npmLockFileName(src sourceFiles) string {
 // "packages" map of later versions.
 func decodeNPMLock(src sourceFiles) (packageLock, error) {
 	var lock packageLock
-	if err := decodeJSON(src, npmLockFileName(src), &lock); err != nil {
+	if err := readRequiredJSONFile(src, npmLockFileName(src), &lock); err != nil {
 		return lock, err
 	}
 	if lock.Version < 2 {
@@ -88,7 +88,7 @@ func (l packageLock) checkHashes(src sourceFiles) error {
 		workspace, _, _ := strings.Cut(packagePath, "node_modules/")
 		if !fetched && !localDependencyExists(src, entry.Resolved) || !localDependencyExists(src, workspace) ||
 			packagePath != "" && path.Clean(packagePath) != packagePath {
-			return fault.Failed(ReasonNotLocked, remedyNPM, "%s: package %s points to %s, which is neither in the source nor an HTTP download",
+			return fault.Failed(ReasonNotLocked, remedyNPM, "%s: package %s points to %s, which is neither a source path nor an HTTP URL",
 				name, packagePath, cmp.Or(entry.Resolved, packagePath))
 		}
 		if l.isInstalledFromTarball(packagePath) && (!hasStrongHash(entry.Integrity) || fetched && isGitURL(entry.Resolved)) {
@@ -98,7 +98,8 @@ func (l packageLock) checkHashes(src sourceFiles) error {
 	return nil
 }
 
-// isInstalledFromTarball reports whether npm installs the package from its own tarball.
+// isInstalledFromTarball reports whether npm needs a separate tarball for the package. Linked packages,
+// bundled dependencies and the project's own packages need none.
 func (l packageLock) isInstalledFromTarball(packagePath string) bool {
 	return !l.Packages[packagePath].Link && !l.isBundled(packagePath) && strings.Contains(packagePath, "node_modules/")
 }
@@ -146,7 +147,7 @@ func (l packageLock) isBundled(packagePath string) bool {
 		return false
 	}
 	for outer, _, nested := cutLast(packagePath, "/node_modules/"); nested; outer, _, nested = cutLast(outer, "/node_modules/") {
-		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // the raw JSON has a 't' if it is true, and a quote if it is a non-empty list of names
+		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // matches the raw JSON of bundleDependencies if it is true or ["name", ...], but not false or []
 			return true
 		}
 	}

@@ -70,7 +70,7 @@ func (p *pythonProject) readPoetryLock(file string) ([]dependencyEdge, error) {
 
 func (pkg poetryPackage) toLockedDistribution(files []lockedFile) *lockedDistribution {
 	d := &lockedDistribution{
-		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: hashesOf(files),
+		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: collectSHAHashes(files),
 		hasWheel: slices.ContainsFunc(files, func(f lockedFile) bool { return strings.HasSuffix(f.File, ".whl") }),
 	}
 	switch s := pkg.Source; s.Type {

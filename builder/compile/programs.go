@@ -48,8 +48,8 @@ func (j *Job) warnIgnoredProcfileArguments(src sourceFiles, o Options) {
 	}
 }
 
-// withRuntimeFiles adds the source files that match patterns next to the bundle's executables, and sets the
-// working directory so that the programs can open them by relative path.
+// withRuntimeFiles adds the source files that match patterns to the bundle. It sets the working directory to
+// the bundle's root, so that its programs can open those files by relative path.
 func withRuntimeFiles(p Product, src sourceFiles, patterns []string) (Product, error) {
 	if len(patterns) == 0 {
 		return p, nil

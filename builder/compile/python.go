@@ -87,10 +87,10 @@ func planPythonBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	if p.hashed != "" || p.unhashed != nil {
 		p.addPipSteps(j, at)
 		j.Finish = func(collected []archive.Entry) (Product, error) {
-			return p.addInstalledPackages(product, newSourceFiles(collected))
+			return p.addPipPackagesToBundle(product, newSourceFiles(collected))
 		}
-	} else if missing := p.joinMissingPackageNames(nil); missing != "" {
-		return nil, fault.Failed(ReasonSource, "add it to "+requirements, "the start command needs %s, and the project declares no dependencies", missing)
+	} else if missing := p.formatMissingPackageNames(nil); missing != "" {
+		return nil, fault.Failed(ReasonSource, "add it to "+requirements, "the start command needs %s, but the project declares no dependencies", missing)
 	}
 	return j, nil
 }
@@ -130,9 +130,9 @@ func (p *pythonProject) addRequirements(lines []string) {
 	}
 }
 
-// joinMissingPackageNames returns the comma-separated names of the required packages that are missing from
+// formatMissingPackageNames returns the comma-separated names of the required packages that are missing from
 // lines, a list of pip requirements.
-func (p *pythonProject) joinMissingPackageNames(lines []string) string {
+func (p *pythonProject) formatMissingPackageNames(lines []string) string {
 	missing := map[string]bool{}
 	for _, name := range p.required {
 		missing[name] = true
@@ -144,7 +144,7 @@ func (p *pythonProject) joinMissingPackageNames(lines []string) string {
 }
 
 func (p *pythonProject) checkLockHasRequiredPackages(file, remedy string, lines []string) error {
-	if missing := p.joinMissingPackageNames(lines); missing != "" {
+	if missing := p.formatMissingPackageNames(lines); missing != "" {
 		return fault.Failed(ReasonNotLocked, remedy+" and commit "+file, "%s is out of date: it lacks %s, which pyproject.toml depends on", file, missing)
 	}
 	return nil
@@ -246,7 +246,7 @@ func (p *pythonProject) addPipSteps(j *Job, at Place) {
 }
 
 // pipPlatformFlags returns the flags that make pip choose wheels for the base image's Python version and C
-// library instead of its own.
+// library. By default, pip would choose wheels for the environment in which pip runs.
 func (p *pythonProject) pipPlatformFlags() []string {
 	var options []string
 	if p.Runtime.Version != "" {

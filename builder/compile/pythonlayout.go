@@ -19,17 +19,18 @@ const packagesDirectory = ".packages"
 
 const pythonShebang = "#!/usr/bin/env python3\n"
 
-// arrangeProjectFiles returns the bundle's own files and its start command. It normally keeps the project's
-// directory layout.
+// arrangeProjectFiles returns the project's files as they will appear in the bundle, and the start command.
+// It normally keeps the project's directory layout.
 //
-// A bundle that runs outside a container is instead rearranged so that `python3 DIR` runs it. For
-// compatibility with older Mesh releases, so are some container bundles that set their own base image.
+// If the bundle runs outside a container, the files are rearranged so that `python3 DIR` starts it. Some
+// container bundles with their own base image also get that layout, for compatibility with older Mesh
+// releases.
 func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
 	projectFiles := maps.Clone(p.src)
 	maps.DeleteFunc(projectFiles, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
 	plainLock := p.unhashed == nil && !strings.HasPrefix(p.hashed, generatedDirectory)
 	if !p.Container || p.OwnBase && plainLock {
-		product, err := p.arrangeAsZipappDirectory(maps.Clone(projectFiles))
+		product, err := p.layOutAsRunnableDirectory(maps.Clone(projectFiles))
 		if err != nil || !p.Container || p.OwnStart || product.Unclear == "" {
 			if command := procfileCommand(projectFiles); p.Container && !p.OwnStart && command != "" {
 				j.addWarning(`because the bundle sets "base", it starts %s instead of %q; set "entrypoint" to choose`, mainFile, command)
@@ -38,10 +39,10 @@ func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
 			return product, err
 		}
 	}
-	return p.arrangeWithPythonPath(projectFiles)
+	return p.layOutBundleUsingPythonPath(projectFiles)
 }
 
-func (p *pythonProject) consoleScripts() map[string]string {
+func (p *pythonProject) scriptEntryPointsFromPyproject() map[string]string {
 	if len(p.Project.Scripts) > 0 {
 		return p.Project.Scripts
 	}
@@ -54,9 +55,9 @@ func (p *pythonProject) consoleScripts() map[string]string {
 	return scripts
 }
 
-// arrangeAsZipappDirectory arranges the project so that `python3 DIR` runs it. If the project has a src/
-// directory, its content becomes the top level.
-func (p *pythonProject) arrangeAsZipappDirectory(projectFiles sourceFiles) (Product, error) {
+// layOutAsRunnableDirectory arranges the project's files so that `python3 DIR` runs it. If the project has a
+// src/ directory, the files in it move to the top level.
+func (p *pythonProject) layOutAsRunnableDirectory(projectFiles sourceFiles) (Product, error) {
 	if projectFiles.hasDir("src") {
 		files := projectFiles.matchingFiles(p.Files...)
 		projectFiles = projectFiles.subtree("src")
@@ -66,7 +67,7 @@ func (p *pythonProject) arrangeAsZipappDirectory(projectFiles sourceFiles) (Prod
 	if len(p.Files) > 0 {
 		product.WorkingDir = "/" + AppDirectory
 	}
-	switch scripts := p.consoleScripts(); {
+	switch scripts := p.scriptEntryPointsFromPyproject(); {
 	case projectFiles.hasFile(mainFile):
 	case len(scripts) == 1:
 		for name, target := range scripts {
@@ -83,9 +84,9 @@ func (p *pythonProject) arrangeAsZipappDirectory(projectFiles sourceFiles) (Prod
 	return product, nil
 }
 
-// arrangeWithPythonPath keeps the project's source layout, and sets PYTHONPATH and PATH so that its
+// layOutBundleUsingPythonPath keeps the project's source layout, and sets PYTHONPATH and PATH so that its
 // dependencies are found.
-func (p *pythonProject) arrangeWithPythonPath(projectFiles sourceFiles) (Product, error) {
+func (p *pythonProject) layOutBundleUsingPythonPath(projectFiles sourceFiles) (Product, error) {
 	app, packages := "/"+AppDirectory, path.Join("/", AppDirectory, packagesDirectory)
 	search := []string{app, packages}
 	if projectFiles.hasDir("src") {
@@ -104,18 +105,18 @@ func (p *pythonProject) arrangeWithPythonPath(projectFiles sourceFiles) (Product
 			p.addRequirements(server[1:])
 		}
 	}
-	for name, target := range p.consoleScripts() {
+	for name, target := range p.scriptEntryPointsFromPyproject() {
 		text, err := launcherScript(name, target)
 		if err != nil {
 			return product, err
 		}
-		script := executableEntry(path.Join(packagesDirectory, "bin", path.Base(name)), pythonShebang+text)
+		script := executableArchiveEntry(path.Join(packagesDirectory, "bin", path.Base(name)), pythonShebang+text)
 		projectFiles[script.Name] = script
 	}
 	// Python ignores .pth files in PYTHONPATH directories, and some packages need them. Add a
 	// sitecustomize.py that loads them.
 	projectFiles.addFile(packagesDirectory+"/sitecustomize.py", "import os\nimport site\n\nsite.addsitedir(os.path.dirname(__file__))\n")
-	if name, version := p.normalizedName(), cmp.Or(p.Project.Version, p.Tool.Poetry.Version); name != "" && version != "" {
+	if name, version := p.normalizedProjectName(), cmp.Or(p.Project.Version, p.Tool.Poetry.Version); name != "" && version != "" {
 		// Write package metadata, so that the application can look up its own version with
 		// importlib.metadata.
 		projectFiles.addFile(fmt.Sprintf("%s/%s-%s.dist-info/METADATA", packagesDirectory, strings.ReplaceAll(name, "-", "_"), version),
@@ -125,7 +126,7 @@ func (p *pythonProject) arrangeWithPythonPath(projectFiles sourceFiles) (Product
 	return product, nil
 }
 
-func (p *pythonProject) normalizedName() string {
+func (p *pythonProject) normalizedProjectName() string {
 	return normalizePackageName(cmp.Or(p.Project.Name, p.Tool.Poetry.Name))
 }
 
@@ -149,7 +150,7 @@ func (p *pythonProject) startCommand() string {
 				return "python3 " + name
 			}
 		}
-		if scripts := slices.Collect(maps.Keys(p.consoleScripts())); len(scripts) == 1 { // a sole console script beats every entry file except __main__.py
+		if scripts := slices.Collect(maps.Keys(p.scriptEntryPointsFromPyproject())); len(scripts) == 1 { // if there is exactly one console script, only __main__.py takes precedence over it
 			return scripts[0]
 		}
 	}
@@ -165,15 +166,16 @@ func launcherScript(name, target string) (string, error) {
 	return "import sys\nimport " + m[1] + "\n\nsys.exit(" + m[1] + "." + m[2] + "())\n", nil
 }
 
-func executableEntry(name, text string) archive.Entry {
+func executableArchiveEntry(name, text string) archive.Entry {
 	e := archive.Text(name, text)
 	e.Kind = archive.Executable
 	return e
 }
 
-// addInstalledPackages adds the installed packages to the project's own files.
-func (p *pythonProject) addInstalledPackages(product Product, installed sourceFiles) (Product, error) {
-	if err := decodeJSON(installed, wheelReport, &product.Components); err != nil {
+// addPipPackagesToBundle adds the packages that pip installed to product, which already contains the
+// project's own files.
+func (p *pythonProject) addPipPackagesToBundle(product Product, installed sourceFiles) (Product, error) {
+	if err := readRequiredJSONFile(installed, wheelReport, &product.Components); err != nil {
 		return product, err
 	}
 	var names []string
@@ -182,7 +184,7 @@ func (p *pythonProject) addInstalledPackages(product Product, installed sourceFi
 		c.Type, c.Name = "pypi", normalizePackageName(c.Name)
 		names = append(names, c.Name)
 	}
-	if missing := p.joinMissingPackageNames(names); missing != "" {
+	if missing := p.formatMissingPackageNames(names); missing != "" {
 		return product, fault.Failed(ReasonCompile, "add it to the dependencies, and check its environment markers against the Python version",
 			"the project depends on %s, which pip did not install", missing)
 	}
@@ -196,7 +198,7 @@ func (p *pythonProject) addInstalledPackages(product Product, installed sourceFi
 			e = withPortableShebang(installed, e)
 		}
 		e.Name = path.Join(dir, name)
-		if p.zipapp && all.hasFile(e.Name) && !slices.Contains(names, p.normalizedName()) {
+		if p.zipapp && all.hasFile(e.Name) && !slices.Contains(names, p.normalizedProjectName()) {
 			return product, fault.Failed(ReasonSource, "rename the project's file",
 				"file conflict: the project contains %s, which a dependency also installs", name)
 		}
@@ -221,7 +223,7 @@ func withPortableShebang(installed sourceFiles, e archive.Entry) archive.Entry {
 	}
 	data, _ := installed.read(e.Name) // a read error is reported later, when the bundle's tar is written
 	if first, rest, _ := strings.Cut(string(data), "\n"); strings.HasPrefix(first, "#!") && strings.Contains(first, "python") {
-		return executableEntry(e.Name, pythonShebang+rest)
+		return executableArchiveEntry(e.Name, pythonShebang+rest)
 	}
 	return e
 }

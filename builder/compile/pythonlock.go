@@ -36,8 +36,8 @@ type dependencyEdge struct {
 // list are joined with "and", and the lists are joined with "or".
 type installCondition [][]string
 
-// addAlternative adds a list of environment markers as an "or" branch. It returns false if an existing branch
-// already covers it.
+// addAlternative widens the condition so that it also holds when all the Python environment markers in term
+// are true. It returns false if the condition already covers that case.
 func (c *installCondition) addAlternative(term []string) bool {
 	implies := func(a, b []string) bool {
 		return !slices.ContainsFunc(b, func(marker string) bool { return !slices.Contains(a, marker) })
@@ -63,8 +63,9 @@ func (c installCondition) markerSuffix() string {
 	return " ; " + strings.Join(terms, " or ")
 }
 
-// maxTerms limits the "or" branches of an installCondition, which can grow exponentially with the depth of
-// the dependency graph.
+// maxTerms limits the size of the condition under which a Python package is installed. That condition is a
+// list of alternatives joined by "or", and the list can grow exponentially with the depth of the dependency
+// graph.
 const maxTerms = 256
 
 // reachableDistributions returns the project's direct and transitive dependencies, each with the condition
@@ -101,8 +102,8 @@ func reachableDistributions(roots []dependencyEdge) (map[*lockedDistribution]*in
 	return byExtra[""], true
 }
 
-// lockedLine validates a requirements.txt line generated from a lock file, so that the lock file cannot
-// inject pip options.
+// lockedLine matches a safe requirements.txt line: name==version, with optional markers and hashes. Lines
+// generated from a lock file must match it, so that the lock file cannot inject pip options.
 var lockedLine = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*==[\w.!+-]+( ;( +[\w.,'"()<>=!~*+][\w.,'"()<>=!~*+-]*)+)?( --hash=sha\d+:[0-9a-f]+)*$`)
 
 // convertLockToRequirements generates pip requirements files from uv.lock or poetry.lock, so that neither uv
@@ -205,7 +206,7 @@ func (p *pythonProject) addPipOption(option string) {
 // lockedFile is a wheel or source archive of a distribution.
 type lockedFile struct{ File, Hash string }
 
-func hashesOf(files []lockedFile) []string {
+func collectSHAHashes(files []lockedFile) []string {
 	var hashes []string
 	for _, f := range files {
 		if strings.HasPrefix(f.Hash, "sha") {

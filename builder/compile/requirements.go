@@ -17,16 +17,16 @@ const remedyPython = "commit uv.lock or poetry.lock, or run pip-compile --genera
 
 var pin = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(\[[^\]]*\])?\s*==\s*[^\s;*]+(\s|$)`)
 
-// checkRequirementsPinned returns a [ReasonNotLocked] error for the first line of a requirements.txt that is
-// not an exact version with a hash. Lines with pip options are rejected too, because pip acts on options
-// before it checks hashes.
+// checkRequirementsPinned checks that every line of a requirements.txt pins an exact version and a hash. It
+// returns a [ReasonNotLocked] error for the first line that does not. It also rejects pip options, which
+// would take effect before any hash is checked.
 func checkRequirementsPinned(data []byte) error {
 	joined, startLine := "", 0
 	for number, line := range strings.Split(string(data)+"\n", "\n") {
 		line = strings.TrimSuffix(line, "\r")
 		comment := strings.HasPrefix(strings.TrimSpace(line), "#")
 		encoding := encodingName.FindStringSubmatch(line)
-		if strings.ContainsFunc(line, mayBreakLine) || comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8") {
+		if strings.ContainsFunc(line, isPossibleLineBreak) || comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8") {
 			return notPinnedError(number, line)
 		}
 		if joined == "" {
@@ -50,9 +50,9 @@ func notPinnedError(number int, line string) error {
 	return fault.Failed(ReasonNotLocked, remedyPython, "%s:%d: %q is not an exact version with a hash", requirements, number+1, line)
 }
 
-// mayBreakLine reports whether pip might treat r as a line break, which would hide a line from
-// checkRequirementsPinned.
-func mayBreakLine(r rune) bool {
+// isPossibleLineBreak reports whether pip might treat r as a line break. The text after r would then be a
+// separate requirement, which checkRequirementsPinned has not checked.
+func isPossibleLineBreak(r rune) bool {
 	return r != '\t' && unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
 }
 
@@ -88,8 +88,9 @@ func requirementPackageName(requirement string) string {
 	return ""
 }
 
-// readRequirements returns the lines of a requirements file and the files it includes, and
-// verifies that the local paths in them exist. pip runs in dir.
+// readRequirements returns the lines of a pip requirements file, including those of the files that it
+// includes with -r. It fails if a line refers to a local path that does not exist. Local package paths are
+// relative to dir, pip's working directory.
 func readRequirements(tree sourceFiles, dir, file string, seen map[string]bool) ([]string, error) {
 	if seen[file] {
 		return nil, nil

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// parseBareVersion returns the output of a single command that prints only the version.
-func parseBareVersion(lines []string) (string, error) {
+// parseSingleLineVersion parses the output of a toolchain's version command, which must be exactly one line.
+func parseSingleLineVersion(lines []string) (string, error) {
 	if len(lines) != 1 || lines[0] == "" {
 		return "", fmt.Errorf("unexpected toolchain version output %q", lines)
 	}

@@ -25,7 +25,7 @@ type BuildSpec struct {
 // period is the CFS scheduling period for CPU limits, in microseconds.
 const period = 100_000
 
-func cpuPeriod(l Limits) int64 {
+func cpuQuotaPeriod(l Limits) int64 {
 	if l.CPUs == 0 {
 		return 0
 	}
@@ -50,7 +50,7 @@ func (e *Engine) Build(ctx context.Context, spec BuildSpec, log func(string)) er
 	}
 	res, err := e.api.ImageBuild(ctx, spec.Context, client.ImageBuildOptions{
 		Tags: []string{spec.Tag}, Dockerfile: spec.Dockerfile, BuildArgs: args, NetworkMode: spec.Network,
-		Memory: spec.Limits.Memory, MemorySwap: spec.Limits.Memory, CPUPeriod: cpuPeriod(spec.Limits), CPUQuota: int64(spec.Limits.CPUs * period),
+		Memory: spec.Limits.Memory, MemorySwap: spec.Limits.Memory, CPUPeriod: cpuQuotaPeriod(spec.Limits), CPUQuota: int64(spec.Limits.CPUs * period),
 		NoCache: true, Remove: true, ForceRemove: true, Version: build.BuilderV1,
 	})
 	if err == nil {

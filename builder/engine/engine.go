@@ -53,7 +53,7 @@ func Open(host, owner string) (*Engine, error) {
 // Close closes idle connections.
 func (e *Engine) Close() error { return e.api.Close() }
 
-// Owner returns the builder's name.
+// Owner returns the name of the builder that uses this Engine.
 func (e *Engine) Owner() string { return e.owner }
 
 // Ping checks that the engine responds.
@@ -118,8 +118,8 @@ func (e *Engine) Load(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
-// contextReader aborts an image upload by failing reads once ctx is cancelled. It still returns io.EOF at the
-// end of the data: the upload is then complete, and the container engine may load the image anyway.
+// contextReader aborts an image upload by failing reads once ctx is cancelled. It never replaces io.EOF with
+// an error, because it is then too late to abort: the container engine already has the whole image.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -166,8 +166,9 @@ func waitForRetry(ctx context.Context) bool {
 	}
 }
 
-// Clear removes this builder's containers and untagged intermediate images, repeating until none remain. A
-// cancelled request can still create an object afterwards; the next call to Clear removes it.
+// Clear removes this builder's containers and untagged intermediate images, repeating until none remain. The
+// engine may still be processing a cancelled request and create a container or image after Clear returns. The
+// next call removes it.
 func (e *Engine) Clear(ctx context.Context) error {
 	for {
 		containers, err := e.removeContainers(ctx)
@@ -285,7 +286,7 @@ func (e *Engine) removeImage(ctx context.Context, image string) error {
 
 // Sweep removes the containers, images and temporary volumes left by previous runs of this builder.
 func (e *Engine) Sweep(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // removal retries while an object is in use, which could be forever
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // without a timeout, removing an object that stays in use would be retried forever
 	defer cancel()
 	errs := []error{e.Clear(ctx), e.sweepVolumes(ctx)}
 	images, err := e.listImages(ctx, client.Filters{}.Add("reference", strings.TrimSuffix(e.Tag(""), ":")))

@@ -88,17 +88,17 @@ type Bundle struct {
 // module.json lists "inputs", it selects the module directory and those paths.
 func (m Module) Bundle(s Step) (Bundle, error) {
 	if len(m.Inputs) > 0 {
-		return m.loadBundleFromRoot("", s)
+		return m.loadBundleSourceAndPlanCompile("", s)
 	}
-	b, err := m.loadBundleFromRoot(s.Path, s)
+	b, err := m.loadBundleSourceAndPlanCompile(s.Path, s)
 	var missing *compile.MissingInputError
 	if errors.As(err, &missing) && s.Path != m.Path {
-		return m.loadBundleFromRoot(m.Path, s)
+		return m.loadBundleSourceAndPlanCompile(m.Path, s)
 	}
 	return b, err
 }
 
-func (m Module) loadBundleFromRoot(root string, s Step) (b Bundle, err error) {
+func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, err error) {
 	a := s.Artifact
 	b.Options = compile.Options{
 		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets,

@@ -54,7 +54,7 @@ func (m Module) Warnings() []string {
 func (m Module) artifactWarnings(s Step) []string {
 	switch s.Artifact.Kind {
 	case schema.KindImage:
-		return m.imageWarnings(s)
+		return m.collectDockerfileWarnings(s)
 	case schema.KindBundle:
 		return m.bundleWarnings(s)
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// maxRead is the size limit for a file that is read into memory. It matches the limit for real builds in
-// package clone.
+// maxRead is the size in bytes of the largest file that may be read into memory. Package clone uses the same
+// limit.
 const maxRead = 16 << 20
 
 // directory implements [Files] for a directory on disk.
@@ -38,10 +38,10 @@ func Directory(root string) (Files, error) {
 	} else if !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a directory", root)
 	}
-	return d, d.scanDir("")
+	return d, d.addFilesRespectingGitignore("")
 }
 
-func (d *directory) scanDir(dir string) error {
+func (d *directory) addFilesRespectingGitignore(dir string) error {
 	names := d.gitListFiles(dir, ".")
 	if len(names) == 0 {
 		return d.addAllFiles(dir)
@@ -77,8 +77,8 @@ func (d *directory) gitListFiles(dir, pathspec string) []string {
 	return names
 }
 
-// addPath records a path printed by git ls-files. Git prints a directory only for a nested repository, so
-// addPath scans it like a submodule. A deleted file is skipped, because the next commit will not contain it.
+// addPath records a path printed by git ls-files. If the path is a directory, it is a nested repository, and
+// its files are added recursively. If the file has been deleted from disk, it is skipped.
 func (d *directory) addPath(name string) error {
 	info, err := os.Lstat(filepath.Join(d.root, name))
 	switch {
@@ -87,7 +87,7 @@ func (d *directory) addPath(name string) error {
 	case err != nil:
 		return err
 	case info.IsDir():
-		return d.scanDir(name)
+		return d.addFilesRespectingGitignore(name)
 	}
 	d.addFile(name)
 	return nil
@@ -162,7 +162,7 @@ func (d *directory) Entries(dir string) ([]archive.Entry, error) {
 		if !file || !beneath {
 			continue
 		}
-		entry, err := d.fileEntry(name)
+		entry, err := d.archiveEntryForFile(name)
 		if err != nil {
 			return nil, err
 		}
@@ -178,10 +178,10 @@ func (d *directory) Entry(name string) (archive.Entry, error) {
 	if !d.names[name] {
 		return archive.Entry{Name: name, Kind: archive.Directory}, nil
 	}
-	return d.fileEntry(name)
+	return d.archiveEntryForFile(name)
 }
 
-func (d *directory) fileEntry(name string) (archive.Entry, error) {
+func (d *directory) archiveEntryForFile(name string) (archive.Entry, error) {
 	if d.lfs[name] {
 		return archive.Entry{}, fault.Failed(ReasonLFS, "commit the file without Git LFS", "%s is tracked by Git LFS, which builds do not support", name)
 	}

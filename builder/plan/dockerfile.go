@@ -121,7 +121,7 @@ func parseDockerfileForTarget(data []byte, args map[string]string, platform, tar
 
 func (d *Dockerfile) selectTargetStage(name string) error {
 	if len(d.stages) == 0 {
-		return fault.Failed(ReasonDockerfile, "start it with FROM and an image", "Dockerfile has no FROM")
+		return fault.Failed(ReasonDockerfile, "start the Dockerfile with FROM and a base image", "Dockerfile has no FROM")
 	}
 	if d.target = d.stages[len(d.stages)-1]; name != "" {
 		d.target = findStage(d.stages, name)

@@ -17,7 +17,7 @@ func (m Module) InlineFiles() ([]schema.Resource, error) {
 		resource := &resources[i]
 		resource.Files = slices.Clone(resource.Files)
 		for j := range resource.Files {
-			if err := m.inlineFile("resource "+resource.ID, &resource.Files[j]); err != nil {
+			if err := m.replaceFileSourceWithContent("resource "+resource.ID, &resource.Files[j]); err != nil {
 				return nil, err
 			}
 			if total += len(resource.Files[j].Data); total > maxInlined {
@@ -35,11 +35,11 @@ const maxInlined = 2 << 20
 
 const remedyLargeFile = "deliver it as an archive artifact and mount that, or copy it into the image"
 
-func (m Module) inlineFile(errorPrefix string, file *schema.ContainerFile) error {
+func (m Module) replaceFileSourceWithContent(errorPrefix string, file *schema.ContainerFile) error {
 	if file.Source == "" {
 		return nil
 	}
-	name, err := m.resolvePath(errorPrefix, "source", file.Source)
+	name, err := m.resolveToRepoPath(errorPrefix, "source", file.Source)
 	if err == nil {
 		name, err = m.followLink(name)
 	}

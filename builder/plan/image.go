@@ -36,7 +36,7 @@ func (m Module) planImage(s *Step) (err error) {
 
 // Image reads and validates an image step's Dockerfile and build context.
 func (m Module) Image(s Step) (*Image, error) {
-	text, err := m.readFile(s.Dockerfile)
+	text, err := m.readFileFollowingSymlinks(s.Dockerfile)
 	if err != nil {
 		return nil, fault.Failed(ReasonDockerfile, `set "dockerfile" to a committed file`, "%w", err)
 	}
@@ -68,8 +68,8 @@ func (m Module) Image(s Step) (*Image, error) {
 	return image, archive.CheckContext(image.Context)
 }
 
-// checkNetworkAndSecretsAllowed returns an error if the Dockerfile downloads a URL or requires a secret that
-// the artifact's entry in module.json does not allow.
+// checkNetworkAndSecretsAllowed checks the Dockerfile against the artifact's settings in module.json. It
+// rejects an ADD from a URL if the network is off, and any required secret that the artifact does not list.
 func (d *Dockerfile) checkNetworkAndSecretsAllowed(a schema.Artifact) error {
 	if a.Network == schema.NetworkNone && len(d.urls) > 0 {
 		return fault.Failed(ReasonNetworkOff, RemedyNetworkNone, "Dockerfile line %d: ADD %s needs a network", d.urls[0].line, d.urls[0].name)
@@ -90,7 +90,7 @@ func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error)
 	if found < 0 {
 		return nil, nil
 	}
-	data, err := m.readFile(names[found])
+	data, err := m.readFileFollowingSymlinks(names[found])
 	if err != nil {
 		return nil, fault.Failed(ReasonDockerfile, "", "%w", err)
 	}
@@ -102,8 +102,8 @@ func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error)
 	return matcher, nil
 }
 
-// checkImage validates an image artifact without building it, and checks that the files its Dockerfile copies
-// exist. In a real build, BuildKit reports missing files.
+// checkImage validates an image artifact without building it. It also reports files that the Dockerfile tries
+// to copy but that are missing from the build context.
 func (m Module) checkImage(s Step) error {
 	image, err := m.Image(s)
 	if err != nil {
@@ -133,7 +133,7 @@ func (i *Image) copySourceMayExist(source string) bool {
 	})
 }
 
-func (m Module) imageWarnings(s Step) (warnings []string) {
+func (m Module) collectDockerfileWarnings(s Step) (warnings []string) {
 	image, err := m.Image(s)
 	if err != nil {
 		return nil // Module.Check reports this error

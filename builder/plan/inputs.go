@@ -54,14 +54,14 @@ func (m Module) isVisibleToBuild(name string) bool {
 	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(name, root) })
 }
 
-// isOrContainsBuildInput reports whether a build may read a path. If module.json lists "inputs", the parent
-// directories of readable paths also count.
+// isOrContainsBuildInput reports whether name is a path that the build may read. If module.json lists
+// "inputs", it also returns true for a directory that contains such a path.
 func (m Module) isOrContainsBuildInput(name string) bool {
 	return m.isVisibleToBuild(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(root, name) })
 }
 
-// resolvePath converts a module-relative path from module.json to a repository-relative path.
-func (m Module) resolvePath(errorPrefix, field, name string) (string, error) {
+// resolveToRepoPath converts a module-relative path from module.json to a repository-relative path.
+func (m Module) resolveToRepoPath(errorPrefix, field, name string) (string, error) {
 	full := joinRepoPath(m.Path, name)
 	if path.IsAbs(name) || !m.isOrContainsBuildInput(full) {
 		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", errorPrefix, field, name)
@@ -87,14 +87,14 @@ func (m Module) CheckInputs() error {
 // repository's root.
 func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 
-// Entries lists the files under dir that the build may read: those in the module's directory or its "inputs".
-// Names are relative to dir. If a symbolic link points to such a file or directory outside dir, the target's
-// content replaces the link.
+// Entries lists the files under dir, with names relative to dir. It includes only files that the build may
+// read: those in the module's directory or its "inputs". A symbolic link that leaves dir is replaced by its
+// target, if the build may read that target.
 func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.listUnignoredEntries(dir, nil) }
 
 func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
 	if _, isFile, _ := m.lookUpFile(dir); isFile {
-		return m.Files.Entries(dir) // returns the error that dir is not a directory
+		return m.Files.Entries(dir) // dir is a file, so this call returns the appropriate error
 	}
 	l := &fileLister{Module: m, ignore: ignore}
 	err := l.addPathAs(dir, "", 0)
@@ -136,7 +136,7 @@ func linkLoopError(name string) error {
 	return fault.Failed(ReasonArchive, "remove the link", "%q: too many levels of symbolic links", name)
 }
 
-func (m Module) readFile(name string) ([]byte, error) {
+func (m Module) readFileFollowingSymlinks(name string) ([]byte, error) {
 	name, err := m.followLink(name)
 	if err != nil {
 		return nil, err
@@ -212,7 +212,7 @@ func (l *fileLister) addPathAs(repoPath, entryName string, depth int) error {
 		case ignored:
 			l.addUnignoredParentDir(entry.Name)
 		case entry.Kind == archive.Link && !path.IsAbs(entry.Target) && l.linkEscapes(full, relative, entry.Target):
-			if err := l.addLinkTarget(full, entry.Name, depth); err != nil {
+			if err := l.addSymlinkTargetToList(full, entry.Name, depth); err != nil {
 				return err
 			}
 		default:
@@ -229,7 +229,7 @@ func (l *fileLister) linkEscapes(full, relative, target string) bool {
 	return isWithinDir(joinRepoPath(path.Dir(relative), target), "..") || !l.isOrContainsBuildInput(resolved)
 }
 
-func (l *fileLister) addLinkTarget(link, name string, depth int) error {
+func (l *fileLister) addSymlinkTargetToList(link, name string, depth int) error {
 	target, err := l.followLink(link)
 	if err != nil {
 		return err

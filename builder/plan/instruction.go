@@ -17,7 +17,7 @@ import (
 
 // errUnknownValue means that a Dockerfile instruction cannot be checked, because it uses a variable that only
 // the base image could define.
-var errUnknownValue = errors.New("the value depends on the base image")
+var errUnknownValue = errors.New("Dockerfile instruction uses a variable that only the base image could define")
 
 var (
 	remoteSource    = regexp.MustCompile(`^((https?|git|ssh)://|[\w.-]+@[\w.-]+:)`)
@@ -35,7 +35,7 @@ func (d *Dockerfile) evaluateInstruction(s *stage, command instructions.Command)
 	case *instructions.EnvCommand:
 		before := d.newVariableExpander(maps.Clone(s.env))
 		for _, pair := range c.Env {
-			if err := s.env.expandAndSet(pair.Key, pair.Value, before); err != nil {
+			if err := s.env.setExpandedVariable(pair.Key, pair.Value, before); err != nil {
 				return err
 			}
 		}
@@ -59,7 +59,8 @@ func (d *Dockerfile) evaluateInstruction(s *stage, command instructions.Command)
 func (d *Dockerfile) newVariableExpander(env variables) instructions.SingleWordExpander {
 	return func(word string) (string, error) {
 		value, unmatched, err := d.lexer.ProcessWord(word, env)
-		// An error from ${NAME:?} is not conclusive, because the base image may set NAME.
+		// ${NAME:?} fails if NAME is unset. The base image may set NAME, so report the value as unknown
+		// instead of failing.
 		if len(unmatched) > 0 || err != nil && strings.Contains(word, "?") {
 			return value, errUnknownValue
 		}
@@ -70,7 +71,7 @@ func (d *Dockerfile) newVariableExpander(env variables) instructions.SingleWordE
 // maxVariable is Linux's size limit for one environment variable, in bytes.
 const maxVariable = 128 << 10
 
-func (v variables) expandAndSet(name, word string, expand instructions.SingleWordExpander) (err error) {
+func (v variables) setExpandedVariable(name, word string, expand instructions.SingleWordExpander) (err error) {
 	if v[name], err = expand(word); errors.Is(err, errUnknownValue) {
 		delete(v, name)
 		return nil
@@ -86,7 +87,7 @@ func (d *Dockerfile) declareArgs(command *instructions.ArgCommand, env variables
 		if value, ok := d.Args[arg.Key]; ok {
 			env[arg.Key] = value
 		} else if arg.Value != nil {
-			if err := env.expandAndSet(arg.Key, *arg.Value, expand); err != nil {
+			if err := env.setExpandedVariable(arg.Key, *arg.Value, expand); err != nil {
 				return err
 			}
 		} else if value, ok := d.globals[arg.Key]; ok {
@@ -173,14 +174,14 @@ func (d *Dockerfile) evaluateRunInstruction(s *stage, c *instructions.RunCommand
 		return err
 	}
 	for _, mount := range instructions.GetMounts(c) {
-		if err := d.evaluateMount(s, mount, c.Location()); err != nil {
+		if err := d.recordRunMountDependency(s, mount, c.Location()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (d *Dockerfile) evaluateMount(s *stage, mount *instructions.Mount, at []parser.Range) error {
+func (d *Dockerfile) recordRunMountDependency(s *stage, mount *instructions.Mount, at []parser.Range) error {
 	switch {
 	case mount.From != "":
 		return d.evaluateCopyOrMountSource(s, mount.From, at)

@@ -123,5 +123,5 @@ func (m Module) fillArtifactPlan(s *Step) (err error) {
 // resolveArtifactPath converts a module-relative path in an artifact's definition to a repository-relative
 // path.
 func (m Module) resolveArtifactPath(artifact, field, name string) (string, error) {
-	return m.resolvePath("artifact "+artifact, field, name)
+	return m.resolveToRepoPath("artifact "+artifact, field, name)
 }

@@ -28,7 +28,7 @@ type Container struct {
 	Engine   *engine.Engine
 	Registry *registry.Client
 	Owner    string // the builder's name, used in volume names and image tags
-	Image    string // public or mesh-built image, such as "docker.io/library/golang:1.26@sha256:…"
+	Image    string // toolchain image, such as "docker.io/library/golang:1.26@sha256:…"; may also be an image that Mesh built
 	Proxy    string // package mirror URL; "" uses the language's default
 	Private  string // GOPRIVATE: Go modules to fetch from their repositories
 	CABundle string // CA bundle file for downloads; "" uses the toolchain image's CAs
@@ -40,7 +40,7 @@ type Container struct {
 
 	mu      sync.Mutex
 	version string
-	pinned  string // reference of the image that c.version describes; includes a digest for mesh-built images
+	pinned  string // toolchain image whose version is cached above; includes a digest if the mesh built the image
 	digest  string // digest of the toolchain image
 }
 
@@ -64,12 +64,12 @@ func (c *Container) imageTag() string {
 // still needed, so the builder deletes a whole cache when it reaches this age.
 const CacheAge = 30 * 24 * time.Hour
 
-func cacheVolume(owner, language, name string) string {
+func cacheVolumeName(owner, language, name string) string {
 	return "mesh-" + owner + "-" + language + "-" + name
 }
 
-// Forget removes the builder's toolchain images and cache volumes for every language that no longer has a
-// [Container] toolchain.
+// Forget cleans up after languages that are no longer configured to compile in a [Container]. It removes the
+// builder's toolchain images and cache volumes for those languages.
 func Forget(ctx context.Context, e *engine.Engine, configured map[string]Toolchain) error {
 	var errs []error
 	for _, language := range compile.Languages() {
@@ -78,7 +78,7 @@ func Forget(ctx context.Context, e *engine.Engine, configured map[string]Toolcha
 		}
 		errs = append(errs, e.RemoveTags(ctx, localImageName(e.Owner()), language+"-", ""))
 		for _, name := range compile.Caches(language) {
-			errs = append(errs, e.RemoveVolume(ctx, cacheVolume(e.Owner(), language, name)))
+			errs = append(errs, e.RemoveVolume(ctx, cacheVolumeName(e.Owner(), language, name)))
 		}
 	}
 	return errors.Join(errs...)
@@ -129,8 +129,9 @@ func (c *Container) resolveVersionLocked(ctx context.Context) (string, error) {
 	return version, nil
 }
 
-// ensureImage loads the image if the engine does not have it, for example after a prune.
-func (c *Container) ensureImage(ctx context.Context) error {
+// ensureToolchainImageLoaded loads the toolchain image into the container engine if it is missing, for
+// example after `docker image prune`.
+func (c *Container) ensureToolchainImageLoaded(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.version == "" {
@@ -197,7 +198,7 @@ func (c *Container) Compile(ctx context.Context, job Compilation) (compile.Produ
 	if len(j.Steps) == 0 {
 		return j.Finish(job.Source)
 	}
-	if err := c.ensureImage(ctx); err != nil {
+	if err := c.ensureToolchainImageLoaded(ctx); err != nil {
 		return compile.Product{}, err
 	}
 	job.Log("compiled in " + c.Image + ", " + c.digest)
@@ -226,7 +227,7 @@ func (c *Container) runSteps(ctx context.Context, job Compilation, at compile.Pl
 	}
 	defer func() { err = errors.Join(err, c.Engine.RemoveVolume(ctx, volume)) }()
 	for _, name := range compile.Caches(c.Language) {
-		if err := c.Engine.ExpireVolume(ctx, cacheVolume(c.Owner, c.Language, name), CacheAge); err != nil {
+		if err := c.Engine.ExpireVolume(ctx, cacheVolumeName(c.Owner, c.Language, name), CacheAge); err != nil {
 			return err
 		}
 	}
@@ -241,7 +242,7 @@ func (c *Container) runSteps(ctx context.Context, job Compilation, at compile.Pl
 		}
 		for _, name := range compile.Caches(c.Language) {
 			spec.Mounts = append(spec.Mounts, engine.Mount{
-				Volume: cacheVolume(c.Owner, c.Language, name), Target: at.Cache(name), ReadOnly: !s.Caches,
+				Volume: cacheVolumeName(c.Owner, c.Language, name), Target: at.Cache(name), ReadOnly: !s.Caches,
 			})
 		}
 		var in *os.File

@@ -1,11 +1,12 @@
-// Package toolchain runs the jobs that package compile plans: on the machine ([Host]), in
-// containers of a toolchain image ([Container]), or with BuildKit ([Sandbox]).
+// Package toolchain runs the compile jobs planned by package compile. A job runs directly on the machine
+// ([Host]), in containers of a toolchain image ([Container]), or in BuildKit ([Sandbox]).
 //
-// Host and Container run the same commands, so one toolchain version produces the same bytes in
-// both. Neither gives project code a network. Their caches are shared by all repositories; tools
-// verify cached content by hash, and steps that run project code cannot write to a container's
-// caches. On the machine, project code has the builder's permissions, so a Host runs it only if
-// it is Trusted.
+// Host and Container run the same commands, so they produce identical output for the same toolchain version.
+// Neither gives the project's code network access.
 //
-// Only the Sandbox runs project or dependency code with a network, or receives build secrets.
+// Both share their caches between all repositories. To protect the caches, the build tools verify cached
+// content by hash, and Container denies write access to steps that run the project's code. With Host, that
+// code has the builder's permissions, so it runs only if [Host.Trusted] is set.
+//
+// Only Sandbox receives build secrets, or lets code from the project or its dependencies use the network.
 package toolchain

@@ -71,13 +71,13 @@ func Find(ctx context.Context, name string) (string, error) {
 	return program, nil
 }
 
-func (h Host) searchPath() string { return filepath.Dir(h.Program) + ":/usr/bin:/bin" }
+func (h Host) pathEnvValue() string { return filepath.Dir(h.Program) + ":/usr/bin:/bin" }
 
 // Version implements [Toolchain].
 func (h Host) Version(ctx context.Context) (string, error) {
 	commands, versionEnv := compile.Asks(h.Language)
 	// An unwritable home keeps go from writing telemetry and npm from writing logs.
-	env := append([]string{"HOME=/dev/null", "PATH=" + h.searchPath(), "GOCACHE=off", "npm_config_logs_max=0", "npm_config_cache=/dev/null"}, versionEnv...)
+	env := append([]string{"HOME=/dev/null", "PATH=" + h.pathEnvValue(), "GOCACHE=off", "npm_config_logs_max=0", "npm_config_cache=/dev/null"}, versionEnv...)
 	var lines []string
 	for _, command := range commands {
 		cmd := exec.CommandContext(ctx, h.findProgram(command[0]), command[1:]...)
@@ -93,7 +93,7 @@ func (h Host) Version(ctx context.Context) (string, error) {
 
 // findProgram looks for a program in the toolchain's directory, then in the system directories.
 func (h Host) findProgram(program string) string {
-	for _, dir := range filepath.SplitList(h.searchPath()) {
+	for _, dir := range filepath.SplitList(h.pathEnvValue()) {
 		candidate := filepath.Join(dir, program)
 		if info, err := os.Stat(candidate); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
 			return candidate
@@ -122,13 +122,13 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 			"start the builder with --toolchain container, or build trusted code with mesh-builder build",
 			"compiling this bundle would run project code directly on the builder's machine: %s", j.RunsCode)
 	}
-	if err := h.prepareDirectories(j.Source, at); err != nil {
+	if err := h.prepareBuildDirectories(j.Source, at); err != nil {
 		return compile.Product{}, err
 	}
 	for _, s := range j.Steps {
 		p := process{
 			program: h.findProgram(s.Args[0]), args: s.Args, dir: s.Directory(at), network: s.Network,
-			env: append([]string{"HOME=" + at.Home, "TMPDIR=" + at.Tmp, "PATH=" + h.searchPath()}, s.Env...),
+			env: append([]string{"HOME=" + at.Home, "TMPDIR=" + at.Tmp, "PATH=" + h.pathEnvValue()}, s.Env...),
 		}
 		if err := p.run(ctx, c.Log); err != nil {
 			return compile.Product{}, wrapStepError(s, err)
@@ -141,8 +141,9 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 	return j.Finish(entries)
 }
 
-// prepareDirectories writes the source and creates the output, home, temporary and cache directories.
-func (h Host) prepareDirectories(source []archive.Entry, at compile.Place) error {
+// prepareBuildDirectories writes the source files to at.Src and creates the output, home, temporary and cache
+// directories.
+func (h Host) prepareBuildDirectories(source []archive.Entry, at compile.Place) error {
 	if err := writeEntries(source, at.Src); err != nil {
 		return err
 	}

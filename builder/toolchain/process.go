@@ -30,8 +30,9 @@ type process struct {
 	network bool
 }
 
-// networkIsolation returns the attributes that start a process in a new network namespace. For a non-root
-// user, they also create a user namespace. It returns nil if the machine does not allow these namespaces.
+// networkIsolation returns a SysProcAttr that cuts a child process off from the network, using a new network
+// namespace. Non-root users also get a new user namespace. The result is nil if the machine does not allow
+// these namespaces.
 var networkIsolation = sync.OnceValue(func() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	if os.Getuid() != 0 {

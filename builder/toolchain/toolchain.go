@@ -21,7 +21,7 @@ type Toolchain interface {
 // Compilation holds the arguments of [Toolchain.Compile].
 type Compilation struct {
 	Source  []archive.Entry
-	Package string // Go package, or directory of a Rust workspace member, to build
+	Package string // what to build: a Go package, or the directory of a Rust workspace member
 	Scratch string // an empty working directory; the returned Product reads its files from there
 	Limit   int64  // maximum size of the compiled output in bytes
 	Log     func(line string)

@@ -86,9 +86,9 @@ type Closure struct {
 // Edge identifies a requirement by the module that has it and the name of the required provision.
 type Edge struct{ Module, Provision string }
 
-// Closure returns the given modules with their transitive dependencies. For each required provision, it
-// chooses the provider named in bindings, or else a provider among the given modules. Failing that, it uses
-// the only provider in the graph, unless there are several or the requirement is optional.
+// Closure returns the given modules with their transitive dependencies. It picks a provider for each
+// requirement in this order of preference: the one named in bindings, one of the given modules, or the
+// graph's only provider. The last choice is not used for optional requirements.
 func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
 	w := &dependencyWalker{graph: g, bindings: bindings, requested: map[string]bool{}, visited: map[string]bool{}}
 	w.closure.Bound = map[Edge]string{}
@@ -103,7 +103,7 @@ func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
 	}
 	for _, m := range wanted {
 		if w.requested[m] {
-			w.visit(m)
+			w.addModuleAndDependencies(m)
 		}
 	}
 	return w.closure
@@ -117,7 +117,7 @@ type dependencyWalker struct {
 	closure   Closure
 }
 
-func (w *dependencyWalker) visit(module string) {
+func (w *dependencyWalker) addModuleAndDependencies(module string) {
 	if w.visited[module] {
 		return
 	}
@@ -127,7 +127,7 @@ func (w *dependencyWalker) visit(module string) {
 		switch {
 		case provider != "":
 			w.closure.Bound[Edge{module, r.Name}] = provider
-			w.visit(provider)
+			w.addModuleAndDependencies(provider)
 		case r.Optional:
 		case len(need.Providers) == 0:
 			w.closure.Unresolved = append(w.closure.Unresolved, need)

@@ -72,7 +72,7 @@ func Read(header http.Header, body []byte) (*Notice, error) {
 	}
 	var p payload
 	if err := json.Unmarshal(document, &p); err != nil {
-		return nil, fmt.Errorf("%w: %s is not JSON", ErrMalformed, header.Get("Content-Type"))
+		return nil, fmt.Errorf("%w: the request body (Content-Type %s) is not JSON", ErrMalformed, header.Get("Content-Type"))
 	}
 	n.Push = p.isGitPushEvent(n.Forge, header)
 	n.Repositories = p.repositoryURLs()

@@ -40,7 +40,7 @@ type File struct {
 	Tree string // git tree hash of the module's directory
 	Blob string // git blob hash of the file
 	Size int64
-	// Problem explains why the entry cannot be read. It is empty for a readable file.
+	// Problem explains why this module.json cannot be read. It is empty if the file is readable.
 	Problem string
 	// Known is true if the caller of [Snapshot.Walk] has already recorded this directory with the same tree
 	// hash. Nothing below it can have changed, so Walk skipped it.
@@ -67,7 +67,7 @@ func (s *Snapshot) MeshFile() (*File, error) {
 	}
 	for _, entry := range tree.Entries {
 		if entry.Name == MeshFileName {
-			f := (&walker{objects: s.Objects}).statFile("", s.Tree, entry, MaxMeshFileBytes)
+			f := (&walker{objects: s.Objects}).statModuleJSON("", s.Tree, entry, MaxMeshFileBytes)
 			return &f, nil
 		}
 	}
@@ -130,7 +130,7 @@ func (w *walker) walkDirectory(dir string, hash plumbing.Hash, depth int) error 
 	}
 	for _, entry := range tree.Entries {
 		if entry.Name == FileName {
-			w.files = append(w.files, w.statFile(dir, hash, entry, MaxFileBytes))
+			w.files = append(w.files, w.statModuleJSON(dir, hash, entry, MaxFileBytes))
 		}
 	}
 	for _, entry := range tree.Entries {
@@ -144,7 +144,7 @@ func (w *walker) walkDirectory(dir string, hash plumbing.Hash, depth int) error 
 	return nil
 }
 
-func (w *walker) statFile(dir string, tree plumbing.Hash, entry object.TreeEntry, maxBytes int64) File {
+func (w *walker) statModuleJSON(dir string, tree plumbing.Hash, entry object.TreeEntry, maxBytes int64) File {
 	f := File{Path: dir, Tree: tree.String(), Blob: entry.Hash.String()}
 	switch entry.Mode {
 	case filemode.Regular, filemode.Executable, filemode.Deprecated:

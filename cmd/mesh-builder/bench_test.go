@@ -60,7 +60,7 @@ func BenchmarkImageLargeLayer(b *testing.B) {
 	build, program := append(buildArguments(b, repo, registrytest.Start(b)), "--no-cache"), testenv.Program(b, ".")
 	var peak int64
 	for b.Loop() {
-		peak = max(peak, peakMemory(b, exec.Command(program, build...)))
+		peak = max(peak, measurePeakMemory(b, exec.Command(program, build...)))
 	}
 	b.ReportMetric(float64(peak)/1e6, "peak-MB")
 	if peak == 0 || peak >= 100e6 {
@@ -111,9 +111,9 @@ func storedBytes(b *testing.B, store *registrytest.Registry) (total int64) {
 	return total
 }
 
-// peakMemory runs a command and returns its peak resident memory, which it polls while the command runs. The
-// figure from wait4 would include this process's memory, which the child shares until it calls exec.
-func peakMemory(b *testing.B, cmd *exec.Cmd) int64 {
+// measurePeakMemory runs cmd and returns its peak resident memory in bytes, by polling /proc. It does not use
+// the rusage of the finished command, because that also counts memory inherited from the test process.
+func measurePeakMemory(b *testing.B, cmd *exec.Cmd) int64 {
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {

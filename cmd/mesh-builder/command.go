@@ -165,9 +165,9 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 	return group.Wait()
 }
 
-// checkReadiness returns the status text for /readyz, or an error unless the builder is receiving jobs from
-// the broker. It checks the connection because the process keeps running even if the broker rejects its
-// credential.
+// checkReadiness returns the response body for /readyz. It returns an error if the builder cannot receive
+// jobs from the broker. A running process is not necessarily ready: the builder keeps running even if the
+// broker rejects its credential.
 func checkReadiness(broker bus.State, images string) (string, error) {
 	switch {
 	case broker.LastError != "":

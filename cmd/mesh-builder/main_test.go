@@ -22,8 +22,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// stopAtEnv makes the test binary run as mesh-builder. Its value is "run", or a phase at which the builder
-// prints a line and waits to be killed.
+// stopAtEnv is an environment variable that makes the test binary act as mesh-builder. With the value "run",
+// it builds normally. With the name of a build phase, it prints a line on reaching that phase and waits to be
+// killed.
 const stopAtEnv = "MESH_BUILDER_TEST_STOP_AT"
 
 func TestMain(m *testing.M) {

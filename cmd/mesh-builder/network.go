@@ -26,9 +26,9 @@ func (o *options) buildNetworkSettings() (builder.Network, error) {
 	return network, nil
 }
 
-// useProxy exports --http-proxy and --no-proxy as environment variables, so that this process and the
+// setProxyEnvironment exports --http-proxy and --no-proxy as environment variables, so that this process and the
 // toolchains that it starts use the proxy.
-func (o *options) useProxy() error {
+func (o *options) setProxyEnvironment() error {
 	if o.httpProxy == "" {
 		return nil
 	}

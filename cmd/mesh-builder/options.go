@@ -92,7 +92,7 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 	if b.Network, err = o.buildNetworkSettings(); err != nil {
 		return nil, err
 	}
-	if err := o.useProxy(); err != nil {
+	if err := o.setProxyEnvironment(); err != nil {
 		return nil, err
 	}
 	if o.storeCredential != "" {
@@ -118,7 +118,7 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 		if _, err := os.Stat(o.key); err != nil {
 			return nil, err
 		}
-		b.Open, b.OpenAccess, b.SigningKey = o.unsealRepositoryCredential, o.unsealLoginsAndSecrets, o.signingKey
+		b.Open, b.OpenAccess, b.SigningKey = o.unsealRepositoryCredential, o.unsealLoginsAndSecrets, o.loadProvenanceSigningKey
 	}
 	b.Toolchains, err = o.findToolchains(ctx, b, log)
 	return b, err
@@ -143,8 +143,9 @@ func (o *options) unsealLoginsAndSecrets(url string, sealed schema.Sealed) ([]by
 	return pki.OpenRepository(private, pki.BuildAccess, url, sealed)
 }
 
-// signingKey derives the provenance signing key from the current key file.
-func (o *options) signingKey() (ed25519.PrivateKey, error) {
+// loadProvenanceSigningKey reads the builder's private key file and derives the key that signs provenance
+// statements.
+func (o *options) loadProvenanceSigningKey() (ed25519.PrivateKey, error) {
 	private, err := os.ReadFile(o.key)
 	if err != nil {
 		return nil, err
@@ -217,12 +218,11 @@ func (o *options) acquireWorkDir() error {
 	}
 }
 
-// containerOwnerName returns the owner name that this builder puts on the objects it creates in the container
-// engine, so that it cleans up only its own. This is normally the builder's name.
+// containerOwnerName returns the name with which this builder marks its containers and images, so that it
+// cleans up only its own. This is normally the builder's name.
 //
-// Manual `mesh-builder build` runs on one machine share a default name, the hostname. To tell them apart,
-// each appends a dot and a hash of its working directory. The dot prevents a clash with another builder's
-// name.
+// When `mesh-builder build` is run by hand, the name defaults to the hostname and may not be unique. In that
+// case ".hand-" and a hash of the working directory are appended.
 func (o *options) containerOwnerName() string {
 	if !o.manual {
 		return o.name

@@ -46,7 +46,7 @@ func TestSoakIndependentBuildersProduceEqualDigests(t *testing.T) {
 		importTinyImage(t, tt.lab.registry.Client(t))
 		broker := writeCredential(t, schema.Credential{URL: first.BuilderURL(tt.name), Fingerprint: first.Fingerprint})
 		p := startBuilder(t, "run", tt.mask, tt.env, "--broker-credential", broker, "--store-credential", tt.lab.store,
-			"--work", workDir(t, tt.cache), "--name", tt.name, "--buildkit", daemons[i],
+			"--work", newWorkDirWithGoCache(t, tt.cache), "--name", tt.name, "--buildkit", daemons[i],
 			"--trust", "*") // --trust is deprecated, but must still be accepted
 		first.Order(schema.Job{ID: "by-" + tt.name, Repository: first.repo.URL(), Path: "modules/all"})
 		var result schema.Result
@@ -108,8 +108,8 @@ func persistentGoCacheDir(t *testing.T) string {
 	return dir
 }
 
-// workDir creates a builder's working directory and links the Go build cache into it.
-func workDir(t *testing.T, cache string) string {
+// newWorkDirWithGoCache creates a builder's working directory and links the Go build cache into it.
+func newWorkDirWithGoCache(t *testing.T, cache string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "cache", "go"), 0o755); err != nil {

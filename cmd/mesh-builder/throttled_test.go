@@ -56,8 +56,8 @@ func listFiles(t *testing.T, dirs ...string) (names []string) {
 	return names
 }
 
-// Each builder is killed at a later point of the clone, the last one after the full history has arrived.
-// Every builder must remove the files of the previous one.
+// The test repeatedly starts a builder and kills it during a clone, later each time, until the whole history
+// has been downloaded. Each new builder must remove the files that the killed one left.
 func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
 	if testing.Short() {
 		t.Skip("clones a large repository several times")

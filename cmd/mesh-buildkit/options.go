@@ -88,9 +88,9 @@ func (o options) networkPolicy() (relay.Policy, error) {
 	}, nil
 }
 
-// readMeshAddressRules returns network rules that match the mesh's machines. It reads the node list, which
-// the builder updates before each build. It also takes the control plane's addresses from the credential
-// files, because an older controller sends no node list.
+// readMeshAddressRules returns a network rule for the address of each machine in the mesh. The addresses come
+// from o.nodesFile, which the builder updates before each build. Older controllers supply no node addresses,
+// so the servers named in the credential files are included too.
 func (o options) readMeshAddressRules() ([]relay.Rule, error) {
 	nodes, err := os.ReadFile(o.nodesFile)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

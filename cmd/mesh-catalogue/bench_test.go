@@ -24,12 +24,13 @@ const (
 	benchPoll         = 20 * time.Second
 )
 
-// BenchmarkThousandRepositories runs the real binary on 1,000 repositories with 10,000 modules. It measures
-// the initial scan, an idle poll, and commits that each change one of the large repository's 9,001 modules.
+// BenchmarkThousandRepositories runs mesh-catalogue on 1,000 repositories with 10,000 modules in total, 9,001
+// of them in one large repository. It measures the initial scan, an idle poll, and commits that change one
+// module of the large repository.
 func BenchmarkThousandRepositories(b *testing.B) {
 	large, urls := createRepositories(b)
 	database := testenv.Database(b)
-	program := exec.Command(testenv.Program(b, "."), "--database-credential", credentialFile(b, database),
+	program := exec.Command(testenv.Program(b, "."), "--database-credential", writeDatabaseCredentialFile(b, database),
 		"--poll", benchPoll.String(), "--dir", b.TempDir(), "--listen-metrics", "127.0.0.1:0")
 	c := &catalogueBench{B: b, program: startCommand(b, program, 1), metrics: map[string]float64{}}
 	eventually(b, "leading", func() bool {
@@ -68,9 +69,9 @@ type catalogueBench struct {
 
 // measureIdlePoll measures one polling interval in which no repository has a new commit.
 func (c *catalogueBench) measureIdlePoll() {
-	polls, spent, wrote := c.counter("mesh_git_ls_remote_total"), c.cpuTime(), c.writeTransactionCount()
+	polls, spent, wrote := c.scrapeCounterTotal("mesh_git_ls_remote_total"), c.cpuTime(), c.writeTransactionCount()
 	time.Sleep(benchPoll)
-	c.metrics["ls-remotes/tick"] = c.counter("mesh_git_ls_remote_total") - polls
+	c.metrics["ls-remotes/tick"] = c.scrapeCounterTotal("mesh_git_ls_remote_total") - polls
 	c.metrics["cpu-ms/tick"] = (c.cpuTime() - spent).Seconds() * 1000
 	c.metrics["writes/tick"] = c.writeTransactionCount() - wrote
 }
@@ -78,11 +79,11 @@ func (c *catalogueBench) measureIdlePoll() {
 // measureCommits measures how long the catalogue takes to record a commit that changes one module. It
 // compares that with the time of a shallow git clone.
 func (c *catalogueBench) measureCommits(large *testenv.Repo, url string) {
-	fetched, parsed := c.counter("mesh_git_fetch_total"), c.counter("mesh_catalogue_parsed_total")
+	fetched, parsed := c.scrapeCounterTotal("mesh_git_fetch_total"), c.scrapeCounterTotal("mesh_catalogue_parsed_total")
 	spent, took, git := c.cpuTime(), time.Duration(0), time.Duration(0)
 	for c.Loop() {
 		large.Import(func(stream *bufio.Writer) {
-			writeCommit(stream, "main", "refs/heads/main^0")
+			writeCommitHeader(stream, "main", "refs/heads/main^0")
 			writeFile(stream, "modules/m17/main.go", time.Now().String())
 		})
 		hash := large.Run("rev-parse", "main")
@@ -96,8 +97,8 @@ func (c *catalogueBench) measureCommits(large *testenv.Repo, url string) {
 	c.metrics["ms/commit"] = took.Seconds() * 1000 / commits
 	c.metrics["of-git/commit"] = took.Seconds() / git.Seconds()
 	c.metrics["cpu-ms/commit"] = (c.cpuTime() - spent).Seconds() * 1000 / commits
-	c.metrics["fetches/commit"] = (c.counter("mesh_git_fetch_total") - fetched) / commits
-	c.metrics["parses/commit"] = (c.counter("mesh_catalogue_parsed_total") - parsed) / commits
+	c.metrics["fetches/commit"] = (c.scrapeCounterTotal("mesh_git_fetch_total") - fetched) / commits
+	c.metrics["parses/commit"] = (c.scrapeCounterTotal("mesh_catalogue_parsed_total") - parsed) / commits
 }
 
 func (c *catalogueBench) cpuTime() time.Duration {
@@ -108,8 +109,8 @@ func (c *catalogueBench) memoryMiB() float64 {
 	return testenv.ProcessCost(c, c.program.cmd.Process.Pid).MiB()
 }
 
-// counter returns a Prometheus counter, summed over its labels.
-func (c *catalogueBench) counter(name string) float64 {
+// scrapeCounterTotal returns a Prometheus counter, summed over its labels.
+func (c *catalogueBench) scrapeCounterTotal(name string) float64 {
 	_, text := get(c, c.program.addresses["metrics"]+"/metrics")
 	sum := 0.0
 	for line := range strings.Lines(text) {
@@ -156,14 +157,14 @@ func (c *catalogueBench) waitForSQL(description string, timeout time.Duration, s
 func createRepositories(b *testing.B) (large *testenv.Repo, urls []string) {
 	large, store := testenv.Git(b), testenv.Git(b)
 	large.Import(func(stream *bufio.Writer) {
-		writeCommit(stream, "main", "")
+		writeCommitHeader(stream, "main", "")
 		for i := range benchModules - benchRepositories + 1 {
 			writeModule(stream, fmt.Sprintf("modules/m%d/", i), fmt.Sprintf("m%d", i))
 		}
 	})
 	store.Import(func(stream *bufio.Writer) {
 		for i := range benchRepositories - 1 {
-			writeCommit(stream, fmt.Sprintf("s%d", i), "")
+			writeCommitHeader(stream, fmt.Sprintf("s%d", i), "")
 			writeModule(stream, "", fmt.Sprintf("s%d", i))
 		}
 	})
@@ -186,8 +187,8 @@ func createRepositories(b *testing.B) (large *testenv.Repo, urls []string) {
 	return large, urls
 }
 
-// writeCommit starts a commit in a git fast-import stream. An empty parent is omitted.
-func writeCommit(stream *bufio.Writer, branch, parent string) {
+// writeCommitHeader starts a commit in a git fast-import stream. If parent is "", it writes no "from" line.
+func writeCommitHeader(stream *bufio.Writer, branch, parent string) {
 	fmt.Fprintf(stream, "commit refs/heads/%s\ncommitter Author <author@example.org> 1700000000 +0000\ndata 1\nx\n", branch)
 	if parent != "" {
 		fmt.Fprintf(stream, "from %s\n", parent)

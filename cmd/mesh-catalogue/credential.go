@@ -45,7 +45,7 @@ func postgresURLFromCredential(c schema.Credential) (string, error) {
 		return c.URL, nil
 	}
 	if c.Host == "" || c.User == "" {
-		return "", errors.New("credential needs either a url, or a host and a user")
+		return "", errors.New("the database credential must have either a url, or both a host and a user")
 	}
 	if c.Port == 0 {
 		c.Port = 5432

@@ -23,9 +23,9 @@ type health struct {
 	service atomic.Pointer[catalogue.Service]
 }
 
-// checkReadiness returns the status text for /readyz, which says whether this catalogue instance is the
-// leader. It returns an error if the database is unreachable.
-func (h *health) checkReadiness() (string, error) {
+// readinessStatusText returns the response body for /readyz: "leading" on the active catalogue instance, and
+// "waiting to lead" on a standby. It returns an error if the database is unreachable.
+func (h *health) readinessStatusText() (string, error) {
 	switch service := h.service.Load(); {
 	case service == nil || !service.Connected():
 		return "", errors.New("the database is unreachable")

@@ -59,9 +59,9 @@ func rootCommand() *cobra.Command {
 	flags.StringVar(&o.metrics, "listen-metrics", "", "host:port on which to serve /metrics, /healthz and /readyz")
 	flags.StringVar(&o.directory, "dir", filepath.Join(os.TempDir(), "mesh-catalogue"),
 		"directory for the catalogue's private key and for git fetches larger than --memory-bytes")
-	flags.Int64Var(&o.memory, "memory-bytes", 32<<20, "size in bytes of the largest git fetch to hold in memory")
+	flags.Int64Var(&o.memory, "memory-bytes", 32<<20, "memory limit in bytes for one git fetch; larger fetches are stored in --dir")
 	flags.Int64Var(&o.maximum, "max-bytes", 4<<30, "size in bytes of the largest git fetch to accept")
-	flags.StringArrayVar(&o.serve, "serve", nil, "host:port on which to serve the git repositories in --serve-root to builders over HTTP; may be repeated")
+	flags.StringArrayVar(&o.serve, "serve", nil, "host:port where builders can clone the --serve-root repositories over HTTP; may be repeated")
 	flags.StringVar(&o.serveRoot, "serve-root", "", "directory of git repositories to serve on the --serve addresses")
 	flags.StringVar(&o.hooks, "listen-hooks", "", "host:port on which to receive webhooks from git servers")
 	flags.StringVar(&o.hooksURL, "hooks-url", "",
@@ -90,7 +90,7 @@ func run(ctx context.Context, o options) error {
 	signalled := ctx
 	group, ctx := errgroup.WithContext(ctx)
 	if o.metrics != "" {
-		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, listen.Health(metrics, health.checkReadiness)); err != nil {
+		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, listen.Health(metrics, health.readinessStatusText)); err != nil {
 			return err
 		}
 	}

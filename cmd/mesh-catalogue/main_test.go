@@ -95,8 +95,8 @@ func get(t testing.TB, address string) (int, string) {
 	return response.StatusCode, string(text)
 }
 
-// credentialFile writes a database URL as a JSON credential and returns the path.
-func credentialFile(t testing.TB, database string) string {
+// writeDatabaseCredentialFile writes a database URL as a JSON credential and returns the path.
+func writeDatabaseCredentialFile(t testing.TB, database string) string {
 	t.Helper()
 	u, err := url.Parse(database)
 	if err != nil {
@@ -123,7 +123,7 @@ func TestProgramWatchesServesAndStops(t *testing.T) {
 	repo := testenv.Git(t)
 	repo.Write("module.json", "{\n  \"name\": \"one\"\n}\n")
 	hash := repo.Commit("first")
-	p := startProgram(t, 2, "--database-credential", credentialFile(t, database), "--poll", "1s", "--dir", t.TempDir(),
+	p := startProgram(t, 2, "--database-credential", writeDatabaseCredentialFile(t, database), "--poll", "1s", "--dir", t.TempDir(),
 		"--listen-metrics", "127.0.0.1:0", "--serve", "127.0.0.1:0", "--serve-root", filepath.Dir(repo.Bare))
 	if status, text := get(t, p.addresses["metrics"]+"/healthz"); status != http.StatusOK {
 		t.Errorf("/healthz = %d %s, want 200", status, text)

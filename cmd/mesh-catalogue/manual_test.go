@@ -7,7 +7,7 @@ import (
 )
 
 func TestManual(t *testing.T) {
-	t.Setenv("TMPDIR", "") // keep the local environment out of the documented --dir default
+	t.Setenv("TMPDIR", "") // the default of --dir depends on TMPDIR and appears in the generated manual
 	manual.Check(t, rootCommand(), "../../docs/reference/mesh-catalogue.md")
 }
 

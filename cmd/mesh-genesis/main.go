@@ -36,7 +36,7 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	root.AddCommand(preflightCommand(), installCommand(), upgradeCommand(), statusCommand(), verifyCommand(), renewCommand(),
-		uninstallCommand(), restoreCommand(), sourceCommand())
+		uninstallCommand(), restoreCommand(), assembleSourceCommand())
 	for _, cmd := range root.Commands() {
 		cmd.Args = checkRequiredFlags
 	}
@@ -229,7 +229,7 @@ func uninstallCommand() *cobra.Command {
 	return cmd
 }
 
-func sourceCommand() *cobra.Command {
+func assembleSourceCommand() *cobra.Command {
 	var checkout, out string
 	var without []string
 	cmd := &cobra.Command{
@@ -254,7 +254,7 @@ func sourceCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&checkout, "source", ".", "path of the Mesh source checkout")
-	cmd.Flags().StringVar(&out, "out", "", "bare git repository to commit the source to; created if it does not exist")
+	cmd.Flags().StringVar(&out, "out", "", "bare Git repository that receives a commit with the source of Mesh's own modules; created if missing")
 	cmd.Flags().StringSliceVar(&without, "without", nil, "comma-separated Mesh modules to leave out of the repository")
 	_ = cmd.MarkFlagRequired("out")
 	return cmd

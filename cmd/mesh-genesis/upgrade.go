@@ -13,7 +13,7 @@ func upgradeCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
 	cmd := &cobra.Command{
 		Use:     "upgrade --dir DIR",
-		Short:   "Import this Mesh release's images and source into a running mesh; build and push afterwards to finish the upgrade",
+		Short:   "Import a new Mesh release's images and source into a running mesh; finish the upgrade with 'mesh build' and 'mesh push'",
 		Example: "  mesh-genesis upgrade --dir /srv/mesh",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := in.Upgrade(cmd.Context()); err != nil {

@@ -40,7 +40,7 @@ func rootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&o.root, "root", "", "put the node's files under this directory and host state in its state/ (default: / and /var/lib/mesh/host)")
+	flags.StringVar(&o.root, "root", "", "deploy files under this directory instead of /, and keep host state in <root>/state instead of /var/lib/mesh/host")
 	flags.StringVar(&o.name, "name", "", "name of this node in the mesh")
 	flags.StringVar(&o.config, "config", "", "configuration file (default: config.json in the state directory)")
 	run := &cobra.Command{
@@ -60,7 +60,7 @@ func rootCommand() *cobra.Command {
 	status.Flags().BoolVar(&o.asJSON, "json", false, "print the node's status report as JSON")
 	plan := &cobra.Command{
 		Use:     "plan",
-		Short:   "Show the changes that applying a declaration would make",
+		Short:   "Show what applying a declaration (the node's desired state) would change on this machine",
 		Example: "  mesh-host plan --file declaration.json",
 		RunE:    o.printPlan,
 	}
@@ -76,7 +76,7 @@ func rootCommand() *cobra.Command {
 		Use:     "stop",
 		Short:   "Stop the mesh-host agent; the node's containers and services keep running unless you pass --services",
 		Example: "  mesh-host stop\n  mesh-host stop --services --images",
-		RunE:    o.runStop,
+		RunE:    o.runStopCommand,
 	}
 	stop.Flags().BoolVar(&o.services, "services", false, "also stop the containers and services that the host created")
 	stop.Flags().BoolVar(&o.images, "images", false, "with --services, also remove the images that the host pulled")
@@ -85,7 +85,7 @@ func rootCommand() *cobra.Command {
 			Use:     "init",
 			Short:   "Generate this node's key pairs and print the public keys",
 			Example: "  mesh-host init --name n2",
-			RunE:    o.initIdentity,
+			RunE:    o.initNodeKeys,
 		},
 		run, status, plan, apply, stop,
 		&cobra.Command{Use: "guard", Short: "Supervise a host upgrade and roll it back if it fails", Hidden: true, RunE: o.runUpgradeGuard},
@@ -122,13 +122,13 @@ func (o *options) loadConfig() (host.Config, error) {
 		return config, err
 	}
 	if o.name != "" && o.name != config.Node {
-		return config, fmt.Errorf("--name is %q, but %s is the configuration of node %q", o.name, name, config.Node)
+		return config, fmt.Errorf("--name is %q, but the file %s is the configuration of node %q", o.name, name, config.Node)
 	}
 	config.Version = version
 	return config, nil
 }
 
-func (o *options) initIdentity(cmd *cobra.Command, _ []string) error {
+func (o *options) initNodeKeys(cmd *cobra.Command, _ []string) error {
 	if o.name == "" {
 		return errors.New("init needs --name, the node's name")
 	}
@@ -242,7 +242,7 @@ func (o *options) readStatusWithoutDaemon(ctx context.Context) (schema.Report, e
 }
 
 func (o *options) printPlan(cmd *cobra.Command, _ []string) error {
-	steps, err := o.computePlan(cmd.Context())
+	steps, err := o.fetchOrComputePlanSteps(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -255,7 +255,7 @@ func (o *options) printPlan(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-func (o *options) computePlan(ctx context.Context) (steps []host.Step, err error) {
+func (o *options) fetchOrComputePlanSteps(ctx context.Context) (steps []host.Step, err error) {
 	method, body := http.MethodGet, []byte(nil)
 	if o.file != "" {
 		method = http.MethodPost
@@ -313,10 +313,10 @@ func (o *options) applyDeclaration(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return printApplyOutcomeOrFail(cmd.OutOrStdout(), outcome, cause)
+	return reportApplyOutcome(cmd.OutOrStdout(), outcome, cause)
 }
 
-func printApplyOutcomeOrFail(w io.Writer, outcome, cause string) error {
+func reportApplyOutcome(w io.Writer, outcome, cause string) error {
 	if outcome != host.OutcomeApplied {
 		return fmt.Errorf("%s: %s", outcome, cause)
 	}
@@ -333,10 +333,10 @@ func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 			return err
 		}
 		if r.Seen > generation {
-			return fmt.Errorf("generation %d was superseded by generation %d before its result was reported", generation, r.Seen)
+			return fmt.Errorf("the declaration (generation %d) was superseded by generation %d before its result was reported", generation, r.Seen)
 		}
 		if r.Outcome != "" {
-			return printApplyOutcomeOrFail(cmd.OutOrStdout(), r.Outcome, r.Cause)
+			return reportApplyOutcome(cmd.OutOrStdout(), r.Outcome, r.Cause)
 		}
 		if !backoff.Sleep(cmd.Context(), 200*time.Millisecond) {
 			return cmd.Context().Err()
@@ -344,9 +344,9 @@ func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 	}
 }
 
-func (o *options) runStop(cmd *cobra.Command, _ []string) error {
+func (o *options) runStopCommand(cmd *cobra.Command, _ []string) error {
 	if o.images && !o.services {
-		return errors.New("--images requires --services: running containers need their images")
+		return errors.New("--images requires --services: images cannot be removed while containers are still running")
 	}
 	pid, err := o.stopHostProcess(cmd.Context())
 	if err != nil {

@@ -24,11 +24,12 @@ func (o *options) startDetached(cmd *cobra.Command) error {
 	if o.shouldUseSystemd() {
 		return o.startWithSystemd(cmd)
 	}
-	return o.spawnHost(cmd)
+	return o.spawnBackgroundHost(cmd)
 }
 
-// spawnHost runs this executable in a new session, logging to the state directory.
-func (o *options) spawnHost(cmd *cobra.Command) error {
+// spawnBackgroundHost starts `mesh-host run` as a detached process and waits until it responds. The process
+// logs to a file in the state directory.
+func (o *options) spawnBackgroundHost(cmd *cobra.Command) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -45,7 +46,7 @@ func (o *options) spawnHost(cmd *cobra.Command) error {
 	if err := markFilesCloseOnExec(); err != nil {
 		return err
 	}
-	child := o.detachedCommand(self, "run", log)
+	child := o.newDetachedHostCommand(self, "run", log)
 	if err := child.Start(); err != nil {
 		return fmt.Errorf("start mesh-host in the background: %w", err)
 	}
@@ -71,8 +72,9 @@ func (o *options) spawnHost(cmd *cobra.Command) error {
 	return nil
 }
 
-// detachedCommand prepares a mesh-host subcommand for the same node, to run in a new session.
-func (o *options) detachedCommand(program, command string, log *os.File) *exec.Cmd {
+// newDetachedHostCommand prepares a mesh-host subcommand that runs detached from the terminal (setsid). It
+// passes on this process's --root, --config and --name flags.
+func (o *options) newDetachedHostCommand(program, command string, log *os.File) *exec.Cmd {
 	child := exec.Command(program, command, "--root", o.root, "--config", o.config, "--name", o.name)
 	child.Stdout, child.Stderr, child.Dir = log, log, "/"
 	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

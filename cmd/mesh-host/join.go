@@ -53,7 +53,7 @@ func (o *options) joinMesh(cmd *cobra.Command, args []string) error {
 	fmt.Fprintf(out, "joining mesh %s at %s as node %s\n", token.Mesh, token.URL, token.Node)
 	joined, err := join.Join(cmd.Context(), token, join.Machine{Layout: o.layout(), Config: o.configFile(), Address: o.address, Engine: o.engine})
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w; run it as root, or set --root to a directory that you own", err)
+		return fmt.Errorf("%w; run mesh-host join as root, or set --root to a directory that you own", err)
 	}
 	if err != nil {
 		return err

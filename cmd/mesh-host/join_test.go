@@ -52,7 +52,7 @@ func newFakeController(t *testing.T, certificate tls.Certificate) *fakeControlle
 func (l *fakeController) join(t *testing.T, root, pin string) (out string, requests int, err error) {
 	t.Helper()
 	token := api.JoinToken{Mesh: "lab", URL: "https://" + l.Addr().String(), Fingerprint: pin, Node: "n2", Nonce: "canary", Expires: time.Now()}
-	out, err = meshHost(t, "join", token.String(), "--root", root, "--engine", "none")
+	out, err = runMeshHost(t, "join", token.String(), "--root", root, "--engine", "none")
 	_ = l.Close()
 	<-l.done
 	return out, l.requests, err

@@ -59,8 +59,8 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// meshHost runs mesh-host with a strict umask and returns its output.
-func meshHost(t testing.TB, args ...string) (string, error) {
+// runMeshHost runs mesh-host with a strict umask and returns its output.
+func runMeshHost(t testing.TB, args ...string) (string, error) {
 	t.Helper()
 	// Set asHostEnv with env(1). Its name contains dashes, so the shell would drop it from an inherited
 	// environment.
@@ -71,7 +71,7 @@ func meshHost(t testing.TB, args ...string) (string, error) {
 
 func mustRunHost(t testing.TB, args ...string) string {
 	t.Helper()
-	out, err := meshHost(t, args...)
+	out, err := runMeshHost(t, args...)
 	if err != nil {
 		t.Fatalf("mesh-host %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
@@ -122,8 +122,8 @@ func TestHostLifecycle(t *testing.T) {
 	}
 
 	mustRunHost(t, "run", "--root", root, "--detach")
-	t.Cleanup(func() { _, _ = meshHost(t, "stop", "--root", root, "--services") })
-	if out, err := meshHost(t, "run", "--root", root); err == nil || !strings.Contains(out, "already running") {
+	t.Cleanup(func() { _, _ = runMeshHost(t, "stop", "--root", root, "--services") })
+	if out, err := runMeshHost(t, "run", "--root", root); err == nil || !strings.Contains(out, "already running") {
 		t.Errorf("second host = %v %s, want an already running error", err, out)
 	}
 	if out := mustRunHost(t, "status", "--root", root); !strings.Contains(out, "generation 1 applied") ||
@@ -151,7 +151,7 @@ func TestHostLifecycle(t *testing.T) {
 	check(t, syscall.Kill(runner.Pid, syscall.SIGKILL))
 	deadline := time.Now().Add(10 * time.Second)
 	for errors.Is(syscall.Kill(runner.Pid, 0), nil) && time.Now().Before(deadline) {
-		if _, err := meshHost(t, "stop", "--root", root); err == nil {
+		if _, err := runMeshHost(t, "stop", "--root", root); err == nil {
 			break
 		}
 	}
@@ -166,7 +166,7 @@ func TestHostLifecycle(t *testing.T) {
 	if !serviceResponds() {
 		t.Error("the service stopped when the host was stopped")
 	}
-	if out, err := meshHost(t, "stop", "--root", root, "--images"); err == nil || !strings.Contains(out, "requires --services") {
+	if out, err := runMeshHost(t, "stop", "--root", root, "--images"); err == nil || !strings.Contains(out, "requires --services") {
 		t.Errorf("stop --images = %v %s, want an error about --services", err, out)
 	}
 	if out := mustRunHost(t, "stop", "--root", root, "--services", "--images"); !strings.Contains(out, "services stopped") {

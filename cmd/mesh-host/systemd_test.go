@@ -52,7 +52,7 @@ func newMachine(t *testing.T) *machine {
 	m.mustExec(load)
 	t.Cleanup(func() {
 		if t.Failed() {
-			output, _ := m.command("journalctl --no-pager -n 40").CombinedOutput()
+			output, _ := m.shellCommand("journalctl --no-pager -n 40").CombinedOutput()
 			t.Logf("journal:\n%s", output)
 		}
 		m.mustExec(exec.Command("docker", "rm", "--force", m.name))
@@ -102,15 +102,15 @@ func (m *machine) mustExec(command *exec.Cmd) string {
 	return string(out)
 }
 
-// command prepares a shell command to run in the container.
-func (m *machine) command(line string) *exec.Cmd {
+// shellCommand prepares a shell command to run in the container.
+func (m *machine) shellCommand(line string) *exec.Cmd {
 	return exec.Command("docker", "exec", m.name, "/bin/sh", "-c", line)
 }
 
 // run runs a shell command in the container and returns its output. It fails the test on error.
 func (m *machine) run(line string) string {
 	m.Helper()
-	return m.mustExec(m.command(line))
+	return m.mustExec(m.shellCommand(line))
 }
 
 // waitForOutput repeats a command until its output contains want.
@@ -118,7 +118,7 @@ func (m *machine) waitForOutput(line, want string) {
 	m.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for {
-		out, _ := m.command(line).CombinedOutput()
+		out, _ := m.shellCommand(line).CombinedOutput()
 		if strings.Contains(string(out), want) {
 			return
 		}
@@ -191,7 +191,7 @@ func TestHostUnderSystemd(t *testing.T) {
 	if output := m.run("/opt/mesh-host stop"); !strings.Contains(output, "stopped") {
 		t.Errorf("stop output = %q, want stopped", output)
 	}
-	if output, err := m.command("systemctl cat mesh-host").CombinedOutput(); err == nil {
+	if output, err := m.shellCommand("systemctl cat mesh-host").CombinedOutput(); err == nil {
 		t.Errorf("the unit is still there: %s", output)
 	}
 	m.run("/opt/mesh-host stop --services")

@@ -33,7 +33,7 @@ func (o *options) startUpgradeWatchdog() error {
 		return err
 	}
 	defer log.Close()
-	if err := o.detachedCommand(self, "guard", log).Start(); err != nil {
+	if err := o.newDetachedHostCommand(self, "guard", log).Start(); err != nil {
 		return fmt.Errorf("start the upgrade guard process: %w", err)
 	}
 	return nil
@@ -58,7 +58,7 @@ func (o *options) runUpgradeGuard(cmd *cobra.Command, _ []string) error {
 				return err
 			}
 			defer log.Close()
-			child := o.detachedCommand(installed, "run", log)
+			child := o.newDetachedHostCommand(installed, "run", log)
 			if err := child.Start(); err != nil {
 				return err
 			}

@@ -65,10 +65,10 @@ func rootCommand() *cobra.Command {
 	}
 	root.AddCommand(
 		upCommand(&name), downCommand(&name), installMeshCommand(&name), statusCommand(&name), run,
-		withOutsideTarget(&name, machineCommand("cut MACHINE|outside",
+		acceptOutsideAsMachineName(&name, machineCommand("cut MACHINE|outside",
 			"Disconnect a machine from the network; 'cut outside' disconnects the whole lab from external networks", "cut m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Cut(ctx) }), (*lab.Lab).CutOutside),
-		withOutsideTarget(&name, machineCommand("heal MACHINE|outside", "Restore a network connection after 'mesh-lab cut'", "heal m2", one,
+		acceptOutsideAsMachineName(&name, machineCommand("heal MACHINE|outside", "Restore a network connection after 'mesh-lab cut'", "heal m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Heal(ctx) }), (*lab.Lab).HealOutside),
 		machineCommand("kill MACHINE [PROGRAM]", "Kill a program on a machine, or power off the machine if no program is given",
 			"kill m2 dockerd", program, killProgramOrMachine),
@@ -100,7 +100,7 @@ func upCommand(name *string) *cobra.Command {
 			c.Name, c.Out, c.Machines = *name, cmd.OutOrStdout(), 1
 			if len(args) > 0 {
 				if c.Machines, err = strconv.Atoi(args[0]); err != nil || c.Machines < 1 || c.Machines > 200 {
-					return fmt.Errorf("a lab has 1 to 200 machines, not %s", args[0])
+					return fmt.Errorf("invalid machine count %q: expected a number from 1 to 200", args[0])
 				}
 			}
 			_, err = lab.Up(cmd.Context(), c)
@@ -132,7 +132,7 @@ func downCommand(name *string) *cobra.Command {
 func installMeshCommand(name *string) *cobra.Command {
 	return &cobra.Command{
 		Use:     "mesh [-- FLAG…]",
-		Short:   "Install a mesh on the lab's first machine, m1, and join the others to it; flags after -- are passed to 'mesh-genesis install'",
+		Short:   "Install Mesh on lab machine m1 and join the other machines as nodes; flags after -- are passed to 'mesh-genesis install'",
 		Example: "  mesh-lab mesh\n  mesh-lab mesh -- --offline",
 		RunE: func(cmd *cobra.Command, flags []string) error {
 			l, err := lab.Open(*name)
@@ -159,14 +159,14 @@ func statusCommand(name *string) *cobra.Command {
 			out := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 			fmt.Fprintln(out, "MACHINE\tADDRESS\tSTATE")
 			for _, m := range l.Machines() {
-				fmt.Fprintf(out, "%s\t%s\t%s\n", m.Name, m.Address, describeStatus(m.Status(cmd.Context())))
+				fmt.Fprintf(out, "%s\t%s\t%s\n", m.Name, m.Address, describeMachineStatus(m.Status(cmd.Context())))
 			}
 			return out.Flush()
 		},
 	}
 }
 
-func describeStatus(s lab.Status) string {
+func describeMachineStatus(s lab.Status) string {
 	if !s.Running {
 		return "off"
 	}
@@ -183,9 +183,10 @@ func describeStatus(s lab.Status) string {
 	return strings.Join(words, ", ")
 }
 
-// withOutsideTarget makes a command accept the word "outside" in place of a machine name. In that case the
-// command runs the given function on the whole lab instead of its usual action.
-func withOutsideTarget(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.Context) error) *cobra.Command {
+// acceptOutsideAsMachineName extends a command that takes a machine name to also accept "outside", meaning
+// the network beyond the lab. For that argument, the command calls the outside callback instead of its usual
+// action.
+func acceptOutsideAsMachineName(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.Context) error) *cobra.Command {
 	machine := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if args[0] != "outside" {

@@ -73,13 +73,13 @@ func (a *app) rootCommand() *cobra.Command {
 	add("change", a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
 		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.volumeCommand(),
 		a.secretCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
-		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.callCommand())
+		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.tenantCommand(), a.quotaCommand())
 	add("machines", a.nodeCommand(), a.poolCommand())
 	add("modules", a.moduleCommand(), a.repoCommand(), a.schemaCommand())
 	root.AddCommand(a.versionCommand())
 	root.InitDefaultCompletionCmd()
-	a.wrapArgValidators(root)
+	a.treatArgErrorsAsUsageErrors(root)
 	return root
 }
 
@@ -129,9 +129,9 @@ func (a *app) checkOutputFormat(cmd *cobra.Command) error {
 	return nil
 }
 
-// wrapArgValidators makes cobra's argument errors exit with exitUsage throughout the command tree. A command
-// that has subcommands accepts no other arguments.
-func (a *app) wrapArgValidators(command *cobra.Command) {
+// treatArgErrorsAsUsageErrors makes command and all its subcommands exit with exitUsage when given invalid
+// arguments or an unknown subcommand.
+func (a *app) treatArgErrorsAsUsageErrors(command *cobra.Command) {
 	if command.HasSubCommands() {
 		command.Args = func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
@@ -153,7 +153,7 @@ func (a *app) wrapArgValidators(command *cobra.Command) {
 		}
 	}
 	for _, child := range command.Commands() {
-		a.wrapArgValidators(child)
+		a.treatArgErrorsAsUsageErrors(child)
 	}
 }
 
@@ -290,8 +290,9 @@ func (a *app) printDone(format string, args ...any) error {
 	return a.printResult(map[string]string{"done": text}, func() { fmt.Fprintln(a.stdout, text) })
 }
 
-// readWithTimeout calls read, which may block forever on a terminal or pipe, and stops waiting when ctx is
-// cancelled or --timeout expires. The read function then keeps running, so it must not write to shared state.
+// readWithTimeout waits for the read callback, which may block forever on a terminal or pipe. It gives up
+// when ctx is cancelled or --timeout expires. The callback then keeps running in the background, so it must
+// not write to shared state.
 func readWithTimeout[T any](ctx context.Context, a *app, description string, read func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()

@@ -41,7 +41,7 @@ func (a *app) assignCommand() *cobra.Command {
 					if err != nil {
 						return err
 					}
-					if err := a.printResult(out, func() { a.printAssigned(in, out) }); err != nil {
+					if err := a.printResult(out, func() { a.printAssignmentResult(in, out) }); err != nil {
 						return err
 					}
 				}
@@ -60,7 +60,7 @@ func (a *app) assignCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) printAssigned(in api.AssignIn, out api.AssignOut) {
+func (a *app) printAssignmentResult(in api.AssignIn, out api.AssignOut) {
 	fmt.Fprintf(a.stdout, "%s is assigned to %s; mesh plan shows what a push would change\n", in.Module, in.Node)
 	for _, values := range []map[string]string{out.Assignment.Settings, out.Assignment.Bindings} {
 		for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -135,7 +135,7 @@ func (a *app) unassignCommand() *cobra.Command {
 	var nodes []string
 	command := &cobra.Command{
 		Use:     "unassign MODULE --node NODE…",
-		Short:   "Remove a module's assignment to nodes; the next push removes the module from them",
+		Short:   "Remove a module from the given nodes; takes effect at the next push",
 		Example: "  mesh unassign shop --node n1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

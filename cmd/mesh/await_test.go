@@ -71,7 +71,7 @@ func TestConfirmCanBeInterrupted(t *testing.T) {
 		t.Skip("pseudo-terminals are unavailable: ", err)
 	}
 	defer terminal.Close()
-	defer func() { _, _ = terminal.WriteString("n\n") }() // the terminal's echo unblocks the goroutine still reading the prompt's answer
+	defer func() { _, _ = terminal.WriteString("n\n") }() // answer the prompt, so that the goroutine reading the terminal exits
 	ctx, interrupt := context.WithCancel(t.Context())
 	promptReader, promptWriter := io.Pipe()
 	go func() {

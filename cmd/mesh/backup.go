@@ -180,8 +180,9 @@ func (a *app) backupKeyCommand() *cobra.Command {
 	return command
 }
 
-// generateRecoveryKey prints the key before registering it with the controller, so that a failure cannot
-// leave backups encrypted to a key that the user never received.
+// generateRecoveryKey creates the key that decrypts backups, prints it, and registers its public key with the
+// controller. Printing comes first, so that backups are never encrypted to a key that the user did not
+// receive.
 func (a *app) generateRecoveryKey(ctx context.Context, client *apiclient.Client, replace bool) error {
 	backups, err := api.BackupShow.Do(ctx, client, api.None{})
 	if err != nil {
@@ -244,7 +245,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	check := command.Args
 	command.Args = func(cmd *cobra.Command, args []string) error {
 		if keyFile == "" {
-			return errors.New("--key-file is missing")
+			return errors.New("--key-file is missing: pass the file with the recovery key")
 		}
 		return check(cmd, args)
 	}

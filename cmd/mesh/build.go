@@ -81,7 +81,7 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 	if err != nil {
 		return err
 	}
-	if len(requested.Builds) == 0 && a.refreshBeforeBuild(ctx, client) {
+	if len(requested.Builds) == 0 && a.tryRefreshAllRepositories(ctx, client) {
 		if requested, err = api.BuildRequest.Do(ctx, client, in); err != nil {
 			return err
 		}
@@ -102,7 +102,7 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 	last, err := a.watchBuilds(ctx, client, ids, func(name string, progress schema.Progress) {
 		switch {
 		case progress.Line == "":
-			a.printPhase(name, progress)
+			a.printBuildPhase(name, progress)
 		case logs:
 			fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, progress.Line)
 		}
@@ -177,7 +177,7 @@ func (a *app) watchBuilds(
 	printed := map[string]bool{}
 	lastOutput := time.Now()
 	trackProgress := func(name string, progress schema.Progress) {
-		if progress.Line == "" { // count only phase changes as output, because log lines may be hidden from the user
+		if progress.Line == "" { // a phase change; log lines do not reset lastOutput, because the user may not see them
 			lastOutput = time.Now()
 		}
 		onProgress(name, progress)
@@ -231,7 +231,7 @@ func (a *app) followBuilds(ctx context.Context, client *apiclient.Client, ids []
 	}
 }
 
-func (a *app) printPhase(name string, progress schema.Progress) {
+func (a *app) printBuildPhase(name string, progress schema.Progress) {
 	label := string(progress.Phase)
 	if progress.Artifact != "" {
 		label += " " + progress.Artifact

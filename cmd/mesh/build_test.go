@@ -17,7 +17,7 @@ func TestBuildContinuesPastOneFailure(t *testing.T) {
 	}
 	m.startFakeBuilder("n1", func(module string) schema.Result {
 		if module == "m5" {
-			return failedResult(module, "1", "main.go:7:2: undefined: x\nand more")
+			return newFailedBuildResult(module, "1", "main.go:7:2: undefined: x\nand more")
 		}
 		return builtResult(module, "1", nil)
 	})
@@ -61,7 +61,7 @@ func TestBuildByRepositoryAndPath(t *testing.T) {
 	m.Source("web", "1")
 	m.startFakeBuilder("n1", func(module string) schema.Result {
 		if module == "bad" {
-			return failedResult(module, "1", "no")
+			return newFailedBuildResult(module, "1", "no")
 		}
 		return builtResult(module, "1", nil)
 	})
@@ -80,7 +80,7 @@ func TestBuildByRepositoryAndPath(t *testing.T) {
 	}
 }
 
-// triggerWriter calls a function whenever the written data contains the string in its text field.
+// triggerWriter is an io.Writer that invokes a callback when a given string is written to it.
 type triggerWriter struct {
 	text string
 	call func()

@@ -33,11 +33,11 @@ func (a *app) buildsCommand() *cobra.Command {
 	command.Flags().IntVar(&in.Limit, "limit", 50, "maximum number of builds to list")
 	show := &cobra.Command{
 		Use:     "show ID|MODULE",
-		Short:   "Show the phases, artifacts and error of a build, or of a module's latest build",
+		Short:   "Show a build's phases, artifacts and error; a module name selects its latest build",
 		Example: "  mesh builds show shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.showBuild(cmd, args[0], a.printBuild)
+			return a.fetchAndPrintBuild(cmd, args[0], a.printBuild)
 		},
 	}
 	command.AddCommand(show, a.buildLogsCommand(), a.buildCancelCommand())
@@ -53,9 +53,11 @@ func (a *app) buildLogsCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if follow {
-				return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.followLog(ctx, client, args[0]) })
+				return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+					return a.followBuildLog(ctx, client, args[0])
+				})
 			}
-			return a.showBuild(cmd, args[0], func(out api.BuildShowOut) {
+			return a.fetchAndPrintBuild(cmd, args[0], func(out api.BuildShowOut) {
 				fmt.Fprint(a.stdout, out.Log)
 				if !isBuildFinished(out.Build) {
 					fmt.Fprintf(a.stderr, "build %s is %s; use -f to follow its log\n", shortID(out.Build.ID), out.Build.State)
@@ -67,9 +69,9 @@ func (a *app) buildLogsCommand() *cobra.Command {
 	return command
 }
 
-// followLog streams a build's log. If the controller started during the build, the stream lacks the earlier
-// lines. They appear in the stored log once the build has finished.
-func (a *app) followLog(ctx context.Context, client *apiclient.Client, id string) error {
+// followBuildLog streams a build's log. If the controller restarted during the build, lines from before the
+// restart are missing from the stream. The complete log is stored when the build finishes.
+func (a *app) followBuildLog(ctx context.Context, client *apiclient.Client, id string) error {
 	shown, err := api.BuildShow.Do(ctx, client, api.BuildShowIn{ID: id, Open: true})
 	if err != nil {
 		return err
@@ -122,7 +124,7 @@ func (a *app) buildCancelCommand() *cobra.Command {
 	}
 }
 
-func (a *app) showBuild(cmd *cobra.Command, id string, write func(api.BuildShowOut)) error {
+func (a *app) fetchAndPrintBuild(cmd *cobra.Command, id string, write func(api.BuildShowOut)) error {
 	return callAndPrint(a, cmd, api.BuildShow, api.BuildShowIn{ID: id}, func(out api.BuildShowOut) { write(out) })
 }
 
@@ -154,7 +156,7 @@ func (a *app) printBuild(out api.BuildShowOut) {
 	b := out.Build
 	fmt.Fprintf(a.stdout, "build     %s\nmodule    %s\nfrom      %s\nref       %s\ncommit    %s\nstate     %s\nmanifest  %s\n"+
 		"builder   %s\nrequested %s\ntook      %s\n",
-		b.ID, orDash(b.Module), formatSource(b.Repository, b.Path), orDash(b.Ref), describeBuiltCommit(b),
+		b.ID, orDash(b.Module), formatRepositoryAndPath(b.Repository, b.Path), orDash(b.Ref), describeBuiltCommit(b),
 		b.State, orDash(b.Digest), orDash(b.Builder), timeAgo(b.Requested), formatElapsed(b.Started, b.Ended))
 	if b.Error != nil {
 		fmt.Fprintf(a.stdout, "reason    %s\nmessage   %s\nremedy    %s\n",

@@ -17,7 +17,7 @@ func TestBuildsAreFollowedAndCancelled(t *testing.T) {
 		work.Say(schema.PhaseClone, "cloning a very large history")
 		started <- work.ID
 		reconciletest.Until(t, "the build is cancelled", work.Cancelled)
-		r := failedResult("web", "1", "cancelled in phase clone")
+		r := newFailedBuildResult("web", "1", "cancelled in phase clone")
 		r.Outcome, r.Error.Reason = schema.OutcomeCancelled, "Cancelled"
 		return &r
 	})
@@ -52,7 +52,7 @@ func TestBuildsCommandsAcceptModuleName(t *testing.T) {
 		var r schema.Result
 		switch attempts {
 		case 1:
-			r = failedResult("cafe", "1", "the first")
+			r = newFailedBuildResult("cafe", "1", "the first")
 			r.Log = "log of the first\n"
 		case 2:
 			r = builtResult("cafe", "1", nil)
@@ -61,7 +61,7 @@ func TestBuildsCommandsAcceptModuleName(t *testing.T) {
 			work.Say(schema.PhaseClone, "said by the third")
 			started <- work.ID
 			reconciletest.Until(t, "the build is cancelled", work.Cancelled)
-			r = failedResult("cafe", "1", "cancelled in phase clone")
+			r = newFailedBuildResult("cafe", "1", "cancelled in phase clone")
 			r.Outcome, r.Error.Reason = schema.OutcomeCancelled, "Cancelled"
 		}
 		return &r

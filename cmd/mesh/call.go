@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-func (a *app) callCommand() *cobra.Command {
+func (a *app) newCallAPIMethodCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "call GROUP/METHOD [NAME=TEXT… | JSON]",
 		Short:   "Call a controller API method (see docs/reference/methods.md)",

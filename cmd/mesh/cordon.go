@@ -130,8 +130,8 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 	if err != nil {
 		return err
 	}
-	// Push first to the nodes that create credentials: a moved replica cannot log in to a service, such as a
-	// database, until that service's node has created the replica's credential.
+	// A moved replica needs new credentials for the services it uses, such as a database. Push to those
+	// services' nodes first, so that the credentials work by the time the replica starts.
 	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return countNewGrants(y) - countNewGrants(x) })
 	if err := a.pushWaves(ctx, client, after, 1); err != nil {
 		return err

@@ -121,7 +121,7 @@ func (a *app) webhookCommand() *cobra.Command {
 		Example: "  mesh webhook rm k3v9x2ab",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.confirmAndChange(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
+			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
 				_, err := api.WebhookRemove.Do(ctx, client, api.WebhookRef{ID: args[0]})
 				return err
 			}, "webhook %s is removed", args[0])
@@ -129,7 +129,7 @@ func (a *app) webhookCommand() *cobra.Command {
 	}
 	replay := &cobra.Command{
 		Use:     "replay WEBHOOK",
-		Short:   "Retry sending the events that a webhook has not delivered, including those whose retries have expired",
+		Short:   "Retry a webhook's undelivered events, including those that Mesh has stopped retrying",
 		Example: "  mesh webhook replay k3v9x2ab",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -35,10 +35,11 @@ func (a *app) execCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				// Let the command time out one second before we do, so that we still receive its result.
+				// Make the remote command time out one second before the CLI does, so that the CLI still
+				// receives the result.
 				in := api.ResourceExecIn{Target: a.parseResourceTarget(args[0], node), Command: args[1:], Seconds: max(1, int(a.timeout/time.Second)-1)}
 				var err error
-				if in.Input, err = a.readExecInput(ctx); err != nil {
+				if in.Input, err = a.readStdinUnlessTerminal(ctx); err != nil {
 					return err
 				}
 				submitted, err := api.ResourceExec.Do(ctx, client, in)
@@ -57,8 +58,8 @@ func (a *app) execCommand() *cobra.Command {
 	return cmd
 }
 
-// readExecInput reads standard input. It returns nil if that is a terminal.
-func (a *app) readExecInput(ctx context.Context) ([]byte, error) {
+// readStdinUnlessTerminal returns the input to forward for `mesh exec`, or nil if stdin is a terminal.
+func (a *app) readStdinUnlessTerminal(ctx context.Context) ([]byte, error) {
 	if file, ok := a.stdin.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
 		return nil, nil
 	}

@@ -30,7 +30,7 @@ func TestExecRunsOneCommandInAContainer(t *testing.T) {
 		t.Errorf("container = %+v, %v, want it running", web, err)
 	}
 
-	events := c.execEvents()
+	events := c.readExecEvents()
 	if len(events) != 3 || !strings.Contains(events[0], `"by":"anna"`) || !strings.Contains(events[0], `"program":"/app"`) {
 		t.Errorf("events = %q, want 3 with the operator and program", events)
 	}
@@ -44,8 +44,8 @@ func TestExecRunsOneCommandInAContainer(t *testing.T) {
 	c.run("logs", "app/web").wantExit(exitDone).wantStdout("started")
 }
 
-// execEvents returns the resource.exec events, oldest first.
-func (c *hostFixture) execEvents() []string {
+// readExecEvents returns the JSON data of each recorded "resource.exec" event, oldest first.
+func (c *hostFixture) readExecEvents() []string {
 	c.t.Helper()
 	var all []string
 	c.Transact(func(tx pgx.Tx) error {

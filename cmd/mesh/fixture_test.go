@@ -247,8 +247,7 @@ func builtResult(module, version string, change func(*schema.Manifest)) schema.R
 	}))
 }
 
-// failedResult returns a failed build.
-func failedResult(module, version, message string) schema.Result {
+func newFailedBuildResult(module, version, message string) schema.Result {
 	r := builtResult(module, version, nil)
 	r.Outcome, r.Digest, r.Manifest = schema.OutcomeFailed, "", nil
 	r.Error = &schema.BuildError{Reason: "ToolchainFailed", Message: message, Remedy: "correct it and commit"}

@@ -103,8 +103,8 @@ func firstLine(text string) string {
 	return shortHashes(line)
 }
 
-// formatSource formats a repository URL and module path as the arguments of `mesh build URL PATH`.
-func formatSource(repository, path string) string {
+// formatRepositoryAndPath formats a repository URL and module path as the arguments of `mesh build URL PATH`.
+func formatRepositoryAndPath(repository, path string) string {
 	if path == "" {
 		return repository
 	}

@@ -69,7 +69,8 @@ func joinWithPrefix(prefix string, names []string) string {
 	return prefix + strings.Join(names, ", ")
 }
 
-// describeProviders describes the modules that satisfy a requirement.
+// describeProviders returns the comma-separated names of the modules that can satisfy a requirement. If the
+// operator must choose one, it adds the command to run.
 func describeProviders(edge api.GraphEdge) string {
 	text := strings.Join(edge.Providers, ", ")
 	switch edge.State {

@@ -40,7 +40,7 @@ func newHostFixture(t *testing.T, join ...string) *hostFixture {
 		c.machine.run("stop", "--services", "--images").wantExit(0)
 		_ = c.engine.Close()
 	})
-	c.machine.run(append(c.invite("n2"), join...)...).wantExit(0)
+	c.machine.run(append(c.newJoinArgs("n2"), join...)...).wantExit(0)
 	return c
 }
 

@@ -49,7 +49,7 @@ func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submi
 			return err
 		})
 		if err == nil && len(out.Commands) < len(ids) {
-			err = errors.New("the controller no longer has a record of the command")
+			err = errors.New("the controller no longer has a record of the command sent to the node")
 		}
 		if ctx.Err() != nil {
 			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
@@ -58,7 +58,7 @@ func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submi
 		}
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return &exitError{
-				code: exitTimeout, message: "timed out waiting for " + pendingCommandNodes(submitted.Commands, done),
+				code: exitTimeout, message: "timed out waiting for " + formatNodesWithPendingCommands(submitted.Commands, done),
 				hints: []string{"mesh node ls shows each node's last heartbeat"},
 			}
 		}
@@ -68,7 +68,7 @@ func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submi
 	}
 }
 
-func pendingCommandNodes(commands []api.Command, done map[string]bool) string {
+func formatNodesWithPendingCommands(commands []api.Command, done map[string]bool) string {
 	var nodes []string
 	for _, c := range commands {
 		if !done[c.ID] {

@@ -52,7 +52,7 @@ func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
 	if compose := composefile.Find(dir); compose != "" {
 		// Prefer the Docker Compose file only if it builds an image or no project was detected. A Compose
 		// file that builds no image usually runs only the project's databases, not the project itself.
-		if err != nil || composeFileMayBuildImage(compose) {
+		if err != nil || composeFileMayHaveBuildSection(compose) {
 			return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name})
 		}
 		draft.Notes = append(draft.Notes, compose+" does not build this project, so its services are left out; mesh module import converts it")
@@ -71,7 +71,7 @@ func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
 
 var composeBuildKey = regexp.MustCompile(`(?m)^[^#\n]*\b(build|include|extends)"?\s*:`)
 
-func composeFileMayBuildImage(file string) bool {
+func composeFileMayHaveBuildSection(file string) bool {
 	text, err := plan.ReadFile(file)
 	return err != nil || composeBuildKey.Match(text)
 }

@@ -89,8 +89,8 @@ func (j *joinableMesh) inviteShellCommand(args ...string) string {
 	return strings.TrimSpace(line)
 }
 
-// invite creates a join token and returns the mesh-host arguments that use it.
-func (j *joinableMesh) invite(args ...string) []string {
+// newJoinArgs creates a join token and returns the arguments for "mesh-host join" with that token.
+func (j *joinableMesh) newJoinArgs(args ...string) []string {
 	j.t.Helper()
 	return []string{"join", strings.Fields(j.inviteShellCommand(args...))[1]}
 }
@@ -99,7 +99,7 @@ func (j *joinableMesh) invite(args ...string) []string {
 type hostMachine struct {
 	j             *joinableMesh
 	root          string
-	commandPrefix []string // runs a command in the machine's network namespace
+	commandPrefix []string // arguments to prepend to a command to run it in the machine's network namespace
 
 	engine string // container engine to join with; empty for none
 }

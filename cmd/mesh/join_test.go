@@ -57,7 +57,7 @@ func TestJoinAndDeploy(t *testing.T) {
 		return strings.Contains(output, "rejects this machine's credentials") && strings.Contains(output, "mesh node invite n2 --rejoin")
 	})
 	two.run(line...).wantExit(1).wantStderr("the node was forgotten", "hint: mesh node invite n2")
-	two.run(j.invite("n2")...).wantExit(0)
+	two.run(j.newJoinArgs("n2")...).wantExit(0)
 	j.assignSiteModule("n2", "second")
 	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	if text := two.readFile("srv/site/index.html"); text != "second" {
@@ -75,12 +75,12 @@ func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
 		return info.PasswordHash
 	}
 	one, other := j.newHostMachine(), j.newHostMachine()
-	one.run(j.invite("n2", "--label", "rack=a", "--label", "disk=ssd")...).wantExit(0)
+	one.run(j.newJoinArgs("n2", "--label", "rack=a", "--label", "disk=ssd")...).wantExit(0)
 	j.assignSiteModule("n2", "text")
 	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	value, former := one.readFile("etc/mesh/site/key"), account()
 
-	other.run(j.invite("n2", "--rejoin", "--label", "rack=b")...).wantExit(0)
+	other.run(j.newJoinArgs("n2", "--rejoin", "--label", "rack=b")...).wantExit(0)
 	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	if fresh := other.readFile("etc/mesh/site/key"); fresh == "" || fresh == value {
 		t.Errorf("the secret was not regenerated (%d bytes)", len(fresh))
@@ -96,13 +96,13 @@ func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
 	}
 }
 
-// joinWithSecretsModule joins node n2 and assigns it a module that has only a directory and the given
+// joinNodeAndAssignModuleWithSecrets joins node n2 and assigns it a module that has only a directory and the given
 // secrets.
-func joinWithSecretsModule(t *testing.T, secrets map[string]schema.OwnSecret) (*joinableMesh, *hostMachine) {
+func joinNodeAndAssignModuleWithSecrets(t *testing.T, secrets map[string]schema.OwnSecret) (*joinableMesh, *hostMachine) {
 	t.Helper()
 	j := newJoinableMesh(t, "127.0.0.1")
 	machine := j.newHostMachine()
-	machine.run(j.invite("n2")...).wantExit(0)
+	machine.run(j.newJoinArgs("n2")...).wantExit(0)
 	j.Hold(builtResult("keeper", "1", func(m *schema.Manifest) {
 		m.Artifacts, m.OwnSecrets = nil, secrets
 		m.Resources = []schema.Resource{{ID: "data", Type: schema.TypeDirectory, Path: "/srv/keeper"}}
@@ -116,7 +116,7 @@ func TestGeneratedSecretsAreWrittenToTheirPaths(t *testing.T) {
 	for i, name := range []string{"a", "secret", "super-user-2", strings.Repeat("n", 63)} {
 		secrets[name] = schema.OwnSecret{Path: fmt.Sprintf("/etc/mesh/keeper/%d/value", i)}
 	}
-	j, machine := joinWithSecretsModule(t, secrets)
+	j, machine := joinNodeAndAssignModuleWithSecrets(t, secrets)
 	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	values := map[string]bool{}
 	for name, secret := range secrets {
@@ -130,7 +130,7 @@ func TestGeneratedSecretsAreWrittenToTheirPaths(t *testing.T) {
 
 func TestSuppliedSecretArrivesUnchanged(t *testing.T) {
 	const licence = "\n two lines,\r\n\x00\xff and no end of line \n\n"
-	j, machine := joinWithSecretsModule(t, map[string]schema.OwnSecret{
+	j, machine := joinNodeAndAssignModuleWithSecrets(t, map[string]schema.OwnSecret{
 		"licence": {Path: "/etc/mesh/keeper/licence", Given: true}, "copy": {Path: "/etc/mesh/keeper/copy", Given: true},
 	})
 	j.runWithInput(t.Context(), licence, nil, "secret", "give", "keeper", "licence", "--node", "n2").wantExit(exitDone)
@@ -159,7 +159,7 @@ func TestJoinErrorsIncludeRemedy(t *testing.T) {
 	j.run("node", "invite", "n7", "--rejoin").wantExit(exitFailed).wantStderr("there is no node n7", "hint: mesh node invite n7")
 	j.run("node", "invite", "n.7").wantExit(exitUsage).wantStderr(`node name "n.7" must match`)
 
-	line := j.invite("n2")
+	line := j.newJoinArgs("n2")
 	token, err := api.ParseJoinToken(line[1])
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +192,7 @@ func TestJoinErrorsIncludeRemedy(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("an expired token", forged(func(t *api.JoinToken) { t.Expires = time.Now().AddDate(10, 0, 0) }), "expired at", "hint: mesh node invite n2")
-	line = j.invite("n2")
+	line = j.newJoinArgs("n2")
 	refused("a superseded token", token.String(), "a newer one replaced it")
 	if token, err = api.ParseJoinToken(line[1]); err != nil {
 		t.Fatal(err)
@@ -202,12 +202,12 @@ func TestJoinErrorsIncludeRemedy(t *testing.T) {
 
 	stranger := j.newHostMachine()
 	stranger.run(line...).wantExit(1).wantStderr("the token was used: another machine has joined with it as node n2", "mesh node invite n2 --rejoin")
-	machine.run(j.invite("n3")...).wantExit(1).wantStderr("this machine is already node n2 of mesh lab", "hint: run mesh-host stop --services")
+	machine.run(j.newJoinArgs("n3")...).wantExit(1).wantStderr("this machine is already node n2 of mesh lab", "hint: run mesh-host stop --services")
 }
 
 func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
 	j := newJoinableMesh(t, "127.0.0.1")
-	line := j.invite("n2")
+	line := j.newJoinArgs("n2")
 	results := make([]result, 4)
 	var running sync.WaitGroup
 	for i := range results {
@@ -233,7 +233,7 @@ func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
 func TestRejoinUnderServiceManager(t *testing.T) {
 	j := newJoinableMesh(t, "127.0.0.1")
 	machine := j.newHostMachine()
-	machine.run(j.invite("n2")...).wantExit(0)
+	machine.run(j.newJoinArgs("n2")...).wantExit(0)
 	machine.run("stop").wantExit(0)
 	ctx, end := context.WithCancel(t.Context())
 	var manager sync.WaitGroup
@@ -253,7 +253,7 @@ func TestRejoinUnderServiceManager(t *testing.T) {
 	if err := host.WaitRunning(ctx, host.NewLayout(machine.root)); err != nil {
 		t.Fatal(err)
 	}
-	machine.run(j.invite("n2", "--rejoin")...).wantExit(0).wantStdout("the controller is receiving this node's reports")
+	machine.run(j.newJoinArgs("n2", "--rejoin")...).wantExit(0).wantStdout("the controller is receiving this node's reports")
 }
 
 // dropJoinResponses simulates a lost response. While onJoinResponse is set, the controller processes each
@@ -288,7 +288,7 @@ func TestJoinResumesAfterKill(t *testing.T) {
 	// each time.
 	names := []string{"n2", "n3", "n4", "n5", "n6", "n7"}
 	for lines, node := range names {
-		machine, line := j.newHostMachine(), j.invite(node)
+		machine, line := j.newHostMachine(), j.newJoinArgs(node)
 		done := machine.killAfterLines(lines, line...)
 		finishJoin(machine, line, node)
 		if done {
@@ -299,7 +299,7 @@ func TestJoinResumesAfterKill(t *testing.T) {
 		}
 	}
 	// Kill `mesh-host join` after the controller has registered the node, but before the response arrives.
-	machine, line := j.newHostMachine(), j.invite("n9")
+	machine, line := j.newHostMachine(), j.newJoinArgs("n9")
 	cmd := machine.command(line...)
 	killed := make(chan struct{})
 	kill := func() { _ = cmd.Process.Kill(); close(killed) }

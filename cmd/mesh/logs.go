@@ -82,7 +82,7 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 			if err := decodeCommandResult(c, &log); err != nil {
 				c.State, c.Message = command.StateFailed, err.Error()
 			}
-			if !printer.prefix { // prefix is false only when reading from a single node, so no other goroutine uses it yet
+			if !printer.prefix { // no data race: prefix is false only with a single node, whose follower goroutine starts below
 				printer.prefix = len(log.Resources) > 1
 			}
 			cursors := printer.printNodeLogs(c, log)

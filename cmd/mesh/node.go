@@ -76,7 +76,7 @@ func (a *app) nodeCommand() *cobra.Command {
 	addRelocateFlag(forget, &relocate)
 	command.AddCommand(list, show, a.inviteCommand(), a.historyCommand(), label, forget)
 	command.AddCommand(a.nodePruneCommand(), a.nodeDriftCommand(), a.nodeUpgradeCommand(), a.nodeCollectCommand())
-	command.AddCommand(a.nodeSuspendCommand(true), a.nodeSuspendCommand(false), a.cordonCommand(), a.uncordonCommand(), a.drainCommand())
+	command.AddCommand(a.nodeSuspendOrResumeCommand(true), a.nodeSuspendOrResumeCommand(false), a.cordonCommand(), a.uncordonCommand(), a.drainCommand())
 	return command
 }
 
@@ -109,8 +109,8 @@ func (a *app) inviteCommand() *cobra.Command {
 	return command
 }
 
-// explainModuleVersion explains why a node does not get a module's newest manifest.
-func explainModuleVersion(m api.NodeModule) string {
+// describePinAndBlockers explains why a node does not get a module's newest manifest.
+func describePinAndBlockers(m api.NodeModule) string {
 	var notes []string
 	if m.Pin != nil {
 		notes = append(notes, m.Pin.String())
@@ -136,7 +136,7 @@ func (a *app) printNode(out api.NodeShowOut) {
 		orDash(formatLabels(out.Node.Labels)), orDash(strings.Join(out.Node.Capabilities, " ")))
 	rows := make([][]string, 0, len(out.Node.Modules))
 	for _, m := range out.Node.Modules {
-		rows = append(rows, []string{m.Module, m.State, shortID(m.Running), shortID(m.Declared), explainModuleVersion(m)})
+		rows = append(rows, []string{m.Module, m.State, shortID(m.Running), shortID(m.Declared), describePinAndBlockers(m)})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "RUNNING", "DECLARED", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)

@@ -21,8 +21,8 @@ func (a *app) nodePruneCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune NODE | prune --all --reason TEXT",
 		Short: "Remove unused container images and unpacked archives from nodes",
-		Long: "Remove the container images and unpacked archives that a node no longer uses. With --all, pruning\n" +
-			"waits until another operator approves it, if the mesh has one (see 'mesh batch').",
+		Long: "Remove the container images and unpacked archives that a node no longer uses. If the mesh has\n" +
+			"more than one operator, a second operator must approve --all (see 'mesh batch').",
 		Example: "  mesh node prune n1\n  mesh node prune --all --reason \"disks are filling up\"",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -107,8 +107,8 @@ func (a *app) nodeUpgradeCommand() *cobra.Command {
 		Use:   "upgrade NODE",
 		Short: "Restart a node's mesh-host after its package was upgraded",
 		Long: "Restart a node's mesh-host to run the binary that a package upgrade installed. Containers and\n" +
-			"services keep running. If the module named \"host\" is assigned to the node, upgrade mesh-host with\n" +
-			"a push instead.",
+			"services keep running. If the node gets mesh-host from the built-in \"host\" module rather than\n" +
+			"from a package, use 'mesh push' instead.",
 		Example: "  mesh node upgrade n2",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -46,7 +46,7 @@ func (a *app) operatorCommand() *cobra.Command {
 		Example: "  mesh operator rm alice",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.confirmAndChange(cmd, "revoke all access of "+args[0]+"?", func(ctx context.Context, client *apiclient.Client) error {
+			return a.applyChangeIfConfirmed(cmd, "revoke all access of "+args[0]+"?", func(ctx context.Context, client *apiclient.Client) error {
 				_, err := api.OperatorRemove.Do(ctx, client, api.OperatorRef{Name: args[0]})
 				return err
 			}, "removed operator %s", args[0])
@@ -56,9 +56,9 @@ func (a *app) operatorCommand() *cobra.Command {
 	return root
 }
 
-// confirmAndChange asks the user to confirm, calls applyChange and prints a success message. An empty
+// applyChangeIfConfirmed asks the user to confirm, calls applyChange and prints a success message. An empty
 // question skips the confirmation.
-func (a *app) confirmAndChange(
+func (a *app) applyChangeIfConfirmed(
 	cmd *cobra.Command, question string, applyChange func(context.Context, *apiclient.Client) error, format string, args ...any,
 ) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
@@ -131,7 +131,7 @@ func (a *app) operatorTokenCommand() *cobra.Command {
 }
 
 func addContextOutFlag(cmd *cobra.Command, file *string) {
-	cmd.Flags().StringVar(file, "out", "", "context file to write the operator's token to, created with mode 0600; use - for standard output")
+	cmd.Flags().StringVar(file, "out", "", "file to write the operator's token and the controller's address to (mode 0600); use - for standard output")
 	_ = cmd.MarkFlagRequired("out")
 }
 
@@ -187,7 +187,7 @@ func (a *app) operatorGrantOrRevokeCommand(grant bool) *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := api.OperatorGrantIn{Name: args[0], Grant: api.Grant{Role: args[1], Scope: scope}}
-			return a.confirmAndChange(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
+			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
 				_, err := call.Do(ctx, client, in)
 				return err
 			}, "%s %s %s", in.Name, map[bool]string{true: "is", false: "is no longer"}[grant], in.Grant)
@@ -228,7 +228,7 @@ func (a *app) roleCommand() *cobra.Command {
 		Args:    cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			role := api.Role{Name: args[0], Summary: summary, Actions: args[1:]}
-			return a.confirmAndChange(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
+			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
 				_, err := api.RolePut.Do(ctx, client, role)
 				return err
 			}, "role %s allows %s", role.Name, strings.Join(role.Actions, ", "))
@@ -241,7 +241,7 @@ func (a *app) roleCommand() *cobra.Command {
 		Example: "  mesh role rm ci",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.confirmAndChange(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
+			return a.applyChangeIfConfirmed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
 				_, err := api.RoleRemove.Do(ctx, client, api.RoleRef{Name: args[0]})
 				return err
 			}, "removed role %s", args[0])

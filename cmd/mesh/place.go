@@ -27,8 +27,8 @@ type requirementFlags struct {
 	from, to, linked string
 }
 
-// anySet reports whether the user set any requirement flag.
-func (w *requirementFlags) anySet(command *cobra.Command) bool {
+// anyFlagGiven reports whether the command line includes any flag that sets a placement requirement.
+func (w *requirementFlags) anyFlagGiven(command *cobra.Command) bool {
 	given := false
 	command.Flags().Visit(func(f *pflag.Flag) { given = given || f.Annotations[requirementAnnotation] != nil })
 	return given
@@ -58,8 +58,8 @@ func (w *requirementFlags) addFlagsToCommand(command *cobra.Command, withSpreadF
 	command.Flags().AddFlagSet(f)
 }
 
-// parse converts the flag values to the requirements of an API request.
-func (w *requirementFlags) parse() (api.Wanted, error) {
+// parseRequirements converts the flag values to the requirements of an API request.
+func (w *requirementFlags) parseRequirements() (api.Wanted, error) {
 	var err error
 	if w.Where, err = parseNameValuePairs("--where", w.where); err != nil {
 		return w.Wanted, err
@@ -144,8 +144,8 @@ func (a *app) placeCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module = args[0]
 			var err error
-			if w.anySet(cmd) {
-				wanted, err := w.parse()
+			if w.anyFlagGiven(cmd) {
+				wanted, err := w.parseRequirements()
 				if err != nil {
 					return err
 				}
@@ -177,7 +177,7 @@ func (a *app) placeCommand() *cobra.Command {
 	command.Flags().StringArrayVar(&bindings, "bind", nil,
 		"choose the module and node that provide a required service, as PROVISION=MODULE@NODE; may be repeated")
 	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "name of a setting or binding to reset to its default; may be repeated")
-	command.Flags().StringVar(&in.At, "at", "", "pin the module to the manifest with this digest or digest prefix (see 'mesh builds --module MODULE')")
+	command.Flags().StringVar(&in.At, "at", "", "pin the module to one built version, by manifest digest or digest prefix (see 'mesh builds --module MODULE')")
 	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin set by --at, so that the module uses its newest manifest")
 	command.Flags().BoolVar(&explain, "explain", false,
 		"show which nodes could run a replica and how the scheduler scores them, without changing anything")

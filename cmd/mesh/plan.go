@@ -28,7 +28,7 @@ func (a *app) planCommand() *cobra.Command {
 				if err := a.printResult(plan, func() { a.printPlan(plan) }); err != nil {
 					return err
 				}
-				if exitCode && wouldChange(plan, len(args) > 0) {
+				if exitCode && pushWouldChangeNodes(plan, len(args) > 0) {
 					return silentExit(exitBehind)
 				}
 				return nil
@@ -39,9 +39,9 @@ func (a *app) planCommand() *cobra.Command {
 	return command
 }
 
-// wouldChange reports whether a push would change any node in the plan. If the user named the nodes, the plan
-// also lists those that are up to date, so a non-empty plan does not imply a change.
-func wouldChange(plan api.PlanOut, nodesNamedByUser bool) bool {
+// pushWouldChangeNodes reports whether pushing the plan would change any node. A non-empty plan is not
+// enough: nodes that the user named are listed even if they are up to date.
+func pushWouldChangeNodes(plan api.PlanOut, nodesNamedByUser bool) bool {
 	for _, node := range plan.Nodes {
 		if !nodesNamedByUser && node.Suspended == "" || nodesNamedByUser && len(node.Changes)+len(node.Blocked) > 0 {
 			return true

@@ -64,8 +64,8 @@ func (p *pipelineFixture) commit(text string) {
 	p.repo.Commit(text)
 }
 
-// runRecorded runs a command and appends its output to p.output.
-func (p *pipelineFixture) runRecorded(args ...string) result {
+// runAndRecordOutput runs a command and appends its output to p.output.
+func (p *pipelineFixture) runAndRecordOutput(args ...string) result {
 	p.t.Helper()
 	r := p.run(args...)
 	fmt.Fprintln(p.output, r.stdout, r.stderr)
@@ -83,7 +83,8 @@ func (p *pipelineFixture) startCatalogue(dir string) (stop func()) {
 	return stop
 }
 
-// startCatalogueWith is like startCatalogue, but lets change modify the configuration.
+// startCatalogueWith is like startCatalogue, but first passes the configuration to a callback that may modify
+// it.
 func (p *pipelineFixture) startCatalogueWith(dir string, change func(*catalogue.Config)) (service *catalogue.Service, stop func()) {
 	p.t.Helper()
 	key, err := catalogue.LoadKey(filepath.Join(dir, "key"))
@@ -137,9 +138,9 @@ func (p *pipelineFixture) startBuilder(node string) (stop func()) {
 		n.Report(func(r *schema.Report) { reconciletest.Applied(r, d) })
 		secrets <- found
 	})
-	p.runRecorded("assign", "builder", "--node", node).wantExit(exitDone)
-	p.runRecorded("builder", "issue", "--node", node).wantExit(exitDone)
-	p.runRecorded("push", node, "-y").wantExit(exitDone)
+	p.runAndRecordOutput("assign", "builder", "--node", node).wantExit(exitDone)
+	p.runAndRecordOutput("builder", "issue", "--node", node).wantExit(exitDone)
+	p.runAndRecordOutput("push", node, "-y").wantExit(exitDone)
 	opened := <-secrets
 	var broker schema.Credential
 	if err := json.Unmarshal(opened["builder/secret.broker"], &broker); err != nil {
@@ -198,11 +199,11 @@ func (p *pipelineFixture) waitForState(url, want string) api.Repository {
 func (p *pipelineFixture) buildAndVerify() {
 	p.t.Helper()
 	reconciletest.Until(p.t, "the commit is seen", func() bool {
-		return len(decodeOutput[api.BehindOut](p.runRecorded("behind", "-o", "json")).Modules) > 0
+		return len(decodeOutput[api.BehindOut](p.runAndRecordOutput("behind", "-o", "json")).Modules) > 0
 	})
-	p.runRecorded("build", "--behind").wantExit(exitDone).wantStdout("built     site")
+	p.runAndRecordOutput("build", "--behind").wantExit(exitDone).wantStdout("built     site")
 	var digest string
-	for _, m := range decodeOutput[api.Status](p.runRecorded("status", "-o", "json")).Modules {
+	for _, m := range decodeOutput[api.Status](p.runAndRecordOutput("status", "-o", "json")).Modules {
 		if m.Module == "site" {
 			digest = m.Digest
 		}
@@ -284,14 +285,14 @@ func TestBuildFromPrivateHTTPRepository(t *testing.T) {
 	stopCatalogue := p.startCatalogue(dir)
 	stopBuilder := p.startBuilder("n1")
 
-	p.runRecorded("repo", "add", f.url).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "add", f.url).wantExit(exitDone)
 	p.waitForState(f.url, "AuthenticationFailed")
-	p.runRecorded("repo", "show", f.url).wantExit(exitDone).wantStdout("AuthenticationFailed").wantStderr("mesh repo credential " + f.url)
-	p.runRecorded("doctor").wantStdout("repository.AuthenticationFailed", "it was never read")
+	p.runAndRecordOutput("repo", "show", f.url).wantExit(exitDone).wantStdout("AuthenticationFailed").wantStderr("mesh repo credential " + f.url)
+	p.runAndRecordOutput("doctor").wantStdout("repository.AuthenticationFailed", "it was never read")
 
 	setToken := func(token string) {
 		t.Helper()
-		p.runRecorded("repo", "credential", f.url, "--token-file", writeTempFile(t, token+"\n")).wantExit(exitDone).
+		p.runAndRecordOutput("repo", "credential", f.url, "--token-file", writeTempFile(t, token+"\n")).wantExit(exitDone).
 			wantStdout("token of " + f.url).wantStderr("uses plain HTTP")
 	}
 	setToken("canary-token-wrong")
@@ -300,7 +301,7 @@ func TestBuildFromPrivateHTTPRepository(t *testing.T) {
 	}
 	setToken(first)
 	p.waitForState(f.url, "ok")
-	p.runRecorded("repo", "credential", f.url).wantExit(exitDone).wantStdout("token of "+f.url, "builders n1")
+	p.runAndRecordOutput("repo", "credential", f.url).wantExit(exitDone).wantStdout("token of "+f.url, "builders n1")
 	p.buildAndVerify()
 
 	// A builder added later also gets the credential.
@@ -332,25 +333,25 @@ func TestBuildFromPrivateHTTPRepository(t *testing.T) {
 	// Restart the catalogue with a new key.
 	stopCatalogue()
 	p.startCatalogue(t.TempDir())
-	p.runRecorded("repo", "refresh", f.url)
+	p.runAndRecordOutput("repo", "refresh", f.url)
 	if r := p.waitForState(f.url, "AuthenticationFailed"); !strings.Contains(r.Message, "set the credential again") {
 		t.Errorf("message = %q, want a request to set the credential again", r.Message)
 	}
 	setToken(second)
 	p.waitForState(f.url, "ok")
 
-	p.runRecorded("repo", "credential", f.url, "--remove", "-y").wantExit(exitDone)
+	p.runAndRecordOutput("repo", "credential", f.url, "--remove", "-y").wantExit(exitDone)
 	if r := p.waitForState(f.url, "AuthenticationFailed"); r.Credential != nil {
 		t.Errorf("repository = %+v, want no credential", r)
 	}
-	p.runRecorded("repo", "credential", f.url, "--remove", "-y").wantExit(exitFailed).wantStderr("has no credential")
-	p.runRecorded("build", f.url, "site").wantExit(exitFailed).wantStdout("AuthenticationFailed")
-	for _, build := range decodeOutput[api.BuildListOut](p.runRecorded("builds", "-o", "json")).Builds {
-		p.runRecorded("builds", "show", build.ID)
-		p.runRecorded("builds", "logs", build.ID).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "credential", f.url, "--remove", "-y").wantExit(exitFailed).wantStderr("has no credential")
+	p.runAndRecordOutput("build", f.url, "site").wantExit(exitFailed).wantStdout("AuthenticationFailed")
+	for _, build := range decodeOutput[api.BuildListOut](p.runAndRecordOutput("builds", "-o", "json")).Builds {
+		p.runAndRecordOutput("builds", "show", build.ID)
+		p.runAndRecordOutput("builds", "logs", build.ID).wantExit(exitDone)
 	}
-	p.runRecorded("repo", "ls", "-o", "json")
-	p.runRecorded("builder", "ls", "-o", "json")
+	p.runAndRecordOutput("repo", "ls", "-o", "json")
+	p.runAndRecordOutput("builder", "ls", "-o", "json")
 	p.wantNoLeaks("canary-token-wrong", first, second)
 }
 
@@ -360,7 +361,7 @@ func TestBuildFromPrivateSSHRepository(t *testing.T) {
 	address := server.URL("repo.git")
 	p.startCatalogue(t.TempDir())
 	p.startBuilder("n1")
-	p.runRecorded("repo", "add", address).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "add", address).wantExit(exitDone)
 	p.waitForState(address, "AuthenticationFailed")
 
 	credential := server.Credential()
@@ -376,14 +377,14 @@ func TestBuildFromPrivateSSHRepository(t *testing.T) {
 		return writeTempFile(t, strings.Join(text, "\n")+"\n")
 	}
 	key := writeTempFile(t, credential.PrivateKey)
-	p.runRecorded("repo", "credential", address, "--ssh-key", key).wantExit(exitUsage)
-	p.runRecorded("repo", "credential", address, "--token-file", key).wantExit(exitUsage).wantStderr("an SSH URL requires a private key")
-	p.runRecorded("repo", "credential", address, "--ssh-key", key, "--known-hosts", writeTempFile(t, "")).wantExit(exitUsage).
+	p.runAndRecordOutput("repo", "credential", address, "--ssh-key", key).wantExit(exitUsage)
+	p.runAndRecordOutput("repo", "credential", address, "--token-file", key).wantExit(exitUsage).wantStderr("an SSH URL requires a private key")
+	p.runAndRecordOutput("repo", "credential", address, "--ssh-key", key, "--known-hosts", writeTempFile(t, "")).wantExit(exitUsage).
 		wantStderr("contains no host key for "+server.Address, "ssh-keyscan")
 	wrongKey := testenv.GitSSH(t, t.TempDir()).HostKeys[0]
-	p.runRecorded("repo", "credential", address, "--ssh-key", key, "--known-hosts", knownHostsFile(wrongKey)).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "credential", address, "--ssh-key", key, "--known-hosts", knownHostsFile(wrongKey)).wantExit(exitDone)
 	p.waitForState(address, "HostKeyUnknown")
-	p.runRecorded("repo", "credential", address, "--ssh-key", key, "--known-hosts", knownHostsFile(server.HostKeys...)).wantExit(exitDone).
+	p.runAndRecordOutput("repo", "credential", address, "--ssh-key", key, "--known-hosts", knownHostsFile(server.HostKeys...)).wantExit(exitDone).
 		wantStdout("ssh-key of " + address)
 	p.waitForState(address, "ok")
 	p.buildAndVerify()

@@ -177,8 +177,9 @@ func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []a
 	return collect(), nil
 }
 
-// pendingPushNodes lists the nodes that have not yet reported the result of the push.
-func pendingPushNodes(nodes []api.NodePush) string {
+// formatPendingNodeNames returns a comma-separated list of the nodes that have not yet reported the result of
+// the push.
+func formatPendingNodeNames(nodes []api.NodePush) string {
 	var names []string
 	for _, node := range nodes {
 		if node.State == api.NodePushed || node.State == api.PushWaiting {
@@ -216,7 +217,7 @@ func pushExitCode(nodes []api.NodePush, plan api.PlanOut) int {
 // reportPushResult prints the result of a push and returns an error that carries the exit code.
 func (a *app) reportPushResult(states []api.NodePush, plan api.PlanOut, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) && len(states) > 0 {
-		a.printError("timed out waiting for "+pendingPushNodes(states)+"; an unreachable host applies the push when it reconnects",
+		a.printError("timed out waiting for "+formatPendingNodeNames(states)+"; an unreachable host applies the push when it reconnects",
 			"mesh node ls shows each node's progress")
 	} else if err != nil {
 		return err

@@ -97,9 +97,10 @@ func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before
 	}
 }
 
-// refreshBeforeBuild polls all repositories to pick up very recent commits, and reports whether it succeeded.
-// Errors are ignored, so an operator without permission to refresh gets the result of the last poll.
-func (a *app) refreshBeforeBuild(ctx context.Context, client *apiclient.Client) bool {
+// tryRefreshAllRepositories polls all repositories for new commits and reports whether it succeeded. It
+// returns no error, so that an operator who may not refresh repositories can still build the last known
+// commits.
+func (a *app) tryRefreshAllRepositories(ctx context.Context, client *apiclient.Client) bool {
 	all, err := selectRepositories(ctx, client, nil)
 	if err != nil || len(all) == 0 {
 		return false

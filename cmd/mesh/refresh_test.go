@@ -15,24 +15,24 @@ func TestBuildBehindRefreshesRepositories(t *testing.T) {
 	p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.Poll = time.Hour })
 	p.startBuilder("n1")
 
-	p.runRecorded("repo", "add", f.url).wantExit(exitDone).wantStdout("could not be read yet").
+	p.runAndRecordOutput("repo", "add", f.url).wantExit(exitDone).wantStdout("could not be read yet").
 		wantStderr("AuthenticationFailed", "mesh repo credential "+f.url)
-	p.runRecorded("repo", "credential", f.url, "--token-file", writeTempFile(t, token+"\n")).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "credential", f.url, "--token-file", writeTempFile(t, token+"\n")).wantExit(exitDone)
 	p.waitForState(f.url, "ok")
-	p.runRecorded("repo", "add", f.url).wantExit(exitDone).wantStdout("is watched: 1 module at commit ")
-	p.runRecorded("build", "--behind").wantExit(exitDone).wantStdout("built ")
-	p.runRecorded("build", "--behind").wantExit(exitDone).wantStdout("nothing is behind")
+	p.runAndRecordOutput("repo", "add", f.url).wantExit(exitDone).wantStdout("is watched: 1 module at commit ")
+	p.runAndRecordOutput("build", "--behind").wantExit(exitDone).wantStdout("built ")
+	p.runAndRecordOutput("build", "--behind").wantExit(exitDone).wantStdout("nothing is behind")
 
 	p.commit("second")
-	p.runRecorded("build", "--behind").wantExit(exitDone).wantStdout("built ")
+	p.runAndRecordOutput("build", "--behind").wantExit(exitDone).wantStdout("built ")
 	p.commit("third")
-	p.runRecorded("behind").wantExit(exitDone).wantStdout("nothing is behind")
-	p.runRecorded("repo", "refresh").wantExit(exitDone).wantStdout(f.url, "ok")
+	p.runAndRecordOutput("behind").wantExit(exitDone).wantStdout("nothing is behind")
+	p.runAndRecordOutput("repo", "refresh").wantExit(exitDone).wantStdout(f.url, "ok")
 	before := p.waitForState(f.url, "ok").LastChecked
-	p.runRecorded("repo", "refresh", f.url).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "refresh", f.url).wantExit(exitDone)
 	if !p.waitForState(f.url, "ok").LastChecked.After(before) {
 		t.Error("LastChecked did not advance after a refresh without changes")
 	}
-	p.runRecorded("behind").wantExit(exitDone).wantStdout("source changed")
-	p.runRecorded("repo", "refresh", f.url, f.url+"x").wantExit(exitFailed).wantStderr("repository " + f.url + "x is not watched")
+	p.runAndRecordOutput("behind").wantExit(exitDone).wantStdout("source changed")
+	p.runAndRecordOutput("repo", "refresh", f.url, f.url+"x").wantExit(exitFailed).wantStderr("repository " + f.url + "x is not watched")
 }

@@ -71,7 +71,7 @@ func (a *app) uploadBlob(ctx context.Context, client *apiclient.Client, name str
 func (a *app) registryMappingsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "mappings",
-		Short:   "List imported images, by the public image name that each one replaces in builds",
+		Short:   "List the image names for which builds use an imported image instead of pulling from an external registry",
 		Example: "  mesh registry mappings",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -99,7 +99,7 @@ func (a *app) registryMirrorCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&remove, "remove", false, "remove the mirror configured for the registry HOST")
+	command.Flags().BoolVar(&remove, "remove", false, "stop using a mirror for the given external registry")
 	return command
 }
 

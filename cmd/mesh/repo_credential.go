@@ -52,7 +52,7 @@ func (a *app) repoCredentialCommand() *cobra.Command {
 			case files == credentialFiles{}:
 				return a.showCredential(cmd, url)
 			default:
-				return a.setCredential(cmd, url, files)
+				return a.setRepositoryCredential(cmd, url, files)
 			}
 		},
 	}
@@ -66,7 +66,7 @@ func (a *app) repoCredentialCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) setCredential(cmd *cobra.Command, url string, files credentialFiles) error {
+func (a *app) setRepositoryCredential(cmd *cobra.Command, url string, files credentialFiles) error {
 	credential, err := a.readCredential(cmd.Context(), url, files)
 	if err != nil {
 		return err

@@ -24,9 +24,9 @@ func (a *app) repoHookCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "hook URL [--rotate] [--secret-file FILE] [--remove]",
 		Short: "Create an incoming webhook for a repository and print its URL and secret",
-		Long: "Create an incoming webhook, so that the catalogue detects a git push immediately instead of at\n" +
-			"the next poll. The secret is sealed to the catalogue and shown only once. See docs/guides/incoming-webhooks.md\n" +
-			"to configure your git server.",
+		Long: "Create an incoming webhook, so that Mesh detects a git push immediately instead of at the next\n" +
+			"poll. The webhook's secret is stored encrypted and shown only once. To configure your git server,\n" +
+			"see docs/guides/incoming-webhooks.md.",
 		Example: "  mesh repo hook https://git.example.org/shop.git",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

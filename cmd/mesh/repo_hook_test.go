@@ -30,14 +30,14 @@ func TestRepoHookCreateRotateRemove(t *testing.T) {
 	p := newPipelineFixture(t)
 	p.startCatalogue(t.TempDir())
 	url := p.repo.URL()
-	p.runRecorded("repo", "hook", url).wantExit(exitFailed).wantStderr("is not watched")
-	p.runRecorded("repo", "add", url).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "hook", url).wantExit(exitFailed).wantStderr("is not watched")
+	p.runAndRecordOutput("repo", "add", url).wantExit(exitDone)
 	p.waitForState(url, "ok")
-	p.runRecorded("repo", "hook", url, "--remove", "-y").wantExit(exitFailed).wantStderr("has no hook")
-	p.runRecorded("repo", "hook", url, "--secret-file", writeTempFile(t, "short\n")).wantExit(exitUsage).wantStderr("16 to 256")
-	p.runRecorded("repo", "hook", url, "--remove", "--rotate").wantExit(exitUsage)
+	p.runAndRecordOutput("repo", "hook", url, "--remove", "-y").wantExit(exitFailed).wantStderr("has no hook")
+	p.runAndRecordOutput("repo", "hook", url, "--secret-file", writeTempFile(t, "short\n")).wantExit(exitUsage).wantStderr("16 to 256")
+	p.runAndRecordOutput("repo", "hook", url, "--remove", "--rotate").wantExit(exitUsage)
 
-	p.runRecorded("repo", "hook", url, "--secret-file", writeTempFile(t, "canary-of-no-address\n")).wantExit(exitDone).
+	p.runAndRecordOutput("repo", "hook", url, "--secret-file", writeTempFile(t, "canary-of-no-address\n")).wantExit(exitDone).
 		wantStderr("no catalogue accepts webhooks yet")
 
 	var handler http.Handler
@@ -61,7 +61,7 @@ func TestRepoHookCreateRotateRemove(t *testing.T) {
 		}
 		return out.Secret
 	}
-	p.runRecorded("repo", "hook", url).wantExit(exitFailed).wantStderr("cannot be shown again", "--rotate")
+	p.runAndRecordOutput("repo", "hook", url).wantExit(exitFailed).wantStderr("cannot be shown again", "--rotate")
 	first := createHook("--rotate")
 	push := func(secret string) noticetest.Delivery { return noticetest.GitHub("push", noticetest.Of(url), secret) }
 	p.sendWebhook(address, http.StatusAccepted, push(first))
@@ -70,19 +70,19 @@ func TestRepoHookCreateRotateRemove(t *testing.T) {
 	p.sendWebhook(address, http.StatusAccepted, push(second))
 	p.sendWebhook(address, http.StatusUnauthorized, noticetest.Generic("https://forge.example/stray", second))
 	reconciletest.Until(t, "the webhooks are counted", func() bool {
-		r := p.runRecorded("repo", "show", url).wantExit(exitDone)
+		r := p.runAndRecordOutput("repo", "show", url).wantExit(exitDone)
 		return strings.Contains(r.stdout, "has a webhook") && strings.Contains(r.stdout, "accepted") && strings.Contains(r.stdout, "bad-signature")
 	})
 	reconciletest.Until(t, "the unmatched webhook is listed", func() bool {
-		list := decodeOutput[api.RepositoryListOut](p.runRecorded("repo", "ls", "-o", "json"))
+		list := decodeOutput[api.RepositoryListOut](p.runAndRecordOutput("repo", "ls", "-o", "json"))
 		return len(list.Notices) == 1 && list.Notices[0].Subject == "https://forge.example/stray" && list.Notices[0].Outcome == "unmatched"
 	})
-	p.runRecorded("repo", "ls").wantStdout("unmatched", "https://forge.example/stray")
-	p.runRecorded("status").wantStdout("unmatched", "https://forge.example/stray")
+	p.runAndRecordOutput("repo", "ls").wantStdout("unmatched", "https://forge.example/stray")
+	p.runAndRecordOutput("status").wantStdout("unmatched", "https://forge.example/stray")
 	const supplied = "canary-given-0123456789-secret"
-	p.runRecorded("repo", "hook", url, "--rotate", "--secret-file", writeTempFile(t, supplied+"\n")).wantExit(exitDone).wantStdout("address  " + address)
+	p.runAndRecordOutput("repo", "hook", url, "--rotate", "--secret-file", writeTempFile(t, supplied+"\n")).wantExit(exitDone).wantStdout("address  " + address)
 	p.sendWebhook(address, http.StatusAccepted, push(supplied))
-	p.runRecorded("repo", "hook", url, "--remove", "-y").wantExit(exitDone).wantStdout("removed the webhook of")
+	p.runAndRecordOutput("repo", "hook", url, "--remove", "-y").wantExit(exitDone).wantStdout("removed the webhook of")
 	p.sendWebhook(address, http.StatusUnauthorized, push(supplied))
 	p.wantNoLeaks("canary-of-no-address", first, second, strings.TrimPrefix(second, "whsec_"), supplied)
 }
@@ -93,7 +93,7 @@ func TestWebhookDetectsCommitBeforeNextPoll(t *testing.T) {
 	server := httptest.NewServer(service.Hooks())
 	t.Cleanup(server.Close)
 	url := p.repo.URL()
-	p.runRecorded("repo", "add", url).wantExit(exitDone)
+	p.runAndRecordOutput("repo", "add", url).wantExit(exitDone)
 	first := p.waitForState(url, "ok").Commit
 	r := p.run("repo", "hook", url).wantExit(exitDone).
 		wantStdout("path     /hooks of the catalogue's --listen-hooks address", "secret   whsec_").wantStderr("shown only once")

@@ -32,7 +32,7 @@ func (a *app) reservationCommand() *cobra.Command {
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			in.Module = strings.Join(args, "")
-			if in.Wanted, err = w.parse(); err != nil {
+			if in.Wanted, err = w.parseRequirements(); err != nil {
 				return err
 			}
 			return callAndPrint(a, cmd, api.ReservationCreate, in, func(r api.Reservation) {
@@ -105,7 +105,7 @@ func (a *app) printReservations(all []api.Reservation) {
 }
 
 func formatRequirements(w api.Wanted) string {
-	words := formatAmounts(w.Resources)
+	words := formatCPUMemoryAndDisk(w.Resources)
 	for _, d := range w.Devices {
 		words = append(words, fmt.Sprintf("%d %s", d.Count, d.Class))
 	}
@@ -136,7 +136,7 @@ func formatPeriod(w api.Wanted) string {
 	return strings.Join(words, " ")
 }
 
-func formatAmounts(amounts placement.Amounts) (words []string) {
+func formatCPUMemoryAndDisk(amounts placement.Amounts) (words []string) {
 	if amounts.CPU == 1000 {
 		words = append(words, "1 core")
 	} else if amounts.CPU > 0 {
@@ -164,7 +164,7 @@ func (a *app) printReservation(r api.Reservation) {
 		fmt.Fprintln(a.stdout, "  "+r.Reason)
 	}
 	for _, allocation := range r.Allocations {
-		words := formatAmounts(allocation.Resources)
+		words := formatCPUMemoryAndDisk(allocation.Resources)
 		for _, d := range allocation.Devices {
 			words = append(words, d.Name)
 		}
@@ -238,12 +238,12 @@ func (a *app) poolCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.PoolPut, in, func(out api.Pool) { list(out) })
 		},
 	}
-	put.Flags().StringArrayVar(&labels, "where", nil, "include only nodes with this label in the pool, as LABEL=VALUE; may be repeated")
+	put.Flags().StringArrayVar(&labels, "where", nil, "label that a node must have to be in the pool, as LABEL=VALUE; may be repeated")
 	put.Flags().StringVar(&in.Class, "class", "", "include only nodes that have a device of this class, such as gpu")
 	put.Flags().StringVar(&in.Sharing, "sharing", "",
 		"with --class, include only nodes whose device reports this sharing mode (how workloads can share the device)")
 	put.Flags().StringVar(&in.Tenant, "tenant", "", "allow only this tenant to use the pool")
-	put.Flags().StringSliceVar(&prewarm, "prewarm", nil, "modules or image references whose images the pool's nodes should pull before they are needed")
+	put.Flags().StringSliceVar(&prewarm, "prewarm", nil, "images for the pool's nodes to pull in advance, given as module names or image references")
 	put.Flags().StringArrayVar(&policy, "policy", nil, "setting to store on the pool for controller extensions to read, as KEY=JSON; may be repeated")
 	archive := &cobra.Command{
 		Use:     "archive POOL",
@@ -262,7 +262,7 @@ func (a *app) capacityCommand() *cobra.Command {
 	var in api.CapacityIn
 	root := &cobra.Command{
 		Use:   "capacity [--pool POOL]",
-		Short: "Show each node's free CPU, memory and disk, and which of its devices, ports and exclusive roles are taken",
+		Short: "Show each node's free CPU, memory and disk, and the devices and ports in use",
 		Long: "Show each node's free CPU, memory and disk, and which module or reservation holds each device,\n" +
 			"port and exclusive role. For CPU and memory reservations, use 'mesh reservation ls --node NODE'.\n" +
 			"For manual assignments, use 'mesh node show NODE'.",
@@ -289,7 +289,7 @@ func (a *app) capacityCommand() *cobra.Command {
 			})
 		},
 	}
-	moves.Flags().StringVar(&filter.Pool, "pool", "", "suggest moves only within this node pool")
+	moves.Flags().StringVar(&filter.Pool, "pool", "", "suggest better nodes only for the replicas in this node pool")
 	var since string
 	var usageIn api.UsageIn
 	usage := &cobra.Command{
@@ -363,8 +363,8 @@ func (a *app) printCapacity(out api.CapacityOut) {
 		}
 		name := n.Node
 		if n.Closed != "" {
-			// The API must keep returning "never heard of" for compatibility, so substitute clearer words
-			// when printing.
+			// The API describes a node that has sent no report as "never heard of", and that text cannot
+			// change for compatibility reasons. Print "never reported" instead.
 			name += " (" + strings.Replace(n.Closed, "never heard of", "never reported", 1) + ")"
 		}
 		if n.By != "" {

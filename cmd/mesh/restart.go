@@ -62,7 +62,7 @@ func (a *app) restartOnNodes(ctx context.Context, client *apiclient.Client, targ
 					a.printError(problem.Error())
 				}
 			}
-			a.printRestarted(c)
+			a.printRestartResults(c)
 		})
 		if err != nil {
 			return err
@@ -86,7 +86,7 @@ func (a *app) restartOnNodes(ctx context.Context, client *apiclient.Client, targ
 	return silentExit(code)
 }
 
-func (a *app) printRestarted(c api.Command) {
+func (a *app) printRestartResults(c api.Command) {
 	var out command.RestartOut
 	if a.output == "json" || len(c.Result) == 0 || json.Unmarshal(c.Result, &out) != nil {
 		return

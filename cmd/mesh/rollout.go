@@ -85,8 +85,8 @@ func explainRolloutState(r api.Rollout) string {
 	return "waiting for " + strings.Join(pending, ", ")
 }
 
-// pendingRolloutsByNode returns rollout IDs by node name, for the nodes that a running or paused rollout has
-// not updated yet.
+// pendingRolloutsByNode finds the nodes that are still waiting to be updated by a running or paused rollout.
+// It maps each node's name to the rollout's ID.
 func (a *app) pendingRolloutsByNode(ctx context.Context, client *apiclient.Client) map[string]string {
 	nodes := map[string]string{}
 	all, err := api.RolloutList.Do(ctx, client, api.None{})

@@ -92,7 +92,7 @@ func (a *app) applyCommand() *cobra.Command {
 	addRelocateFlag(command, &relocate)
 	flags := command.Flags()
 	flags.StringVarP(&file, "file", "f", "", "mesh.json file to apply; use - for standard input")
-	flags.BoolVar(&behind, "behind", false, "instead of a local file, apply the mesh.json in the repository selected with 'mesh repo state'")
+	flags.BoolVar(&behind, "behind", false, "apply the mesh.json from the mesh's configuration repository (see 'mesh repo state') instead of a local file")
 	flags.BoolVar(&prune, "prune", false, "also remove the repositories, assignments and placements that the mesh.json does not list")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit with code 3 if the mesh's configuration differs from the mesh.json")
@@ -226,7 +226,7 @@ func (a *app) repoStateCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&off, "off", false, "stop using this repository's mesh.json")
+	command.Flags().BoolVar(&off, "off", false, "stop using this repository's mesh.json as the desired state; keep the current configuration")
 	return command
 }
 

@@ -39,10 +39,10 @@ func newMeshForExport(t *testing.T) *mesh {
 
 // documentedExport returns the sample `mesh export` output from the docs, so that these tests also verify the
 // docs.
-func documentedExport() string { return docBlock("```json\n") }
+func documentedExport() string { return readGuideCodeBlock("```json\n") }
 
-// docBlock returns the text of docs/guides/mesh-json.md between startMarker and the end of its code block.
-func docBlock(startMarker string) string {
+// readGuideCodeBlock returns the text of docs/guides/mesh-json.md between startMarker and the end of its code block.
+func readGuideCodeBlock(startMarker string) string {
 	text, err := os.ReadFile("../../docs/guides/mesh-json.md")
 	if err != nil {
 		panic(err)
@@ -74,7 +74,7 @@ func TestStateInGitDocExample(t *testing.T) {
 	if err := os.WriteFile(file, []byte(edited), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if shown := m.run("apply", "-f", file, "--dry-run").wantExit(exitDone).stdout; shown != "  + "+docBlock("```\n  + ") {
+	if shown := m.run("apply", "-f", file, "--dry-run").wantExit(exitDone).stdout; shown != "  + "+readGuideCodeBlock("```\n  + ") {
 		t.Errorf("docs/guides/mesh-json.md does not show this output:\n%s", shown)
 	}
 	m.run("apply", "-f", file, "-y", "--prune").wantExit(exitDone)

@@ -59,7 +59,7 @@ func (a *app) moduleSuspendCommand(suspended bool) *cobra.Command {
 	return command
 }
 
-func (a *app) nodeSuspendCommand(suspended bool) *cobra.Command {
+func (a *app) nodeSuspendOrResumeCommand(suspended bool) *cobra.Command {
 	in := api.NodeSuspendIn{Suspended: suspended}
 	command := &cobra.Command{
 		Use:     "suspend NODE [--reason TEXT]",

@@ -40,7 +40,7 @@ func (a *app) tenantCommand() *cobra.Command {
 		Example: "  mesh tenant delete acme",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.confirmAndChange(cmd, "permanently delete tenant "+args[0]+" and all its resources?",
+			return a.applyChangeIfConfirmed(cmd, "permanently delete tenant "+args[0]+" and all its resources?",
 				func(ctx context.Context, client *apiclient.Client) error {
 					_, err := api.TenantDelete.Do(ctx, client, api.TenantRef{Name: args[0]})
 					return err
@@ -55,7 +55,7 @@ func (a *app) tenantSuspendCommand(suspended bool) *cobra.Command {
 	in := api.TenantSuspendIn{Suspended: suspended}
 	cmd := &cobra.Command{
 		Use:     "suspend TENANT [--reason TEXT]",
-		Short:   "Suspend a tenant, so that operators cannot use the roles they were granted for it",
+		Short:   "Suspend a tenant, which disables all operator roles scoped to that tenant",
 		Example: "  mesh tenant suspend acme --reason \"contract ended\"",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -13,7 +13,8 @@ import (
 // preserved.
 type sanitizingWriter struct{ io.Writer }
 
-// controlSequences matches control characters. It also matches colour codes and CRLF, which Write preserves.
+// controlSequences matches the control characters that sanitizingWriter replaces. It also matches whole
+// colour codes and CRLF pairs, so that the writer can recognise them and leave them unchanged.
 var controlSequences = regexp.MustCompile(`\x1b\[[0-9;]*m|\r\n|[\x00-\x08\x0b-\x1f\x7f\x{80}-\x{9f}\x{202a}-\x{202e}\x{2066}-\x{2069}]`)
 
 func (t sanitizingWriter) Write(text []byte) (int, error) {

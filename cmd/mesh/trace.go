@@ -84,7 +84,7 @@ func (a *app) printTraceChain(chain api.TraceChain) {
 	if chain.Module != "" {
 		line("module", "%s", chain.Module)
 	}
-	line("source", "%s", formatSource(chain.Repository, chain.Path))
+	line("source", "%s", formatRepositoryAndPath(chain.Repository, chain.Path))
 	if chain.Commit != "" {
 		seen := ""
 		if !chain.Seen.IsZero() {

@@ -35,7 +35,7 @@ func newUpgradeFixture(t *testing.T) upgradeFixture {
 	}
 	s.program, s.machine = program, s.newHostMachine()
 	t.Cleanup(func() { s.machine.run("stop", "--services").wantExit(0) })
-	s.machine.run(s.invite("n2")...).wantExit(0)
+	s.machine.run(s.newJoinArgs("n2")...).wantExit(0)
 	s.Hold(builtResult("app", "1", func(m *schema.Manifest) {
 		m.Resources = []schema.Resource{{
 			ID: "daemon", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", `trap "" TERM; while :; do sleep 1; done`}, StopTimeout: 5,

@@ -42,7 +42,7 @@ func (a *app) pushWaves(ctx context.Context, client *apiclient.Client, plan api.
 		results, err := a.pushWave(ctx, client, wave)
 		states = append(states, results...)
 		remaining := slices.Concat(waves[i+1:]...)
-		if err == nil && (len(remaining) == 0 || !slices.ContainsFunc(results, isUnapplied)) {
+		if err == nil && (len(remaining) == 0 || !slices.ContainsFunc(results, isPushNotApplied)) {
 			continue
 		}
 		for _, node := range remaining {
@@ -71,7 +71,7 @@ func (a *app) pushWave(ctx context.Context, client *apiclient.Client, nodes []ap
 	return a.watchPush(ctx, client, pushed.Nodes)
 }
 
-func isUnapplied(node api.NodePush) bool { return node.State != api.NodeApplied }
+func isPushNotApplied(node api.NodePush) bool { return node.State != api.NodeApplied }
 
 func nodeNames(nodes []api.NodePlan) []string {
 	names := make([]string, len(nodes))

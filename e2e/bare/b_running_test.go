@@ -29,8 +29,7 @@ func TestBuilderReproducesInitBuild(t *testing.T) {
 	}
 }
 
-// declarations returns the node's first and current declarations.
-func (m machine) declarations() (first, current schema.Declaration) {
+func (m machine) readFirstAndCurrentDeclarations() (first, current schema.Declaration) {
 	m.Helper()
 	m.readJSON(&first, "genesis", "first.json")
 	m.readJSON(&current, "node", "state", "declaration.json")
@@ -47,7 +46,7 @@ func (m machine) builderRegistryClient() *registry.Client {
 
 func (m machine) registryClient(token string) *registry.Client {
 	m.Helper()
-	_, current := m.declarations()
+	_, current := m.readFirstAndCurrentDeclarations()
 	var at schema.ArtifactStore
 	if err := json.Unmarshal(current.Host.Config[schema.ConfigArtifactStore], &at); err != nil {
 		m.Fatal(err)
@@ -86,7 +85,7 @@ func imagesByResource(declaration schema.Declaration) map[string]string {
 func TestPostgresAndBrokerRunAsModules(t *testing.T) {
 	m := sharedMachine(t)
 	client := m.builderRegistryClient()
-	_, current := m.declarations()
+	_, current := m.readFirstAndCurrentDeclarations()
 	for _, module := range []string{"postgres", "broker"} {
 		if current.Modules[module] == "" {
 			t.Errorf("module %s is not in the node's declaration", module)
@@ -99,7 +98,7 @@ func TestPostgresAndBrokerRunAsModules(t *testing.T) {
 func TestEveryDeclaredImageHasAnOrigin(t *testing.T) {
 	m := sharedMachine(t)
 	client := m.builderRegistryClient()
-	_, current := m.declarations()
+	_, current := m.readFirstAndCurrentDeclarations()
 	for id, image := range imagesByResource(current) {
 		m.checkImageInRegistry(client, image)
 		module, name, _ := strings.Cut(id, "/")
@@ -122,7 +121,7 @@ func TestEveryDeclaredImageHasAnOrigin(t *testing.T) {
 func TestCarriedImagesKeepTheirDigests(t *testing.T) {
 	m := sharedMachine(t)
 	client := m.builderRegistryClient()
-	first, _ := m.declarations()
+	first, _ := m.readFirstAndCurrentDeclarations()
 	digests, seen := m.carriedDigests(), 0
 	for _, image := range imagesByResource(first) {
 		m.checkImageInRegistry(client, image)
@@ -155,7 +154,7 @@ func (m machine) verifiedComponents() []string {
 
 func TestVerifyCoversController(t *testing.T) {
 	m := sharedMachine(t)
-	_, current := m.declarations()
+	_, current := m.readFirstAndCurrentDeclarations()
 	m.checkImageInRegistry(m.builderRegistryClient(), imagesByResource(current)["controller/server"])
 	if !slices.Contains(m.verifiedComponents(), "controller") {
 		t.Error("verify does not report the controller as ok")
@@ -187,12 +186,12 @@ func (m machine) connectDatabase() *pgx.Conn {
 	return conn
 }
 
-// An image ID looks like a manifest digest, but `mesh-genesis verify` must not accept one for the other. The
-// test pauses the host and edits the node's stored report, so that it lists the controller container's image
-// ID as the digest.
+// An image ID has the same format as a manifest digest, but `mesh-genesis verify` must tell them apart. The
+// test replaces the controller image's digest with its image ID in the node's stored report. It pauses
+// mesh-host first, so that no new report overwrites the change.
 func TestVerifyRejectsImageID(t *testing.T) {
 	m := sharedMachine(t)
-	_, current := m.declarations()
+	_, current := m.readFirstAndCurrentDeclarations()
 	_, digest, _ := strings.Cut(imagesByResource(current)["controller/server"], "@")
 	inspected, err := m.m1.Command(t.Context(), "sh", "-c", "docker inspect --format '{{.Image}}' $(docker ps -q --filter label=mesh.module=controller)").Output()
 	if err != nil {
@@ -248,7 +247,7 @@ func TestAirGappedMeshSurvivesPowerCut(t *testing.T) {
 		t.Errorf("verified components = %v, want 6", verified)
 	}
 	m.commitAndBuildDockerfileModule("rebooted")
-	m.commitArchiveModule()
+	m.addRepositoryWithArchiveModule()
 	m.runMesh("build", "--behind")
 	m.runMesh("assign", "alone", "--node", "n1")
 	m.runMesh("push", "n1", "-y")
@@ -257,9 +256,9 @@ func TestAirGappedMeshSurvivesPowerCut(t *testing.T) {
 	}
 }
 
-// commitArchiveModule pushes a module named "alone" to the lab's Git server and adds the repository to the
-// mesh.
-func (m machine) commitArchiveModule() {
+// addRepositoryWithArchiveModule creates a repository on the lab's Git server and adds it to the mesh. It
+// holds one module, named "alone", which deploys an archive.
+func (m machine) addRepositoryWithArchiveModule() {
 	m.Helper()
 	git, err := shared.Lab.Machine("git")
 	if err != nil {

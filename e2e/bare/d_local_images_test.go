@@ -10,9 +10,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// installResult returns each module's manifest digest, and the first declaration's modules and resources as
-// JSON.
-func (m machine) installResult() (manifests map[string]string, fields string) {
+// installedDigestsAndDeclaration summarizes an installation so that it can be compared with another.
+// manifests holds each module's manifest digest. fields is the JSON of the first declaration's modules and
+// resources.
+func (m machine) installedDigestsAndDeclaration() (manifests map[string]string, fields string) {
 	m.Helper()
 	manifests = map[string]string{}
 	files, err := filepath.Glob(m.m1.Path(installation + "/genesis/results/*.json"))
@@ -23,7 +24,7 @@ func (m machine) installResult() (manifests map[string]string, fields string) {
 		module := strings.TrimSuffix(filepath.Base(file), ".json")
 		manifests[module] = m.installerBuildResult(module).Digest
 	}
-	first, _ := m.declarations()
+	first, _ := m.readFirstAndCurrentDeclarations()
 	for i := range first.Resources {
 		if first.Resources[i].Sealed != nil { // sealed values cannot be compared, because each installation has its own keys
 			first.Resources[i].Sealed = &schema.Sealed{}
@@ -36,11 +37,11 @@ func (m machine) installResult() (manifests map[string]string, fields string) {
 	return manifests, string(text)
 }
 
-// The shared mesh was installed from the files shipped with the installer (the carried directory). This test
-// reinstalls it from system packages and a source checkout, and expects the same result.
+// An installation from the images shipped with the installer must match one whose images are built locally
+// from system packages and a source checkout.
 func TestSoakCarriedAndLocalInstallsAreIdentical(t *testing.T) {
 	m := sharedMachine(t)
-	manifests, fields := m.installResult()
+	manifests, fields := m.installedDigestsAndDeclaration()
 	if out, err := m.runGenesis("uninstall", "--yes"); err != nil {
 		t.Fatalf("uninstall: %v\n%s", err, out)
 	}
@@ -59,7 +60,7 @@ func TestSoakCarriedAndLocalInstallsAreIdentical(t *testing.T) {
 		t.Fatalf("install: %v\n%s", err, out)
 	}
 	t.Logf("%s", out)
-	localManifests, localFields := m.installResult()
+	localManifests, localFields := m.installedDigestsAndDeclaration()
 	for module, manifest := range manifests {
 		if localManifests[module] != manifest {
 			t.Errorf("%s: manifest = %s with carried images, %s without", module, manifest, localManifests[module])

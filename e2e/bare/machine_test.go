@@ -42,7 +42,8 @@ func TestMain(m *testing.M) { shared.Main(m) }
 // quickly.
 const labVariable = "MESH_TEST_BARE"
 
-// shared holds this test binary's lab, its machine and the duration of the installation.
+// shared is the state that all tests in this package share: the lab, its machine, and how long installing
+// Mesh took.
 var shared struct {
 	labtest.Shared
 	m1   *lab.Machine

@@ -28,7 +28,7 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	in.tools = buildCurrentCheckout(t)
 	in.runDocumentedUpgrade()
 	assertEqual(t, "containers after the upgrade", in.containerIDsAndStartTimes(applications...), containers)
-	assertEqual(t, "state after the upgrade", applicationState(t, in.runMesh("export")), applicationState(t, state))
+	assertEqual(t, "state after the upgrade", keepOnlyApplicationAssignments(t, in.runMesh("export")), keepOnlyApplicationAssignments(t, state))
 	assertEqual(t, "secrets after the upgrade", in.applicationSecrets(), secrets)
 
 	in.commitFixture("current")
@@ -42,7 +42,7 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 
 	in.runGenesis("uninstall", "--yes")
 	in.runGenesis("restore", "--engine", in.engine, "--file", backup, "--key-file", key)
-	assertEqual(t, "state after the restore", applicationState(t, in.runMesh("export")), applicationState(t, state))
+	assertEqual(t, "state after the restore", keepOnlyApplicationAssignments(t, in.runMesh("export")), keepOnlyApplicationAssignments(t, state))
 	in.shareGoCache()
 	// The restored control plane runs the previous Mesh release. Revert the application modules to the commit
 	// that they had before the upgrade, to match.
@@ -102,7 +102,8 @@ func (in *installation) runSQL(connection, sql string) string {
 	return mustRun(in.t, in.apps, "psql", "-Atc", sql, connection)
 }
 
-// runDocumentedUpgrade runs the commands of the upgrade guide. The checkout is already the new version.
+// runDocumentedUpgrade runs the commands in the upgrade guide. It skips "git pull", because the checkout is
+// already at the new version.
 func (in *installation) runDocumentedUpgrade() {
 	blocks, err := testenv.CodeBlocks("../../docs/operations/upgrade.md")
 	must(in.t, err)
@@ -114,9 +115,9 @@ func (in *installation) runDocumentedUpgrade() {
 	}
 }
 
-// applicationState returns an exported mesh.json without the assignments of Mesh's own modules, which an
+// keepOnlyApplicationAssignments returns an exported mesh.json without the assignments of Mesh's own modules, which an
 // upgrade is expected to change.
-func applicationState(t *testing.T, export string) string {
+func keepOnlyApplicationAssignments(t *testing.T, export string) string {
 	t.Helper()
 	state, err := schema.ParseMesh("mesh.json", []byte(export))
 	must(t, err)

@@ -104,7 +104,7 @@ func TestControlPlanePartition(t *testing.T) {
 	f.waitAllApplied()
 	running := f.containerIDs(f.m3, "page")
 	build := f.startMeshCommand("build", "beat")
-	f.waitFor("m2 starts the build", func() bool { return f.isLatestBuildOnMachine(f.m2, "beat") })
+	f.waitFor("m2 starts the build", func() bool { return f.ranLatestBuild(f.m2, "beat") })
 	builds := f.listBuilds("beat")
 
 	f.must(f.m1.Cut(t.Context()))

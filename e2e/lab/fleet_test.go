@@ -193,9 +193,9 @@ func (f fleet) listBuilds(module string) []api.Build {
 	return slices.DeleteFunc(listed.Builds, func(b api.Build) bool { return b.Module != module })
 }
 
-// isLatestBuildOnMachine reports whether the builder on machine m took the module's latest build. A build
-// that was just requested may not be listed yet.
-func (f fleet) isLatestBuildOnMachine(m *lab.Machine, module string) bool {
+// ranLatestBuild reports whether the module's latest build was picked up by the builder on machine m. It
+// returns false if no build is listed yet.
+func (f fleet) ranLatestBuild(m *lab.Machine, module string) bool {
 	f.Helper()
 	all := f.listBuilds(module)
 	return len(all) > 0 && all[0].Builder == m.Name
@@ -212,8 +212,8 @@ func (f fleet) deployModule(m *lab.Machine, module string, settings ...string) {
 	f.runMesh("push", m.Name, "-y")
 }
 
-// deployDatabaseAndClient deploys postgres on machine m2 and the test module "asker" on m3. That module
-// counts its own starts in the database.
+// deployDatabaseAndClient deploys postgres on machine m2 and a client module, "asker", on m3. The client uses
+// the database to count how often it has started.
 func (f fleet) deployDatabaseAndClient() {
 	f.Helper()
 	f.runMesh("assign", "postgres", "--node", "m2")

@@ -23,7 +23,7 @@ const ID = "acme"
 
 const (
 	reconcilerName  = "acme.widgets"
-	sweepKey        = "sweep"   // work queue key that recounts all tenants
+	sweepKey        = "sweep"   // work queue key that triggers a recount of every tenant's widgets
 	tenantKeyPrefix = "tenant/" // keeps a tenant named "sweep" distinct from sweepKey
 	deleteBatchSize = 100       // rows deleted per call
 )
@@ -67,7 +67,7 @@ func Plugin() extension.Extension {
 				}, handleCreateWidget),
 				extension.Handle(Count, extension.Options{
 					Resources: extension.On("tenant", func(in CountIn) string { return in.TenantID }),
-				}, handleWidgetCount),
+				}, readTenantWidgetCount),
 			}
 		},
 		Reconcilers: []extension.Reconciler{{
@@ -78,7 +78,7 @@ func Plugin() extension.Extension {
 			{Name: "poke", Summary: "Poke a widget", Group: "Widgets", Method: "plugins/acme/widgets/poke"},
 			{Name: "count-widgets", Summary: "Print the number of a tenant's widgets", Group: "Widgets", Method: "plugins/acme/widgets/count"},
 		},
-		SelfCheck:     selfCheck,
+		SelfCheck:     checkForTooManyWidgets,
 		TenantDeleted: deleteTenantWidgets,
 		AfterRestore:  publishRestoreEvent,
 	})
@@ -116,7 +116,7 @@ func handleCreateWidget(ctx context.Context, c *extension.MethodContext, in Poke
 	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.TenantID, time.Time{})
 }
 
-func handleWidgetCount(ctx context.Context, c *extension.MethodContext, in CountIn) (CountOut, error) {
+func readTenantWidgetCount(ctx context.Context, c *extension.MethodContext, in CountIn) (CountOut, error) {
 	var out CountOut
 	row := c.Tx.QueryRow(ctx, `SELECT coalesce(max(widgets), 0) FROM mesh.plg_acme_counts WHERE tenant = $1`, in.TenantID)
 	if err := row.Scan(&out.Widgets); err != nil {
@@ -134,8 +134,8 @@ func publishRestoreEvent(ctx context.Context, c *extension.Context, tx pgx.Tx, r
 	})
 }
 
-// recountWidgets updates the count for one tenant or for all. It works from current state rather than from
-// events, so it is idempotent.
+// recountWidgets updates the stored widget count of the tenant named in key, or of every tenant if key is
+// sweepKey. It counts rows instead of processing events, so running it twice is harmless.
 func recountWidgets(ctx context.Context, run *extension.Run, key string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
@@ -149,7 +149,7 @@ ON CONFLICT (tenant) DO UPDATE SET widgets = excluded.widgets`, key, sweepKey, s
 	})
 }
 
-func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
+func checkForTooManyWidgets(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		var widgets int
 		if err := tx.QueryRow(ctx, `SELECT coalesce(sum(widgets), 0)::bigint FROM mesh.plg_acme_counts`).Scan(&widgets); err != nil {
@@ -158,7 +158,7 @@ func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Findin
 		if widgets > 1_000_000 {
 			findings = append(findings, api.Finding{
 				Check: "acme.widgets", Severity: extension.SeverityWarning, Count: widgets,
-				Message: "there are more than a million widgets", Fix: "delete the tenants that no longer need theirs",
+				Message: "there are more than a million widgets", Fix: "delete tenants whose widgets are no longer needed",
 			})
 		}
 		return nil

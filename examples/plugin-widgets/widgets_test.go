@@ -24,8 +24,8 @@ func newSimulation(t *testing.T) *simulator.Simulation {
 	return simulator.New(t, extension.Config{Plugins: []extension.Extension{widgets.Plugin()}})
 }
 
-// queryText returns a query's result as text, with spaces between columns and "; " between rows.
-func queryText(t *testing.T, s *simulator.Simulation, sql string, args ...any) string {
+// queryRowsAsText returns a query's result as text, with spaces between columns and "; " between rows.
+func queryRowsAsText(t *testing.T, s *simulator.Simulation, sql string, args ...any) string {
 	t.Helper()
 	rows, err := s.Store.Query(t.Context(), sql, args...)
 	if err != nil {
@@ -54,11 +54,11 @@ func TestPokeCreatesWidgetAndPublishesEvent(t *testing.T) {
 	if err != nil || string(response) != `{"poked":"w"}` {
 		t.Fatalf("response = %s, %v; want widget w poked", response, err)
 	}
-	if got := queryText(t, s, `SELECT type, tenant, subject, data->>'widgetId' FROM mesh.outbox`); got != "acme.widget-poked a widget/w w" {
+	if got := queryRowsAsText(t, s, `SELECT type, tenant, subject, data->>'widgetId' FROM mesh.outbox`); got != "acme.widget-poked a widget/w w" {
 		t.Errorf("event = %q, want acme.widget-poked for widget w of tenant a", got)
 	}
 	s.Settle()
-	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
+	if got := queryRowsAsText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
 		t.Errorf("counts = %q, want 1 for tenant a", got)
 	}
 }
@@ -71,7 +71,7 @@ func TestPokeRejectsInvalidInput(t *testing.T) {
 			t.Errorf("%s: err = %v, want INVALID_INPUT", body, err)
 		}
 	}
-	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_widgets`); got != "" {
+	if got := queryRowsAsText(t, s, `SELECT * FROM mesh.plg_acme_widgets`); got != "" {
 		t.Errorf("widgets = %q, want none", got)
 	}
 }
@@ -110,11 +110,11 @@ func TestSweepRunsEveryTenMinutes(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Advance(9 * time.Minute)
-	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
+	if got := queryRowsAsText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
 		t.Errorf("counts after 9 minutes = %q, want 1 for tenant a", got)
 	}
 	s.Advance(time.Minute)
-	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 2" {
+	if got := queryRowsAsText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 2" {
 		t.Errorf("counts after 10 minutes = %q, want 2 for tenant a", got)
 	}
 }
@@ -124,7 +124,7 @@ func TestRecountIsIdempotent(t *testing.T) {
 	createWidget(t, s, "a", "w")
 	for range 2 {
 		s.Settle()
-		if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
+		if got := queryRowsAsText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
 			t.Errorf("counts = %q, want 1 for tenant a", got)
 		}
 		err := s.Context().Transact(t.Context(), func(tx pgx.Tx) error {

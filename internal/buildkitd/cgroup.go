@@ -14,9 +14,9 @@ type cgroup struct {
 	name string
 }
 
-// cgroupForStateDir returns the cgroup of the daemon whose state is in dir. The cgroup is named after dir's
-// inode number, which is stable across restarts. The path would not do, because daemons in different mount
-// namespaces can use the same path.
+// cgroupForStateDir returns the cgroup of the buildkitd whose state is in dir. The cgroup is named after
+// dir's device and inode numbers, which are stable across restarts. A name based on the path could collide,
+// because daemons in different mount namespaces can use the same path.
 func cgroupForStateDir(dir string) (cgroup, error) {
 	var stat syscall.Stat_t
 	err := syscall.Stat(dir, &stat)
@@ -28,8 +28,8 @@ func (c cgroup) isV2() bool {
 	return err == nil
 }
 
-// limitProcesses recreates the cgroup with pids.max set to limit. If limit is 0 it only removes the cgroup,
-// and runc creates an unlimited one.
+// limitProcesses recreates the cgroup with pids.max set to limit. If limit is 0, it only removes the cgroup;
+// runc later recreates it without a process limit.
 func (c cgroup) limitProcesses(limit int) error {
 	c.remove()
 	if limit == 0 {

@@ -25,7 +25,7 @@ func runCNIPlugin(name string) error {
 	switch command, id := os.Getenv("CNI_COMMAND"), os.Getenv("CNI_CONTAINERID"); {
 	case name == loopbackPlugin:
 	case command == "ADD":
-		err = requestNetworkAttach(id, os.Getenv("CNI_NETNS"))
+		err = requestNetworkForNamespace(id, os.Getenv("CNI_NETNS"))
 	case command == "DEL":
 		err = sendControlRequest(id, nil)
 	default:

@@ -8,8 +8,9 @@ import (
 	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 )
 
-// configTemplate is the template for buildkitd.toml. It disables the gateway frontend, which would run any
-// image that a Dockerfile names, and the build history, which would retain layers beyond the cache limit.
+// configTemplate is the template for buildkitd.toml. It disables the gateway frontend, because that lets a
+// Dockerfile run an arbitrary image as its parser. It also disables the build history, which would keep
+// layers even when the cache is over its size limit.
 const configTemplate = `root = "` + sandboxDir + `/state"
 
 [grpc]

@@ -18,7 +18,7 @@ import (
 // controlOK is the success response on the control socket. Any other response is an error message.
 const controlOK = "ok"
 
-func requestNetworkAttach(id, namespacePath string) error {
+func requestNetworkForNamespace(id, namespacePath string) error {
 	file, err := os.Open(namespacePath)
 	if err != nil {
 		return err

@@ -91,12 +91,12 @@ func (d Daemon) Run(ctx context.Context) error {
 		return err
 	}
 	defer control.Close()
-	return runSandbox(ctx, program)
+	return runSandboxedBuildkitd(ctx, program)
 }
 
-// runSandbox runs buildkitd under an init process in new namespaces. If init or this process dies, the kernel
-// kills every build step and releases every mount.
-func runSandbox(ctx context.Context, program string) error {
+// runSandboxedBuildkitd runs buildkitd in new Linux namespaces, under an init process. If the init process or
+// the calling process dies, the kernel kills all build steps and removes their mounts.
+func runSandboxedBuildkitd(ctx context.Context, program string) error {
 	runtime.LockOSThread() // the kernel sends Pdeathsig when the thread that started the child exits, so keep that thread alive
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", program)

@@ -25,7 +25,7 @@ const (
 // runs buildkitd. The working directory must be [Daemon.Dir].
 func runInit(program string) error {
 	if os.Getpid() != 1 {
-		return errors.New(initName + " must be process 1 of its own namespaces")
+		return errors.New(initName + " must run as PID 1 in a new PID namespace")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
@@ -34,7 +34,7 @@ func runInit(program string) error {
 	}
 	// buildkitd itself downloads the URLs in Dockerfile ADD instructions, so it gets the same filtered
 	// network as a build step.
-	if err := requestNetworkAttach("daemon", "/proc/self/ns/net"); err != nil {
+	if err := requestNetworkForNamespace("daemon", "/proc/self/ns/net"); err != nil {
 		return err
 	}
 	daemon := exec.Command(sandboxBin+"/buildkitd", "--config", filepath.Join(sandboxDir, configFile))
@@ -85,7 +85,7 @@ func setUpPrivateMounts(program string) error {
 		{source: "/etc", target: machineEtc, flags: unix.MS_BIND | unix.MS_REC},
 		{source: "tmpfs", target: "/etc", kind: "tmpfs"},
 	} {
-		if err := m.apply(); err != nil {
+		if err := m.mountOnTarget(); err != nil {
 			return fmt.Errorf("mount %s on %s: %w", m.source, m.target, err)
 		}
 	}
@@ -97,16 +97,16 @@ type mount struct {
 	flags                uintptr
 }
 
-func (m mount) apply() error {
+func (m mount) mountOnTarget() error {
 	if m.flags&unix.MS_BIND != 0 {
-		if err := m.createTarget(); err != nil {
+		if err := m.createMountPoint(); err != nil {
 			return err
 		}
 	}
 	return unix.Mount(m.source, m.target, m.kind, m.flags, "")
 }
 
-func (m mount) createTarget() error {
+func (m mount) createMountPoint() error {
 	info, err := os.Stat(m.source)
 	if err != nil {
 		return err

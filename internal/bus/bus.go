@@ -167,10 +167,10 @@ type State struct {
 func (c *Conn) State() State {
 	var s State
 	var publishError, consumeError string
-	s.Publishing, s.Blocked, publishError = c.publishing.state()
+	s.Publishing, s.Blocked, publishError = c.publishing.connectionState()
 	s.Cause = c.publishing.lastError()
 	s.Session, s.Address = c.publishing.sessionIDAndAddress()
-	s.Consuming, _, consumeError = c.consuming.state()
+	s.Consuming, _, consumeError = c.consuming.connectionState()
 	s.LastError = publishError
 	if s.LastError == "" {
 		s.LastError = consumeError

@@ -70,16 +70,17 @@ func newMesh(t *testing.T, broker testenv.BrokerInfo) mesh {
 // sharedQueuesMu is locked exclusively by tests that read or count the shared broker's fixed queues.
 var sharedQueuesMu sync.RWMutex
 
-// sharedMesh returns the shared broker, for a test that uses only its own queues.
-func sharedMesh(t *testing.T) mesh {
+// meshOnSharedBroker returns a fixture on the broker that tests share. The calling test must use only its own
+// queues.
+func meshOnSharedBroker(t *testing.T) mesh {
 	t.Helper()
 	sharedQueuesMu.RLock()
 	t.Cleanup(sharedQueuesMu.RUnlock)
 	return newMesh(t, testenv.Broker(t))
 }
 
-// exclusiveMesh locks the shared broker for this test and purges its queues.
-func exclusiveMesh(t *testing.T) mesh {
+// meshOnExclusiveBroker locks the shared broker for this test and purges its queues.
+func meshOnExclusiveBroker(t *testing.T) mesh {
 	t.Helper()
 	sharedQueuesMu.Lock()
 	t.Cleanup(sharedQueuesMu.Unlock)
@@ -173,7 +174,7 @@ func mustReceive[T any](t *testing.T, c <-chan T) T {
 
 func TestPublishDeliversOrReturnsError(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	node := m.addNode(t)
 	arrived := startConsumer(t, m.controller, bus.CommandQueue(node))
 	must(t, m.controller.Publish(timeoutContext(t), bus.Message{
@@ -206,7 +207,7 @@ func TestPublishDeliversOrReturnsError(t *testing.T) {
 
 func TestDeclareQueueKeepsTheNewest(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	node := m.addNode(t)
 	for i := range 3 {
 		must(t, m.controller.Publish(timeoutContext(t), bus.Message{
@@ -241,7 +242,7 @@ func TestDialRejectsWrongFingerprint(t *testing.T) {
 // After its broker password changes, as with `mesh builder issue`, a client reconnects with the new password
 // without being restarted.
 func TestReconnectUsesRenewedCredential(t *testing.T) {
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	broker := m.BrokerInfo
 	node := uniqueName("renewed")
 	if err := m.admin.PutAccount(t.Context(), bus.BuilderAccount(node, "first")); err != nil {
@@ -272,7 +273,8 @@ func TestReconnectUsesRenewedCredential(t *testing.T) {
 	var err error
 	ctx := timeoutContext(t)
 	testenv.Eventually(t, testTimeout, "publishing works with the new password", func() bool {
-		// No queue is bound, but ErrUnrouted also proves that the connection works.
+		// No queue receives this message, so the broker may return ErrUnrouted. That counts as success,
+		// because it shows that the connection works.
 		err = conn.Publish(ctx, bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("none"), CorrelationID: "none"})
 		return readSecond.Load() && (err == nil || errors.Is(err, bus.ErrUnrouted))
 	}, func() string { return fmt.Sprint(err) })
@@ -299,7 +301,7 @@ func TestConfigIsChecked(t *testing.T) {
 
 func TestRequestIsDeadLetteredAfterDeliveryLimit(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	dead := startConsumer(t, m.controller, bus.BuildsDead)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, m.addNode(t)))
 	attempts := make(chan int64, 100)
@@ -328,7 +330,7 @@ func TestRequestIsDeadLetteredAfterDeliveryLimit(t *testing.T) {
 // Without backoff, a database outage would redeliver each message a thousand times a second.
 func TestConsumeRequeuesWithExponentialBackoff(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	dead := startConsumer(t, m.controller, bus.BuildsDead)
 	type arrival struct {
 		id string
@@ -374,7 +376,7 @@ func TestConsumeRequeuesWithExponentialBackoff(t *testing.T) {
 
 func TestRejectDeadLettersImmediately(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	dead := startConsumer(t, m.controller, bus.BuildsDead)
 	var deliveries atomic.Int64
 	ctx, cancel := context.WithCancel(t.Context())
@@ -395,7 +397,7 @@ func TestRejectDeadLettersImmediately(t *testing.T) {
 
 func TestPutAndDeleteAccount(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	node := m.addNode(t)
 	want := bus.BuilderAccount(node, "x")
 	got, err := m.admin.Account(timeoutContext(t), want.Name)
@@ -412,7 +414,7 @@ func TestPutAndDeleteAccount(t *testing.T) {
 
 func TestDeleteAccountClosesConnections(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	node := m.addNode(t)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, node))
 	must(t, m.admin.DeleteAccount(timeoutContext(t), bus.BuilderName(node)))

@@ -16,7 +16,7 @@ import (
 type Delivery struct {
 	Queue         string
 	Exchange      string
-	Key           string // routing key as published; excludes keys in a CC header
+	Key           string // the message's main routing key, without any extra keys from RabbitMQ's CC header
 	UserID        string // sender, verified by the broker; "" if the sender omitted it
 	CorrelationID string
 	ReplyTo       string
@@ -85,7 +85,7 @@ func (c *Conn) Consume(ctx context.Context, queue string, prefetch int, handle f
 		if time.Since(start) > c.config.MaxBackoff {
 			delay = firstBackoff
 		}
-		if cause := translateError(err); throttle.shouldLog(cause, time.Now()) {
+		if cause := translateAMQPError(err); throttle.shouldLog(cause, time.Now()) {
 			c.log.Warn("subscription ended", "queue", queue, "error", cause, "retry", delay)
 		}
 		backoff.Sleep(ctx, delay)
@@ -147,7 +147,7 @@ func (c *Conn) runSubscription(ctx context.Context, s *session, sub *subscriptio
 			if requeue, err := c.ackOrReject(d, handle(ctx, message)); err != nil {
 				return err
 			} else if requeue {
-				delayed.add(d, time.Now().Add(c.requeueDelay(message.Attempts)))
+				delayed.scheduleRequeue(d, time.Now().Add(c.requeueDelay(message.Attempts)))
 			}
 		}
 	}
@@ -190,12 +190,13 @@ type delayedMessage struct {
 	until    time.Time
 }
 
-func (h *delayedRequeues) add(d amqp.Delivery, until time.Time) {
+func (h *delayedRequeues) scheduleRequeue(d amqp.Delivery, until time.Time) {
 	h.messages = append(h.messages, delayedMessage{d, until})
 	h.resetTimer()
 }
 
-// nextDue returns a channel that fires when the earliest backoff expires, or nil if there are no messages.
+// nextDue returns a channel that fires when the next message is due to be requeued, or nil if no message is
+// waiting.
 func (h *delayedRequeues) nextDue() <-chan time.Time {
 	if h.timer == nil {
 		return nil

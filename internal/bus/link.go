@@ -55,7 +55,7 @@ func (l *reconnector) updateState(mutate func()) {
 	l.changed = make(chan struct{})
 }
 
-func (l *reconnector) state() (open bool, blockedReason, lastErrorText string) {
+func (l *reconnector) connectionState() (open bool, blockedReason, lastErrorText string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.current != nil, l.blocked, l.lastMessage
@@ -220,7 +220,7 @@ func (l *reconnector) dial(ctx context.Context, config Config) (*session, error)
 		if raw != nil {
 			raw.Close()
 		}
-		return nil, translateError(err)
+		return nil, translateAMQPError(err)
 	}
 	s := &session{
 		name: rand.Text(), conn: conn, raw: raw, done: make(chan struct{}), slots: make(chan *publisher, maxPublishers),
@@ -255,7 +255,7 @@ func (s *session) closeReason() error {
 	if s.reason == nil {
 		return errors.New("the connection was closed")
 	}
-	return translateError(s.reason)
+	return translateAMQPError(s.reason)
 }
 
 // close attempts a graceful close and then closes the socket, because a blocked or dead broker never
@@ -290,8 +290,8 @@ func (s *session) withChannel(ctx context.Context, fn func(*amqp.Channel) error)
 	}
 }
 
-// translateError maps AMQP errors to ErrRefused and ErrNotFound.
-func translateError(err error) error {
+// translateAMQPError maps AMQP errors to ErrRefused and ErrNotFound.
+func translateAMQPError(err error) error {
 	var amqpErr *amqp.Error
 	if !errors.As(err, &amqpErr) {
 		return err
@@ -328,7 +328,7 @@ func (l *reconnector) withRetry(ctx context.Context, requireUnblocked bool, fn f
 		}
 		err = fn(s)
 		if err == nil || isPermanent(err) || ctx.Err() != nil {
-			return translateError(err)
+			return translateAMQPError(err)
 		}
 		// Wait for the failed session to close, so that the retry uses a new connection. If the session stays
 		// open, retry after one second to avoid a busy loop.

@@ -124,7 +124,7 @@ func TestQueuesAreRedeclaredAfterBrokerDataLoss(t *testing.T) {
 	must(t, bus.Declare(timeoutContext(t), conn, bus.NodeTopology("kept")))
 	must(t, bus.Declare(timeoutContext(t), conn, bus.NodeTopology("forgotten")))
 	must(t, bus.Undeclare(timeoutContext(t), conn, bus.NodeTopology("forgotten")))
-	must(t, bus.Declare(timeoutContext(t), conn, bus.MeshTopology())) // the controller also declares the topology again whenever a node joins
+	must(t, bus.Declare(timeoutContext(t), conn, bus.MeshTopology())) // declare it a second time, as the controller does whenever a node joins
 	arrived := startConsumer(t, conn, bus.CommandQueue("kept"))
 	broker.Kill()
 	broker.WipeData(t)
@@ -140,7 +140,7 @@ func TestQueuesAreRedeclaredAfterBrokerDataLoss(t *testing.T) {
 
 func TestPrefetchOneHoldsOneRequest(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, m.addNode(t)))
 	started, proceed := make(chan string), make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -172,7 +172,7 @@ func TestPrefetchOneHoldsOneRequest(t *testing.T) {
 
 func TestChannelLossCancelsHandlerAndRedelivers(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	node := m.addNode(t)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, node))
 	started, cancelled := make(chan bus.Delivery, 10), make(chan error, 10)
@@ -186,7 +186,7 @@ func TestChannelLossCancelsHandlerAndRedelivers(t *testing.T) {
 			}
 			<-ctx.Done() // simulate a long build that runs until the AMQP channel is lost
 			cancelled <- context.Cause(ctx)
-			return nil // this stale acknowledgement must have no effect
+			return nil // acknowledges the message on the lost channel, which must not prevent its redelivery
 		})
 	}()
 	must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "long"}))

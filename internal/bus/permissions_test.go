@@ -92,7 +92,7 @@ func (m mesh) wantEmptyQueues(t *testing.T, node, lastAction string) {
 
 func TestBuilderAndHostHaveSeparateAccounts(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	node := m.addNode(t)
 	builder, err := m.admin.Account(timeoutContext(t), "builder."+node)
 	must(t, err)
@@ -120,7 +120,7 @@ func TestBuilderAndHostHaveSeparateAccounts(t *testing.T) {
 
 func TestBuilderCanReadOnlyBuildQueue(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	ownNode, otherNode := m.addNode(t), m.addNode(t)
 	must(t, bus.Declare(timeoutContext(t), m.controller, bus.ReplyTopology(ownNode)))
 	builder := dialRaw(t, m, m.builderURL(t, ownNode), bus.BuilderName(ownNode))
@@ -155,7 +155,7 @@ func TestBuilderCanReadOnlyBuildQueue(t *testing.T) {
 
 func TestBuilderCanPublishOnlyResultsAndProgress(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	node := m.addNode(t)
 	builder := dialRaw(t, m, m.builderURL(t, node), bus.BuilderName(node))
 	for _, c := range []struct{ exchange, key string }{
@@ -184,7 +184,7 @@ func TestBuilderCanPublishOnlyResultsAndProgress(t *testing.T) {
 
 func TestBuilderCannotReachNodeQueues(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	ownNode, otherNode := m.addNode(t), m.addNode(t)
 	builder := dialRaw(t, m, m.builderURL(t, ownNode), bus.BuilderName(ownNode))
 	for _, node := range []string{ownNode, otherNode} {
@@ -257,7 +257,7 @@ func (m mesh) wantTopologyChangesRefused(t *testing.T, builder rawClient) {
 
 func TestHostIsLimitedToOwnQueuesAndReports(t *testing.T) {
 	t.Parallel()
-	m := sharedMesh(t)
+	m := meshOnSharedBroker(t)
 	ownNode, otherNode := m.addNode(t), m.addNode(t)
 	host := dialRaw(t, m, m.nodeURL(t, ownNode), bus.NodeName(ownNode))
 	for _, queue := range []string{bus.DeclareQueue(otherNode), bus.CommandQueue(otherNode), bus.Builds, bus.BuildsDead, bus.Reports, bus.BuildResults} {
@@ -290,7 +290,7 @@ func TestHostIsLimitedToOwnQueuesAndReports(t *testing.T) {
 // the forged messages.
 func TestForgedMessagesAreDetected(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	ownNode, otherNode := m.addNode(t), m.addNode(t)
 	reports := startConsumer(t, m.controller, bus.Reports)
 	builder := dialRaw(t, m, m.builderURL(t, ownNode), bus.BuilderName(ownNode))
@@ -328,7 +328,7 @@ func TestForgedMessagesAreDetected(t *testing.T) {
 
 func TestResultUsesMeshExchangeNotReplyTo(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	node := m.addNode(t)
 	results := startConsumer(t, m.controller, bus.BuildResults)
 	must(t, bus.Declare(timeoutContext(t), m.controller, bus.NodeTopology("elsewhere")))
@@ -380,7 +380,7 @@ func startFakeBuilder(t *testing.T, builder *bus.Conn, progress string) {
 
 func TestRepliesDeliversProgressThenResult(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	client := uniqueName("asker")
 	replies, err := bus.NewReplies(timeoutContext(t), m.controller, client, nil)
 	must(t, err)
@@ -405,7 +405,7 @@ func TestRepliesDeliversProgressThenResult(t *testing.T) {
 
 func TestRepliesDropsOtherClientsResults(t *testing.T) {
 	t.Parallel()
-	m := exclusiveMesh(t)
+	m := meshOnExclusiveBroker(t)
 	clients := []string{uniqueName("asker"), uniqueName("asker")}
 	for _, client := range clients {
 		must(t, bus.Declare(timeoutContext(t), m.controller, bus.ReplyTopology(client)))

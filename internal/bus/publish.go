@@ -58,8 +58,8 @@ type publisher struct {
 	closed   chan *amqp.Error
 }
 
-// publish sends a message on a pooled channel. The channel returns to the pool only when the send completes,
-// even if ctx is done earlier.
+// publish sends a message on an AMQP channel taken from the pool. If ctx is done first, publish returns, but
+// the send continues in the background and keeps the channel until it finishes.
 func (s *session) publish(ctx context.Context, exchange, key string, message amqp.Publishing) error {
 	var slot *publisher
 	select {

@@ -20,7 +20,7 @@ func TestSoakReconnectDoesNotLeakOrFloodLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	go func() { // close every connection at once; the client's errors then differ in their port numbers
+	go func() { // close each connection immediately, so that the client gets repeated errors with different port numbers
 		for {
 			conn, err := listener.Accept()
 			if err != nil {

@@ -18,10 +18,10 @@ const (
 // Queues shared by the whole mesh.
 const (
 	Builds          = "builds"           // read by every builder
-	BuildsDead      = "builds.dead"      // requests that failed too often; read by the controller
-	BuildsCancelled = "builds.cancelled" // never consumed; a build is marked as cancelled by binding its KeyBuildCancelled to this queue
+	BuildsDead      = "builds.dead"      // dead-letter queue for build requests that failed too often; read by the controller
+	BuildsCancelled = "builds.cancelled" // has no consumer; its bindings record which builds are cancelled (see KeyBuildCancelled)
 	BuildResults    = "build-results"    // read by the controller
-	Reports         = "reports"          // read by the controller
+	Reports         = "reports"          // status reports from hosts; read by the controller
 )
 
 // Fixed routing keys.
@@ -92,9 +92,10 @@ func MeshTopology() Topology {
 				"x-dead-letter-strategy": "at-least-once",
 				"x-overflow":             "reject-publish",
 			}},
-			// A build is cancelled by adding a binding for it to this queue. A builder detects that by
-			// publishing a probe message and seeing whether the broker can route it. Nothing reads the
-			// probes, so the queue discards them.
+			// This queue's bindings record which builds are cancelled: cancelling a build adds a binding with
+			// that build's routing key. To check for cancellation, a builder publishes a message with that
+			// key and sees whether the broker can route it. Nothing reads these messages, so the queue
+			// discards them.
 			{Name: BuildsCancelled, Args: map[string]any{"x-max-length": int64(1), "x-overflow": "drop-head"}},
 			{Name: BuildResults, Bindings: []Binding{{Answers, KeyBuildResult}}},
 			{Name: Reports, Bindings: []Binding{{Answers, "report.#"}}},
@@ -122,9 +123,9 @@ func ReplyTopology(client string) Topology {
 	}}}
 }
 
-// Declare declares a topology now, and again after every reconnect.
+// Declare creates t's exchanges, queues and bindings on the broker, and does so again after every reconnect.
 func Declare(ctx context.Context, c *Conn, t Topology) error {
-	if err := c.withChannel(ctx, t.declare); err != nil {
+	if err := c.retryOnChannel(ctx, t.declareExchangesAndQueues); err != nil {
 		return fmt.Errorf("declare queues: %w", err)
 	}
 	c.mu.Lock()
@@ -149,7 +150,7 @@ func Undeclare(ctx context.Context, c *Conn, t Topology) error {
 	c.untrackTopology(t)
 	c.mu.Unlock()
 	for _, q := range t.Queues {
-		err := c.withChannel(ctx, func(channel *amqp.Channel) error {
+		err := c.retryOnChannel(ctx, func(channel *amqp.Channel) error {
 			_, err := channel.QueueDelete(q.Name, false, false, false)
 			return err
 		})
@@ -175,24 +176,25 @@ func (c *Conn) untrackTopology(t Topology) {
 	})
 }
 
-// redeclareTopologies declares the tracked exchanges and queues after a reconnect. It runs for both the
-// publishing and the consuming connection, since either may reconnect first.
+// redeclareTopologies repeats the earlier Declare calls after a reconnect, in case the broker lost the
+// exchanges and queues. It runs for both the publishing and the consuming connection, since either may
+// reconnect first.
 func (c *Conn) redeclareTopologies(ctx context.Context, s *session) error {
 	c.mu.Lock()
 	topologies := slices.Clone(c.topologies)
 	c.mu.Unlock()
-	// Declare the topologies that contain exchanges first, because a queue can be bound only to an existing
-	// exchange. The stored order does not guarantee this: calling Declare again moves a topology to the end.
+	// An exchange must exist before a queue is bound to it, so declare the topologies with exchanges first.
+	// c.topologies may be in any order, because a repeated Declare call moves its topology to the end.
 	slices.SortStableFunc(topologies, func(a, b Topology) int { return len(b.Exchanges) - len(a.Exchanges) })
 	for _, t := range topologies {
-		if err := s.withChannel(ctx, t.declare); err != nil {
-			return fmt.Errorf("redeclare queues after reconnecting: %w", translateError(err))
+		if err := s.withChannel(ctx, t.declareExchangesAndQueues); err != nil {
+			return fmt.Errorf("redeclare queues after reconnecting: %w", translateAMQPError(err))
 		}
 	}
 	return nil
 }
 
-func (t Topology) declare(channel *amqp.Channel) error {
+func (t Topology) declareExchangesAndQueues(channel *amqp.Channel) error {
 	for _, name := range t.Exchanges {
 		if err := channel.ExchangeDeclare(name, amqp.ExchangeTopic, true, false, false, false, nil); err != nil {
 			return fmt.Errorf("declare exchange %s: %w", name, err)
@@ -215,10 +217,10 @@ func (t Topology) declare(channel *amqp.Channel) error {
 	return nil
 }
 
-// Bind adds a binding to a queue. It is not redeclared on reconnect, so the caller must bind again if the
-// broker loses its data.
+// Bind binds a queue to an exchange and routing key. The binding is not recreated on reconnect, so the caller
+// must call Bind again if the broker loses its data.
 func (c *Conn) Bind(ctx context.Context, queue string, b Binding) error {
-	err := c.withChannel(ctx, func(channel *amqp.Channel) error {
+	err := c.retryOnChannel(ctx, func(channel *amqp.Channel) error {
 		return channel.QueueBind(queue, b.Key, b.Exchange, false, nil)
 	})
 	if err != nil {
@@ -229,7 +231,7 @@ func (c *Conn) Bind(ctx context.Context, queue string, b Binding) error {
 
 // Unbind removes a binding added by Bind.
 func (c *Conn) Unbind(ctx context.Context, queue string, b Binding) error {
-	err := c.withChannel(ctx, func(channel *amqp.Channel) error {
+	err := c.retryOnChannel(ctx, func(channel *amqp.Channel) error {
 		return channel.QueueUnbind(queue, b.Key, b.Exchange, nil)
 	})
 	if err != nil {
@@ -247,7 +249,7 @@ type QueueState struct {
 // Inspect returns a queue's current state, or ErrNotFound.
 func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	var state QueueState
-	err := c.withChannel(ctx, func(channel *amqp.Channel) error {
+	err := c.retryOnChannel(ctx, func(channel *amqp.Channel) error {
 		q, err := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
 		state = QueueState{Ready: q.Messages, Consumers: q.Consumers}
 		return err
@@ -258,8 +260,9 @@ func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	return state, nil
 }
 
-// withChannel runs an idempotent AMQP request with retries. It uses the consuming connection, which the
-// broker does not block during a memory or disk alarm.
-func (c *Conn) withChannel(ctx context.Context, work func(*amqp.Channel) error) error {
+// retryOnChannel calls work with an AMQP channel and retries it, so work must be idempotent. The channel
+// belongs to the consuming connection, because the broker blocks the publishing connection during a memory or
+// disk alarm.
+func (c *Conn) retryOnChannel(ctx context.Context, work func(*amqp.Channel) error) error {
 	return c.consuming.withRetry(ctx, false, func(s *session) error { return s.withChannel(ctx, work) })
 }

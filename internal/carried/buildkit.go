@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 )
 
-// BuildKitReference names the image that delivers buildkitd to builders. Unlike other carried images, it has
-// no public counterpart.
+// BuildKitReference is the name of the image from which builders get the buildkitd program. The image is
+// always assembled locally and exists in no public registry.
 const BuildKitReference = localHost + "/buildkit:" + pinned.Version
 
 // BuildKit returns a function that assembles an image containing only /buildkitd. If buildkitd must be

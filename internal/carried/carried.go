@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Image is a locally assembled image, stored as an OCI layout, and the reference of the public image that it
-// can substitute for. See [Image.LocalName].
+// Image is a container image that was assembled on this machine as a substitute for a public image. It is
+// stored as an OCI layout in Dir. See [Image.LocalName].
 type Image struct {
 	Reference string `json:"reference"` // public image reference, such as docker.io/library/postgres:15
 	Dir       string `json:"directory"`
@@ -105,10 +105,10 @@ func installedPackagesKey(ctx context.Context) (string, error) {
 }
 
 func commandOutput(ctx context.Context, name string, args ...string) (string, error) {
-	return commandOutputIn(ctx, "", name, args...)
+	return runCommandInDir(ctx, "", name, args...)
 }
 
-func commandOutputIn(ctx context.Context, dir, name string, args ...string) (string, error) {
+func runCommandInDir(ctx context.Context, dir, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C")
 	return runCommand(cmd)

@@ -21,7 +21,7 @@ func (t imageFiles) addGoRoot(root, relative string) error {
 	case "api", "doc", "test", "misc", "pkg/obj":
 		return nil
 	case "src/cmd/asm", "src/cmd/cgo", "src/cmd/compile", "src/cmd/go", "src/cmd/link":
-		return nil // omit the source of precompiled tools; the go command builds the other tools from src/cmd on demand
+		return nil // these tools are precompiled, so omit their source; go needs the rest of src/cmd to build its other tools
 	}
 	name := filepath.Join(root, relative)
 	info, err := os.Stat(name)

@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// indexFile lists the images in a directory, so that it can be copied to another machine.
+// indexFile is the name of the file that lists the images in a cache directory.
 const indexFile = "images.json"
 
 // WriteIndex records the images of a cache directory for [ReadIndex]. It stores relative paths, so the

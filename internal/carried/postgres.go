@@ -14,7 +14,8 @@ import (
 
 const postgresRepository = "docker.io/library/postgres"
 
-// PostgresReference is the public image that [Postgres] replaces on Debian 12.
+// PostgresReference names the public PostgreSQL 15 image. On Debian 12, [Postgres] assembles a local
+// substitute under the same name.
 const PostgresReference = postgresRepository + ":15"
 
 //go:embed postgres-entrypoint.sh

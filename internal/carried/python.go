@@ -41,7 +41,7 @@ func Python(ctx context.Context, cache string) (Image, error) {
 	return cachedImage(cache, "python", key, reference, func(dir string) error {
 		t := newBaseImageFiles()
 		program := "/usr/bin/python" + version
-		programs, err := t.addLocalDir("/usr/lib/python"+version, skipPythonFile)
+		programs, err := t.addLocalDir("/usr/lib/python"+version, isUnneededPythonLibraryFile)
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func Python(ctx context.Context, cache string) (Image, error) {
 			if checkInstalled(library, "") != nil {
 				continue // not installed, and pip works without this library
 			}
-			more, err := t.addLocalDir(library, skipPythonFile)
+			more, err := t.addLocalDir(library, isUnneededPythonLibraryFile)
 			if err != nil {
 				return err
 			}
@@ -81,7 +81,7 @@ func Python(ctx context.Context, cache string) (Image, error) {
 // addPythonBytecode adds the machine's up-to-date .pyc files for the Python modules in the image. Without
 // them, every container would compile pip and the standard library again.
 func (t imageFiles) addPythonBytecode(version string) {
-	const timeStart, timeEnd = 8, 12 // position of the source's modification time in the header; see PEP 552
+	const timeStart, timeEnd = 8, 12 // byte range in a .pyc header that holds the .py file's modification time; see PEP 552
 	suffix := ".cpython-" + strings.ReplaceAll(version, ".", "") + ".pyc"
 	for _, e := range maps.Clone(t) {
 		module, ok := strings.CutSuffix(e.from, ".py")
@@ -101,7 +101,7 @@ func (t imageFiles) addPythonBytecode(version string) {
 	}
 }
 
-func skipPythonFile(base string) bool {
+func isUnneededPythonLibraryFile(base string) bool {
 	switch base {
 	case "__pycache__", "test", "tests", "idlelib", "tkinter", "turtledemo", "EXTERNALLY-MANAGED":
 		return true

@@ -25,7 +25,7 @@ var unneededForRust = regexp.MustCompile(`^(include|plugin|cc1.*|lto1|g\+\+-mapp
 // Rust assembles an image from the `rustc` in PATH, with the C compiler driver, binutils and libc for linking.
 func Rust(ctx context.Context, cache string) (Image, error) {
 	if _, err := exec.LookPath("rustc"); err != nil {
-		return Image{}, errors.New("assemble image for Rust: rustc is not installed; apt-get install cargo libc6-dev")
+		return Image{}, errors.New("assemble image for Rust: rustc is not installed; install it with: apt-get install cargo libc6-dev")
 	}
 	out, err := commandOutput(ctx, "rustc", "--print", "sysroot")
 	if err != nil {

@@ -29,10 +29,10 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 	case !inside:
 		m.Source, m.Create = schema.Escape(filepath.Clean(v.Source)), shouldCreateBindSource(v)
 		c.addWarning(c.keyPath("volumes"), "%s is a path on the node; its content is not copied there", m.Source)
-	case isRegular(source) && isSmallEnoughToEmbed(source) && !c.isWritableDataFile(source):
+	case isRegularFile(source) && isSmallEnoughToEmbed(source) && !c.isWritableDataFile(source):
 		c.importMountedFile(ctx, source, fileSpec, v.ReadOnly)
 		return
-	case isRegular(source) && !c.repository.hasCommittableContent(ctx, source):
+	case isRegularFile(source) && !c.repository.hasCommittableContent(ctx, source):
 		m.Source = c.persistentNodePath(source)
 		c.addWarning(c.keyPath("volumes"), "git ignores %s; copy it to %s on the node before the first push", relative, m.Source)
 	case persistent != "":
@@ -43,7 +43,7 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 				c.addPersistentDirectory(ctx, dir)
 			}
 		}
-	case isRegular(source):
+	case isRegularFile(source):
 		m.Source = c.addArchiveResource(filepath.Dir(source), "") + "/" + schema.Escape(filepath.Base(source))
 	default:
 		m.Source = c.addArchiveResource(source, "")
@@ -55,11 +55,11 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 	c.resource.Mounts = append(c.resource.Mounts, m)
 }
 
-// shouldCreateBindSource reports whether the node should create a bind mount's missing source path as a
-// directory. Unlike Docker Compose, it does not do so for a socket, or for a path that is a file on this
-// machine. The directory would prevent the real socket or file from being created later.
+// shouldCreateBindSource reports whether the node should create a directory at a bind mount's source path if
+// nothing exists there. It returns false if the path ends in .sock or is a file on this machine, because a
+// directory would block the real socket or file from being created later.
 func shouldCreateBindSource(v types.ServiceVolumeConfig) bool {
-	return v.Bind != nil && bool(v.Bind.CreateHostPath) && filepath.Ext(v.Source) != ".sock" && (!exists(v.Source) || isDirectory(v.Source))
+	return v.Bind != nil && bool(v.Bind.CreateHostPath) && filepath.Ext(v.Source) != ".sock" && (!pathExists(v.Source) || isDirectory(v.Source))
 }
 
 func (c *containerConverter) importMountedFile(ctx context.Context, source string, file schema.ContainerFile, readOnly bool) {
@@ -77,7 +77,7 @@ func (c *containerConverter) importMountedFile(ctx context.Context, source strin
 	if c.repository.hasCommittableContent(ctx, source) {
 		file.Source = relative
 	} else {
-		file.Content = c.declareSecretReference(c.keyPath("volumes"), relative, types.FileObjectConfig{File: source})
+		file.Content = c.declareSecretAndReturnPlaceholder(c.keyPath("volumes"), relative, types.FileObjectConfig{File: source})
 	}
 	c.resource.Files = append(c.resource.Files, file)
 }
@@ -110,9 +110,9 @@ func (c *converter) isWritableDataFile(file string) bool {
 	return false
 }
 
-// addArchiveResource adds a resource that unpacks dir on the node before the container starts, and returns
-// the unpacked path. If directoryID names a persistent directory resource, the files are also synced into
-// that directory.
+// addArchiveResource packages the local directory dir as an archive, which the node unpacks before the
+// container starts. It returns the path on the node. directoryID is optional: it is the ID of a persistent
+// directory resource into which the node also syncs the unpacked files.
 func (c *containerConverter) addArchiveResource(dir, directoryID string) string {
 	relative, _ := c.moduleRelativePath(dir)
 	id := c.ids.uniqueName("archive "+relative, slugify("files-"+relative))

@@ -13,8 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// docker runs Docker commands against the test engine. Its name field is included in the name of every Docker
-// object that it creates.
+// docker runs Docker commands against the test engine. Everything that it creates is named after docker.name.
 type docker struct {
 	t             *testing.T
 	address, name string

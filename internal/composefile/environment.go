@@ -20,7 +20,7 @@ func (c *containerConverter) importEnvironment() {
 		}
 		marked := c.variables.mark.Replace(*cmp.Or(c.variables.tagged.Services[c.service.Name].Environment[name], value))
 		c.resource.Env[name] = c.replaceMarkersWithSecretReferences(marked)
-		if marked == *value && isSensitive(name, *value) {
+		if marked == *value && variableLooksSecret(name, *value) {
 			c.addWarning(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
 		}
 	}
@@ -49,7 +49,8 @@ func (c *converter) warnOfExposedSecrets() {
 	}
 }
 
-// importEnvFiles turns each env_file into a given secret, since it may hold passwords.
+// importEnvFiles converts each env_file to a secret whose value the operator supplies, because the file may
+// contain passwords.
 func (c *containerConverter) importEnvFiles() {
 	r, formats := &c.resource, map[bool]bool{}
 	for _, file := range c.service.EnvFiles {
@@ -75,7 +76,7 @@ func (c *containerConverter) importEnvFiles() {
 // .env, which is not copied to the node.
 func (c *containerConverter) checkEnvFile(file string) {
 	dotEnv := filepath.Join(c.dir, ".env")
-	if !exists(file) || file == dotEnv {
+	if !pathExists(file) || file == dotEnv {
 		return
 	}
 	_, err := readEnvFile(file, func(name string) (string, bool) {

@@ -14,14 +14,14 @@ func Find(dir string) string { return firstExistingFile(dir, defaultNames) }
 
 func firstExistingFile(dir string, names []string) string {
 	for _, name := range names {
-		if file := filepath.Join(dir, name); exists(file) {
+		if file := filepath.Join(dir, name); pathExists(file) {
 			return file
 		}
 	}
 	return ""
 }
 
-func exists(name string) bool {
+func pathExists(name string) bool {
 	_, err := os.Stat(name)
 	return err == nil
 }

@@ -18,7 +18,7 @@ func (c *converter) importImage(s types.ServiceConfig) string {
 	where, name := "services."+s.Name, c.serviceResourceID(s.Name)
 	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: qualifyImageReference(s.Image)}
 	if s.Build != nil {
-		artifact = c.importBuild(where+".build", name, s.Build)
+		artifact = c.convertBuildSectionToArtifact(where+".build", name, s.Build)
 	} else if strings.HasSuffix(artifact.Reference, ":latest") && !strings.HasSuffix(s.Image, ":latest") {
 		c.addWarning(where+".image", "%s has no tag, so the build pins the current :latest; prefer a version", s.Image)
 	}
@@ -66,7 +66,7 @@ func canonicalPlatformName(name string) string {
 	return strings.NewReplacer("x86_64", "amd64", "x86-64", "amd64", "aarch64", "arm64", "arm64/v8", "arm64").Replace(strings.ToLower(name))
 }
 
-func (c *converter) importBuild(keyPath, artifactName string, b *types.BuildConfig) schema.Artifact {
+func (c *converter) convertBuildSectionToArtifact(keyPath, artifactName string, b *types.BuildConfig) schema.Artifact {
 	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, canonicalPlatformName), Args: b.Args.ToMapping()}
 	var inside bool
 	if a.Context, inside = c.moduleRelativePath(b.Context); !inside {

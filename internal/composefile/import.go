@@ -53,7 +53,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 	c.root = c.moduleRoot()
 	c.collectPersistentDirectories(ctx)
 	for _, s := range c.services {
-		c.importService(ctx, s)
+		c.convertServiceToContainers(ctx, s)
 	}
 	c.warnOfMissingRestartPolicies()
 	c.warnOfMissingHealthChecks()
@@ -103,7 +103,7 @@ func (c *converter) collectEnabledServices() {
 			continue
 		}
 		c.services = append(c.services, s)
-		if slugify(name) == name { // the name is a valid resource ID; reserve it now, so that the service keeps its DNS name
+		if slugify(name) == name { // already a valid resource ID; claim it before another service can, to preserve the DNS name
 			c.serviceResourceID(name)
 		}
 	}

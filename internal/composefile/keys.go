@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// handledKeys maps the dotted path of each mapping in a Compose file to the keys that the converter handles.
-// Any other key causes a warning, including keys of future Compose versions. In a path, "*" matches a
-// user-chosen name, and list indexes are omitted.
+// handledKeys lists the keys that the converter supports in each section of a Compose file. Any other key
+// causes a warning. A section is identified by a dotted path such as "services.*.build", in which "*" matches
+// a user-chosen name and list indexes are omitted.
 var handledKeys = map[string]string{
 	"": "name services jobs volumes networks secrets configs",
 	"services.*": `build cap_add cap_drop command configs container_name cpu_period cpu_quota cpus depends_on deploy

@@ -11,10 +11,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (c *containerConverter) importDependencies() {
+func (c *containerConverter) importDependsOn() {
 	for name, dependency := range sortedByKey(c.service.DependsOn) {
 		other, enabled := c.Services[name]
-		if !enabled { // an optional dependency in a disabled profile; collectEnabledServices has warned of it
+		if !enabled { // skip an optional dependency whose Compose profile is disabled; a warning was already added
 			continue
 		}
 		c.resource.After = appendUnique(c.resource.After, c.containerIDs(other)...)
@@ -64,8 +64,8 @@ func (c *containerConverter) importRestartPolicy() {
 	}
 }
 
-// warnOfMissingRestartPolicies warns that Mesh restarts services that set no restart policy. Docker Compose
-// does not, but that would leave a server down after its node reboots.
+// warnOfMissingRestartPolicies warns that services without a restart policy will behave differently. Docker
+// Compose never restarts them. Mesh does, so that they come back after a node reboots.
 func (c *converter) warnOfMissingRestartPolicies() {
 	var affected []string
 	for _, s := range c.services {
@@ -116,7 +116,7 @@ func (c *containerConverter) importHealthCheck() {
 	// Match the time that Docker takes to mark a container unhealthy: the start period plus all retries.
 	check.Window = roundUpSeconds(h.StartPeriod, 0) + retries*check.Interval + check.Timeout
 	switch {
-	case len(h.Test) == 0: // the timings apply to the image's HEALTHCHECK
+	case len(h.Test) == 0: // no test command: run the image's HEALTHCHECK with the interval and timeout set above
 	case h.Test[0] == "CMD-SHELL":
 		check.Exec = []string{"/bin/sh", "-c", schema.Escape(strings.Join(h.Test[1:], " "))}
 	default:

@@ -22,9 +22,9 @@ type project struct {
 	repository repository
 	variables  variables
 	scanned    map[string]bool
-	// parentPaths lists the paths that were written as "../x" in the Compose files. The Compose loader makes
-	// them absolute. This list distinguishes them from paths written as absolute, which refer to the node's
-	// files.
+	// parentPaths lists the paths that the Compose files wrote in the form "../x". The Compose loader makes
+	// every path absolute. Without this list, these paths would look like ones that the user wrote as
+	// absolute, which refer to files on the node.
 	parentPaths []string
 }
 
@@ -38,8 +38,8 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 		return nil, err
 	}
 	p := &project{dir: realPath(dir), scanned: map[string]bool{}}
-	p.repository = findRepository(ctx, p.dir)
-	if err := p.loadVariables(ctx, options.Name); err != nil {
+	p.repository = findGitWorkTreeRoot(ctx, p.dir)
+	if err := p.loadInterpolationVariables(ctx, options.Name); err != nil {
 		return nil, err
 	}
 	details := types.ConfigDetails{WorkingDir: p.dir, Environment: p.variables.values}

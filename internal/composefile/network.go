@@ -36,8 +36,9 @@ func (c *containerConverter) importNetworks() {
 	}
 }
 
-// networkName returns the name that a Compose network gets on the node. If the Compose file names the network
-// explicitly, all modules that use that name share the network, as Compose projects do.
+// networkName converts a Docker Compose network's key to the network's name on the node. As in Docker
+// Compose, a network with an explicit "name:" is shared: all modules that specify that name join the same
+// network.
 func (c *converter) networkName(key string) string {
 	network := c.Networks[key]
 	if network.Driver != "" && network.Driver != "bridge" {

@@ -17,10 +17,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// Each file in testdata/projects is a Compose project. The test runs it under Docker Compose, and then
-// imports it and runs it on a Mesh host. BASE is replaced with a BusyBox image and UNIQUE with an unused
-// name. The files under update/ are the project's second version. logs/SERVICE is the expected output in both
-// runs.
+// Each txtar archive in testdata/projects holds a Compose project. The test runs the project under Docker
+// Compose and on a Mesh host, and compares the containers. In an archive, update/ holds the project's second
+// version and logs/SERVICE holds a service's expected output. The placeholder BASE stands for a BusyBox
+// image, and UNIQUE for an unused name.
 func TestContainersMatchDockerCompose(t *testing.T) {
 	t.Parallel()
 	projects, err := filepath.Glob("testdata/projects/*.txtar")
@@ -66,7 +66,8 @@ func readProjectVersions(t *testing.T, file string, placeholders *strings.Replac
 
 func composeFileIn(dir string) string { return cmp.Or(Find(dir), Find(filepath.Join(dir, "deploy"))) }
 
-// composeCommand finds Docker Compose: MESH_TEST_COMPOSE, the plugin or the standalone program.
+// composeCommand returns the command that runs Docker Compose: $MESH_TEST_COMPOSE if set, "docker compose" if
+// it works, and otherwise "docker-compose".
 var composeCommand = sync.OnceValue(func() []string {
 	if program := os.Getenv("MESH_TEST_COMPOSE"); program != "" {
 		return []string{program}

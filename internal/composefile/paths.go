@@ -93,7 +93,7 @@ func isDirectory(name string) bool {
 	return err == nil && info.IsDir()
 }
 
-func isRegular(name string) bool {
+func isRegularFile(name string) bool {
 	info, err := os.Stat(name)
 	return err == nil && info.Mode().IsRegular()
 }

@@ -24,8 +24,8 @@ func (c *converter) persistentNodePath(name string) string {
 	return schema.Escape(path.Join("/var/lib/mesh", c.Name, "project", relative))
 }
 
-// collectPersistentDirectories fills c.persistent with the bind-mounted project directories that must be
-// persistent directories on the node. These cannot be deployed as read-only archives, because containers
+// collectPersistentDirectories finds the bind-mounted project directories that need persistent storage on the
+// node, and lists them in c.persistent. They cannot be deployed as read-only archives, because containers
 // write to them or their content is not committed to git.
 func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	var readOnly []string
@@ -33,7 +33,7 @@ func (c *converter) collectPersistentDirectories(ctx context.Context) {
 		for _, m := range c.serviceMounts(s, "") {
 			switch source := realPath(m.Source); {
 			case m.Type != types.VolumeTypeBind, !isWithinDir(source, c.root):
-			case isRegular(source):
+			case isRegularFile(source):
 				if c.isWritableDataFile(source) && c.repository.hasCommittableContent(ctx, source) {
 					c.persistent = append(c.persistent, filepath.Dir(source))
 				}
@@ -44,7 +44,7 @@ func (c *converter) collectPersistentDirectories(ctx context.Context) {
 			}
 		}
 	}
-	for _, dir := range readOnly { // make a read-only mount persistent if a subdirectory is, or the mount would not see writes to that subdirectory
+	for _, dir := range readOnly { // a read-only mount that contains a persistent directory must be persistent too, to see the writes made there
 		if slices.ContainsFunc(c.persistent, func(written string) bool { return isWithinDir(written, dir) }) {
 			c.persistent = append(c.persistent, dir)
 		}
@@ -52,23 +52,24 @@ func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	slices.Sort(c.persistent)
 }
 
-// missingMountPoints finds the volumes nested inside the read-only bind mount outer, such as
-// /app/node_modules inside /app, and returns their mount point directories that Git would not store. The
-// module must supply those directories, because the engine cannot create them in a read-only mount.
+// missingMountPoints returns the directories that the module must add to the read-only bind mount outer. A
+// volume can be mounted inside outer, such as /app/node_modules inside /app. The engine cannot create a mount
+// point in a read-only mount, so the directory must already exist. It counts as missing if it has no files
+// that Git would commit.
 func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfig, outer types.ServiceVolumeConfig) []string {
 	var missing []string
 	for _, inner := range s.Volumes {
 		below, nested := strings.CutPrefix(inner.Target, outer.Target+"/")
 		dir := filepath.Join(realPath(outer.Source), below)
-		if nested && outer.ReadOnly && (inner.Type != types.VolumeTypeBind || !isRegular(inner.Source)) && !c.repository.hasCommittableContent(ctx, dir) {
+		if nested && outer.ReadOnly && (inner.Type != types.VolumeTypeBind || !isRegularFile(inner.Source)) && !c.repository.hasCommittableContent(ctx, dir) {
 			missing = append(missing, dir)
 		}
 	}
 	return missing
 }
 
-// persistentParent returns the outermost directory in c.persistent that contains the path name, or "". Those
-// are the mounted project directories whose contents persist on the node.
+// persistentParent returns the outermost persistent directory that contains the path name, or "" if there is
+// none. A persistent directory is a mounted project directory whose contents are kept on the node.
 func (c *converter) persistentParent(name string) string {
 	for _, dir := range c.persistent {
 		if isWithinDir(name, dir) {

@@ -31,7 +31,7 @@ func checkFileTypeAndSize(name string) error {
 	return nil
 }
 
-func readFile(name string) ([]byte, error) {
+func readFileWithSizeLimit(name string) ([]byte, error) {
 	if err := checkFileTypeAndSize(name); err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string
 		}
 	}
 	for _, name := range envFiles {
-		if err := checkFileTypeAndSize(name); err != nil && exists(name) && !isDirectory(name) && name != os.DevNull {
+		if err := checkFileTypeAndSize(name); err != nil && pathExists(name) && !isDirectory(name) && name != os.DevNull {
 			return err
 		}
 	}
@@ -93,7 +93,7 @@ func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string
 }
 
 func (p *project) checkIncludedFile(file string) error {
-	if p.scanned[realPath(file)] || !exists(file) { // skip include cycles and missing files; compose-go reports both later
+	if p.scanned[realPath(file)] || !pathExists(file) { // skip include cycles and missing files; compose-go reports both later
 		return nil
 	}
 	p.scanned[realPath(file)] = true

@@ -12,7 +12,7 @@ import (
 // repository is the root of the project's git working tree, or "" if it has none.
 type repository string
 
-func findRepository(ctx context.Context, dir string) repository {
+func findGitWorkTreeRoot(ctx context.Context, dir string) repository {
 	top, err := runGit(ctx, dir, "rev-parse", "--show-toplevel")
 	if found := repository(strings.TrimSuffix(top, "\n")); err == nil && found.hasCommittableContent(ctx, dir) {
 		return found
@@ -31,7 +31,7 @@ func (r repository) hasCommittableContent(ctx context.Context, path string) bool
 	}
 	var content []string
 	switch {
-	case !exists(path):
+	case !pathExists(path):
 	case r != "":
 		list, _ := runGit(ctx, dir, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
 		content = strings.Split(list, "\x00")

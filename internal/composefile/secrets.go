@@ -41,7 +41,7 @@ func (c *converter) declareGivenSecret(keyPath, preferredName string, from secre
 	return name
 }
 
-func (c *converter) declareSecretReference(keyPath, preferredName string, object types.FileObjectConfig) *string {
+func (c *converter) declareSecretAndReturnPlaceholder(keyPath, preferredName string, object types.FileObjectConfig) *string {
 	from := secretSource{file: object.File, variable: object.Environment}
 	if object.External {
 		from.external = object.Name
@@ -65,7 +65,7 @@ func containerFileFromReference(ref types.FileReferenceConfig, dir string) schem
 func (c *containerConverter) importSecrets() {
 	for _, ref := range c.service.Secrets {
 		file := containerFileFromReference(types.FileReferenceConfig(ref), "/run/secrets")
-		file.Content = c.declareSecretReference("secrets."+ref.Source, ref.Source, types.FileObjectConfig(c.Secrets[ref.Source]))
+		file.Content = c.declareSecretAndReturnPlaceholder("secrets."+ref.Source, ref.Source, types.FileObjectConfig(c.Secrets[ref.Source]))
 		c.resource.Files = append(c.resource.Files, file)
 	}
 }
@@ -74,14 +74,14 @@ func (c *containerConverter) importConfigs(ctx context.Context) {
 	for _, ref := range c.service.Configs {
 		config, file := c.Configs[ref.Source], containerFileFromReference(types.FileReferenceConfig(ref), "/")
 		switch {
-		case exists(config.File):
+		case pathExists(config.File):
 			if ref.Mode == nil {
 				file.Mode = ""
 			}
 			c.importBind(ctx, types.ServiceVolumeConfig{Source: config.File, Target: file.Target, ReadOnly: true}, file)
 			continue
 		case config.File != "", config.Environment != "", bool(config.External):
-			file.Content = c.declareSecretReference("configs."+ref.Source, ref.Source, types.FileObjectConfig(config))
+			file.Content = c.declareSecretAndReturnPlaceholder("configs."+ref.Source, ref.Source, types.FileObjectConfig(config))
 		default:
 			file.Content = new(c.replaceMarkersWithSecretReferences(c.variables.mark.Replace(c.variables.tagged.Configs[ref.Source].Content)))
 		}

@@ -31,7 +31,7 @@ func (c *containerConverter) keyPath(key string) string {
 	return "services." + c.service.Name + "." + key
 }
 
-func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
+func (c *converter) convertServiceToContainers(ctx context.Context, s types.ServiceConfig) {
 	if s.Provider != nil {
 		c.addError("services."+s.Name+".provider", `a provider plugin cannot run on a node; use an image, or remove the service and add "requires" to the module`)
 		return
@@ -44,9 +44,9 @@ func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 	for replica, id := range c.containerIDs(s) {
 		container := &containerConverter{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
 		container.importProcessOptions()
-		container.importPrivileges()
+		container.convertSecurityAndDeviceSettings()
 		container.convertResourceLimits()
-		container.importDependencies()
+		container.importDependsOn()
 		container.importRestartPolicy()
 		container.importHealthCheck()
 		container.importEnvironment()
@@ -54,7 +54,7 @@ func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 		container.importLabels()
 		container.importNetworks()
 		container.importPorts()
-		container.importMounts(ctx)
+		container.convertServiceMounts(ctx)
 		container.importSecrets()
 		container.importConfigs(ctx)
 		slices.Sort(container.resource.After)
@@ -75,7 +75,7 @@ func (c *containerConverter) importProcessOptions() {
 	r.StopSignal, r.StopTimeout = strings.ToUpper(s.StopSignal), roundUpSeconds(s.StopGracePeriod, 0)
 }
 
-func (c *containerConverter) importPrivileges() {
+func (c *containerConverter) convertSecurityAndDeviceSettings() {
 	s, r := c.service, &c.resource
 	r.User, r.Groups, r.ReadOnly, r.Privileged, r.Sysctls = s.User, s.GroupAdd, s.ReadOnly, s.Privileged, s.Sysctls
 	r.Capabilities, r.DropCapabilities = mapStrings(s.CapAdd, strings.ToUpper), mapStrings(s.CapDrop, strings.ToUpper)

@@ -20,15 +20,16 @@ import (
 type variables struct {
 	values map[string]string
 	dotEnv map[string]string // the variables that .env defines
-	// private is true for each variable that looks like a password or token and comes from a git-ignored
-	// .env.
+	// private is the set of variables to treat as secrets: those that look like a password or token and come
+	// from a .env file that Git ignores.
 	private map[string]bool
-	// tagged is a second copy of the Compose project, loaded with a random suffix appended to each secret
-	// variable's value. The suffix shows where a secret was substituted, even if the same text also appears
-	// literally in the file.
+	// tagged is used to find where secrets were interpolated. Searching for a secret's value is not enough,
+	// because the Compose file may contain the same text literally. So the project is loaded again with a
+	// random suffix on each secret value, and tagged holds the result.
 	tagged *types.Project
-	// mark finds the suffixed secret values in text from the tagged project. It replaces each with the marker
-	// "\x00NAME\x00", where NAME is the variable's name.
+	// mark replaces each interpolated secret with the placeholder "\x00NAME\x00", where NAME is the
+	// variable's name. It works only on strings from the tagged field above, because it recognises secrets by
+	// their random suffix.
 	mark *strings.Replacer
 }
 
@@ -38,16 +39,16 @@ var (
 	urlPassword   = regexp.MustCompile(`://[^/@\s:]*:[^/@\s]+@`)
 )
 
-func isSensitive(name, value string) bool {
+func variableLooksSecret(name, value string) bool {
 	return value != "" && sensitiveName.MatchString(name) || urlPassword.MatchString(value)
 }
 
-func (p *project) loadVariables(ctx context.Context, module string) error {
+func (p *project) loadInterpolationVariables(ctx context.Context, module string) error {
 	v := &p.variables
 	v.values = map[string]string{"PWD": p.dir, "COMPOSE_PROJECT_NAME": module}
 	v.private = map[string]bool{}
 	file := filepath.Join(p.dir, ".env")
-	if !exists(file) || isDirectory(file) { // a Python virtual environment is often called .env
+	if !pathExists(file) || isDirectory(file) { // a Python virtual environment is often called .env
 		return nil
 	}
 	var err error
@@ -56,13 +57,13 @@ func (p *project) loadVariables(ctx context.Context, module string) error {
 	}
 	ignored := !p.repository.hasCommittableContent(ctx, file)
 	for name, value := range v.dotEnv {
-		v.values[name], v.private[name] = value, ignored && isSensitive(name, value)
+		v.values[name], v.private[name] = value, ignored && variableLooksSecret(name, value)
 	}
 	return nil
 }
 
 func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error) {
-	text, err := readFile(file)
+	text, err := readFileWithSizeLimit(file)
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +96,9 @@ func (p *project) interpolateVariables(text string, lookup template.Mapping) (st
 	return result, nil
 }
 
-// reloadWithTaggedSecrets reveals where the Compose file uses secret variables. It appends a random marker to
-// each secret's value, loads the project again, and stores that copy in p.variables.
+// reloadWithTaggedSecrets loads the Compose project a second time, with a random tag appended to the value of
+// each secret variable. It stores the result in p.variables.tagged. Searching that project for the tags shows
+// which fields use a secret.
 func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.ConfigDetails, configure func(*loader.Options)) (err error) {
 	v := &p.variables
 	details.Environment = maps.Clone(details.Environment)
@@ -114,7 +116,7 @@ func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.Con
 		o.Interpolate.Substitute, o.SkipConsistencyCheck = template.Substitute, true
 	})
 	if err != nil {
-		return fmt.Errorf("%s; this field cannot hold a secret, and the name of its variable in the git-ignored .env suggests a secret: rename the variable",
+		return fmt.Errorf("%s; this field cannot hold a secret, but uses a variable from the git-ignored .env that is named like one: rename the variable",
 			strings.ReplaceAll(v.mark.Replace(err.Error()), "\x00", ""))
 	}
 	return nil

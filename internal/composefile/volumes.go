@@ -50,7 +50,7 @@ func (c *converter) serviceMounts(s types.ServiceConfig, containerID string) []m
 	return mounts
 }
 
-func (c *containerConverter) importMounts(ctx context.Context) {
+func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 	c.resource.Tmpfs = escapeReferences(c.service.Tmpfs)
 	for _, m := range c.serviceMounts(c.service, c.resource.ID) {
 		m.Target = escapedAbsolutePath(m.Target)

@@ -17,7 +17,7 @@ import (
 
 // readYAML returns a file's text and the root node of each document in it.
 func readYAML(file string) ([]byte, []*yaml.Node, error) {
-	text, err := readFile(file)
+	text, err := readFileWithSizeLimit(file)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -125,12 +125,12 @@ func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 
 // mappingEntries iterates over the keys and values of every mapping in the YAML tree n, at any depth.
 func mappingEntries(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
-	return func(yield func(key, value *yaml.Node) bool) { walkEntries(n, yield) }
+	return func(yield func(key, value *yaml.Node) bool) { walkYAMLKeyValuePairs(n, yield) }
 }
 
-func walkEntries(n *yaml.Node, yield func(key, value *yaml.Node) bool) bool {
+func walkYAMLKeyValuePairs(n *yaml.Node, yield func(key, value *yaml.Node) bool) bool {
 	for i, child := range n.Content {
-		if n.Kind == yaml.MappingNode && i%2 == 1 && !yield(n.Content[i-1], child) || !walkEntries(child, yield) {
+		if n.Kind == yaml.MappingNode && i%2 == 1 && !yield(n.Content[i-1], child) || !walkYAMLKeyValuePairs(child, yield) {
 			return false
 		}
 	}

@@ -59,8 +59,8 @@ func syncDirectory(from, to string) error {
 		return err
 	}
 	for name, sum := range sourceSums {
-		// Before copying anything, record the paths that need no change as synced. Otherwise, if this sync is
-		// interrupted, the retry would report files that it deliberately left alone as conflicts.
+		// Mark the paths that need no change as synced before copying starts. If this sync were interrupted
+		// without those marks, the retry could mistake the skipped files for conflicts.
 		if _, changing := slices.BinarySearch(changed, name); !changing {
 			synced[name] = []string{sum}
 		}

@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// busyTimeout limits the retries when executing a newly written binary fails with ETXTBSY. A child process
-// that was forked during the write inherits the open file, which keeps the binary busy until that child calls
-// exec. That takes milliseconds, or longer on a loaded machine.
+// busyTimeout is how long to keep retrying a newly written binary that fails to start with ETXTBSY.
+//
+// Linux does not run a file that is open for writing. If another goroutine forks while the binary is being
+// written, the child process inherits the descriptor and holds it until it calls exec.
 const busyTimeout = 5 * time.Second
 
 // RetryWhileTextBusy calls run, which executes a binary that may just have been written. It retries for up to five

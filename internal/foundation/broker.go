@@ -71,7 +71,7 @@ func (b Broker) Init(context.Context) error {
 	files := map[string][]byte{
 		"server.crt":      b.CertPEM,
 		"server.key":      b.KeyPEM,
-		"rabbitmq.conf":   b.renderConfig(),
+		"rabbitmq.conf":   b.renderRabbitMQConfig(),
 		"enabled_plugins": []byte("[rabbitmq_management].\n"),
 		"run":             []byte(launcher),
 	}
@@ -94,7 +94,7 @@ setpriv --pdeathsig TERM epmd -port "$ERL_EPMD_PORT" -address "$ERL_EPMD_ADDRESS
 exec "$@"
 `
 
-func (b Broker) renderConfig() []byte {
+func (b Broker) renderRabbitMQConfig() []byte {
 	var out bytes.Buffer
 	set := func(key, value string) { fmt.Fprintf(&out, "%s = %s\n", key, value) }
 	timeout := b.ConsumerTimeout

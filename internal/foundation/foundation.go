@@ -43,7 +43,7 @@ func (c Command) Cmd(ctx context.Context) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, c.Exec, c.Args...)
 	cmd.Env, cmd.Dir = c.Env, c.Dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	credential, err := lookupCredential(c.User)
+	credential, err := lookupUIDAndGID(c.User)
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +51,9 @@ func (c Command) Cmd(ctx context.Context) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// lookupCredential returns the UID and GID of the named user, or nil for the current user.
-func lookupCredential(name string) (*syscall.Credential, error) {
+// lookupUIDAndGID returns the IDs of the named system user. It returns nil if name is empty or is the current
+// user.
+func lookupUIDAndGID(name string) (*syscall.Credential, error) {
 	if name == "" {
 		return nil, nil
 	}
@@ -79,7 +80,7 @@ func lookupCredential(name string) (*syscall.Credential, error) {
 
 // lookupOwner returns the named user's UID and GID as a files.Owner, or files.KeepOwner for the current user.
 func lookupOwner(name string) (files.Owner, error) {
-	credential, err := lookupCredential(name)
+	credential, err := lookupUIDAndGID(name)
 	if err != nil || credential == nil {
 		return files.KeepOwner, err
 	}
@@ -123,9 +124,11 @@ func findNewestProgram(pattern, description, debianPackage string) (string, erro
 }
 
 // compareVersions compares the version numbers in two paths numerically, so that 9 sorts before 15.
-func compareVersions(a, b string) int { return slices.Compare(extractNumbers(a), extractNumbers(b)) }
+func compareVersions(a, b string) int {
+	return slices.Compare(parseNumbersInPath(a), parseNumbersInPath(b))
+}
 
-func extractNumbers(path string) []int {
+func parseNumbersInPath(path string) []int {
 	var all []int
 	for _, field := range strings.FieldsFunc(path, func(r rune) bool { return r < '0' || r > '9' }) {
 		if n, err := strconv.Atoi(field); err == nil {

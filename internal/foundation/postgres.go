@@ -22,7 +22,7 @@ const DefaultDatabaseUser = "postgres"
 
 // Postgres configures one PostgreSQL cluster.
 type Postgres struct {
-	Dir      string   // contains all files; the cluster is in the "data" subdirectory
+	Dir      string   // the server's base directory; the database files are in its "data" subdirectory
 	Port     int      // used on every Listen address
 	Listen   []string // IP addresses; default 127.0.0.1
 	User     string   // account the server runs as; must not be root

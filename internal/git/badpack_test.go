@@ -178,7 +178,8 @@ func sampleOffsets(pack []byte) (offsets []int) {
 	return offsets
 }
 
-// Wherever a pack is corrupted, each file is either correct or missing.
+// The test corrupts one byte of a git packfile, at many different offsets. The fetch may fail or a file may
+// be missing, but no file may have the wrong content.
 func TestSoakCorruptPackNeverYieldsWrongContent(t *testing.T) {
 	t.Parallel()
 	commit, pack := buildRealPack(t)
@@ -284,8 +285,8 @@ func TestDeltaChainsUseBoundedMemory(t *testing.T) {
 	baseOffset := f.addObject(t, plumbing.BlobObject, 0, size, io.LimitReader(zeros{}, size))
 	length := size
 	for range depth {
-		// Add two deltas to each base object: one that nothing depends on, and one that becomes the next
-		// base. An unpacker that followed the chain of bases first would keep them all in memory.
+		// Build a chain of deltas with a dead-end branch at each link. An unpacker that left the branches
+		// until last would have to keep the whole chain in memory.
 		for _, text := range []string{"this", "that"} {
 			delta := newAppendDelta(length, text)
 			next := f.addObject(t, plumbing.OFSDeltaObject, baseOffset, int64(len(delta)), bytes.NewReader(delta))

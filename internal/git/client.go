@@ -25,8 +25,8 @@ type Config struct {
 	// SkipCleanup stops [New] from removing leftover packs in Dir. Set it if Dir is new or shared with other
 	// clients.
 	SkipCleanup bool
-	// MemoryBytes limits the unpacked objects that one fetch holds in memory. A larger commit stays on disk.
-	// The default is 64 MiB.
+	// MemoryBytes limits the total size of the git objects that one fetch holds in memory. A fetch that
+	// exceeds it stores its objects on disk instead. The default is 64 MiB.
 	MemoryBytes int64
 	// MaxBytes is the maximum pack size. The default is 4 GiB.
 	MaxBytes int64

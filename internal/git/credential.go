@@ -49,10 +49,10 @@ const handshakeTimeout = 20 * time.Second
 // userFromURL.
 func sshConfig(userFromURL string, c *Credential) (*ssh.ClientConfig, error) {
 	if c == nil || c.PrivateKey == "" {
-		return nil, Errorf(AuthenticationFailed, "an ssh address needs a private key and the server's host keys")
+		return nil, Errorf(AuthenticationFailed, "a repository with an SSH URL requires a credential with a private key and the server's host keys")
 	}
 	if len(c.HostKeys) == 0 {
-		return nil, Errorf(HostKeyUnknown, "no host key is pinned for this ssh address")
+		return nil, Errorf(HostKeyUnknown, "cannot verify the SSH server: no host key is pinned in the repository's credential")
 	}
 	signer, err := parseSSHPrivateKey(c)
 	if err != nil {

@@ -50,7 +50,8 @@ var remedies = map[Reason]string{
 	WorkingDirectory:     "check that the directory is writable",
 }
 
-// Error is a classified failure. Message holds no credential and is at most 400 bytes.
+// Error is a failed git operation, with a Reason code that identifies the cause. Message never contains
+// credentials and is at most 400 bytes long.
 type Error struct {
 	Reason  Reason
 	Message string

@@ -39,12 +39,12 @@ func (c *Client) Fetch(ctx context.Context, address, ref string, credential *Cre
 	var got *Commit
 	var err error
 	for range maxFetchAttempts {
-		if got, err = c.fetch(ctx, address, ref, credential, false); !isWantRejected(err) || ctx.Err() != nil {
+		if got, err = c.fetchOneCommit(ctx, address, ref, credential, false); !isWantRejected(err) || ctx.Err() != nil {
 			break
 		}
 	}
 	if isWantRejected(err) {
-		err = Errorf(RefNotFound, "%s: %s moves faster than it can be fetched", address, ref)
+		err = Errorf(RefNotFound, "%s: ref %s changed on the server during every attempt to fetch it", address, ref)
 	}
 	return got, Classify(ctx, address, credential, err)
 }
@@ -52,9 +52,9 @@ func (c *Client) Fetch(ctx context.Context, address, ref string, credential *Cre
 // FetchCommit fetches a commit by hash without searching for a ref that contains it, so [Head.Ref] may be
 // empty. The caller must close the commit.
 func (c *Client) FetchCommit(ctx context.Context, address, commit string, credential *Credential) (*Commit, error) {
-	got, err := c.fetch(ctx, address, commit, credential, true)
+	got, err := c.fetchOneCommit(ctx, address, commit, credential, true)
 	if isWantRejected(err) {
-		got, err = c.fetch(ctx, address, commit, credential, false)
+		got, err = c.fetchOneCommit(ctx, address, commit, credential, false)
 	}
 	return got, Classify(ctx, address, credential, err)
 }
@@ -65,9 +65,10 @@ func isWantRejected(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "not our ref")
 }
 
-// fetch fetches one commit. A commit that no ref points to is requested by its hash if byHash is set.
-// Otherwise fetch downloads the full history of every branch and tag to find it.
-func (c *Client) fetch(ctx context.Context, address, ref string, credential *Credential, byHash bool) (*Commit, error) {
+// fetchOneCommit fetches the commit that ref names. byHash matters only if no branch or tag points to that
+// commit. If it is true, the commit is requested directly by hash. If it is false, the whole history is
+// downloaded and searched.
+func (c *Client) fetchOneCommit(ctx context.Context, address, ref string, credential *Credential, byHash bool) (*Commit, error) {
 	u, err := parseURL(address)
 	if err != nil {
 		return nil, err
@@ -120,7 +121,7 @@ func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchReq
 	if err != nil {
 		return nil, err
 	}
-	pack := newPrefetchReader(demuxSideband(request.Capabilities, timer.wrapReader(response)))
+	pack := newPrefetchReader(demuxSideband(request.Capabilities, timer.withIdleTimeout(response)))
 	defer pack.Close()
 	defer session.Close() // must run before pack.Close, which would otherwise wait for the server
 	defer response.Close()
@@ -129,9 +130,9 @@ func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchReq
 		return nil, c.classifyDiskError(address, err)
 	}
 	if req.byHash {
-		return openCommit(address, wanted, nil, objects, remove)
+		return openFetchedCommit(address, wanted, nil, objects, remove)
 	}
-	return openCommit(address, wanted, advertisedTips(advertised), objects, remove)
+	return openFetchedCommit(address, wanted, advertisedTips(advertised), objects, remove)
 }
 
 // newUploadPackRequest builds a git fetch request for the wanted commit. If the server cannot be asked for
@@ -154,9 +155,9 @@ func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef) (*packp
 	return request, request.Capabilities.Set(capability.Shallow)
 }
 
-// openCommit looks up wanted.Commit in objects. If wanted.Ref is empty, it fills in the name of a branch or
-// tag that contains the commit.
-func openCommit(
+// openFetchedCommit finds the wanted commit among the fetched git objects. If the commit was requested
+// without a ref, it also searches tips for a branch or tag that contains the commit.
+func openFetchedCommit(
 	address string, wanted resolvedRef, tips map[string]plumbing.Hash, objects storer.EncodedObjectStorer, remove func() error,
 ) (*Commit, error) {
 	commit, err := object.GetCommit(objects, plumbing.NewHash(wanted.Commit))
@@ -209,7 +210,7 @@ func advertisedTips(advertised *packp.AdvRefs) map[string]plumbing.Hash {
 	commits := map[string]plumbing.Hash{}
 	for name, tip := range advertised.References {
 		if isBranchOrTag(name) {
-			commits[name] = plumbing.NewHash(peelAdvertisedRef(advertised, name, tip).Commit)
+			commits[name] = plumbing.NewHash(resolveAdvertisedRefToCommit(advertised, name, tip).Commit)
 		}
 	}
 	return commits

@@ -35,8 +35,8 @@ func (t *idleTimer) stop() {
 	t.cancel(nil)
 }
 
-// wrapReader returns a reader that runs the timer only while a Read is blocked.
-func (t *idleTimer) wrapReader(r io.Reader) io.Reader { return idleReader{t, r} }
+// withIdleTimeout applies the idle timeout to each Read of r. Time between reads does not count.
+func (t *idleTimer) withIdleTimeout(r io.Reader) io.Reader { return idleReader{t, r} }
 
 type idleReader struct {
 	*idleTimer

@@ -29,24 +29,25 @@ const maxBaseBytes = 4 * maxDelta
 // only hashed, not stored.
 const maxInflation = 16
 
-// spillFactor limits the total size of the blobs unpacked to temporary files, as a multiple of
-// Config.MemoryBytes, because a small pack could expand to fill the disk. A pack over the limit is indexed
-// instead of unpacked.
+// spillFactor times Config.MemoryBytes is the maximum total size of the blobs unpacked to temporary files.
+// Without a limit, a small pack could expand to fill the disk. A pack that exceeds it is kept packed and read
+// through an index.
 const spillFactor = 16
 
-// unpacker resolves the objects of a pack in two passes. The first hashes each non-delta object as it streams
-// in, and the second applies the deltas, starting from those objects. It either stores the objects in memory,
-// spilling large blobs to files, or leaves them in a pack file and builds an index.
+// unpacker decodes a git packfile in two passes. The first pass hashes each complete object as it arrives,
+// and the second reconstructs the objects that are stored as deltas. An unpacker has two modes. It can hold
+// the objects in memory, with large blobs in separate files. Or it can leave them in the packfile and build
+// an index for it.
 type unpacker struct {
 	ctx       context.Context //nolint:containedctx // an unpacker is used for only one pack
 	address   string
 	pack      *packReader
 	memory    *objectStore // nil when only building an index
-	remaining int64        // bytes that may still be unpacked, excluding objects stored in memory
-	baseBytes int64        // size of the bases held for pending deltas; see resolveDeltas
+	remaining int64        // remaining size limit for unpacked objects, in bytes; objects kept in memory have a separate limit
+	baseBytes int64        // bytes of objects kept in memory because unresolved deltas are based on them; see resolveDeltas
 	index     idxfile.Writer
 	all       []*packedObject                   // every object in the pack, sorted by offset
-	hashQueue chan hashJob                      // see startHasher; nil means that objects are hashed synchronously
+	hashQueue chan hashJob                      // objects to hash in the background; nil if hashing is synchronous
 	refDeltas map[plumbing.Hash][]*packedObject // unresolved deltas, by the hash of their base
 }
 
@@ -66,7 +67,7 @@ func unpackToStore(ctx context.Context, address string, maxBytes int64, source i
 		ctx: ctx, address: address, pack: newPackReader(source), memory: memory,
 		remaining: maxBytes, refDeltas: map[plumbing.Hash][]*packedObject{},
 	}
-	_, err := u.resolveObjects()
+	_, err := u.readPackAndResolveDeltas()
 	return err
 }
 
@@ -80,7 +81,7 @@ func indexPack(ctx context.Context, address string, maxBytes int64, file *os.Fil
 	if err := u.pack.seek(0); err != nil {
 		return err
 	}
-	sum, err := u.resolveObjects()
+	sum, err := u.readPackAndResolveDeltas()
 	if err != nil {
 		return err
 	}
@@ -120,7 +121,7 @@ func (i *contextFile) Read(b []byte) (int, error) {
 	return i.File.Read(b)
 }
 
-func (u *unpacker) resolveObjects() (sum plumbing.Hash, err error) {
+func (u *unpacker) readPackAndResolveDeltas() (sum plumbing.Hash, err error) {
 	count, err := u.pack.readHeader()
 	if err != nil {
 		return sum, err
@@ -149,7 +150,7 @@ func (u *unpacker) resolveObjects() (sum plumbing.Hash, err error) {
 		}
 	}
 	if len(u.refDeltas) > 0 {
-		return sum, fmt.Errorf("%d delta bases are missing from the pack: %w", len(u.refDeltas), plumbing.ErrObjectNotFound)
+		return sum, fmt.Errorf("the Git pack has deltas against %d objects that it does not contain: %w", len(u.refDeltas), plumbing.ErrObjectNotFound)
 	}
 	return sum, nil
 }
@@ -185,8 +186,8 @@ func (u *unpacker) startHasher() (finish func() error) {
 	})
 }
 
-// scanObject reads the next object from the pack. It hashes a complete object, and records a delta for
-// resolveDeltas to apply later.
+// scanObject reads the next object from the git packfile. If the object is stored in full, it is hashed. If
+// it is stored as a delta, it is queued for resolveDeltas.
 func (u *unpacker) scanObject() error {
 	if err := u.ctx.Err(); err != nil {
 		return err
@@ -214,12 +215,12 @@ func (u *unpacker) scanObject() error {
 		return err
 	}
 	if u.shouldSpillToFile(next.kind, next.size) {
-		return u.spillToFile(object, next.kind, next.size, func(w io.Writer) error { return u.pack.copyObject(w, next.size) })
+		return u.spillObjectToFile(object, next.kind, next.size, func(w io.Writer) error { return u.pack.decompressObjectTo(w, next.size) })
 	}
 	if object.content, err = u.pack.readObject(next.size); err != nil || next.kind.IsDelta() {
 		return err
 	}
-	return u.enqueueHash(object, &resolvedObject{kind: next.kind, size: next.size, content: object.content})
+	return u.submitObjectForHashing(object, &resolvedObject{kind: next.kind, size: next.size, content: object.content})
 }
 
 // shouldSpillToFile reports whether an object is stored in a file instead of in memory.
@@ -227,8 +228,8 @@ func (u *unpacker) shouldSpillToFile(kind plumbing.ObjectType, size int64) bool 
 	return u.memory != nil && kind == plumbing.BlobObject && size >= spillThreshold
 }
 
-// spillToFile writes an object to its own file and queues it for hashing.
-func (u *unpacker) spillToFile(object *packedObject, kind plumbing.ObjectType, size int64, write func(io.Writer) error) error {
+// spillObjectToFile stores a git object in a file instead of in memory, and queues the object for hashing.
+func (u *unpacker) spillObjectToFile(object *packedObject, kind plumbing.ObjectType, size int64, write func(io.Writer) error) error {
 	file, err := u.memory.createSpillFile(object.offset)
 	if err != nil {
 		return err
@@ -237,7 +238,7 @@ func (u *unpacker) spillToFile(object *packedObject, kind plumbing.ObjectType, s
 		return err
 	}
 	object.file = file.Name()
-	return u.enqueueHash(object, &resolvedObject{kind: kind, size: size, file: object.file})
+	return u.submitObjectForHashing(object, &resolvedObject{kind: kind, size: size, file: object.file})
 }
 
 // indexObject hashes and indexes an object without storing it. It skips deltas, which resolveDeltas indexes
@@ -247,13 +248,13 @@ func (u *unpacker) indexObject(object *packedObject) error {
 		if object.size > maxDelta {
 			return u.deltaTooLargeError(object.size)
 		}
-		return u.pack.copyObject(io.Discard, object.size)
+		return u.pack.decompressObjectTo(io.Discard, object.size)
 	}
 	if err := u.reserveBytes(object.kind, object.size); err != nil {
 		return err
 	}
 	hasher := plumbing.NewHasher(object.kind, object.size)
-	if err := u.pack.copyObject(hasher, object.size); err != nil {
+	if err := u.pack.decompressObjectTo(hasher, object.size); err != nil {
 		return err
 	}
 	object.hash = hasher.Sum()
@@ -268,7 +269,7 @@ func (u *unpacker) reserveBytes(kind plumbing.ObjectType, size int64) error {
 		return u.memory.reserveMemory(size)
 	}
 	if u.memory != nil {
-		if err := u.memory.reserveMemory(0); err != nil { // an object stored in a file still uses memory for its map entries
+		if err := u.memory.reserveMemory(0); err != nil { // the content goes to disk, so reserve only the fixed per-object overhead
 			return err
 		}
 	}
@@ -282,11 +283,12 @@ func (u *unpacker) reserveBytes(kind plumbing.ObjectType, size int64) error {
 }
 
 func (u *unpacker) deltaTooLargeError(size int64) error {
-	return Errorf(TooLarge, "%s: a delta, its base or its result is %d bytes; the limit for delta-compressed files is %d", u.address, size, maxDelta)
+	return Errorf(TooLarge, "%s: unpacking a Git delta needs an object of %d bytes; the limit for delta-compressed files is %d", u.address, size, maxDelta)
 }
 
-// enqueueHash hashes and stores an object, in the background if the hasher is running.
-func (u *unpacker) enqueueHash(object *packedObject, resolved *resolvedObject) error {
+// submitObjectForHashing queues a git object to be hashed and stored in the background. If no background
+// hasher is running, it does the work itself.
+func (u *unpacker) submitObjectForHashing(object *packedObject, resolved *resolvedObject) error {
 	job := hashJob{object, resolved}
 	if u.hashQueue == nil {
 		return u.hashAndStore(job)
@@ -330,7 +332,7 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 	if len(root.deltas) == 0 {
 		return nil
 	}
-	content, err := u.readContent(root)
+	content, err := u.readPackEntry(root)
 	if err != nil {
 		return err
 	}
@@ -379,17 +381,16 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 // instead of memory.
 func (u *unpacker) storeDeltaResult(object *packedObject, resolved *resolvedObject) error {
 	if !u.shouldSpillToFile(resolved.kind, resolved.size) {
-		return u.enqueueHash(object, resolved)
+		return u.submitObjectForHashing(object, resolved)
 	}
-	return u.spillToFile(object, resolved.kind, resolved.size, func(w io.Writer) error {
+	return u.spillObjectToFile(object, resolved.kind, resolved.size, func(w io.Writer) error {
 		_, err := w.Write(resolved.content)
 		return err
 	})
 }
 
-// takeRefDeltas removes and returns the unresolved git deltas whose base is object, matched by hash. The
-// early return avoids a data race: while there are no such deltas at all, another goroutine may still be
-// computing object.hash.
+// takeRefDeltas removes and returns the pending git deltas that name object's hash as their base. If
+// u.refDeltas is empty, it must not read object.hash, because another goroutine may still be computing it.
 func (u *unpacker) takeRefDeltas(object *packedObject) []*packedObject {
 	if len(u.refDeltas) == 0 {
 		return nil
@@ -404,7 +405,7 @@ func (u *unpacker) applyDelta(d pendingDelta) (*resolvedObject, error) {
 	if err := u.ctx.Err(); err != nil {
 		return nil, err
 	}
-	delta, err := u.readContent(d.delta)
+	delta, err := u.readPackEntry(d.delta)
 	if err != nil {
 		return nil, err
 	}
@@ -425,8 +426,9 @@ func (u *unpacker) applyDelta(d pendingDelta) (*resolvedObject, error) {
 	return &resolvedObject{kind: d.kind, size: int64(size), content: content}, err
 }
 
-// readContent returns the decompressed data of a pack entry. For a delta, that is the delta itself.
-func (u *unpacker) readContent(object *packedObject) ([]byte, error) {
+// readPackEntry returns the decompressed data of a pack entry. If the entry is a delta, it is returned
+// without being applied to its base object.
+func (u *unpacker) readPackEntry(object *packedObject) ([]byte, error) {
 	if object.content != nil {
 		return object.content, nil
 	}

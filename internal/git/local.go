@@ -65,8 +65,8 @@ func readPathFile(dir, file, prefix, fallback string) string {
 	return target
 }
 
-// openLocalRepository opens the repository at dir. Callers open it again for each read, because the storage caches its
-// list of packs, which a repack makes stale.
+// openLocalRepository opens the git repository at dir. Do not keep the result between reads: go-git caches
+// the list of pack files, and "git repack" makes that list stale.
 func openLocalRepository(dir string) (*filesystem.Storage, error) {
 	gitDirectory, err := Directory(dir)
 	if err != nil {
@@ -101,7 +101,7 @@ func openLocalCommit(dir, address, ref string) (*Commit, error) {
 	if err != nil {
 		return nil, errors.Join(err, repository.Close())
 	}
-	return openCommit(address, wanted, tips, repository, repository.Close)
+	return openFetchedCommit(address, wanted, tips, repository, repository.Close)
 }
 
 // resolveLocalRef resolves ref in a local repository, using the same rules as [resolveRef].
@@ -137,8 +137,8 @@ func peelTags(repository storer.EncodedObjectStorer, at plumbing.Hash) plumbing.
 	}
 }
 
-// resolveLocalCommit finds the preferred ref that points to commit. If there is none, it leaves Ref empty for
-// [findContainingRef] to fill in.
+// resolveLocalCommit finds a branch or tag that points directly to commit, using [compareRefNames] to choose
+// among several. If there is none, it leaves Ref empty for [findContainingRef] to fill in.
 func resolveLocalCommit(repository *filesystem.Storage, address, commit string) (resolvedRef, error) {
 	tips, err := localBranchAndTagCommits(repository, address)
 	if err != nil {

@@ -102,7 +102,7 @@ func (p *packReader) nextEntry() (objectHeader, error) {
 	if err == nil {
 		switch e.kind {
 		case plumbing.OFSDeltaObject:
-			e.baseOffset, err = p.readBaseDistance()
+			e.baseOffset, err = p.readDeltaBaseOffset()
 			e.baseOffset = e.offset - e.baseOffset
 		case plumbing.REFDeltaObject:
 			_, err = io.ReadFull(p.in, e.baseHash[:])
@@ -117,9 +117,9 @@ func (p *packReader) nextEntry() (objectHeader, error) {
 	return e, nil
 }
 
-// readBaseDistance reads how many bytes before an offset delta its base object starts. The number is in git's
-// varint format, which adds one to the value before each 7-bit shift.
-func (p *packReader) readBaseDistance() (int64, error) {
+// readDeltaBaseOffset reads the header field of a Git OFS_DELTA object: the distance in bytes back to its
+// base object in the pack. Git encodes it as a varint, but adds one before each 7-bit shift.
+func (p *packReader) readDeltaBaseOffset() (int64, error) {
 	b, err := p.in.ReadByte()
 	n := int64(b & 0x7f)
 	for err == nil && b&0x80 != 0 {
@@ -141,8 +141,8 @@ func (p *packReader) readObject(size int64) ([]byte, error) {
 	})
 }
 
-// copyObject decompresses the current object into w.
-func (p *packReader) copyObject(w io.Writer, size int64) error {
+// decompressObjectTo decompresses the current object into w.
+func (p *packReader) decompressObjectTo(w io.Writer, size int64) error {
 	return p.inflateObject(size, func() error {
 		_, err := io.CopyN(w, p.inflater, size)
 		return err

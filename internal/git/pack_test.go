@@ -77,7 +77,7 @@ func TestWriteErrorIsNotReportedAsDamagedPack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.copyObject(fullDiskWriter{}, next.size); !errors.Is(err, syscall.ENOSPC) || errors.Is(err, errDamagedPack) {
+	if err := p.decompressObjectTo(fullDiskWriter{}, next.size); !errors.Is(err, syscall.ENOSPC) || errors.Is(err, errDamagedPack) {
 		t.Errorf("error = %v, want ENOSPC and not errDamagedPack", err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/storer"
 )
 
-// receivePack stores a pack in memory if its objects fit, and in a temporary directory otherwise. It always
-// spools the pack to that directory, because object sizes are not known in advance. The returned function
-// releases the storage.
+// receivePack reads a git packfile and returns a store of its objects, plus a function that releases the
+// store. Objects are kept in memory if they fit, and on disk otherwise. Their sizes are not known in advance,
+// so the packfile is always copied to a temporary directory as well.
 func (c *Client) receivePack(ctx context.Context, address string, pack io.Reader) (storer.EncodedObjectStorer, func() error, error) {
 	if err := os.MkdirAll(c.config.Dir, 0o700); err != nil {
 		return nil, nil, fmt.Errorf("create directory for git packfiles: %w", err)

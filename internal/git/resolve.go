@@ -11,9 +11,9 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/transport"
 )
 
-// resolvedRef is a [Head] that is ready to fetch. Its want field is the hash to request from the git server,
-// or zero if no ref points to the commit. For an annotated tag, want is the hash of the tag object, because a
-// server may refuse a request for the tagged commit.
+// resolvedRef pairs a commit with the hash to request when fetching it (the git protocol's "want"). For an
+// annotated tag this is the tag object's hash, because a server may refuse a request for the commit itself.
+// It is zero if no ref points to the commit.
 type resolvedRef struct {
 	Head
 	want plumbing.Hash
@@ -41,14 +41,15 @@ func resolveRef(advertised *packp.AdvRefs, address, ref string) (resolvedRef, er
 	}
 	for _, name := range candidateRefNames(ref) {
 		if tip, ok := advertised.References[name]; ok {
-			return peelAdvertisedRef(advertised, name, tip), nil
+			return resolveAdvertisedRefToCommit(advertised, name, tip), nil
 		}
 	}
 	return resolvedRef{}, Errorf(RefNotFound, "%s has no branch or tag %q", address, ref)
 }
 
-// peelAdvertisedRef resolves an advertised ref, following a tag to its commit.
-func peelAdvertisedRef(advertised *packp.AdvRefs, name string, tip plumbing.Hash) resolvedRef {
+// resolveAdvertisedRefToCommit returns the commit for a ref that the git server listed. For an annotated tag,
+// that is the commit that the tag points to.
+func resolveAdvertisedRefToCommit(advertised *packp.AdvRefs, name string, tip plumbing.Hash) resolvedRef {
 	commit := tip
 	if peeled, ok := advertised.Peeled[name]; ok {
 		commit = peeled
@@ -60,7 +61,7 @@ func peelAdvertisedRef(advertised *packp.AdvRefs, name string, tip plumbing.Hash
 func findRefForCommit(advertised *packp.AdvRefs, commit string) resolvedRef {
 	names := make([]string, 0, len(advertised.References))
 	for name, tip := range advertised.References {
-		if peelAdvertisedRef(advertised, name, tip).Commit == commit {
+		if resolveAdvertisedRefToCommit(advertised, name, tip).Commit == commit {
 			names = append(names, name)
 		}
 	}
@@ -68,7 +69,7 @@ func findRefForCommit(advertised *packp.AdvRefs, commit string) resolvedRef {
 		return resolvedRef{Head: Head{Commit: commit}}
 	}
 	name := slices.MinFunc(names, compareRefNames)
-	return peelAdvertisedRef(advertised, name, advertised.References[name])
+	return resolveAdvertisedRefToCommit(advertised, name, advertised.References[name])
 }
 
 // compareRefNames orders refs by preference: main, master, other branches, tags, and then the rest.
@@ -95,7 +96,7 @@ func resolveHead(advertised *packp.AdvRefs, address string) (resolvedRef, error)
 	for _, symref := range advertised.Capabilities.Get(capability.SymRef) {
 		name, target, _ := strings.Cut(symref, ":")
 		if tip, ok := advertised.References[target]; name == "HEAD" && ok {
-			return peelAdvertisedRef(advertised, target, tip), nil
+			return resolveAdvertisedRefToCommit(advertised, target, tip), nil
 		}
 	}
 	if advertised.Head == nil {

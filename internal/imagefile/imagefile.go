@@ -185,7 +185,7 @@ func (i *Image) readDockerArchive() error {
 		return err
 	}
 	if len(list) != 1 {
-		return fmt.Errorf("manifest.json lists %d images; save exactly one", len(list))
+		return fmt.Errorf("manifest.json lists %d images; create the archive with 'docker save' and a single image", len(list))
 	}
 	config, err := i.addFile(list[0].Config)
 	if err != nil {

@@ -35,7 +35,7 @@ func (l *Lab) removeLocked(ctx context.Context) (err error) {
 		problems = append(problems, m.Kill())
 	}
 	if l.net, err = readNetwork(l.dir); err == nil {
-		err = l.net.remove(ctx)
+		err = l.net.removeBridgeAndFirewallRules(ctx)
 	} else if errors.Is(err, os.ErrNotExist) {
 		err = nil // the lab's network was never created, so there is none to remove
 	}
@@ -48,8 +48,8 @@ func (l *Lab) removeLocked(ctx context.Context) (err error) {
 	return err
 }
 
-// lockOwnership marks a lab as owned by this process. The kernel releases the lock when the process exits.
-func lockOwnership(dir string) (*os.File, error) {
+// lockLabForThisProcess marks a lab as owned by this process. The kernel releases the lock when the process exits.
+func lockLabForThisProcess(dir string) (*os.File, error) {
 	file, err := os.OpenFile(filepath.Join(dir, "owner"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func removeOrphanedLabs(ctx context.Context) error {
 		if err != nil {
 			continue // another process is starting or removing this lab
 		}
-		if l.ownerLock, err = lockOwnership(l.dir); err == nil { // the lock is free, so the process that created the lab has exited
+		if l.ownerLock, err = lockLabForThisProcess(l.dir); err == nil { // the lock is free, so the process that created the lab has exited
 			problems = append(problems, l.removeLocked(ctx))
 		}
 		unlock()

@@ -18,12 +18,12 @@ import (
 )
 
 // Cut disconnects the machine from the network.
-func (m *Machine) Cut(ctx context.Context) error { return m.setLinkState(ctx, "down") }
+func (m *Machine) Cut(ctx context.Context) error { return m.setNetworkLinkState(ctx, "down") }
 
 // Heal reconnects the machine to the network.
-func (m *Machine) Heal(ctx context.Context) error { return m.setLinkState(ctx, "up") }
+func (m *Machine) Heal(ctx context.Context) error { return m.setNetworkLinkState(ctx, "up") }
 
-func (m *Machine) setLinkState(ctx context.Context, state string) error {
+func (m *Machine) setNetworkLinkState(ctx context.Context, state string) error {
 	if m.initPID() == 0 {
 		return m.notRunningError()
 	}

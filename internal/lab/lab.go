@@ -84,7 +84,7 @@ func Up(ctx context.Context, c Config) (*Lab, error) {
 	}
 	defer unlock()
 	if c.Owned {
-		if l.ownerLock, err = lockOwnership(l.dir); err != nil {
+		if l.ownerLock, err = lockLabForThisProcess(l.dir); err != nil {
 			return nil, err
 		}
 	}

@@ -37,7 +37,7 @@ func (l *Lab) machineByNumber(number int) *Machine {
 	if number == 0 {
 		m.Name, m.host = gitName, gitHost
 	}
-	m.Address, m.dir = l.net.address(m.host), filepath.Join(l.dir, "machines", m.Name)
+	m.Address, m.dir = l.net.ipAddress(m.host), filepath.Join(l.dir, "machines", m.Name)
 	return m
 }
 
@@ -181,7 +181,7 @@ func (m *Machine) attachNetwork(ctx context.Context, pid int, control io.Writer)
 	if m.Name == gitName {
 		containers = "none"
 	}
-	_, err := fmt.Fprintf(control, "%s/24 %s %s\n", m.Address, n.address(gateway), containers)
+	_, err := fmt.Fprintf(control, "%s/24 %s %s\n", m.Address, n.ipAddress(gateway), containers)
 	return err
 }
 
@@ -192,7 +192,7 @@ func (m *Machine) waitBooted(ctx context.Context, exited <-chan struct{}) error 
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-exited:
-			return errors.New("init process exited")
+			return errors.New("the machine's init process exited during boot")
 		case <-slow:
 			m.lab.logf("%-5s is not up yet; see its engine's log: %s", m.Name, filepath.Join(m.dir, "own", "var", "log", "docker.log"))
 		case <-time.After(50 * time.Millisecond):

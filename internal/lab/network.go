@@ -42,9 +42,9 @@ func readNetwork(dir string) (n network, err error) {
 	return n, err
 }
 
-func (n network) address(host int) string { return fmt.Sprintf("10.77.%d.%d", n.Number, host) }
-func (n network) subnet() string          { return n.address(0) + "/24" }
-func (n network) bridgeName() string      { return "lab" + strconv.Itoa(n.Number) }
+func (n network) ipAddress(host int) string { return fmt.Sprintf("10.77.%d.%d", n.Number, host) }
+func (n network) subnet() string            { return n.ipAddress(0) + "/24" }
+func (n network) bridgeName() string        { return "lab" + strconv.Itoa(n.Number) }
 
 // ensureNetwork creates a lab's bridge, gateway address and iptables rules, skipping any that already exist.
 func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
@@ -63,7 +63,7 @@ func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 		}
 	}
 	steps := [][]string{
-		{"ip", "address", "replace", n.address(gateway) + "/24", "dev", n.bridgeName()},
+		{"ip", "address", "replace", n.ipAddress(gateway) + "/24", "dev", n.bridgeName()},
 		{"ip", "link", "set", n.bridgeName(), "up"},
 		{"sysctl", "-qw", "net.ipv4.ip_forward=1"},
 	}
@@ -167,8 +167,9 @@ func (n network) blockOutsideRule() rule {
 	return rule{"filter", "FORWARD", []string{"-i", n.bridgeName(), "!", "-o", n.bridgeName(), "-j", "DROP"}}
 }
 
-// remove deletes the bridge and the rules. Each machine's veth pair disappears with the machine.
-func (n network) remove(ctx context.Context) error {
+// removeBridgeAndFirewallRules tears down the lab's network. The veth pairs need no cleanup, because each
+// disappears with its machine.
+func (n network) removeBridgeAndFirewallRules(ctx context.Context) error {
 	netns, found := n.findNamespace()
 	if !found {
 		return nil // the namespace is gone, and its bridge and rules with it
@@ -204,7 +205,7 @@ func (n network) findNamespace() (path string, found bool) {
 	for _, pattern := range []string{selfNamespace, "/run/netns/*", "/proc/[0-9]*/ns/net"} {
 		names, _ := filepath.Glob(pattern)
 		for _, name := range names {
-			if isNamespace(name, n.Home) {
+			if fileRefersToNamespace(name, n.Home) {
 				return name, true
 			}
 		}
@@ -212,8 +213,9 @@ func (n network) findNamespace() (path string, found bool) {
 	return "", false
 }
 
-// isNamespace reports whether the file refers to namespace, given as net:[INODE].
-func isNamespace(name, namespace string) bool {
+// fileRefersToNamespace reports whether the named file, such as /proc/1/ns/net, refers to the given network
+// namespace. namespace has the form net:[INODE].
+func fileRefersToNamespace(name, namespace string) bool {
 	var info unix.Stat_t
 	return unix.Stat(name, &info) == nil && fmt.Sprintf("net:[%d]", info.Ino) == namespace
 }

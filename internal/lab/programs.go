@@ -47,7 +47,7 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	if c.Programs == "" {
 		err = l.compilePrograms(ctx, checkout)
 	} else {
-		err = l.copyPrograms(ctx, c.Programs)
+		err = l.copyMeshBinaries(ctx, c.Programs)
 	}
 	if err != nil {
 		return err
@@ -74,7 +74,7 @@ func (l *Lab) compilePrograms(ctx context.Context, checkout string) error {
 	return nil
 }
 
-func (l *Lab) copyPrograms(ctx context.Context, from string) error {
+func (l *Lab) copyMeshBinaries(ctx context.Context, from string) error {
 	for _, program := range installedPrograms {
 		out, err := exec.CommandContext(ctx, "cp", filepath.Join(from, program), l.programDir()).CombinedOutput()
 		if err != nil {

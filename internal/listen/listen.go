@@ -26,7 +26,7 @@ const shutdownTimeout = 5 * time.Second
 func Listen(ctx context.Context, group *errgroup.Group, log *slog.Logger, name, address string, handler http.Handler) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return fmt.Errorf("listen for %s: %w", name, err)
+		return fmt.Errorf("start %s listener: %w", name, err)
 	}
 	Serve(ctx, group, log, name, listener, NewServer(log, handler))
 	return nil

@@ -43,7 +43,7 @@ func validateHelp(command *cobra.Command, newRoot func() *cobra.Command) error {
 		if len(words) == 0 || words[0] != command.Root().Name() {
 			continue // the example line is a comment or runs another program
 		}
-		invoked, err := parseExample(newRoot(), words[1:])
+		invoked, err := parseExampleCommandLine(newRoot(), words[1:])
 		if err != nil {
 			problems = append(problems, fmt.Errorf("command `%s`: invalid example %q: %w", path, strings.TrimSpace(line), err))
 		} else if invoked.CommandPath() == path {
@@ -61,8 +61,9 @@ func validateHelp(command *cobra.Command, newRoot func() *cobra.Command) error {
 	return errors.Join(problems...)
 }
 
-// parseExample validates args as cobra would before running them, and returns the command they select.
-func parseExample(root *cobra.Command, args []string) (*cobra.Command, error) {
+// parseExampleCommandLine checks the flags and arguments of a help example without running it, and returns
+// the subcommand that it would run.
+func parseExampleCommandLine(root *cobra.Command, args []string) (*cobra.Command, error) {
 	command, rest, err := root.Find(args)
 	if err != nil {
 		return nil, err

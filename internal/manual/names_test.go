@@ -15,18 +15,18 @@ import (
 
 func TestEveryMetricIsDocumented(t *testing.T) {
 	lines := sourceLines(t, "mesh_")
-	registered, printed := findAll(`Name: +"(mesh_\w+)"`, lines), findAll(`(mesh_host_\w+)`, lines)
+	registered, printed := findDistinctSubmatches(`Name: +"(mesh_\w+)"`, lines), findDistinctSubmatches(`(mesh_host_\w+)`, lines)
 	checkListed(t, "metrics.md", `mesh_\w+`, slices.Concat(registered, printed))
 }
 
 func TestEveryEnvironmentVariableIsDocumented(t *testing.T) {
-	checkListed(t, "files-and-environment.md", `MESH_\w+`, findAll(`"(MESH_\w+)`, sourceLines(t, "MESH_")))
+	checkListed(t, "files-and-environment.md", `MESH_\w+`, findDistinctSubmatches(`"(MESH_\w+)`, sourceLines(t, "MESH_")))
 }
 
 func TestEveryEventIsDocumented(t *testing.T) {
 	lines := sourceLines(t, "Event", "Type", ` = "`)
-	events := []string{"rollout.resumed"} // published instead of rollout.running; the search below does not find it
-	for _, name := range findAll(`(?:Event\{\s*Type: +|publish\w*Event\([^"\n]*|\bevent[\w., ]* = )"([a-z]+\.[a-z-]*)"`, lines) {
+	events := []string{"rollout.resumed"} // listed by hand, because the regular expression below cannot find this event name in the source
+	for _, name := range findDistinctSubmatches(`(?:Event\{\s*Type: +|publish\w*Event\([^"\n]*|\bevent[\w., ]* = )"([a-z]+\.[a-z-]*)"`, lines) {
 		subject, isPrefix := strings.CutSuffix(name, ".")
 		if !isPrefix {
 			events = append(events, name)
@@ -34,7 +34,7 @@ func TestEveryEventIsDocumented(t *testing.T) {
 		}
 		// name is only a prefix, such as "batch.". The code appends a state constant such as
 		// api.BatchApproved at run time, so add one event name per state.
-		for _, state := range findAll(`\t`+strings.ToUpper(subject[:1])+subject[1:]+`\w+ += "([a-z]+)"`, lines) {
+		for _, state := range findDistinctSubmatches(`\t`+strings.ToUpper(subject[:1])+subject[1:]+`\w+ += "([a-z]+)"`, lines) {
 			events = append(events, name+state)
 		}
 	}
@@ -47,7 +47,7 @@ func TestEveryEventIsDocumented(t *testing.T) {
 // that match pattern from each table's first column.
 func checkListed(t *testing.T, page, pattern string, want []string) {
 	t.Helper()
-	listed := findAll("(?m)^[|] `("+pattern+")`", golden.Read(t, "../../docs/reference/"+page))
+	listed := findDistinctSubmatches("(?m)^[|] `("+pattern+")`", golden.Read(t, "../../docs/reference/"+page))
 	for _, name := range want {
 		if !slices.Contains(listed, name) {
 			t.Errorf("docs/reference/%s does not list %s", page, name)
@@ -60,8 +60,8 @@ func checkListed(t *testing.T, page, pattern string, want []string) {
 	}
 }
 
-// findAll returns the distinct values of the pattern's first group.
-func findAll(pattern, text string) []string {
+// findDistinctSubmatches returns the distinct values of the pattern's first group.
+func findDistinctSubmatches(pattern, text string) []string {
 	var found []string
 	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		found = append(found, match[1])

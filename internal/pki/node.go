@@ -7,8 +7,8 @@ import (
 )
 
 // accountSealInfo returns the HPKE info string for encrypting a node's broker account. The string ties the
-// ciphertext to one mesh, node and recipient key. It omits the secret version, because each join creates a
-// new account and delivers it immediately.
+// ciphertext to one mesh, node and recipient key. Unlike other secrets, the account needs no version: each
+// join creates a new one and delivers it immediately.
 func accountSealInfo(mesh, node, recipient string) string {
 	return SealInfo(mesh, node, recipient, "node", "broker", "")
 }
@@ -21,7 +21,7 @@ func SealAccount(public []byte, mesh, node string, plaintext []byte) (schema.Sea
 // OpenAccount decrypts a node's broker account. It rejects values sealed for another node or field.
 func OpenAccount(private []byte, mesh, node string, sealed schema.Sealed) ([]byte, error) {
 	if sealed.Info != accountSealInfo(mesh, node, sealed.Recipient) {
-		return nil, fmt.Errorf("%w: the value was not sealed as the broker account of node %s", ErrOpen, node)
+		return nil, fmt.Errorf("%w: the encrypted value is not labelled as the broker account of node %s", ErrOpen, node)
 	}
 	return Open(private, sealed)
 }

@@ -226,7 +226,7 @@ func ClientConfig(fingerprints ...string) *tls.Config {
 		InsecureSkipVerify: true, //nolint:gosec // replaced by the pin check below
 		MinVersion:         tls.VersionTLS12,
 		VerifyConnection: func(state tls.ConnectionState) error {
-			return verifyPins(state, fingerprints)
+			return verifyServerCertFingerprint(state, fingerprints)
 		},
 	}
 }
@@ -246,7 +246,7 @@ func FetchPeerCertificates(ctx context.Context, address string) ([]*x509.Certifi
 	return conn.(*tls.Conn).ConnectionState().PeerCertificates, nil
 }
 
-func verifyPins(state tls.ConnectionState, pins []string) error {
+func verifyServerCertFingerprint(state tls.ConnectionState, pins []string) error {
 	chain := state.PeerCertificates
 	if len(pins) == 0 {
 		return fmt.Errorf("connect to server %s: no fingerprint is configured to verify its certificate", state.ServerName)

@@ -19,21 +19,21 @@ import (
 
 // RenewalDue reports whether at most a third of the certificate's lifetime remains.
 func RenewalDue(cert *x509.Certificate, now time.Time) bool {
-	return inFinalFractionOfLifetime(cert, now, 3)
+	return isNearExpiry(cert, now, 3)
 }
 
 // ExpiresSoon reports whether at most a quarter of the certificate's lifetime remains, which means that renewal
 // is overdue.
 func ExpiresSoon(cert *x509.Certificate, now time.Time) bool {
-	return inFinalFractionOfLifetime(cert, now, 4)
+	return isNearExpiry(cert, now, 4)
 }
 
-func inFinalFractionOfLifetime(cert *x509.Certificate, now time.Time, denominator time.Duration) bool {
+func isNearExpiry(cert *x509.Certificate, now time.Time, denominator time.Duration) bool {
 	return cert.NotAfter.Sub(now) <= cert.NotAfter.Sub(cert.NotBefore)/denominator
 }
 
-// Renew reissues cert with the same key and lifetime, starting now. The returned chain ends with the CA's
-// certificate, which is renewed in the same way if it is due.
+// Renew reissues cert with the same key and lifetime, valid from now. It returns the new certificate followed
+// by the CA's certificate. If the CA's certificate is also due for renewal, the chain contains a renewed one.
 func (ca *CA) Renew(cert *x509.Certificate, now time.Time) (chainPEM []byte, err error) {
 	if ca, err = ca.Renewed(now); err != nil {
 		return nil, err

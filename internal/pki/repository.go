@@ -29,7 +29,7 @@ func SealRepository(public []byte, purpose, url string, version int64, plaintext
 func OpenRepository(private []byte, purpose, url string, sealed schema.Sealed) ([]byte, error) {
 	bound := sealed.Info[:max(strings.LastIndex(sealed.Info, "\n"), 0)]
 	if bound != strings.Join([]string{repositorySeal, purpose, url, sealed.Recipient}, "\n") {
-		return nil, fmt.Errorf("%w: the value was not sealed as this repository's %q secret", ErrOpen, purpose)
+		return nil, fmt.Errorf("%w: the secret was not encrypted for this repository and the purpose %q", ErrOpen, purpose)
 	}
 	return Open(private, sealed)
 }

@@ -71,7 +71,7 @@ func Open(private []byte, sealed schema.Sealed) ([]byte, error) {
 		return nil, fmt.Errorf("decrypt sealed value: invalid private key: %w", err)
 	}
 	if sealed.Recipient != KeyFingerprint(raw.PublicKey().Bytes()) {
-		return nil, fmt.Errorf("%w: the value is sealed to key %s", ErrOpen, sealed.Recipient)
+		return nil, fmt.Errorf("%w: the value is encrypted for a different key, with fingerprint %s", ErrOpen, sealed.Recipient)
 	}
 	key, err := hpke.NewDHKEMPrivateKey(raw)
 	if err != nil {

@@ -27,10 +27,10 @@ func Differences(s Statement, signer string, record Build) []string {
 	if signer != record.Builder {
 		found = append(found, fmt.Sprintf("the provenance was signed by builder %s, but the build record names %s", signer, record.Builder))
 	}
-	return append(found, diffSubjectsWithBuildRecord(s, record)...)
+	return append(found, findProvenanceDigestMismatches(s, record)...)
 }
 
-func diffSubjectsWithBuildRecord(s Statement, record Build) []string {
+func findProvenanceDigestMismatches(s Statement, record Build) []string {
 	stated := map[string]string{}
 	var found []string
 	for _, subject := range s.Subject {

@@ -69,7 +69,7 @@ func Open(envelope []byte, keys []Key, recorded time.Time) (Statement, Key, erro
 		return Statement{}, key, fmt.Errorf("builder %s signed a payload that is not an in-toto statement (payload type %s)", key.Builder, e.PayloadType)
 	}
 	if s.Type != StatementType || s.PredicateType != PredicateType || s.Predicate.BuildDefinition.BuildType != BuildType {
-		return Statement{}, key, fmt.Errorf("builder %s signed a statement of an unsupported type: predicate type %s, build type %s",
+		return Statement{}, key, fmt.Errorf("builder %s signed an unsupported kind of provenance statement (predicate type %s, build type %s)",
 			key.Builder, s.PredicateType, s.Predicate.BuildDefinition.BuildType)
 	}
 	return s, key, nil

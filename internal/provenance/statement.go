@@ -14,8 +14,8 @@ const (
 	// BuildType identifies the schema of the build parameters.
 	BuildType = "https://github.com/mesh-control/mesh/blob/main/docs/provenance.md#build-type-1"
 
-	// MediaTypeStatement is the DSSE payload type of a statement, and the artifact type of the OCI referrer
-	// that stores it.
+	// MediaTypeStatement is the media type of a provenance statement. It labels the statement both in its
+	// signed DSSE envelope and in the registry.
 	MediaTypeStatement = "application/vnd.in-toto+json"
 	MediaTypeEnvelope  = "application/vnd.dsse.envelope.v1+json"
 	MediaTypeSBOM      = "application/vnd.cyclonedx+json"
@@ -65,7 +65,7 @@ type ExternalParameters struct {
 	Commit     string `json:"commit"`
 	Path       string `json:"path"` // the module's directory in the repository; "" is the root
 	Module     string `json:"module"`
-	Recipe     string `json:"recipe"` // recipe hash
+	Recipe     string `json:"recipe"` // hash of the build rules and toolchain versions
 }
 
 // InternalParameters are the build inputs that the builder determined itself, as opposed to those in the
@@ -129,7 +129,7 @@ type Build struct {
 	Network    bool
 	Started    time.Time
 	Finished   time.Time
-	Used       []Resource // submodules, base images and toolchain images, in addition to those in Artifacts
+	Used       []Resource // build inputs that Artifacts does not already name: submodules, base images and toolchain images
 	SBOMs      []Resource
 }
 

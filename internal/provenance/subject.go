@@ -22,8 +22,8 @@ func statementSubjects(b Build) []Resource {
 	return all
 }
 
-// resolvedDependencies returns a build's inputs: the source commit, the upstream images, and any entries of
-// b.Used not already listed.
+// resolvedDependencies lists a build's inputs for its provenance statement: the source commit, the upstream
+// images, and the other dependencies recorded in b.Used.
 func resolvedDependencies(b Build) []Resource {
 	all := []Resource{Commit(b.Source.Repository, b.Source.Ref, b.Source.Commit)}
 	for _, name := range slices.Sorted(maps.Keys(b.Artifacts)) {

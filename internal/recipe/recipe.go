@@ -30,15 +30,13 @@ const Version = "2"
 // runtime.Version.
 const Go = "go"
 
-// Images is the key for Dockerfile builds in a map from language to toolchain version. Its value in that map
-// is [ImageFormat].
+// Images is the pseudo-language name for Dockerfile builds. They use [ImageFormat] as their toolchain
+// version.
 const Images = "dockerfile"
 
-// ImageFormat versions the way that Mesh builds images from Dockerfiles. Change it when the same Dockerfile
-// would produce a different image. Each image built with BuildKit records it as its toolchain version; images
-// from Docker's classic builder have none.
-//
-// It is not part of a manifest's recipe hash, so that older controllers can still compute that hash.
+// ImageFormat is the version of Mesh's Dockerfile build process. Change it when the same Dockerfile would
+// produce a different image. Module manifests record it as the toolchain version of images built with
+// BuildKit. [For] leaves it out of the recipe hash, so that older controllers compute the same hash.
 const ImageFormat = "buildkit-1"
 
 // For returns the recipe hash, "sha256:<hex>", for the given toolchain versions by language.
@@ -59,7 +57,7 @@ func For(used map[string]string) string {
 func ForRebuild(m *schema.Manifest, currentVersions map[string]string) string {
 	used := UsedToolchains(m)
 	if format, ok := used[Images]; ok && currentVersions[Images] != "" && currentVersions[Images] != format {
-		used["next "+Images] = currentVersions[Images] // this extra key changes the hash, so that the module needs a rebuild
+		used["next "+Images] = currentVersions[Images] // the image format has changed; For ignores the Images key, so add another key to force a different hash
 	}
 	for language := range used {
 		if version, known := currentVersions[language]; known {

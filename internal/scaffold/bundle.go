@@ -28,11 +28,11 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 			p.addWarning(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
 		}
 	}
-	command, source := processes[main], p.sourceText(language)
+	command, source := processes[main], p.concatenateSourceFiles(language)
 	switch language {
 	case compile.Go, compile.Rust:
 		p.selectMainPackage(language, command)
-		p.artifact.Files = p.runtimeFiles(language, source)
+		p.artifact.Files = p.guessRuntimeFiles(language, source)
 		p.artifact.CGO = language == compile.Go && usesSQLite.MatchString(source)
 	case compile.Node:
 		var pkg struct{ Scripts map[string]string }
@@ -97,9 +97,9 @@ func (p *project) setArgumentsFromProcfile(command string) {
 	}
 }
 
-// runtimeFiles guesses which top-level files and directories the program reads at run time, by finding their
-// names in string literals in source.
-func (p *project) runtimeFiles(language, source string) []string {
+// guessRuntimeFiles guesses which of the project's top-level files and directories the program reads at run
+// time. It looks for their names in the string literals of the source code.
+func (p *project) guessRuntimeFiles(language, source string) []string {
 	hasCode := map[string]bool{}
 	for name := range p.files {
 		top, _, _ := strings.Cut(name, "/")
@@ -190,7 +190,7 @@ func (p *project) addBuildInputs(missingPath string) bool {
 	wanted := []string{filepath.Join(root, missingPath)}
 	if missingPath == "" {
 		wanted = workspaceFiles(dir)
-	} else if len(p.Module.Inputs) == 0 { // without inputs, validation reports paths relative to the module's directory
+	} else if len(p.Module.Inputs) == 0 { // if the module has no "inputs", missingPath is relative to its directory instead of the repository root
 		wanted[0] = filepath.Join(dir, missingPath)
 	}
 	before := len(p.Module.Inputs)

@@ -21,11 +21,12 @@ var (
 	webServer = regexp.MustCompile(`^\s*(docker\.io/)?(library/)?((nginx|httpd|caddy)([:@\s]|$)|php:\S*apache)`)
 )
 
-// maxPortRange is the size of the largest EXPOSE port range that the generated module publishes.
+// maxPortRange limits the number of ports in a Dockerfile's EXPOSE range. The generated module does not
+// publish larger ranges.
 const maxPortRange = 32
 
-// configureImageArtifact makes the module build dockerfile and publish the ports that its final stage
-// exposes.
+// configureImageArtifact sets up the generated module to build an image from the given Dockerfile. The
+// module's container publishes the ports that the Dockerfile's final stage exposes.
 func (p *project) configureImageArtifact(dockerfile string) error {
 	p.From, p.artifact = dockerfile, schema.Artifact{Kind: schema.KindImage, Dockerfile: dockerfile}
 	if path.Dir(dockerfile) != "." {

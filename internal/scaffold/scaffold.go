@@ -63,7 +63,7 @@ func New(dir, name string) (*Draft, error) {
 	for _, e := range entries {
 		p.files[e.Name] = e
 	}
-	if err := p.detectAndConfigureBuild(); err != nil {
+	if err := p.configureArtifactFromProjectFiles(); err != nil {
 		return nil, err
 	}
 	p.setModuleArtifactAndContainer()
@@ -89,7 +89,7 @@ var otherSources = map[string]string{
 	"*.swift": "Swift", "pubspec.yaml": "Dart", "deno.json*": "Deno", "*.zig": "Zig", "*.pl": "Perl", "*.go": "Go", "*.rs": "Rust", "Procfile": "buildpack",
 }
 
-func (p *project) detectAndConfigureBuild() error {
+func (p *project) configureArtifactFromProjectFiles() error {
 	for _, name := range []string{"Dockerfile", "Containerfile", "dockerfile"} {
 		if p.hasFile(name) {
 			return p.configureImageArtifact(name)
@@ -184,8 +184,9 @@ func (p *project) sourceFiles(language string) []string {
 	return names
 }
 
-// sourceText joins the source files, without comment lines.
-func (p *project) sourceText(language string) string {
+// concatenateSourceFiles returns the project's code in the given language as one string, with comment lines
+// removed. Large files and projects are truncated.
+func (p *project) concatenateSourceFiles(language string) string {
 	var all strings.Builder
 	for _, name := range p.sourceFiles(language) {
 		if all.Len() < maxSources {

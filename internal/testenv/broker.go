@@ -21,7 +21,7 @@ type BrokerInfo struct {
 	User        string
 	Password    string
 	Fingerprint string // fingerprint of the broker's TLS certificate
-	Host        string // host:port of URL
+	Host        string // the broker's AMQP address, as host:port
 	CA          string // PEM certificate of the CA that issued the broker's certificate
 }
 

@@ -21,7 +21,7 @@ import (
 
 // BuildKitOptions configure a private BuildKit daemon.
 type BuildKitOptions struct {
-	Dir   string   // state directory, for example on a small disk; "" is a temporary one
+	Dir   string   // the daemon's state directory; defaults to a temporary directory
 	Allow []string // URLs or host:port pairs on this machine that builds may reach, including loopback addresses
 	Args  []string // extra flags for `mesh-buildkit run`
 	Env   []string // the daemon's environment variables, such as HTTP_PROXY
@@ -131,8 +131,8 @@ func (d *BuildKitDaemon) Stop() { d.process.kill() }
 // Kill sends SIGKILL to buildkitd and waits until its supervisor has exited.
 func (d *BuildKitDaemon) Kill() {
 	d.t.Helper()
-	for _, sandbox := range childProcesses(d.process.cmd.Process.Pid) {
-		for _, daemon := range childProcesses(sandbox) {
+	for _, sandbox := range listChildPIDs(d.process.cmd.Process.Pid) {
+		for _, daemon := range listChildPIDs(sandbox) {
 			_ = syscall.Kill(daemon, syscall.SIGKILL) // the process may already have exited
 		}
 	}
@@ -143,7 +143,7 @@ func (d *BuildKitDaemon) Kill() {
 // Log returns the end of the daemon's output.
 func (d *BuildKitDaemon) Log() string { return d.process.output.String() }
 
-func childProcesses(parent int) []int {
+func listChildPIDs(parent int) []int {
 	var children []int
 	files, _ := filepath.Glob("/proc/[0-9]*/status")
 	for _, file := range files {

@@ -69,22 +69,22 @@ func startEngine(ctx context.Context) (string, error) {
 		return "", err
 	}
 	address := "unix://" + filepath.Join(dir, "s.sock")
-	server, err := servers.startProcess(foundation.Command{Exec: dockerd, Dir: dir, Env: os.Environ(), Args: engineArgs(dir, address)}, syscall.SIGTERM)
+	server, err := servers.startProcess(foundation.Command{Exec: dockerd, Dir: dir, Env: os.Environ(), Args: dockerDaemonArgs(dir, address)}, syscall.SIGTERM)
 	if err != nil {
 		return "", err
 	}
 	return address, server.waitReady(ctx, func(ctx context.Context) error { return waitForEngine(ctx, address) })
 }
 
-func engineArgs(dir, address string) []string {
+func dockerDaemonArgs(dir, address string) []string {
 	return []string{
 		"--host=" + address, "--data-root=" + filepath.Join(dir, "data"), "--exec-root=" + filepath.Join(dir, "exec"),
 		"--pidfile=" + filepath.Join(dir, "pid"),
 	}
 }
 
-// ShareLoopback forwards a loopback port in an isolated engine's network namespace to the same port on this
-// machine, until the test ends. It does nothing for the machine's engine.
+// ShareLoopback lets a container engine that runs in its own network namespace reach a test server on
+// 127.0.0.1:port. It forwards that port until the test ends. It does nothing if the engine is not isolated.
 func ShareLoopback(t testing.TB, engine string, port int) {
 	t.Helper()
 	pid, isolated := servers.isolatedEngines.Load(engine)
@@ -94,7 +94,7 @@ func ShareLoopback(t testing.TB, engine string, port int) {
 	address := "127.0.0.1:" + strconv.Itoa(port)
 	listener, err := openInNamespace(fmt.Sprintf("/proc/%d/ns/net", pid), func() (net.Listener, error) { return net.Listen("tcp", address) })
 	must(t, err)
-	serveRelay(t, listener, address)
+	startRelayOnListener(t, listener, address)
 }
 
 // PrivateEngine is a dockerd that belongs to one test, which may kill it. Like [Podman], it runs in its own
@@ -125,7 +125,7 @@ func NewPrivateEngine(t testing.TB) *PrivateEngine {
 		Exec: "unshare", Dir: dir, Env: os.Environ(),
 		Args: append([]string{
 			"--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "/bin/sh", "-c", privateScript, dir, dockerd,
-		}, engineArgs(dir, e.Address)...),
+		}, dockerDaemonArgs(dir, e.Address)...),
 	}, syscall.SIGKILL)
 	must(t, err)
 	t.Cleanup(server.kill)

@@ -29,11 +29,9 @@ func Eventually(t testing.TB, timeout time.Duration, description string, conditi
 	t.Fatalf("timed out after %s waiting for: %s", timeout, strings.Join(lines, "\n"))
 }
 
-// Poll is [Eventually] for callers that report the failure themselves. It returns whether
-// condition became true.
-//
-// The interval is a tenth of the time already waited: short waits end promptly, and long ones
-// leave the CPU to the code under test.
+// Poll is like [Eventually], but reports whether condition became true instead of failing the test. Between
+// checks it sleeps for a tenth of the time waited so far, within fixed bounds. Short waits therefore end
+// promptly, and long waits use little CPU.
 func Poll(timeout time.Duration, condition func() bool) bool {
 	start := time.Now()
 	for {

@@ -69,7 +69,7 @@ func (n *Neighbour) CommandPrefix() []string {
 	return []string{"nsenter", "--net=" + n.namespaceFile()}
 }
 
-// Command returns a command that runs on the neighbour.
+// Command returns a command that runs program in the Neighbour's network namespace.
 func (n *Neighbour) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	words := append(n.CommandPrefix(), append([]string{program}, args...)...)
 	return exec.CommandContext(ctx, words[0], words[1:]...)
@@ -82,8 +82,9 @@ func (n *Neighbour) Dial(ctx context.Context, network, address string) (net.Conn
 	return openInNamespace(n.namespaceFile(), func() (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, network, address) })
 }
 
-// Reserve the main thread, so that openInNamespace never runs on it. That thread cannot exit, so it would stay in
-// the other namespace, and /proc/net and /proc/self/ns/net would describe that namespace from then on.
+// Keep other goroutines off the main thread. openInNamespace moves its thread to another network namespace
+// and then lets the thread exit. The main thread cannot exit, so it would stay in that namespace, and
+// /proc/net and /proc/self/ns/net would show the wrong network.
 func init() { runtime.LockOSThread() }
 
 // openInNamespace calls openSocket on a thread in the given network namespace. The socket stays in that

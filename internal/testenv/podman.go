@@ -47,10 +47,10 @@ graphroot = "%[1]s/data"
 runroot = "%[1]s/run"
 `
 
-// podmanScript starts Podman inside its namespaces. The shell stays as PID 1, because Podman does not reap
-// orphaned processes. The script mounts tmpfs over the system directories that Podman writes to, and adds a
-// dummy network interface. It also replaces dpkg with /bin/true, because Podman's calls to dpkg take longer
-// than most test containers run.
+// podmanScript starts Podman in the Linux namespaces created for the tests. It adds a dummy network interface
+// and mounts tmpfs over the system directories that Podman writes to. It replaces dpkg with /bin/true,
+// because Podman's dpkg queries slow the tests down. The shell remains PID 1 to reap orphaned processes,
+// which Podman does not do.
 const podmanScript = `ip link set lo up; ip link add machine type bridge && ip link set machine up || exit
 for dir in /run /var/lib/cni; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
 for program in /usr/bin/dpkg /usr/bin/dpkg-query; do [ ! -e $program ] || mount --bind /bin/true $program; done

@@ -22,10 +22,10 @@ func StartRelay(t testing.TB, listenAddress, target string) *Relay {
 	t.Helper()
 	listener, err := net.Listen("tcp", listenAddress)
 	must(t, err)
-	return serveRelay(t, listener, target)
+	return startRelayOnListener(t, listener, target)
 }
 
-func serveRelay(t testing.TB, listener net.Listener, target string) *Relay {
+func startRelayOnListener(t testing.TB, listener net.Listener, target string) *Relay {
 	r := &Relay{Address: listener.Addr().String()}
 	var running sync.WaitGroup
 	running.Go(func() {

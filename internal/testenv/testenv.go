@@ -96,7 +96,7 @@ func (l *lazy[T]) getOrStart(t testing.TB, start func(context.Context) (T, error
 	return l.value
 }
 
-// skipShort skips a test that needs a server under -short.
+// skipShort skips the test when go test runs with -short. Call it before starting a server.
 func skipShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -153,9 +153,10 @@ func (p *serverPool) startProcess(command foundation.Command, stopSignal syscall
 	if err != nil {
 		return nil, err
 	}
-	// Give the server its own session, because Linux divides CPU time evenly between sessions. In go test's
-	// session, RabbitMQ would compete with every compiler and test thread, and take minutes to start. Setsid
-	// also creates a process group, so the server can be killed together with its children.
+	// Start the server in a new Unix session, because Linux divides CPU time evenly between sessions. If
+	// RabbitMQ shared a session with `go test`, it would compete with every compiler and test thread, and
+	// take minutes to start. Setsid also creates a process group, so the server can be killed together with
+	// its children.
 	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
 	started := &process{cmd: cmd, done: make(chan struct{}), output: &tailBuffer{}, quit: stopSignal}
 	cmd.Stdout, cmd.Stderr = started.output, started.output

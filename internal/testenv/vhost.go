@@ -39,11 +39,11 @@ func (p *brokerPool) acquireBrokerForTest(t testing.TB) *PrivateBroker {
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	var err error
-	broker := p.takeIdle()
+	broker := p.takeIdleBroker()
 	if broker != nil {
 		// Replace the broker if the reset fails: RabbitMQ sometimes cannot recreate a virtual host that it
 		// has just deleted (ENOENT).
-		if err := broker.reset(ctx); err != nil {
+		if err := broker.resetAccountsAndVirtualHost(ctx); err != nil {
 			t.Logf("testenv: replacing a broker that cannot be reset: %v", err)
 			broker.Kill()
 			broker = nil
@@ -66,7 +66,7 @@ func (p *brokerPool) acquireBrokerForTest(t testing.TB) *PrivateBroker {
 	return broker
 }
 
-func (p *brokerPool) takeIdle() *PrivateBroker {
+func (p *brokerPool) takeIdleBroker() *PrivateBroker {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.idle) == 0 {
@@ -77,8 +77,8 @@ func (p *brokerPool) takeIdle() *PrivateBroker {
 	return broker
 }
 
-// reset deletes every account but the administrator's and recreates the virtual host.
-func (b BrokerInfo) reset(ctx context.Context) error {
+// resetAccountsAndVirtualHost deletes every account but the administrator's and recreates the virtual host.
+func (b BrokerInfo) resetAccountsAndVirtualHost(ctx context.Context) error {
 	var users []struct{ Name string }
 	if err := b.callManagementAPI(ctx, http.MethodGet, "users", &users); err != nil {
 		return err

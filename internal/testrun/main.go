@@ -42,7 +42,7 @@ func main() {
 	o.goFlags = flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	if err := run(ctx, o, os.Stdout); err != nil {
+	if err := runTestStages(ctx, o, os.Stdout); err != nil {
 		if !errors.Is(err, errFailed) {
 			fmt.Fprintln(os.Stderr, "testrun:", err)
 		}
@@ -53,7 +53,7 @@ func main() {
 // errFailed means that the run failed and the summary has already explained why, so main prints nothing more.
 var errFailed = errors.New("tests failed")
 
-func run(ctx context.Context, o options, out io.Writer) error {
+func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	accept, err := skipPolicy(o.skips)
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer)
 
 // listPackages returns the import paths of the selected packages.
 func listPackages(ctx context.Context, o options) ([]string, error) {
-	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"list", "-find"}, tagFlags(o.goFlags), strings.Fields(o.packages))...)
+	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"list", "-find"}, extractBuildTagFlags(o.goFlags), strings.Fields(o.packages))...)
 	var stderr strings.Builder
 	cmd.Dir, cmd.Stderr = o.dir, &stderr
 	out, err := cmd.Output()
@@ -124,8 +124,8 @@ func listPackages(ctx context.Context, o options) ([]string, error) {
 	return strings.Fields(string(out)), nil
 }
 
-// tagFlags returns the -tags flags among flags, with their values.
-func tagFlags(flags []string) []string {
+// extractBuildTagFlags returns only the -tags arguments of a go command line, with their values.
+func extractBuildTagFlags(flags []string) []string {
 	var tags []string
 	for i, argument := range flags {
 		switch name := strings.Replace(argument, "--", "-", 1); {

@@ -44,7 +44,7 @@ func TestRunReportsOutcome(t *testing.T) {
 			}
 			o := options{dir: dir, packages: "./...", tier: "all", skips: cmp.Or(c.skips, "any"), log: filepath.Join(dir, "log"), goFlags: c.flags}
 			var out strings.Builder
-			err := run(t.Context(), o, &out)
+			err := runTestStages(t.Context(), o, &out)
 			if wantErr := strings.HasPrefix(c.want[len(c.want)-1], "FAIL"); (err != nil) != wantErr {
 				t.Errorf("err = %v, want an error: %t", err, wantErr)
 			}

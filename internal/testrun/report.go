@@ -111,9 +111,9 @@ func (r *report) recordEvent(e testEvent) {
 		delete(r.running, id)
 		current.seconds = e.Elapsed
 		if id.test == "" {
-			r.finishPackage(current, e.Action)
+			r.recordPackageResult(current, e.Action)
 		} else {
-			r.finishTest(current, e.Action)
+			r.recordTestResult(current, e.Action)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (r *report) recordEvent(e testEvent) {
 // framing matches the lines that the testing package prints around a test's own output.
 var framing = regexp.MustCompile(`^\s*(=== (RUN|PAUSE|CONT|NAME) |--- (PASS|FAIL|SKIP): )|^(PASS|FAIL)(\n|\t)`)
 
-func (r *report) finishTest(test *result, action string) {
+func (r *report) recordTestResult(test *result, action string) {
 	switch action {
 	case "pass":
 		test.output = nil
@@ -131,11 +131,11 @@ func (r *report) finishTest(test *result, action string) {
 	default:
 		r.failed = append(r.failed, test)
 		fmt.Fprintf(r.out, "--- FAIL: %s (%.1fs)\n", test, test.seconds)
-		r.printOutput(test)
+		r.printFailureOutput(test)
 	}
 }
 
-func (r *report) finishPackage(pkg *result, action string) {
+func (r *report) recordPackageResult(pkg *result, action string) {
 	r.done++
 	if action == "skip" { // no test files
 		return
@@ -157,17 +157,17 @@ func (r *report) failPackage(pkg *result) {
 		if test.dir == pkg.dir {
 			test.seconds = time.Since(test.started).Seconds()
 			test.output = append(test.output, "    the test binary exited while this test was running\n"...)
-			r.finishTest(test, "fail")
+			r.recordTestResult(test, "fail")
 		}
 	}
 	if slices.ContainsFunc(r.failed, func(test *result) bool { return test.dir == pkg.dir }) {
-		r.printOutput(pkg)
+		r.printFailureOutput(pkg)
 	} else {
-		r.finishTest(pkg, "fail")
+		r.recordTestResult(pkg, "fail")
 	}
 }
 
-func (r *report) printOutput(failure *result) {
+func (r *report) printFailureOutput(failure *result) {
 	if r.verbose {
 		return
 	}

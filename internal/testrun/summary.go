@@ -16,12 +16,12 @@ const (
 
 // printSummary prints the end of the report and returns whether the run passed.
 func (r *report) printSummary(acceptSkip func(reason string) bool, o options) bool {
-	r.printSlowest("packages", r.packages)
-	r.printSlowest("tests", slices.Concat(r.passed, r.failed))
+	r.printSlowestResults("packages", r.packages)
+	r.printSlowestResults("tests", slices.Concat(r.passed, r.failed))
 	if rejected := r.printSkips(acceptSkip); rejected > 0 {
 		r.problems = append(r.problems, fmt.Sprintf("unexpected skips with SKIPS=%s: %d", o.skips, rejected))
 	}
-	r.printFailures(tagFlags(o.goFlags))
+	r.printRerunCommands(extractBuildTagFlags(o.goFlags))
 	if len(r.passed)+len(r.failed)+len(r.skipped) == 0 {
 		r.problems = append(r.problems, "no tests ran: check PACKAGES, TIER, -tags and -run")
 	}
@@ -37,7 +37,7 @@ func (r *report) printSummary(acceptSkip func(reason string) bool, o options) bo
 	return true
 }
 
-func (r *report) printSlowest(kind string, results []*result) {
+func (r *report) printSlowestResults(kind string, results []*result) {
 	if len(results) <= slowestListed {
 		return
 	}
@@ -48,8 +48,8 @@ func (r *report) printSlowest(kind string, results []*result) {
 	}
 }
 
-// printSkips prints the skipped tests, grouped by reason. It returns the number of tests for whose skip
-// reason accept returned false.
+// printSkips prints the skipped tests, grouped by reason. The accept callback decides whether a reason is
+// expected. printSkips returns the number of tests skipped for unexpected reasons.
 func (r *report) printSkips(accept func(reason string) bool) (rejected int) {
 	byReason := map[string][]*result{}
 	for _, test := range r.skipped {
@@ -84,8 +84,8 @@ func skipReason(output string) string {
 	return messages[len(messages)-1][1]
 }
 
-// printFailures prints a command that reruns each failed top-level test.
-func (r *report) printFailures(tags []string) {
+// printRerunCommands prints, for each failed top-level test, the command that reruns it.
+func (r *report) printRerunCommands(tags []string) {
 	commands := map[string]bool{}
 	for _, failure := range r.failed {
 		words := append([]string{"PACKAGES=" + failure.dir, "scripts/test"}, tags...)

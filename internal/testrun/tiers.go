@@ -27,11 +27,11 @@ var slowest = []string{
 // planStages groups packages into go test commands for a tier: unit, integration, e2e or all. The e2e tests
 // run separately, because installing meshes would starve the integration tests of CPU.
 func planStages(tier string, packages []string) ([]stage, error) {
-	// Test one more package at a time than there are CPUs, because tests with servers spend about half their
-	// time waiting. Higher parallelism can trigger Mesh's own timeouts, such as those of health checks.
+	// Test GOMAXPROCS+1 packages in parallel, because tests with servers spend about half their time waiting.
+	// Higher parallelism can trigger Mesh's own timeouts, such as those of health checks.
 	flags := []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+1)}
 	integration, e2e := stage{name: "unit and integration", flags: flags}, stage{name: "e2e", flags: flags}
-	for _, name := range slices.SortedStableFunc(slices.Values(packages), compareSlowestFirst) {
+	for _, name := range slices.SortedStableFunc(slices.Values(packages), comparePackagesSlowestFirst) {
 		if isEndToEndPackage(name) {
 			e2e.packages = append(e2e.packages, name)
 		} else {
@@ -55,7 +55,7 @@ func isEndToEndPackage(importPath string) bool {
 	return dir == "./genesis" || strings.HasPrefix(dir+"/", "./e2e/")
 }
 
-func compareSlowestFirst(a, b string) int {
+func comparePackagesSlowestFirst(a, b string) int {
 	rank := func(importPath string) int {
 		if i := slices.Index(slowest, relativePackagePath(importPath)); i >= 0 {
 			return i

@@ -48,7 +48,7 @@ type Assignment struct {
 	RolledBack string `json:"rolledBack,omitempty"`
 }
 
-// AssignmentListOut lists assignments by node and module.
+// AssignmentListOut is the response to a request to list assignments.
 type AssignmentListOut struct {
 	Assignments []Assignment `json:"assignments"`
 }

@@ -33,8 +33,8 @@ type BatchLeaf struct {
 	Kind    string `json:"kind"`
 }
 
-// BatchOut describes a new batch: whether it is held for approval, how many approvals it needs, and its
-// maximum number of commands.
+// BatchOut describes a new batch of node commands. Held is true if the batch is waiting for approval,
+// Required is the number of approvals it needs, and Size is its maximum number of commands.
 type BatchOut struct {
 	BatchID  string `json:"batchId"`
 	Held     bool   `json:"held"`

@@ -21,7 +21,7 @@ type Builder struct {
 	Outdated bool `json:"outdated,omitempty"`
 }
 
-// BuilderListOut lists builders by node.
+// BuilderListOut lists the mesh's builders.
 type BuilderListOut struct {
 	Builders []Builder `json:"builders"`
 }

@@ -17,7 +17,7 @@ type BuildRequestIn struct {
 	Path       string   `json:"path,omitempty"`
 	Ref        string   `json:"ref,omitempty"`
 	Verify     bool     `json:"verify,omitempty"`  // build every artifact twice and compare the results
-	NoCache    bool     `json:"noCache,omitempty"` // build even if unchanged, without layer and mount caches
+	NoCache    bool     `json:"noCache,omitempty"` // rebuild even if the source is unchanged, and do not use cached layers or cache mounts
 }
 
 // BuildRequestOut lists the requested builds. Consumers is the number of builders connected to the build
@@ -71,7 +71,7 @@ type BuildListOut struct {
 }
 
 // BuildShowIn selects a build by ID, unique ID prefix or module name. A module name selects the module's
-// newest build, or its unfinished build if it has one and Open is true.
+// newest build. If Open is true, an unfinished build of the module takes precedence.
 type BuildShowIn struct {
 	ID   string `json:"id"`
 	Open bool   `json:"open,omitempty"`
@@ -91,7 +91,8 @@ type BuildWatchIn struct {
 	Cursor int64    `json:"cursor,omitempty"`
 }
 
-// BuildWatchOut holds the progress since the cursor and the current state of each build.
+// BuildWatchOut holds the current state of each watched build, and the progress messages received after the
+// position in [BuildWatchIn.Cursor].
 type BuildWatchOut struct {
 	Builds    []Build           `json:"builds"`
 	Progress  []schema.Progress `json:"progress,omitempty"`

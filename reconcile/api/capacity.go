@@ -48,7 +48,7 @@ type PlaceIn struct {
 	Pool     string            `json:"pool,omitempty"`     // empty means "default"
 	Tenant   string            `json:"tenant,omitempty"`   // owner of the replicas; cannot be changed later
 	Replicas *int              `json:"replicas,omitempty"` // nil keeps the current count (1 if new); 0 removes all replicas
-	Wanted   *Wanted           `json:"wanted,omitempty"`   // node requirements; nil keeps the current ones; Wanted.Pool and Wanted.Tenant are ignored
+	Wanted   *Wanted           `json:"wanted,omitempty"`   // what each replica needs from a node, or nil for no change; its Pool and Tenant fields are ignored
 	Settings map[string]string `json:"settings,omitempty"`
 	Bindings map[string]string `json:"bindings,omitempty"` // chosen provider ("module@node"), keyed by provision name
 	Unset    []string          `json:"unset,omitempty"`    // settings and bindings to reset to their defaults
@@ -71,7 +71,7 @@ const (
 	ReservationQueued  = "queued"  // waiting for the scheduler
 	ReservationPending = "pending" // no node fits; see Reason
 	ReservationBooked  = "booked"  // capacity is reserved
-	ReservationBound   = "bound"   // capacity is in use by its workload
+	ReservationBound   = "bound"   // a workload is using the reserved capacity
 	ReservationEnded   = "ended"
 )
 
@@ -137,7 +137,7 @@ type NodeFit struct {
 	Node    string             `json:"node"`
 	Total   float64            `json:"total,omitempty"`
 	Scores  map[string]float64 `json:"scores,omitempty"` // unweighted result of each scoring function, keyed by its ID
-	Peers   int                `json:"peers,omitempty"`  // replicas already on nodes that share this node's value of the [Wanted.Apart] label; lower is better
+	Peers   int                `json:"peers,omitempty"`  // number of replicas already in this node's group; nodes are grouped by the [Wanted.Apart] label
 	Devices []Booked           `json:"devices,omitempty"`
 	Filter  string             `json:"filter,omitempty"` // filter that rejected the node
 	Reason  string             `json:"reason,omitempty"`
@@ -168,7 +168,7 @@ type PoolRef struct {
 	Name string `json:"name"`
 }
 
-// PoolListOut lists pools by name.
+// PoolListOut lists the node pools.
 type PoolListOut struct {
 	Pools []Pool `json:"pools"`
 }
@@ -208,9 +208,9 @@ type ClaimHeld struct {
 	By    string `json:"by"`
 }
 
-// Quota limits how much a tenant may reserve at once. The keys are "cpu", "memory" and "disk" (in the units
-// of [placement.Amounts]), a device class, "nodes" (whole nodes) and "reservations". A missing key means no
-// limit.
+// Quota limits how much a tenant may reserve at once. The keys of Limits and Used are "cpu", "memory",
+// "disk", "nodes" (whole nodes), "reservations", and device classes such as "gpu". See [placement.Amounts]
+// for units. A key that is missing from Limits is unlimited.
 type Quota struct {
 	Tenant string           `json:"tenant"`
 	Limits map[string]int64 `json:"limits"`

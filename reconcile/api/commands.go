@@ -37,7 +37,7 @@ type RunningResource struct {
 // ResourceLogsIn requests container and service logs.
 type ResourceLogsIn struct {
 	Target
-	Tail  int       `json:"tail"`           // lines per resource; 0 means as many as fit in a response
+	Tail  int       `json:"tail"`           // maximum log lines per container or service; 0 means as many as fit in a response
 	Since time.Time `json:"since,omitzero"` // omit older lines
 	Wait  int       `json:"wait,omitempty"` // seconds to wait for new lines
 	// Cursors holds the read positions from the previous response, keyed by node and then resource.
@@ -78,9 +78,9 @@ type CommandsOut struct {
 	Known    string    `json:"known,omitempty"`
 }
 
-// CommandWatchIn is a long-poll request that waits up to 10 s for any of the given host commands to change
-// state. Known identifies the states that the caller has already seen; copy it from the previous
-// [CommandsOut]. Callers can watch only their own commands.
+// CommandWatchIn is a long-poll request that waits up to 10 s for one of the listed commands to change state.
+// Known is an opaque cursor: copy it from the previous [CommandsOut] to wait for changes since that response.
+// Callers can watch only the commands that they sent.
 type CommandWatchIn struct {
 	IDs   []string `json:"ids"`
 	Known string   `json:"known,omitempty"`
@@ -91,7 +91,7 @@ type CommandRef struct {
 	IDs []string `json:"ids"`
 }
 
-// NodePruneManyIn prunes several nodes in one batch.
+// NodePruneManyIn requests the removal of unused images and archives from several nodes.
 type NodePruneManyIn struct {
 	Nodes  []string `json:"nodes"`
 	Reason string   `json:"reason"`

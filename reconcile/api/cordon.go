@@ -8,8 +8,9 @@ type NodeCordonIn struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// NodeDrainIn removes modules from a node. Modules must list exactly the modules that the previewed drain
-// removes ([DrainPlan.Off]); the drain is rejected if that set has changed since the preview.
+// NodeDrainIn is a request to remove modules from a node. The caller first previews the drain, then sets
+// Modules to the result of [DrainPlan.Off]. The request is rejected if the drain would now remove a different
+// set of modules.
 type NodeDrainIn struct {
 	Node    string   `json:"node"`
 	Reason  string   `json:"reason,omitempty"`
@@ -41,8 +42,8 @@ type Instead struct {
 	Waits string // why no replacement node was found
 }
 
-// Moved fills in the destination of each module that the drain removes from the node. replacements maps a
-// module name to its destination.
+// Moved records in the plan which node each drained module will move to. replacements is keyed by module
+// name.
 func (p DrainPlan) Moved(replacements map[string]Instead) {
 	for i, m := range p.Modules {
 		if replacement, ok := replacements[m.Module]; ok && m.Stays == "" {
@@ -70,7 +71,7 @@ type DrainedModule struct {
 	To        string   `json:"to,omitempty"`        // replacement node, for a module placed by the scheduler
 	Waits     string   `json:"waits,omitempty"`     // why the scheduler found no replacement node
 	Data      []string `json:"data,omitempty"`      // data volumes and paths that remain on the machine
-	Secrets   []string `json:"secrets,omitempty"`   // given secrets, which are retained in case the module is assigned to the node again
+	Secrets   []string `json:"secrets,omitempty"`   // operator-supplied secrets that are kept in case the module is assigned to this node again
 }
 
 // NodeUncordonOut is the response to uncordoning a node. Back lists the modules that a drain had removed and

@@ -18,7 +18,8 @@ type WhyIn struct {
 	Node   string `json:"node,omitempty"`
 }
 
-// WhyOut lists the module's deployment steps, oldest first, and suggests the next command to run.
+// WhyOut is the response for `mesh why`. It lists what happened to a module on its way to deployment, oldest
+// first, and suggests a command to run next.
 type WhyOut struct {
 	Facts []Fact `json:"facts"`
 	Next  string `json:"next,omitempty"`
@@ -54,7 +55,7 @@ type TraceOut struct {
 // Results of verifying a manifest's provenance.
 const (
 	ProvenanceVerified    = "verified"
-	ProvenanceMissing     = "missing"     // never recorded, or no longer in the registry
+	ProvenanceMissing     = "missing"     // no provenance statement was recorded, or the registry no longer has it
 	ProvenanceUnreachable = "unreachable" // the registry is unreachable
 	ProvenanceAltered     = "altered"     // the signature does not match, or the statement is malformed
 	ProvenanceUnknownKey  = "unknown-key" // signed with a key that the mesh did not issue
@@ -107,7 +108,7 @@ type TraceChain struct {
 	Builds     []Build   `json:"builds,omitempty"`
 	Digest     string    `json:"digest,omitempty"`     // manifest digest
 	Current    bool      `json:"current"`              // whether Digest identifies the module's current manifest
-	Provenance string    `json:"provenance,omitempty"` // provenance digest from the build record
+	Provenance string    `json:"provenance,omitempty"` // digest of the build's provenance statement
 
 	Check  *ProvenanceCheck `json:"check,omitempty"`
 	Nodes  []TraceNode      `json:"nodes"`
@@ -120,7 +121,7 @@ type TraceChain struct {
 type TraceNode struct {
 	Node       string    `json:"node"`
 	State      string    `json:"state"`
-	Generation int64     `json:"generation,omitempty"` // first generation that included the manifest
+	Generation int64     `json:"generation,omitempty"` // sequence number of the first push to the node that included the manifest
 	PushedAt   time.Time `json:"pushedAt,omitzero"`
 	PushedBy   string    `json:"pushedBy,omitempty"`
 	AppliedAt  time.Time `json:"appliedAt,omitzero"`
@@ -153,7 +154,7 @@ type GraphModule struct {
 // States of a module's requirement in the dependency graph.
 const (
 	EdgeResolved   = "resolved"   // exactly one provider
-	EdgeAmbiguous  = "ambiguous"  // several providers; an assignment must bind one
+	EdgeAmbiguous  = "ambiguous"  // several providers; each assignment of the module must choose one
 	EdgeUnresolved = "unresolved" // no provider
 )
 

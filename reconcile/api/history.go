@@ -50,9 +50,9 @@ func (c ModuleChange) String() string {
 	return c.Module + " " + Short(c.From) + " -> " + Short(c.To)
 }
 
-// RollbackIn restores a node's assignments from an earlier push. The To field is that push's generation; zero
-// selects the last applied generation whose assignments differ from the current assignments. Hash identifies
-// the rollback plan that the operator reviewed.
+// RollbackIn is a request to restore a node's assignments from an earlier push. The To field is that push's
+// generation number. If it is zero, the controller picks the most recent applied push that had different
+// assignments. Hash identifies the rollback plan that the operator reviewed.
 type RollbackIn struct {
 	Node string `json:"node"`
 	To   int64  `json:"to,omitempty"`

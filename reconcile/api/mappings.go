@@ -20,7 +20,8 @@ type ImageRef struct {
 // ImageChunkSize is the number of bytes of an image blob to upload per API request.
 const ImageChunkSize = 5 << 20
 
-// ImageChunkIn uploads the next chunk of a layer or config blob of an image being imported under Name.
+// ImageChunkIn uploads the next chunk of a blob during an image import. The blob is a layer or the image's
+// config. Name is the name under which the image is imported.
 type ImageChunkIn struct {
 	Name    string `json:"name"`
 	Digest  string `json:"digest"`            // digest of the whole blob

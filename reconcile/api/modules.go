@@ -8,7 +8,8 @@ type Reason struct {
 	Message string `json:"message"`
 }
 
-// ModuleStatus is a module with its source, manifest and whether it is behind.
+// ModuleStatus describes a module: where its source is, which version is built, and whether it needs a new
+// build.
 type ModuleStatus struct {
 	Module     string   `json:"module"`
 	Repository string   `json:"repository"`
@@ -27,7 +28,7 @@ type ModuleStatus struct {
 	Published time.Time `json:"published,omitzero"` // when the controller recorded the manifest
 }
 
-// ModuleListOut lists modules by name.
+// ModuleListOut holds the status of each module, sorted by module name.
 type ModuleListOut struct {
 	Modules []ModuleStatus `json:"modules"`
 }

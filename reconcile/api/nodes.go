@@ -16,7 +16,8 @@ type NodeAddIn struct {
 }
 
 // Node is a machine in the mesh. State is one of the node state constants, such as [NodeApplied]. While
-// pushes to the node are suspended, "suspended" replaces the states "applied", "behind" and "pushed".
+// pushes to the node are suspended, State is "suspended" if it would otherwise be "applied", "behind" or
+// "pushed".
 type Node struct {
 	Name         string            `json:"name"`
 	Address      string            `json:"address"`
@@ -28,7 +29,7 @@ type Node struct {
 	Pushed       int64             `json:"pushed"`              // generation last pushed
 	PushedAt     time.Time         `json:"pushedAt,omitzero"`
 	Applied      int64             `json:"applied"`            // generation last applied
-	AppliedAt    time.Time         `json:"appliedAt,omitzero"` // when the node first reported that it had applied that generation
+	AppliedAt    time.Time         `json:"appliedAt,omitzero"` // when the node first reported the generation in Applied
 	LastReport   time.Time         `json:"lastReport,omitzero"`
 	Host         string            `json:"host,omitempty"` // mesh-host version
 	Outcome      string            `json:"outcome,omitempty"`

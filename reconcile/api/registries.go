@@ -4,15 +4,14 @@ import "time"
 
 // Registry is an OCI registry that can store build artifacts. A mesh uses one registry at a time.
 type Registry struct {
-	Name string `json:"name"`           // "module@node", such as registry@n1, or "foundation"
-	Node string `json:"node,omitempty"` // empty for the foundation registry
+	Name string `json:"name"`           // "module@node", such as registry@n1, or "foundation" for the installer's registry
+	Node string `json:"node,omitempty"` // the node that runs the registry; empty for the registry that the installer set up
 	URL  string `json:"url"`
 	// Fingerprint pins the registry's certificate. During rotation it holds several values separated by
 	// spaces.
 	Fingerprint string `json:"fingerprint"`
 	InUse       bool   `json:"inUse"`
-	// Told lists the nodes that are configured to use this registry, according to the declaration that each
-	// last applied.
+	// Told lists the nodes whose last applied declaration tells them to use this registry.
 	Told []string      `json:"told,omitempty"`
 	Copy *RegistryCopy `json:"copy,omitempty"` // most recent copy into this registry
 }

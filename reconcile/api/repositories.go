@@ -6,8 +6,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// RepositoryAddIn adds a repository to the catalogue. An empty Ref follows the remote's HEAD. Watch is the
-// path of a bare repository on the catalogue's machine, to be watched with fsnotify.
+// RepositoryAddIn adds a repository to the catalogue. An empty Ref follows the remote's HEAD. If the
+// repository is stored as a bare repository on the catalogue's machine, set Watch to its path to detect
+// changes with fsnotify.
 type RepositoryAddIn struct {
 	URL   string `json:"url"`
 	Ref   string `json:"ref,omitempty"`
@@ -28,8 +29,8 @@ type RepositorySuspendIn struct {
 	Suspended bool   `json:"suspended"`
 }
 
-// RepositoryStateIn is the request behind `mesh repo state`. If Decides is true, the repository's mesh.json
-// becomes the desired state of the mesh. If it is false, that selection is removed.
+// RepositoryStateIn is the request for `mesh repo state`. Set Decides to true to use the repository's
+// mesh.json as the mesh's desired configuration, or to false to stop using it.
 type RepositoryStateIn struct {
 	URL     string `json:"url"`
 	Decides bool   `json:"decides"`
@@ -137,8 +138,8 @@ const (
 	CatalogueAbsent = "absent" // has never polled
 )
 
-// Catalogue is the status of the program that polls repositories. The Spoke field is the time of its last
-// heartbeat. Unless State is "ok", commits made after that time may be unknown to the mesh.
+// Catalogue is the status of the catalogue service, which polls Git repositories. Its last heartbeat time is
+// in the Spoke field. If State is not "ok", the mesh may have missed commits since that heartbeat.
 type Catalogue struct {
 	State   string    `json:"state"`
 	Message string    `json:"message,omitempty"`

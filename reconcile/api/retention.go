@@ -17,8 +17,8 @@ type RegistryPlanIn struct {
 	Carried bool   `json:"carried,omitempty"` // also delete imported images that no longer have a tag
 }
 
-// RegistryRetainIn starts the deletions of a planned registry cleanup and waits up to 10 s for progress. If
-// they have already started, the call only waits.
+// RegistryRetainIn is a request to carry out a planned registry cleanup. The call starts the cleanup unless
+// it is already running, and then waits up to 10 s for progress.
 type RegistryRetainIn struct {
 	ID string `json:"id"`
 }

@@ -52,8 +52,8 @@ type RolloutRef struct {
 	ID string `json:"id"`
 }
 
-// RolloutResumeIn requests that a paused rollout resume. Plans maps node names to newly reviewed plan hashes.
-// It affects only nodes that have not applied their part of the rollout yet.
+// RolloutResumeIn is the request to resume a paused rollout. Plans maps node names to the hashes of newly
+// reviewed plans. An entry is ignored if its node has already applied the rollout's changes.
 type RolloutResumeIn struct {
 	ID    string            `json:"id"`
 	Plans map[string]string `json:"plans,omitempty"`

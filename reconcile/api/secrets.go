@@ -11,9 +11,9 @@ type SecretGiveIn struct {
 	Value  []byte `json:"value"`
 }
 
-// SecretRotateIn selects the secret to rotate. Name is either a secret that the module declares or a
-// provision that it requires. A provision name, such as postgresql, selects the credential that the module
-// uses for that service.
+// SecretRotateIn selects the secret to rotate. Name is one of the module's own secrets, or a service that the
+// module requires, such as postgresql. In the second case, the module's credential for that service is
+// rotated.
 type SecretRotateIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`

@@ -18,8 +18,8 @@ type StateIn struct {
 
 // StateWatched is the status of the mesh.json selected with `mesh repo state`. Commit is the commit in which
 // the file's current content was first seen. Differences is the number of changes that applying the file
-// would make. Error is set if the file cannot be applied. Unused lists the other repositories that have a
-// mesh.json, which is ignored.
+// would make. Error is set if the file cannot be applied. Unused lists the other repositories that contain a
+// mesh.json; Mesh ignores those files.
 type StateWatched struct {
 	Repository  string   `json:"repository"`
 	Commit      string   `json:"commit,omitempty"`

@@ -6,7 +6,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Methods for managing volumes, and for moving stateful modules, whose data stays on the old node.
+// API methods for managing volumes and for moving stateful modules between nodes. Moving a module does not
+// move its data.
 var (
 	VolumeList   = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
 	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}

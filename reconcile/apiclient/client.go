@@ -55,7 +55,7 @@ func ReadContext(path string) (ContextFile, error) {
 // Client calls a controller.
 type Client struct {
 	url       string
-	proxyHint string // suffix for error messages that names the HTTP proxy; empty without a proxy
+	proxyHint string // names the HTTP proxy in use, if any; appended to error messages
 	token     string
 	http      *http.Client
 
@@ -120,7 +120,7 @@ const (
 func (c *Client) postOnce(ctx context.Context, path string, body []byte) (response []byte, started bool, err error) {
 	sent := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent = true }})
-	response, err = c.fetchBody(ctx, path, body)
+	response, err = c.postAndReadResponse(ctx, path, body)
 	problem := (*api.Error)(nil)
 	switch {
 	case errors.As(err, &problem):
@@ -137,7 +137,7 @@ func isControllerRestartError(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
 }
 
-func (c *Client) fetchBody(ctx context.Context, path string, body []byte) ([]byte, error) {
+func (c *Client) postAndReadResponse(ctx context.Context, path string, body []byte) ([]byte, error) {
 	response, err := c.Fetch(ctx, path, body)
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (c *Client) fetchBody(ctx context.Context, path string, body []byte) ([]byt
 	defer response.Close()
 	text, err := io.ReadAll(io.LimitReader(response, maxResponseBytes))
 	if err != nil {
-		return nil, fmt.Errorf("%w completely: %w", ErrUnreachable, err)
+		return nil, fmt.Errorf("%w completely: read response body: %w", ErrUnreachable, err)
 	}
 	return text, nil
 }
@@ -171,7 +171,7 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 	defer response.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return nil, fmt.Errorf("%w completely: %w", ErrUnreachable, err)
+		return nil, fmt.Errorf("%w: response body was cut short: %w", ErrUnreachable, err)
 	}
 	problem := &api.Error{}
 	if json.Unmarshal(text, problem) != nil || problem.Message == "" {

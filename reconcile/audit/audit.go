@@ -49,7 +49,7 @@ func New(key ed25519.PrivateKey) extension.Extension {
 		Migrations: extension.Migrations(migrations, "audit"),
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
-				extension.Handle(api.AuditList, extension.Options{}, listRecords),
+				extension.Handle(api.AuditList, extension.Options{}, listAuditRecords),
 				extension.Handle(api.AuditVerify, extension.Options{}, a.verifyLogPage),
 			}
 		},
@@ -61,7 +61,7 @@ func New(key ed25519.PrivateKey) extension.Extension {
 	}
 }
 
-func listRecords(ctx context.Context, c *extension.MethodContext, in api.AuditListIn) (api.AuditListOut, error) {
+func listAuditRecords(ctx context.Context, c *extension.MethodContext, in api.AuditListIn) (api.AuditListOut, error) {
 	limit := in.Limit
 	if limit <= 0 {
 		limit = 50
@@ -259,7 +259,7 @@ WHERE l.record > $1 AND l.record <= $2 ORDER BY l.position`, after, through)
 		if signature != nil {
 			out.Checkpoints++
 			if !a.isValidSignature(p.hashChainLink, signature) {
-				out.Problems = append(out.Problems, api.AuditProblem{Record: record, Message: "its checkpoint was not signed by this mesh"})
+				out.Problems = append(out.Problems, api.AuditProblem{Record: record, Message: "this audit record's checkpoint was not signed by this mesh"})
 			}
 		}
 		return nil
@@ -285,7 +285,7 @@ SELECT count(*) FROM mesh.audit_records r WHERE at < mesh.mesh_now() - $1::inter
 		if unchained > 0 {
 			findings = append(findings, api.Finding{
 				Check: "audit.unsealed", Severity: extension.SeverityWarning, Count: unchained,
-				Message: fmt.Sprintf("%d audit records are older than 3 hours, and no checkpoint covers them", unchained),
+				Message: fmt.Sprintf("%d audit records are older than 3 hours but have not been added to the audit hash chain", unchained),
 				Fix:     "look for audit.checkpoint in the controller's log",
 			})
 		}

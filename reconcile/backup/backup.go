@@ -121,7 +121,7 @@ func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error
 	if err := tx.QueryRow(ctx, `SELECT coalesce((SELECT node FROM mesh.installation), '')`).Scan(&node); err != nil {
 		return out, fmt.Errorf("look up the node that the mesh was installed on: %w", err)
 	}
-	held, rebuilt, err := listBackedUpAndRebuiltModules(ctx, tx, node)
+	held, rebuilt, err := classifyModulesForBackup(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}

@@ -31,9 +31,9 @@ WITH used (module, digest, required) AS (
 SELECT module, digest, (module, digest) IN (SELECT module, digest FROM mesh.manifests), bool_or(required)
 FROM used JOIN mesh.manifest_documents USING (module, digest) GROUP BY module, digest ORDER BY module, digest`
 
-// moduleVersionsToBackUp returns the module versions to save in a backup that includes images. It fails if a
-// deployed or pinned version is missing from the registry. It skips a missing version that was kept only for
-// rollback.
+// moduleVersionsToBackUp returns the module versions whose images a backup should include: those that are
+// deployed, pinned or kept for rollback. A rollback version that is missing from the registry is skipped; any
+// other missing version is an error.
 func moduleVersionsToBackUp(ctx context.Context, q inventory.Queryer, client *registry.Client) ([]archive.Release, error) {
 	rows, err := q.Query(ctx, releasesSQL)
 	if err != nil {
@@ -128,7 +128,7 @@ WHERE pinned IS NOT NULL AND EXISTS (SELECT FROM mesh.epochs WHERE epoch > $1) G
 		if len(lacks) > 0 {
 			findings = append(findings, api.Finding{
 				Check: CheckMissingPin, Severity: extension.SeverityWarning, Count: len(pin.Nodes),
-				Message: fmt.Sprintf("%s is pinned to %s on %s, and the registry lacks that release", pin.Module, pin.Digest, strings.Join(pin.Nodes, ", ")),
+				Message: fmt.Sprintf("%s is pinned to %s on %s, but the registry lacks that version", pin.Module, pin.Digest, strings.Join(pin.Nodes, ", ")),
 				Fix:     fmt.Sprintf("mesh build %s, then mesh assign %s --node %s --latest", pin.Module, pin.Module, pin.Nodes[0]),
 			})
 		}

@@ -69,10 +69,11 @@ ON CONFLICT (one) DO UPDATE SET node = excluded.node, info = excluded.info, seal
 	return nil
 }
 
-// errNoInstallation means that the installer has not stored an Installation.
+// errNoInstallation means that the installer has not saved its keys and configuration (see [Installation]) in
+// the database.
 var errNoInstallation = errors.New("the first node's installation keys are not in the database")
 
-func readInstallation(ctx context.Context, q inventory.Queryer, declarationKey ed25519.PrivateKey) (Installation, error) {
+func readInstallerKeysAndConfig(ctx context.Context, q inventory.Queryer, declarationKey ed25519.PrivateKey) (Installation, error) {
 	var in Installation
 	sealed := schema.Sealed{}
 	err := q.QueryRow(ctx, `SELECT info, sealed FROM mesh.installation`).Scan(&sealed.Info, &sealed.Data)
@@ -111,7 +112,7 @@ func Epoch(ctx context.Context, q inventory.Queryer) (int64, error) {
 		err = q.QueryRow(ctx, `SELECT coalesce(max(epoch), $1) FROM mesh.epochs`, FirstEpoch).Scan(&epoch)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read declaration epoch: %w", err)
+		return 0, fmt.Errorf("read the mesh's restore epoch from the database: %w", err)
 	}
 	return epoch, nil
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-// Load replaces the contents of the tables with the backup's rows. r must be positioned before the database
-// entries, the schema must match the backup's migrations, and tx must be allowed to write every table. If a
-// plugin has triggers or cyclic foreign keys, tx must belong to a superuser.
+// Load replaces the rows of the database's tables with those in the backup. The database schema must be at
+// the same version as the backup, and r must not have read any database entries yet. tx needs write access to
+// every table, and superuser rights if a plugin has triggers or cyclic foreign keys.
 func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
 	missing, err := LoadExisting(ctx, tx, r)
 	if err == nil && len(missing) > 0 {

@@ -25,8 +25,9 @@ INSERT INTO mesh.plugin_migrations (name, script) VALUES ($1, $2) ON CONFLICT (n
 	return nil
 }
 
-// RecordPlugins stores the SQL of every applied plugin migration, so that backups can include it. That
-// includes migrations applied by older Mesh releases, which did not store the SQL.
+// RecordPlugins copies the SQL of every applied plugin migration into the database, so that backups can
+// include it. Older Mesh releases did not store the SQL, so this also fills it in for the migrations they
+// applied.
 func RecordPlugins(ctx context.Context, pool *store.Pool, plugins []extension.Extension) error {
 	for _, plugin := range plugins {
 		for _, m := range plugin.Migrations {
@@ -44,8 +45,9 @@ ON CONFLICT (name) DO UPDATE SET script = excluded.script`, m.Name, m.Checksum()
 	return nil
 }
 
-// RecordingFuncs returns copies of the plugins with their Go function migrations wrapped. Each wrapper
-// records the DDL that the migration executes, so that a restore can replay it.
+// RecordingFuncs returns copies of the plugins that record their schema changes. Each migration that is
+// written as a Go function is wrapped to save the DDL that it executes, so that a restore can replay that
+// DDL.
 func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 	plugins = slices.Clone(plugins)
 	for i := range plugins {
@@ -70,9 +72,9 @@ func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 // schema that later statements change.
 var ddlKeyword = regexp.MustCompile(`(?i)\b(create|alter|drop|grant|revoke|search_path)\b`)
 
-// ddlRecorder wraps a transaction and records the DDL statements passed to Exec, for a restore to replay.
-// Their text suffices, because PostgreSQL allows no parameters in DDL. Row changes are not recorded, because
-// a backup contains the rows.
+// ddlRecorder wraps a transaction and records the DDL statements passed to Exec, so that a restore can replay
+// them. Only the SQL text is needed, because PostgreSQL allows no query parameters in DDL. Statements that
+// only change rows are not recorded, because the backup already contains the rows.
 type ddlRecorder struct {
 	pgx.Tx
 	script strings.Builder

@@ -56,9 +56,9 @@ type databaseLayout struct {
 // controller's database role owns, which plugins create.
 const backedUpSQL = `(n.nspname = ANY($1) OR pg_get_userbyid(c.relowner) = current_user AND n.nspname !~ '^(pg_|information_schema$)')`
 
-// tablesSQL lists each table with its columns and the tables that it references. Transaction IDs (xid8) are
-// meaningless on another server, so those columns are omitted and get their default on load. A table is
-// skipped if such a column is NOT NULL and has no default.
+// tablesSQL lists the tables to back up, each with its columns and the tables that its foreign keys refer to.
+// It omits transaction ID (xid8) columns, whose values are meaningless on another server; a restore fills
+// them with their defaults. If an xid8 column is NOT NULL and has no default, the whole table is omitted.
 const tablesSQL = `
 SELECT n.nspname, c.relname,
   array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE a.atttypid <> 'xid8'::regtype AND a.attgenerated = ''),
@@ -71,7 +71,7 @@ GROUP BY n.nspname, c.relname, c.oid
 HAVING bool_and(a.atttypid <> 'xid8'::regtype OR a.atthasdef OR NOT a.attnotnull)
 ORDER BY n.nspname, c.relname`
 
-func readDatabaseLayout(ctx context.Context, tx pgx.Tx) (databaseLayout, error) {
+func listTablesAndSequences(ctx context.Context, tx pgx.Tx) (databaseLayout, error) {
 	var all databaseLayout
 	rows, err := tx.Query(ctx, tablesSQL, schemas, migrationsTable)
 	if err != nil {
@@ -117,7 +117,7 @@ func sortByForeignKeys(all []table, references map[string][]string) []table {
 			}
 		}
 		if len(out) == before {
-			references = nil // no progress, as with a cycle: ignore foreign keys, so that the next iteration appends all remaining tables
+			references = nil // the remaining tables cannot be ordered, as with a foreign key cycle; let the next iteration append them all
 		}
 	}
 	return out
@@ -140,7 +140,7 @@ func appliedMigrations(ctx context.Context, tx pgx.Tx) (map[string][]string, err
 
 // dumpTables writes the list of tables and all their rows to the backup archive.
 func dumpTables(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
-	all, err := readDatabaseLayout(ctx, tx)
+	all, err := listTablesAndSequences(ctx, tx)
 	if err != nil {
 		return err
 	}

@@ -19,11 +19,10 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// modulesSQL returns each module's name, manifest digest and repository, and whether it is part of the
-// control plane. The control plane consists of the first node's builder and the modules that the installer
-// assigned to that node. For those modules, a pinned digest replaces the newest one.
-//
-// The parameters are the first node's name, builderModule and inventory.OriginGenesis.
+// modulesSQL selects each module's name, manifest digest, repository and a control-plane flag. The flag is
+// set for two kinds of module on the mesh's first node: the builder, and those assigned by the installer. The
+// digest is the newest one, unless a control-plane module is pinned to another. $1 is the first node's name,
+// $2 is builderModule and $3 is inventory.OriginGenesis.
 const modulesSQL = `
 SELECT m.module, coalesce(a.pinned, m.digest), coalesce(m.document->'source'->>'repository', ''), a.module IS NOT NULL
 FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module AND a.node = $1 AND (a.origin = $3 OR a.module = $2)
@@ -31,8 +30,9 @@ ORDER BY m.module`
 
 const builderModule = "builder"
 
-// listBackedUpAndRebuiltModules returns the modules whose artifacts are always backed up, and those that can be rebuilt.
-func listBackedUpAndRebuiltModules(ctx context.Context, q inventory.Queryer, node string) (backedUp, toRebuild []archive.Module, err error) {
+// classifyModulesForBackup splits the modules into two lists: those whose artifacts every backup includes,
+// and those that can be rebuilt after a restore.
+func classifyModulesForBackup(ctx context.Context, q inventory.Queryer, node string) (backedUp, toRebuild []archive.Module, err error) {
 	rows, err := q.Query(ctx, modulesSQL, node, builderModule, inventory.OriginGenesis)
 	if err != nil {
 		return nil, nil, fmt.Errorf("list modules for the backup: %w", err)
@@ -67,7 +67,7 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 			Remedy: "create one with: (set -C; mesh backup key > recovery.key)",
 		}
 	}
-	installation, err := readInstallation(ctx, c.Store, b.config.Key)
+	installation, err := readInstallerKeysAndConfig(ctx, c.Store, b.config.Key)
 	if errors.Is(err, errNoInstallation) {
 		return nil, &api.Error{Code: api.CodeConflict, Message: err.Error(), Remedy: "run mesh-genesis install again on that node; it changes nothing else"}
 	}
@@ -79,7 +79,7 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 		return nil, err
 	}
 	defer store.Close()
-	held, _, err := listBackedUpAndRebuiltModules(ctx, c.Store, installation.Node)
+	held, _, err := classifyModulesForBackup(ctx, c.Store, installation.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err 
 	if summary.Nodes, err = inventory.NodeNames(ctx, tx); err != nil {
 		return err
 	}
-	summary.Held, summary.Rebuilt, err = listBackedUpAndRebuiltModules(ctx, tx, summary.Node)
+	summary.Held, summary.Rebuilt, err = classifyModulesForBackup(ctx, tx, summary.Node)
 	return err
 }
 
@@ -226,7 +226,7 @@ func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spoo
 			return err
 		}
 		if err := to.Unpack(ctx, piece, open); err != nil {
-			return err // a dropped upload can fail with io.EOF, which the check below would take for the end of the backup
+			return err // return here: a failed upload can yield io.EOF, which the code after the loop treats as success
 		}
 	}
 	if errors.Is(err, io.EOF) {

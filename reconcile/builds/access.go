@@ -20,11 +20,11 @@ func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, url s
 	if err != nil {
 		return nil, err
 	}
-	if access.Secrets, err = b.buildSecretValues(ctx, q, url); err != nil {
+	if access.Secrets, err = b.decryptBuildSecrets(ctx, q, url); err != nil {
 		return nil, err
 	}
-	// List the node addresses that builds must not connect to. A builder already blocks connections to its
-	// own machine, so a node is listed only if a builder runs on another node.
+	// Builds must not connect to the mesh's nodes, so list their addresses. Each builder already blocks its
+	// own machine. If there is only one builder, its node is therefore left out.
 	err = q.QueryRow(ctx, `
 SELECT array_agg(DISTINCT n.address) FROM mesh.nodes n
 WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = $1 AND a.node <> n.name)`, builderModule).Scan(&access.Nodes)

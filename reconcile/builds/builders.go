@@ -26,11 +26,10 @@ const (
 )
 
 // issueBuilderCredentials gives a node's builder a new broker account and private key, replacing any old
-// ones. Both are stored as secrets sealed to the node. The builder's signing key is derived from the private
+// ones. Both are stored as secrets sealed to the node. The builder derives its signing key from the private
 // key.
 //
-// The broker account is created after the secrets are stored, so that a broker failure rolls them back with
-// tx.
+// Creating the broker account cannot be rolled back, so it is done after the secrets are stored in tx.
 func (b *Builds) issueBuilderCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.BuilderIssueOut, error) {
 	private, public, err := pki.NewSealingKey()
 	if err != nil {

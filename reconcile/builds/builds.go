@@ -164,7 +164,7 @@ func (b *Builds) apiMethods() []extension.Method {
 		extension.Handle(api.ModuleSuspend, extension.Options{
 			Resources: extension.On("module", func(in api.ModuleSuspendIn) string { return in.Module }),
 		}, func(ctx context.Context, c *mc, in api.ModuleSuspendIn) (api.None, error) {
-			return api.None{}, b.suspendModule(ctx, c.Tx, c.Caller.Name, in)
+			return api.None{}, b.suspendOrResumeModule(ctx, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.BuilderIssue, extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })},
 			func(ctx context.Context, c *mc, in api.NodeRef) (api.BuilderIssueOut, error) {

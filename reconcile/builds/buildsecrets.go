@@ -26,9 +26,9 @@ var secretName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$`)
 
 func (b *Builds) apiMethodsForBuildSecrets() []extension.Method {
 	return []extension.Method{
-		extension.Handle(api.BuildSecretSet, authorizeOnRepository(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
-		extension.Handle(api.BuildSecretRemove, authorizeOnRepository(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
-		extension.Handle(api.BuildSecretList, authorizeOnRepository(func(in api.RepositoryRef) string { return in.URL }),
+		extension.Handle(api.BuildSecretSet, requireRepositoryPermission(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
+		extension.Handle(api.BuildSecretRemove, requireRepositoryPermission(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
+		extension.Handle(api.BuildSecretList, requireRepositoryPermission(func(in api.RepositoryRef) string { return in.URL }),
 			func(ctx context.Context, c *extension.MethodContext, in api.RepositoryRef) (out api.BuildSecretsOut, err error) {
 				id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
 				if err == nil {
@@ -39,11 +39,11 @@ func (b *Builds) apiMethodsForBuildSecrets() []extension.Method {
 	}
 }
 
-func authorizeOnRepository[In any](url func(In) string) extension.Options {
+func requireRepositoryPermission[In any](url func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("repository", url)}
 }
 
-func buildSecretRef(repository int64, name string) extension.Secret {
+func storageKeyForBuildSecret(repository int64, name string) extension.Secret {
 	return extension.Secret{Name: fmt.Sprintf("builds/secret/%d/%s", repository, name)}
 }
 
@@ -91,7 +91,7 @@ RETURNING (SELECT coalesce(sum(o.size), 0) FROM mesh.build_secrets o WHERE o.rep
 		return none, invalidInputError("the build secrets of repository %s would exceed %d KiB; remove one with mesh repo secret rm",
 			in.URL, maxRepositorySecretBytes>>10)
 	}
-	return none, b.config.Secrets.Put(ctx, c.Tx, buildSecretRef(id, in.Name), in.Value)
+	return none, b.config.Secrets.Put(ctx, c.Tx, storageKeyForBuildSecret(id, in.Name), in.Value)
 }
 
 func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodContext, in api.BuildSecretRef) (none api.None, _ error) {
@@ -108,7 +108,7 @@ func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodConte
 			Code: api.CodeNotFound, Message: fmt.Sprintf("repository %s has no build secret %q", in.URL, in.Name), Remedy: "mesh repo secret ls " + in.URL,
 		}
 	}
-	return none, b.config.Secrets.Delete(ctx, c.Tx, buildSecretRef(id, in.Name))
+	return none, b.config.Secrets.Delete(ctx, c.Tx, storageKeyForBuildSecret(id, in.Name))
 }
 
 // removeAllBuildSecrets revokes the secrets of a repository that is about to be removed.
@@ -118,7 +118,7 @@ func removeAllBuildSecrets(ctx context.Context, tx pgx.Tx, url string) error {
 		_, err = tx.Exec(ctx, `DELETE FROM mesh.build_secrets WHERE repository_id = $1`, id)
 	}
 	if err == nil {
-		err = secrets.DeleteByPrefix(ctx, tx, buildSecretRef(id, "").Name)
+		err = secrets.DeleteByPrefix(ctx, tx, storageKeyForBuildSecret(id, "").Name)
 	}
 	if err != nil {
 		return fmt.Errorf("remove build secrets from repository %s: %w", url, err)
@@ -134,8 +134,8 @@ func listBuildSecrets(ctx context.Context, q inventory.Queryer, repository int64
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.BuildSecret])
 }
 
-// buildSecretValues decrypts the secrets of a repository.
-func (b *Builds) buildSecretValues(ctx context.Context, q inventory.Queryer, url string) (map[string][]byte, error) {
+// decryptBuildSecrets returns the values of a repository's build secrets, keyed by name.
+func (b *Builds) decryptBuildSecrets(ctx context.Context, q inventory.Queryer, url string) (map[string][]byte, error) {
 	id, err := repositoryID(ctx, q, url)
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (b *Builds) buildSecretValues(ctx context.Context, q inventory.Queryer, url
 	}
 	values := map[string][]byte{}
 	for _, secret := range granted {
-		if values[secret.Name], err = b.config.Secrets.Resolve(ctx, buildSecretRef(id, secret.Name)); err != nil {
+		if values[secret.Name], err = b.config.Secrets.Resolve(ctx, storageKeyForBuildSecret(id, secret.Name)); err != nil {
 			return nil, err
 		}
 	}

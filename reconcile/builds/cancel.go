@@ -97,9 +97,9 @@ func (b *Builds) recordCancelledResult(ctx context.Context, tx pgx.Tx, id string
 	return storeBuildResult(ctx, tx, builder, result)
 }
 
-// syncCancellationSignal tells builders that a build is cancelled. The signal is a RabbitMQ queue binding
-// named after the build, which builders poll for. The job may still be queued, so the binding is removed only
-// after a builder has sent a result for it, or sweepCancelledBuilds finds the queue empty.
+// syncCancellationSignal creates or removes the marker that tells builders that a build is cancelled. The
+// marker is a RabbitMQ queue binding, and builders poll for it. It must exist for as long as a builder could
+// still receive the job, so it is removed only once a result arrives or the build queue is empty.
 func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var cancelled, answered *time.Time
 	var bound bool
@@ -128,9 +128,8 @@ func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run,
 	})
 }
 
-// recordCancelAck records that a builder has acknowledged a build's cancellation. Builders learn of a
-// cancellation through a RabbitMQ binding, which is no longer needed, so it also schedules that binding's
-// removal.
+// recordCancelAck records that a builder has acknowledged a build's cancellation. It also schedules the
+// removal of the RabbitMQ queue binding that signalled the cancellation (see [bus.KeyBuildCancelled]).
 func recordCancelAck(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	tag, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled_at IS NOT NULL AND answered_at IS NULL`, id)
@@ -145,9 +144,9 @@ UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled
 
 // sweepCancelledBuilds records a build as cancelled if its builder did not confirm the cancellation in time.
 //
-// Each cancellation is stored in RabbitMQ as a binding. The sweep recreates these bindings, in case the
-// broker lost them. Once the build queue is empty, no cancelled job can still start, so it removes the
-// bindings of finished builds.
+// It also maintains the RabbitMQ bindings that tell builders which builds are cancelled. It recreates any
+// that the broker lost. If the build queue is empty, it removes those of finished builds, which can no longer
+// start.
 func (b *Builds) sweepCancelledBuilds(ctx context.Context, run *extension.Run, queueEmpty bool) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `

@@ -19,7 +19,7 @@ import (
 // because the catalogue can run an older release than the controller.
 const (
 	sourcesTable   = "catalogue.sources"
-	instancesTable = "catalogue.instances" // also used to detect the other tables created by the same migration
+	instancesTable = "catalogue.instances" // if this table exists, so do the others from the same migration
 )
 
 // The catalogue counts as unresponsive once its heartbeat is older than maxMissedPolls poll intervals plus
@@ -45,7 +45,7 @@ func hasTable(ctx context.Context, q inventory.Queryer, table string) (bool, err
 func Catalogue(ctx context.Context, q inventory.Queryer) (api.Catalogue, error) {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
-		return api.Catalogue{State: api.CatalogueAbsent, Message: "no catalogue has started on this mesh's database"}, err
+		return api.Catalogue{State: api.CatalogueAbsent, Message: "no catalogue has started yet: its tables in the database are missing or unreadable"}, err
 	}
 	var heartbeat *time.Time
 	var now time.Time

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// setRepositoryCredential seals a repository credential to the catalogue's keys. The catalogue reseals it to the
-// builders. The plaintext is not stored.
+// setRepositoryCredential stores a Git repository's credential, encrypted so that only the catalogue can read
+// it. The catalogue later encrypts a copy for each builder.
 func setRepositoryCredential(ctx context.Context, tx pgx.Tx, in api.RepositoryCredentialIn) (api.RepositoryCredentialOut, error) {
 	if err := checkCredential(in.URL, in.Credential); err != nil {
 		return api.RepositoryCredentialOut{}, err
@@ -112,8 +112,9 @@ func removeRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose string)
 	return nil
 }
 
-// attachCredentialStatus fills in each repository's credential kind and the builders that it is sealed to.
-func attachCredentialStatus(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
+// fillCredentialInfo sets the Credential field of each repository that has a Git credential. The field gives
+// the credential's kind and the builders that can decrypt it.
+func fillCredentialInfo(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
 		return err

@@ -27,9 +27,9 @@ func (b *Builds) registryLoginAPIMethods() []extension.Method {
 	}
 }
 
-// registryPermissionOptions returns the options for an API method that acts on an external registry. The
-// registry's hostname is used for the permission check and written to the audit log. An invalid hostname is
-// omitted, because it may be a URL with a password.
+// registryPermissionOptions makes an API method require permission on the external registry named in its
+// request. The registry's hostname also appears in the audit log. An invalid hostname is replaced by "",
+// because it may be a URL that contains a password.
 func registryPermissionOptions[In any](host func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("registry", func(in In) string {
 		parsed, _ := registry.ParseHost(host(in))
@@ -52,7 +52,7 @@ func parseExternalRegistryHostname(text string) (string, error) {
 	return host, nil
 }
 
-func registryPasswordRef(host string) extension.Secret {
+func registryPasswordSecretRef(host string) extension.Secret {
 	return extension.Secret{Name: "builds/login/" + host}
 }
 
@@ -71,7 +71,7 @@ func (b *Builds) storeRegistryLogin(ctx context.Context, c *extension.MethodCont
 	if err != nil {
 		return out, fmt.Errorf("store the login for registry %s: %w", host, err)
 	}
-	return out, b.config.Secrets.Put(ctx, c.Tx, registryPasswordRef(host), []byte(in.Password))
+	return out, b.config.Secrets.Put(ctx, c.Tx, registryPasswordSecretRef(host), []byte(in.Password))
 }
 
 func (b *Builds) removeRegistryLogin(ctx context.Context, c *extension.MethodContext, in api.RegistryHostRef) (api.RegistryHostRef, error) {
@@ -87,7 +87,7 @@ func (b *Builds) removeRegistryLogin(ctx context.Context, c *extension.MethodCon
 	if deleted.RowsAffected() == 0 {
 		return out, &api.Error{Code: api.CodeNotFound, Message: "there is no login for " + host, Remedy: "mesh registry hosts"}
 	}
-	return out, b.config.Secrets.Delete(ctx, c.Tx, registryPasswordRef(host))
+	return out, b.config.Secrets.Delete(ctx, c.Tx, registryPasswordSecretRef(host))
 }
 
 func setRegistryMirror(ctx context.Context, c *extension.MethodContext, in api.RegistryMirrorIn) (api.RegistryHostRef, error) {
@@ -134,7 +134,7 @@ func (b *Builds) loadRegistryLoginsAndMirrors(ctx context.Context, q inventory.Q
 		if h.User == "" {
 			continue
 		}
-		password, err := b.config.Secrets.Resolve(ctx, registryPasswordRef(h.Host))
+		password, err := b.config.Secrets.Resolve(ctx, registryPasswordSecretRef(h.Host))
 		if err != nil {
 			return access, err
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// meshFilesTable exists only if the catalogue is recent enough to read mesh.json.
+// meshFilesTable is the table in which the catalogue stores mesh.json files. Older catalogue versions do not
+// create it.
 const meshFilesTable = "catalogue.mesh_files"
 
 // MeshFile is the mesh.json of the repository that defines the mesh's desired state.

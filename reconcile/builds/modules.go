@@ -29,7 +29,7 @@ type moduleBuildState struct {
 	artifacts                   map[string]schema.Built // artifacts of the current manifest
 	recorded                    time.Time
 	build                       string // ID of the build that produced the manifest
-	recipe                      string // recipe hash that a rebuild would use; empty without a manifest
+	recipe                      string // hash of the build rules and toolchain versions that a rebuild would use; empty if never built
 	last                        *catalogue.BuildFacts
 	nodes                       []string
 }
@@ -64,7 +64,7 @@ func (b *Builds) currentToolchains(manifests map[string]inventory.ManifestRow) m
 	return versions
 }
 
-func (b *Builds) behindReasons(m *moduleBuildState) []catalogue.Reason {
+func (b *Builds) reasonsModuleNeedsBuild(m *moduleBuildState) []catalogue.Reason {
 	return catalogue.Behind(m.source, m.manifest, m.last, m.recipe)
 }
 
@@ -158,8 +158,9 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 	return nil
 }
 
-// lastBuildsSQL selects the last finished build of each module. It uses a loose index scan (one lookup per
-// module), because the builds table grows without limit and every status request runs this query.
+// lastBuildsSQL selects the last finished build of each module. Every status request runs this query, and the
+// builds table grows without limit. To avoid scanning the table, the query steps through the distinct module
+// names in the index and looks up one build for each.
 const lastBuildsSQL = `
 WITH RECURSIVE names AS (
   SELECT min(module) AS module FROM mesh.builds WHERE module > ''
@@ -199,7 +200,7 @@ func (b *Builds) moduleStatus(m *moduleBuildState) api.ModuleStatus {
 	if m.manifest != nil {
 		status.Digest, status.BuiltFrom = m.manifest.Digest, m.manifest.Commit
 	}
-	reasons := b.behindReasons(m)
+	reasons := b.reasonsModuleNeedsBuild(m)
 	status.State = catalogue.State(m.source, reasons)
 	if m.source.State == "" {
 		status.State = catalogue.StateOK // built from a repository that is not watched

@@ -51,11 +51,12 @@ WHERE outcome = '' AND cancelled_at IS NULL AND repository = $1 AND path = $2 AN
 	return pending, nil
 }
 
-// queueOrReusePendingBuild queues a build, or returns a pending build that will produce the same result.
+// queueOrReusePendingBuild queues a build, unless an unfinished build will produce the same result, in which
+// case it returns that one.
 //
-// Builders resolve the Git ref when they start. A pending build with the same options can therefore be reused
-// if it is still queued, or if it started after the catalogue saw the module's latest commit. A queued build
-// with different options is cancelled as superseded.
+// To be reused, a build must have the same options and must include the module's latest commit. Builds fetch
+// their source when they start, so this holds if the build is still queued, or if it started after that
+// commit was detected. When a new build is queued, it supersedes the ones that have not started.
 func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job plannedJob) (api.Build, error) {
 	pending, err := lockPendingBuilds(ctx, tx, job.Job)
 	if err != nil {

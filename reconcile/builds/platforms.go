@@ -21,9 +21,9 @@ WHERE platform ~ '^[a-z0-9]+/[a-z0-9_]+$'`).Scan(&platforms)
 	return platforms, nil
 }
 
-// defaultUpstreamPlatforms returns the platforms (OS/architecture) to copy for upstream images that list none
-// in module.json; nil means all. needsRebuild is true if an image's existing copy lacks a platform that a
-// node now needs.
+// defaultUpstreamPlatforms chooses which platforms of the module's upstream images to copy into the mesh's
+// registry, when module.json does not say. A nil result means all platforms. needsRebuild is true if a node
+// now needs a platform that the last build did not copy.
 func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (platforms []string, needsRebuild bool) {
 	if m.document == nil {
 		return nil, false
@@ -42,7 +42,7 @@ func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (pla
 		if built.Digest != built.Upstream.Digest {
 			platforms = append(platforms, built.Platforms...)
 			needsRebuild = needsRebuild || slices.ContainsFunc(nodePlatforms, func(p string) bool { return !slices.Contains(built.Platforms, p) })
-		} else if m.copiedAllUpstreamPlatforms() {
+		} else if m.lastBuildCopiedAllPlatforms() {
 			return nil, false
 		}
 	}
@@ -50,9 +50,9 @@ func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (pla
 	return slices.Compact(platforms), needsRebuild
 }
 
-// copiedAllUpstreamPlatforms reports whether the last build copied the module's upstream images with all of
+// lastBuildCopiedAllPlatforms reports whether the last build copied the module's upstream images with all of
 // their platforms. It ignores images for which module.json selects specific platforms.
-func (m *moduleBuildState) copiedAllUpstreamPlatforms() bool {
+func (m *moduleBuildState) lastBuildCopiedAllPlatforms() bool {
 	for name, built := range m.artifacts {
 		if built.Upstream != nil && built.Digest != built.Upstream.Digest && len(m.document.Artifacts[name].Platforms) == 0 {
 			return false

@@ -22,7 +22,7 @@ func IssueSigningKey(ctx context.Context, tx pgx.Tx, builder string, private []b
 	if err != nil {
 		return err
 	}
-	if err := withdrawSigningKeys(ctx, tx, builder); err != nil {
+	if err := withdrawBuilderSigningKeys(ctx, tx, builder); err != nil {
 		return err
 	}
 	return putSigningKey(ctx, tx, builder, key.Public().(ed25519.PublicKey))
@@ -36,7 +36,7 @@ func putSigningKey(ctx context.Context, tx pgx.Tx, builder string, public ed2551
 	return nil
 }
 
-func withdrawSigningKeys(ctx context.Context, tx pgx.Tx, builder string) error {
+func withdrawBuilderSigningKeys(ctx context.Context, tx pgx.Tx, builder string) error {
 	_, err := tx.Exec(ctx, `UPDATE mesh.signing_keys SET withdrawn_at = mesh.mesh_now() WHERE builder = $1 AND withdrawn_at IS NULL`, builder)
 	if err != nil {
 		return fmt.Errorf("withdraw signing key of builder %s: %w", builder, err)
@@ -44,13 +44,14 @@ func withdrawSigningKeys(ctx context.Context, tx pgx.Tx, builder string) error {
 	return nil
 }
 
-// AdoptSigningKey records the public signing key of the installer's temporary builder. The key is marked as
-// withdrawn at once, so it is valid only for builds that have already been recorded.
+// AdoptSigningKey records the public signing key of the installer's temporary builder, and immediately
+// retires it. The key can then verify the provenance of builds that are already recorded, but not of later
+// ones.
 func AdoptSigningKey(ctx context.Context, tx pgx.Tx, builder string, public ed25519.PublicKey) error {
 	if err := putSigningKey(ctx, tx, builder, public); err != nil {
 		return err
 	}
-	return withdrawSigningKeys(ctx, tx, builder)
+	return withdrawBuilderSigningKeys(ctx, tx, builder)
 }
 
 // SigningKeys returns the public keys of all builders, including withdrawn keys.

@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// referencesSQL selects the registry content that the installer built, so that it is never deleted. $1 is the
-// requester name recorded for the installer's builds.
+// referencesSQL lists the manifests and artifacts that the installer built, which registry cleanup must keep.
+// $1 is the requested_by value that identifies the installer's builds.
 const referencesSQL = `
 SELECT 'modules/' || module, digest, 'genesis', 'built by the installer' FROM mesh.builds WHERE requested_by = $1 AND module <> ''
 UNION ALL SELECT '', artifacts::text, 'genesis', '' FROM mesh.builds WHERE requested_by = $1`

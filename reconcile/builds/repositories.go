@@ -84,8 +84,8 @@ func matchWatchedURL(watchedURLs []string, rawURL string) string {
 	return rawURL
 }
 
-// wrapCatalogueError converts a validation error from a catalogue SQL function to an API error. It wraps
-// other errors with the operation.
+// wrapCatalogueError converts a validation error from a catalogue SQL function to an API error. Any other
+// error is prefixed with the name of the failed operation.
 func wrapCatalogueError(err error, operation string) error {
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && pg.Code == "22023" {
@@ -173,7 +173,7 @@ FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY
 	if out == nil {
 		out = []api.Repository{}
 	}
-	return out, errors.Join(attachCredentialStatus(ctx, q, out), attachWebhookStatus(ctx, q, out))
+	return out, errors.Join(fillCredentialInfo(ctx, q, out), attachWebhookStatus(ctx, q, out))
 }
 
 // repositoryRemedy returns the suggested fix for a repository's state, or "" if none is needed.

@@ -43,7 +43,7 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 			Remedy: "mesh build --behind, or mesh build URL [PATH]",
 		}
 	case hasSource && in.Repository == "":
-		return api.BuildRequestOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "a path or ref requires a repository", Remedy: "mesh build URL [PATH]"}
+		return api.BuildRequestOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "PATH and --ref need a repository URL", Remedy: "mesh build URL [PATH]"}
 	case in.Behind && len(in.Modules) > 0, hasSource && len(in.Modules) > 0, !in.Behind && !hasSource && len(in.Modules) == 0:
 		return api.BuildRequestOut{}, &api.Error{
 			Code: api.CodeInvalidInput, Message: "specify exactly one of --behind, module names or a repository", Remedy: "mesh build --behind",
@@ -101,7 +101,7 @@ func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.Buil
 	if in.Behind {
 		for _, name := range facts.sortedNames() {
 			module := facts.modules[name]
-			if catalogue.Buildable(b.behindReasons(module), in.Retry) {
+			if catalogue.Buildable(b.reasonsModuleNeedsBuild(module), in.Retry) {
 				jobs = append(jobs, b.jobForModule(module, platforms))
 			}
 		}

@@ -70,13 +70,12 @@ func (b *Builds) rejectMessage(ctx context.Context, d bus.Delivery, reason strin
 	return inventory.Refuse(ctx, b.host.Store, d, rejectionPrefix(d.CorrelationID)+reason)
 }
 
-// rejectionPrefix returns the text that starts the stored reason for rejecting a build's result. Do not
-// change it. Older controllers search for this text to count rejected results, and a mesh can be rolled back
-// to one of them.
+// rejectionPrefix returns the prefix of the message that is stored when a build's result is rejected. Do not
+// change it: after a downgrade, the older controller counts rejected results by searching for this prefix.
 func rejectionPrefix(id string) string { return "build " + id + ": " }
 
-// failBuildsWithRejectedResults fails builds whose results were rejected repeatedly. They would otherwise be
-// republished and rebuilt forever.
+// failBuildsWithRejectedResults marks a build as failed once the controller has repeatedly rejected its
+// result. Otherwise the job would be sent to builders again forever.
 func (b *Builds) failBuildsWithRejectedResults(ctx context.Context, tx pgx.Tx) error {
 	rows, err := tx.Query(ctx, `
 SELECT b.id, max(r.reason) FROM mesh.builds b JOIN mesh.refused_messages r ON r.queue = $1 AND r.correlation_id = b.id
@@ -92,7 +91,7 @@ WHERE b.outcome = '' AND b.published_at IS NOT NULL GROUP BY b.id HAVING count(*
 	for id, reason := range reasonByID {
 		err := b.failBuild(ctx, tx, id, schema.BuildError{
 			Reason:  reasonResultsRejected,
-			Message: fmt.Sprintf("%d build results were rejected: %s", bus.DeliveryLimit, strings.TrimPrefix(reason, rejectionPrefix(id))),
+			Message: fmt.Sprintf("the build's result was rejected %d times: %s", bus.DeliveryLimit, strings.TrimPrefix(reason, rejectionPrefix(id))),
 			Remedy:  "upgrade the builder and controller to the same release, then run mesh build --behind --retry",
 		})
 		if err != nil {
@@ -208,7 +207,7 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 			return err
 		}
 	}
-	ownsName, err := b.sourceOwnsModuleName(ctx, tx, result, existing, exists)
+	ownsName, err := b.isBuiltFromModuleDirectory(ctx, tx, result, existing, exists)
 	if err != nil || !ownsName {
 		return err
 	}
@@ -227,10 +226,10 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	return inventory.InvalidateUsers(ctx, c, tx, result.Module)
 }
 
-// sourceOwnsModuleName reports whether the repository and path of a build own the module's name. Several
-// directories can declare the same name, and the catalogue picks one as the owner. If the catalogue does not
-// know the name, the owner is the directory that the existing manifest was built from.
-func (b *Builds) sourceOwnsModuleName(ctx context.Context, tx pgx.Tx, result schema.Result, existing inventory.ManifestRow, exists bool) (bool, error) {
+// isBuiltFromModuleDirectory reports whether result was built from the repository and directory on record for
+// its module. The check is needed because several directories can declare the same module name. It compares
+// with the catalogue's record, or else with the existing manifest. With neither, it returns true.
+func (b *Builds) isBuiltFromModuleDirectory(ctx context.Context, tx pgx.Tx, result schema.Result, existing inventory.ManifestRow, exists bool) (bool, error) {
 	f := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
 	if err := addCatalogueModulesToIndex(ctx, tx, f); err != nil {
 		return false, err

@@ -22,8 +22,8 @@ func HoldRequests(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// LockRequestsShared takes the build request lock in shared mode until tx ends. Call it before recording a
-// build request. [HoldRequests] takes the same lock exclusively.
+// LockRequestsShared must be called before recording a build request. It waits while [HoldRequests] is
+// blocking new requests, and then holds the same lock in shared mode until tx ends.
 func LockRequestsShared(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock_shared(hashtext('mesh.builds'))`); err != nil {
 		return fmt.Errorf("wait for the build request lock: %w", err)
@@ -54,9 +54,9 @@ UNION SELECT b.module FROM mesh.builds b JOIN picked p ON p.repository = b.repos
 	if err != nil {
 		return nil, fmt.Errorf("list builds in progress: %w", err)
 	}
-	// The order of these two reads matters. When a build finishes, the same transaction queues any registry
-	// copy that it needs. Reading builds first ensures that a build finishing now appears in at least one
-	// list.
+	// Read the pending registry copies only after the running builds. A finishing build can queue a copy of
+	// its artifacts to another registry, which moves its module from the first list to the second. Reading in
+	// the opposite order could miss the module in both lists.
 	copying, err := work.Pending(ctx, q, work.Filter{Kinds: map[string][]string{extension.FollowKind: nil}})
 	modules := slices.Concat(building, copying)
 	slices.Sort(modules)
@@ -79,7 +79,7 @@ SELECT DISTINCT ON (digest) digest, artifacts FROM mesh.builds WHERE digest = AN
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read build artifacts by manifest digest: %w", err)
+		return nil, fmt.Errorf("load each manifest's built artifacts from the database: %w", err)
 	}
 	return byDigest, nil
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// suspendModule suspends or resumes a module, according to in.Suspended. `mesh build --behind` skips a
+// suspendOrResumeModule suspends or resumes a module, according to in.Suspended. `mesh build --behind` skips a
 // suspended module, but the module can still be built by name.
-func (b *Builds) suspendModule(ctx context.Context, tx pgx.Tx, caller string, in api.ModuleSuspendIn) error {
+func (b *Builds) suspendOrResumeModule(ctx context.Context, tx pgx.Tx, caller string, in api.ModuleSuspendIn) error {
 	if !in.Suspended {
 		changed, err := SuspendModule(ctx, tx, caller, in)
 		if err == nil && !changed {
@@ -56,8 +56,8 @@ func SuspendedModules(ctx context.Context, q inventory.Queryer) ([]string, error
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// markSuspendedModules marks the modules in f that were suspended by name. This overwrites any suspension
-// inherited from the module's repository, since resuming the repository alone would not resume the module.
+// markSuspendedModules records in f which modules an operator has suspended individually. If a module's
+// repository is suspended too, the module's own suspension is the one reported.
 func markSuspendedModules(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	rows, err := q.Query(ctx, `SELECT module, suspended_by, suspended_at FROM mesh.suspended_modules`)
 	if err != nil {

@@ -156,8 +156,8 @@ func upstreamTagsChangedSinceBuild(row inventory.ManifestRow, current map[string
 	return found
 }
 
-// findUnresolvableUpstreamTags reports upstream image tags that have failed to resolve for over a day, because Mesh cannot
-// tell whether the modules that use them need a rebuild.
+// findUnresolvableUpstreamTags reports upstream image tags that have failed to resolve for over a day. While
+// a tag does not resolve, Mesh cannot tell whether the modules that use it need a rebuild.
 func findUnresolvableUpstreamTags(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	var count int
 	var reference, lastError string

@@ -49,8 +49,8 @@ func (f *progressFeed) subscribe(ids []string) (changed <-chan struct{}, unsubsc
 	}
 }
 
-// addProgress buffers a build's progress message and wakes the clients that watch that build. It leaves other
-// clients waiting, because each woken client queries the database.
+// addProgress buffers a build's progress message. It wakes only the clients that watch that build, because
+// each woken client queries the database.
 func (f *progressFeed) addProgress(progress schema.Progress) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,8 +66,8 @@ func (f *progressFeed) addProgress(progress schema.Progress) {
 	}
 }
 
-// notifyBuildEnded wakes the watchers of every build, because a finished build can supersede, and so end,
-// other builds.
+// notifyBuildEnded wakes the watchers of all builds. When one build finishes, it can make other builds
+// obsolete and end them too.
 func (f *progressFeed) notifyBuildEnded() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -83,8 +83,9 @@ func wakeWatcher(watcher chan<- struct{}) {
 	}
 }
 
-// readSince returns the given builds' progress after cursor, and the new cursor.
-func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress, int64) {
+// readProgressSince returns the progress messages of the given builds that arrived after cursor, and the
+// cursor for the next call.
+func (f *progressFeed) readProgressSince(cursor int64, ids []string) ([]schema.Progress, int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if cursor > f.sequence {
@@ -150,7 +151,7 @@ func (b *Builds) watchBuilds(ctx context.Context, c *extension.Context, in api.B
 	out := api.BuildWatchOut{Progress: []schema.Progress{}}
 	var before string
 	for round := 0; ; round++ {
-		progress, cursor := b.progress.readSince(in.Cursor, in.IDs)
+		progress, cursor := b.progress.readProgressSince(in.Cursor, in.IDs)
 		builds, err := queryBuilds(context.WithoutCancel(ctx), c.Store, `WHERE id = ANY($1) ORDER BY requested_at, id`, in.IDs)
 		if err != nil {
 			return out, err

@@ -51,7 +51,7 @@ func TestAdmissionRunsOnceAndRejectionWritesNothing(t *testing.T) {
 		Action: "mesh:reservations:write", Resource: "pool/default",
 	}})
 	pending := m.reserve(in)
-	m.advanceWithReports(20 * time.Minute)
+	m.advanceClockWithHeartbeats(20 * time.Minute)
 	expectEqual(t, "admission calls after 20 minutes of retries", len(g.admissions), 2)
 
 	rows := func() int {
@@ -214,8 +214,8 @@ func TestReschedulingSkipsAdmission(t *testing.T) {
 	originalNode := repaired.Allocations[0].Node
 	m.setInventory(originalNode, schema.InventoryDevices, []schema.Device{})
 	m.sendReports(originalNode)
-	expectEqual(t, "node right after the device disappears", m.getReservation(repaired.ID).Allocations[0].Node, originalNode) // the device may come back
-	m.advanceWithReports(7 * time.Minute)
+	expectEqual(t, "node right after the device disappears", m.getReservation(repaired.ID).Allocations[0].Node, originalNode) // not moved yet, in case the device comes back
+	m.advanceClockWithHeartbeats(7 * time.Minute)
 	now := m.getReservation(repaired.ID)
 	expectEqual(t, "state after the grace period", now.State, api.ReservationBooked)
 	if now.Allocations[0].Node == originalNode {
@@ -229,17 +229,17 @@ func TestReschedulingSkipsAdmission(t *testing.T) {
 	expectEqual(t, "state after preemption", m.getReservation(repaired.ID).State, api.ReservationPending)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: first.ID})
 	closed = now.Allocations[0].Node
-	m.advanceWithReports(2 * time.Minute)
+	m.advanceClockWithHeartbeats(2 * time.Minute)
 	expectEqual(t, "reason while the filter rejects the node", m.getReservation(repaired.ID).Reason,
 		"no node fits (2 nodes): 1 × capacity: no gpu, 1 × door: closed")
 	closed = ""
-	m.advanceWithReports(2 * time.Minute)
+	m.advanceClockWithHeartbeats(2 * time.Minute)
 	expectEqual(t, "state after the filter accepts the node", m.getReservation(repaired.ID).State, api.ReservationBooked)
 	expectEqual(t, "admission calls for both reservations", len(g.admissions), 2)
 }
 
-// A reservation books a port for a future period. Before that period starts, a new build of another module on
-// the node claims the same port. After a timeout, the reservation must move to another node.
+// The module "night" reserves port 80 on a node, starting in an hour. Meanwhile, "web" takes that port. If
+// the port is still taken after a timeout, the reservation must move to another node.
 func TestBlockedReservationMovesAfterBindTimeout(t *testing.T) {
 	t.Parallel()
 	m, g := newMeshWithAdmissionRecorder(t, "")
@@ -252,10 +252,10 @@ func TestBlockedReservationMovesAfterBindTimeout(t *testing.T) {
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: node})
 	m.recordBuild("web", withPortClaim(80)) // the new build adds the claim
 	callsBefore := len(g.admissions)
-	m.advanceWithReports(62 * time.Minute)
+	m.advanceClockWithHeartbeats(62 * time.Minute)
 	expectEqual(t, "reason before the timeout", m.getReservation(r.ID).Reason,
 		fmt.Sprintf("reserved node %s is not free yet: port 80 is claimed by web on node %s, and night claims it too", node, node))
-	m.advanceWithReports(6 * time.Minute)
+	m.advanceClockWithHeartbeats(6 * time.Minute)
 	now := m.getReservation(r.ID)
 	expectEqual(t, "state after the timeout", now.State, api.ReservationBound)
 	if len(now.Allocations) != 1 || now.Allocations[0].Node == node {
@@ -393,11 +393,11 @@ func TestPoolLeasePlacesEachReservationOnce(t *testing.T) {
 	gone := m.getReservation(created[0].ID).Allocations[0]
 	m.setInventory(gone.Node, schema.InventoryDevices, []schema.Device{})
 	m.sendReports(gone.Node)
-	m.advanceWithReports(7 * time.Minute)
+	m.advanceClockWithHeartbeats(7 * time.Minute)
 	if now := m.getReservation(created[0].ID); now.State == api.ReservationQueued || now.State == api.ReservationBooked && now.Allocations[0].Node == gone.Node {
 		t.Errorf("reservation that lost its device is %s on %v, want it moved or pending", now.State, reservedNodes(now))
 	}
-	m.advanceWithReports(55 * time.Minute)
+	m.advanceClockWithHeartbeats(55 * time.Minute)
 	expectEqual(t, "reason after the end time", m.getReservation(r.ID).Reason, "reservation expired")
 }
 

@@ -60,9 +60,9 @@ func (c *Capacity) Booked(ctx context.Context, tx pgx.Tx, node string) (schema.D
 	return section, nil
 }
 
-// updateBookings releases and books devices, given by ID, for a module. New bookings belong to the module's
-// reservation if it has one, and otherwise to its assignment.
-func (m deviceClaimant) updateBookings(ctx context.Context, tx pgx.Tx, releaseIDs, bookIDs []int64) error {
+// updateDeviceBookings releases the module's devices in releaseIDs and books those in bookIDs. New bookings
+// belong to the module's reservation if it has one, and otherwise to its assignment.
+func (m deviceClaimant) updateDeviceBookings(ctx context.Context, tx pgx.Tx, releaseIDs, bookIDs []int64) error {
 	allocation, module := "", m.module
 	if m.reservation != nil {
 		allocation, module = m.allocationOnNode().ID, ""
@@ -79,11 +79,10 @@ SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
 	return nil
 }
 
-// transferDevicesToAssignment is called when a manual assignment takes over a module from reservation r. It
-// moves r's device bookings to the assignment, so that other reservations cannot take the devices from the
-// running module.
-//
-// An assignment holds its devices indefinitely, so devices that also have a future booking are not moved.
+// transferDevicesToAssignment is called when an operator manually assigns a module that the scheduler had
+// placed through reservation r. It moves r's device bookings to the new assignment, so that the running
+// module keeps its devices. It skips devices that are also booked for a later period, because an assignment's
+// bookings never expire.
 func transferDevicesToAssignment(ctx context.Context, tx pgx.Tx, r *reservation) error {
 	if !r.demandsDevices() {
 		return nil

@@ -101,7 +101,7 @@ func (c *Capacity) Extension() extension.Extension {
 		Reconcilers:    reconcilers,
 		StatusHandlers: []extension.StatusHandler{storeReportedCapacity},
 		Section:        prewarmImagesSection,
-		Pools:          poolNames,
+		Pools:          listUnarchivedPoolNames,
 		Projected:      listPoolsForAuthorization,
 		Gives:          extension.Ports{Capacity: c, Devices: c, Reservations: c},
 		TenantDeleted:  c.releaseDeletedTenantCapacity,
@@ -134,7 +134,7 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 	c.ext, c.plugins = ext, extension.Schedulers(ext.Registry)
 	place := extension.Options{
 		Resources: extension.OnAll(func(in api.PlaceIn) []extension.Resource {
-			return authzResources(in.Pool, in.Module, in.Tenant)
+			return authzResourcesForReservation(in.Pool, in.Module, in.Tenant)
 		}, "pool", "module", "tenant"),
 		Validate: extension.Valid(validatePlacement),
 	}
@@ -147,16 +147,16 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 		}, c.suggestMoves),
 		extension.Handle(api.ReservationCreate, extension.Options{
 			Resources: extension.OnAll(func(in api.ReservationIn) []extension.Resource {
-				return authzResources(in.Wanted.Pool, in.Module, in.Wanted.Tenant)
+				return authzResourcesForReservation(in.Wanted.Pool, in.Module, in.Wanted.Tenant)
 			}, "pool", "module", "tenant"),
-			Validate: extension.Valid(checkReservation),
+			Validate: extension.Valid(validateReservationRequest),
 		}, func(ctx context.Context, m *mc, in api.ReservationIn) (api.Reservation, error) {
 			if in.Module != "" {
-				if err := requireModule(ctx, m.Tx, in.Module); err != nil {
+				if err := checkModuleExists(ctx, m.Tx, in.Module); err != nil {
 					return api.Reservation{}, err
 				}
 			}
-			if err := requireNodes(ctx, m.Tx, in.Wanted.Exclude...); err != nil {
+			if err := checkNodesExist(ctx, m.Tx, in.Wanted.Exclude...); err != nil {
 				return api.Reservation{}, err
 			}
 			admission := m.Admission(in.Wanted.Tenant, api.ReservationCreate.Action, extension.Resource{Type: "pool", ID: poolNameOrDefault(in.Wanted)})
@@ -183,7 +183,7 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 		extension.Handle(api.PoolPut, extension.Options{Validate: extension.Valid(checkPool)}, c.putPool), // needs mesh-wide permission: a pool can select any node
 		extension.Handle(api.PoolArchive, extension.Options{Resources: extension.On("pool", func(in api.PoolRef) string { return in.Name })}, c.archivePool),
 		extension.Handle(api.CapacityShow, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.showCapacity),
-		extension.Handle(api.CapacityUsage, extension.Options{Resources: extension.On("tenant", func(in api.UsageIn) string { return in.Tenant })}, showUsage),
+		extension.Handle(api.CapacityUsage, extension.Options{Resources: extension.On("tenant", func(in api.UsageIn) string { return in.Tenant })}, queryTenantCapacityUsage),
 		extension.Handle(api.QuotaList, extension.Options{}, listQuotas),
 		extension.Handle(api.QuotaSet, extension.Options{
 			Resources: extension.On("tenant", func(in api.Quota) string { return in.Tenant }), Validate: extension.Valid(validateQuotaLimits),
@@ -191,9 +191,9 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 	}
 }
 
-// authzResources returns the pool, module and tenant on which a caller needs permission to make a
+// authzResourcesForReservation returns the pool, module and tenant on which a caller needs permission to make a
 // reservation.
-func authzResources(pool, module, tenant string) []extension.Resource {
+func authzResourcesForReservation(pool, module, tenant string) []extension.Resource {
 	resources := []extension.Resource{{Type: "pool", ID: cmp.Or(pool, defaultPool)}}
 	if module != "" {
 		resources = append(resources, extension.Resource{Type: "module", ID: module})
@@ -204,10 +204,10 @@ func authzResources(pool, module, tenant string) []extension.Resource {
 	return resources
 }
 
-// Reserve validates and creates a reservation for another extension. If no node fits, the reservation stays
-// pending.
+// Reserve lets other extensions create a capacity reservation. It validates the request first. If no node
+// fits, the reservation stays pending.
 func (c *Capacity) Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission) (api.Reservation, error) {
-	if err := checkReservation(in); err != nil {
+	if err := validateReservationRequest(in); err != nil {
 		return api.Reservation{}, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
 	}
 	by := "an extension"

@@ -115,7 +115,7 @@ func TestDisjointPeriodsShareDevice(t *testing.T) {
 	between := m.reserve(at(30*time.Minute, 90*time.Minute))
 	expectEqual(t, "state of the overlapping reservation", between.State, api.ReservationPending)
 	expectAPIError(m, api.ReservationCreate, at(2*time.Hour, time.Hour), api.CodeInvalidInput, "must be after the start time")
-	m.advanceWithReports(61 * time.Minute)
+	m.advanceClockWithHeartbeats(61 * time.Minute)
 	expectEqual(t, "reason after the end time", m.getReservation(first.ID).Reason, "reservation expired")
 }
 
@@ -128,9 +128,9 @@ func TestModuleIsAssignedOnlyDuringReservation(t *testing.T) {
 	expectEqual(t, "before the start", r.State+fmt.Sprint(m.assignedNodes("night")), "booked[]")
 	m.recordBuild("web", withPortClaim(80))
 	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1"}, api.CodeConflict, "port 80 on node n1 is reserved for night")
-	m.advanceWithReports(61 * time.Minute)
+	m.advanceClockWithHeartbeats(61 * time.Minute)
 	expectEqual(t, "during the reservation", m.getReservation(r.ID).State+fmt.Sprint(m.assignedNodes("night")), "bound[n1]")
-	m.advanceWithReports(60 * time.Minute)
+	m.advanceClockWithHeartbeats(60 * time.Minute)
 	expectEqual(t, "after the end", m.getReservation(r.ID).State+fmt.Sprint(m.assignedNodes("night")), "ended[]")
 }
 
@@ -142,7 +142,7 @@ func TestRetriesDoNotRewriteUnchangedReason(t *testing.T) {
 	}
 	r := m.reserve(gpuRequest(3))
 	before := m.queryInt(`SELECT xmin::text::int FROM mesh.reservations WHERE id = $1`, r.ID)
-	m.advanceWithReports(100 * time.Minute)
+	m.advanceClockWithHeartbeats(100 * time.Minute)
 	expectEqual(t, "reason", m.getReservation(r.ID).Reason, r.Reason)
 	expectEqual(t, "version of the row", m.queryInt(`SELECT xmin::text::int FROM mesh.reservations WHERE id = $1`, r.ID), before)
 }
@@ -273,8 +273,9 @@ func TestConcurrentReservationsFillCapacity(t *testing.T) {
 	expectEqual(t, "bookings", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 50)
 }
 
-// The test's plugin always picks the first free device, so requests compete for it. Database constraints must
-// also reject overlapping bookings that bypass the scheduler.
+// Two concurrent reservations must not get the same GPU. To force a collision, a scheduler plugin always
+// picks the first free one. The test also inserts an overlapping booking directly, which the database must
+// reject.
 func TestDeviceCannotBeDoubleBooked(t *testing.T) {
 	t.Parallel()
 	same := placement.Define(placement.Hooks{ID: "first", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: func(

@@ -9,11 +9,10 @@ import (
 
 const nvidiaVendorID = "0x10de"
 
-// copyBookingsWithinGPUCards prevents an NVIDIA card from being booked twice. Each card has two device files,
-// /dev/nvidiaN and /dev/dri/renderDN, so the bookings of either file are copied to the other.
-//
-// The database does not know that both files are one card, so concurrent bookings rely on locking the node.
-func copyBookingsWithinGPUCards(devices []placement.Atom, bookings map[int64][]placement.Held) {
+// markDevicesOnSameGPUAsBooked prevents an NVIDIA card from being booked twice. Each card appears as two
+// devices, /dev/nvidiaN and /dev/dri/renderDN. If one is booked, this marks the other as booked too. The
+// database cannot detect that conflict, so concurrent bookings must lock the node.
+func markDevicesOnSameGPUAsBooked(devices []placement.Atom, bookings map[int64][]placement.Held) {
 	for i, a := range devices {
 		if len(bookings[a.ID]) == 0 {
 			continue

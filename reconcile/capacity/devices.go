@@ -31,11 +31,11 @@ type deviceClaimant struct {
 // Book updates the device bookings on node to match the modules' manifests. It returns the modules whose
 // device claims cannot be met.
 func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]api.Blocked, error) {
-	claimants, err := c.findDeviceClaimants(ctx, tx, node, manifests)
+	claimants, err := c.findModulesClaimingDevices(ctx, tx, node, manifests)
 	if err != nil || len(claimants) == 0 {
 		return nil, err
 	}
-	if current, err := bookingsAreCurrent(ctx, tx, node, claimants); err != nil || current {
+	if current, err := deviceBookingsMatchClaims(ctx, tx, node, claimants); err != nil || current {
 		return nil, err
 	}
 	var overQuota []api.Blocked
@@ -58,11 +58,10 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 	return append(overQuota, unmet...), err
 }
 
-// bookingsAreCurrent reports whether every module already holds exactly the devices that it requests.
-//
-// It does not take the node's booking lock. The caller has locked the node's database rows, and a transaction
-// that holds the booking lock may be waiting for those rows, so taking the lock could deadlock.
-func bookingsAreCurrent(ctx context.Context, tx pgx.Tx, node string, claimants []deviceClaimant) (bool, error) {
+// deviceBookingsMatchClaims reports whether each module in claimants has booked exactly the devices that it
+// claims. It must not take the node's booking lock, because that could deadlock: the caller has already
+// locked the node's database rows, and the holder of the booking lock may be waiting for those rows.
+func deviceBookingsMatchClaims(ctx context.Context, tx pgx.Tx, node string, claimants []deviceClaimant) (bool, error) {
 	nodes, err := readNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
 		return false, err
@@ -73,15 +72,16 @@ func bookingsAreCurrent(ctx context.Context, tx pgx.Tx, node string, claimants [
 	}), nil
 }
 
-// findDeviceClaimants returns the modules on node whose device bookings may have to change, sorted by name.
-func (c *Capacity) findDeviceClaimants(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]deviceClaimant, error) {
+// findModulesClaimingDevices returns the modules on node that claim devices or still have some booked, sorted
+// by name. It omits those whose bookings reconcileReservations manages.
+func (c *Capacity) findModulesClaimingDevices(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]deviceClaimant, error) {
 	bookings, err := readDeviceBookings(ctx, tx, node)
 	if err != nil {
 		return nil, err
 	}
 	var claimants []deviceClaimant
 	for _, module := range slices.Sorted(maps.Keys(manifests)) {
-		claims, held := claimedDevices(manifests[module]), deviceIDsHeldBy(bookings, module)
+		claims, held := deviceRequestsFromClaims(manifests[module]), deviceIDsHeldBy(bookings, module)
 		if len(claims)+len(held) == 0 {
 			continue
 		}
@@ -92,7 +92,7 @@ func (c *Capacity) findDeviceClaimants(ctx context.Context, tx pgx.Tx, node stri
 		}
 		expired := !m.period.To.IsZero() && !m.period.To.After(m.period.From)
 		onlyReserved := len(claims) == 0 && len(held) == countDevices(m.requests)
-		if !expired && !onlyReserved { // reconcileReservations handles expired reservations and reserved devices that the manifest does not claim
+		if !expired && !onlyReserved { // otherwise, leave the module's devices to reconcileReservations
 			claimants = append(claimants, m)
 		}
 	}
@@ -116,12 +116,13 @@ WHERE r.module = $1 AND r.ended_at IS NULL AND (r.state = 'bound' OR r.starts_at
   AND EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $2)`, m.module, m.node)
 	if len(found) > 0 {
 		r := &found[0]
-		m.reservation, m.requests, m.period.To = r, r.effectiveDevices(m.requests), r.Wanted.To
+		m.reservation, m.requests, m.period.To = r, r.mergeDeviceRequests(m.requests), r.Wanted.To
 	}
 	return err
 }
 
-// allocationOnNode returns the part of the module's reservation that is on m.node.
+// allocationOnNode returns the capacity that is reserved for the module on m.node, or the zero value if there
+// is none.
 func (m deviceClaimant) allocationOnNode() api.Allocation {
 	for _, a := range m.reservation.Allocations {
 		if a.Node == m.node {
@@ -146,7 +147,7 @@ func (m deviceClaimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
 		held[d.Class]++
 	}
 	for class := range demandIncrease(wanted, held) {
-		increase[class] = wanted[class]*int64(r.nodeCount()) - r.demand[class] // zero if the quota already counts these devices
+		increase[class] = wanted[class]*int64(r.nodeCount()) - r.demand[class] // devices needed on all of the reservation's nodes, minus those already counted against the quota
 	}
 	if len(increase) == 0 {
 		return nil
@@ -154,9 +155,11 @@ func (m deviceClaimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
 	return checkDemandWithinQuota(ctx, tx, r.Wanted.Tenant, increase)
 }
 
-// bookClaimedDevices updates the device bookings of modules on one node, which the caller has locked.
-// Updating one module can free devices for another, so modules that lack devices are retried until a round
-// makes no progress.
+// bookClaimedDevices reserves the devices that the modules on one node request, and returns the modules that
+// could not get them. The caller must have locked the node.
+//
+// Updating one module's bookings can free devices for another. So the unsuccessful modules are retried until
+// no more of them succeed.
 func (c *Capacity) bookClaimedDevices(ctx context.Context, tx pgx.Tx, claimants []deviceClaimant) ([]api.Blocked, error) {
 	const remedy = "free a device (mesh capacity lists the holders), use another node, or lower the claim in module.json"
 	for {
@@ -193,7 +196,7 @@ func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m deviceClaiman
 	if shortage != "" || len(release)+len(add) == 0 {
 		return shortage, nil
 	}
-	if err := m.updateBookings(ctx, tx, release, add); err != nil || len(release) == 0 {
+	if err := m.updateDeviceBookings(ctx, tx, release, add); err != nil || len(release) == 0 {
 		return "", err
 	}
 	return "", scheduleReconcile(ctx, c.ext, tx, time.Time{}) // a pending reservation may fit now
@@ -204,9 +207,9 @@ func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m deviceClaiman
 func (m deviceClaimant) computeBookingChanges(devices []placement.Atom, held []int64) (release, add []int64, shortage string) {
 	picked, shortage := m.pickDevices(devices, held)
 	if m.reservation == nil || !m.reservation.Wanted.WholeNode {
-		release = difference(held, picked)
+		release = subtractIDs(held, picked)
 	}
-	return release, difference(picked, held), shortage
+	return release, subtractIDs(picked, held), shortage
 }
 
 // pickDevices chooses the devices to book for the module. It prefers devices that the module already holds,
@@ -229,7 +232,7 @@ func (m deviceClaimant) pickDevices(devices []placement.Atom, held []int64) (pic
 			a.Held = nil
 		}
 		a.Held = slices.DeleteFunc(slices.Clone(a.Held), func(h placement.Held) bool {
-			return h.By == m.module && !h.During.From.After(m.period.From) // a GPU's device files share their bookings; the module's own booking must not block it
+			return h.By == m.module && !h.During.From.After(m.period.From) // ignore the module's own current bookings, such as one for another device file of the same GPU
 		})
 		a.ID = int64(i) // renumber by preference, because placement.Plan picks the lowest IDs first
 		node.Atoms = append(node.Atoms, a)
@@ -255,8 +258,8 @@ func manifestUsesDevicePath(manifest schema.Manifest, path string) bool {
 	return false
 }
 
-// difference returns the elements of a that are not in b.
-func difference(a, b []int64) []int64 {
+// subtractIDs returns the elements of a that are not in b.
+func subtractIDs(a, b []int64) []int64 {
 	return slices.DeleteFunc(slices.Clone(a), func(id int64) bool { return slices.Contains(b, id) })
 }
 

@@ -120,8 +120,8 @@ func (m *mesh) sendReports(names ...string) {
 	m.Settle()
 }
 
-// advanceWithReports advances the clock while all nodes except the silent ones keep reporting.
-func (m *mesh) advanceWithReports(by time.Duration, silent ...string) {
+// advanceClockWithHeartbeats advances the clock while all nodes except the silent ones keep reporting.
+func (m *mesh) advanceClockWithHeartbeats(by time.Duration, silent ...string) {
 	m.t.Helper()
 	for ; by > 0; by -= 40 * time.Second {
 		m.Advance(min(by, 40*time.Second))

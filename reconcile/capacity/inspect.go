@@ -18,7 +18,7 @@ import (
 // or the reason why the node was rejected.
 func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodContext, in api.PlaceIn) (api.ExplainOut, error) {
 	out := api.ExplainOut{Nodes: []api.NodeFit{}, TopN: cmp.Or(c.config.TopN, placement.DefaultTopN)}
-	if err := requireModuleAndNodes(ctx, m.Tx, in); err != nil {
+	if err := checkPlacementNamesExist(ctx, m.Tx, in); err != nil {
 		return out, err
 	}
 	existing, err := readReplicas(ctx, m.Tx, in, ` LIMIT 1`)
@@ -26,8 +26,8 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 		return out, err
 	}
 	r := newReplica(existing, replicaSpec{PlaceIn: in})
-	// Normally, show where one more replica would run. If the caller changes only the node requirements, no
-	// replica is added, so show where an existing replica would run instead.
+	// The explanation is normally for one additional replica. A request that sets requirements but no replica
+	// count adds none, so explain the placement of the first existing replica instead.
 	changes := in.Wanted != nil && in.Replicas == nil && len(existing) > 0
 	if changes {
 		r.ID, r.Allocations = existing[0].ID, existing[0].Allocations
@@ -43,7 +43,7 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 		return out, err
 	}
 	if changes {
-		nodes = s.withoutOwnAllocations(nodes)
+		nodes = s.nodesWithReservationReleased(nodes)
 	}
 	s.options.Full = true
 	result := s.chooseNodesInPool(nodes)
@@ -70,7 +70,7 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 	placed, err := readReservations(ctx, m.Tx,
 		`WHERE r.ended_at IS NULL AND r.state = 'bound' AND $1 IN ('', r.pool) ORDER BY r.created_at, r.id LIMIT 1000`, in.Pool)
 	if err == nil {
-		placed, err = withoutStateful(ctx, m.Tx, placed)
+		placed, err = excludeStatefulReservations(ctx, m.Tx, placed)
 	}
 	if err != nil {
 		return out, err
@@ -92,7 +92,7 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 			continue
 		}
 		s.options.Full = true
-		ranked, from := s.chooseNodesInPool(s.withoutOwnAllocations(all)).Ranked, r.Allocations[0].Node
+		ranked, from := s.chooseNodesInPool(s.nodesWithReservationReleased(all)).Ranked, r.Allocations[0].Node
 		here := slices.IndexFunc(ranked, func(fits placement.Ranked) bool { return fits.Node == from })
 		if here <= 0 {
 			continue
@@ -159,7 +159,7 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 	}
 	nodes, err := lockNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
-		return err // an unknown node is not an error here, because the caller reports it
+		return err // err is nil if the node does not exist; the caller reports that case
 	}
 	reservedError := func(resource, by string) error {
 		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is reserved for %s", resource, by), Remedy: "mesh reservation ls --node " + node}

@@ -25,11 +25,11 @@ type nodeCache struct {
 }
 
 const (
-	// With at most alwaysReloadLimit nodes, the node cache is reloaded for every placement. Loading so few
-	// nodes takes no longer than the rest of the placement.
+	// alwaysReloadLimit is the largest number of nodes for which the cache is reloaded before every
+	// placement. Up to this size, reloading takes no longer than the placement itself.
 	alwaysReloadLimit = 100
-	// cacheTTLFactor times the duration of the last load is the cache's lifetime. It applies only when there
-	// are more than alwaysReloadLimit nodes.
+	// With more than alwaysReloadLimit nodes, the cache stays valid for cacheTTLFactor times as long as it
+	// took to load.
 	cacheTTLFactor = 20
 )
 
@@ -47,9 +47,9 @@ func (c *nodeCache) getNodes(ctx context.Context, tx pgx.Tx) (nodes []*placement
 	return c.borrowNodesLocked(), true, nil
 }
 
-// getNodesLoadedSince returns the cached nodes, reloading them first if the last load started before
+// getNodesReloadingIfStale returns the cached nodes, reloading them first if the last load started before
 // notBefore. The caller must call doneReading afterwards.
-func (c *nodeCache) getNodesLoadedSince(ctx context.Context, tx pgx.Tx, notBefore time.Time) ([]*placement.Node, error) {
+func (c *nodeCache) getNodesReloadingIfStale(ctx context.Context, tx pgx.Tx, notBefore time.Time) ([]*placement.Node, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.loadedAt.Before(notBefore) {

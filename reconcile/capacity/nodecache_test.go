@@ -17,7 +17,7 @@ func TestNodeCacheReusesFreshNodes(t *testing.T) {
 	if nodes, exact, err := s.getNodes(t.Context(), nil); len(nodes) != len(s.nodes) || exact || err != nil {
 		t.Errorf("getNodes() = %d nodes, %v, %v; want all cached nodes, false, nil", len(nodes), exact, err)
 	}
-	if nodes, err := s.getNodesLoadedSince(t.Context(), nil, s.loadedAt); len(nodes) != len(s.nodes) || err != nil {
+	if nodes, err := s.getNodesReloadingIfStale(t.Context(), nil, s.loadedAt); len(nodes) != len(s.nodes) || err != nil {
 		t.Errorf("getNodesSince() = %d nodes, %v; want all cached nodes", len(nodes), err)
 	}
 }
@@ -31,7 +31,7 @@ func TestNodeCacheRemovesDeletedNodes(t *testing.T) {
 		t.Errorf("nodes = %+v, want the updated b and c", s.nodes)
 	}
 	s.loadedAt = time.Now()
-	seen, err := s.getNodesLoadedSince(t.Context(), nil, s.loadedAt)
+	seen, err := s.getNodesReloadingIfStale(t.Context(), nil, s.loadedAt)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -65,8 +65,8 @@ func (s *placementAttempt) allowCurrentNodes() {
 	s.request.Peers = slices.DeleteFunc(s.request.Peers, func(node string) bool { return slices.Contains(here, node) })
 }
 
-// withoutOwnAllocations returns the nodes as they would be if the reservation were released.
-func (s *placementAttempt) withoutOwnAllocations(all []*placement.Node) []*placement.Node {
+// nodesWithReservationReleased returns the nodes as they would be if the reservation were released.
+func (s *placementAttempt) nodesWithReservationReleased(all []*placement.Node) []*placement.Node {
 	s.allowCurrentNodes()
 	left := slices.Clone(all)
 	for i, n := range left {
@@ -132,8 +132,8 @@ func (c *Capacity) placeReservation(ctx context.Context, ext *extension.Context,
 	return errors.Join(err, r.scheduleTimers(ctx, ext, tx))
 }
 
-// describeQuotaExcess checks the tenant's quota again, because a new build may have raised the requirements
-// of the reservation's module. It returns a message if the quota would be exceeded, and "" otherwise.
+// describeQuotaExcess returns a message if the reservation would now exceed its tenant's quota, and ""
+// otherwise. This can happen when a new build of the module needs more capacity than was first reserved.
 func (s *placementAttempt) describeQuotaExcess(ctx context.Context, tx pgx.Tx) (string, error) {
 	current := s.quotaDemand(s.needs)
 	if maps.Equal(current, s.demand) {
@@ -154,7 +154,7 @@ func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx
 		case !exact:
 			nodes, exact, err = c.cache.getNodes(ctx, tx)
 		case s.background:
-			nodes, err = c.cache.getNodesLoadedSince(ctx, tx, s.searchStarted)
+			nodes, err = c.cache.getNodesReloadingIfStale(ctx, tx, s.searchStarted)
 		default: // bypass the cached nodes: they may include another transaction's uncommitted bookings
 			nodes, err = c.cache.reloadNodes(ctx, tx)
 		}
@@ -221,7 +221,7 @@ func (c *Capacity) tryBookNodes(ctx context.Context, ext *extension.Context, tx 
 		return false, err
 	}
 	for i, node := range nodes {
-		nodes[i] = s.nodeWithBooking(node, result.Chosen, ext.Clock.Now())
+		nodes[i] = s.copyNodeWithReservation(node, result.Chosen, ext.Clock.Now())
 	}
 	c.cache.updateNodes(chosen, nodes)
 	return true, nil
@@ -258,11 +258,11 @@ func (c *Capacity) writeAllocations(ctx context.Context, ext *extension.Context,
 	batch := &pgx.Batch{}
 	if !s.shouldAssignModuleNow(ext) {
 		s.setState(ext.Clock.Now(), api.ReservationBooked, "")
-		s.queueSave(batch)
+		s.queueInsertOrUpdate(batch)
 	}
 	ends := nilIfZero(s.Wanted.To)
 	for _, place := range chosen {
-		a := api.Allocation{ID: newID(), Node: place.Node, Resources: s.request.Resources}
+		a := api.Allocation{ID: newRandomID(), Node: place.Node, Resources: s.request.Resources}
 		atoms := make([]int64, len(place.Atoms))
 		for i, atom := range place.Atoms {
 			atoms[i] = atom.ID
@@ -288,7 +288,7 @@ SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5
 		batch.Queue(`UPDATE mesh.reservations SET manifest = $2, demand = $3 WHERE id = $1`, s.ID, s.needs.manifest, s.demand)
 	}
 	operation := "book reservation " + s.ID
-	if len(s.request.Devices)+len(s.request.Claims) == 0 { // without devices or claims the writes cannot conflict, so queue them for the next round trip
+	if len(s.request.Devices)+len(s.request.Claims) == 0 { // only bookings of devices and claims can conflict, so these writes can wait for the next query
 		for _, q := range batch.QueuedQueries {
 			if err := work.QueueExec(ctx, tx, operation, q.SQL, q.Arguments...); err != nil {
 				return err
@@ -306,11 +306,12 @@ SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5
 	if s.shouldAssignModuleNow(ext) {
 		return nil
 	}
-	return errors.Join(recomposeNodesWithReservedDevices(ctx, ext, tx, s.reservation), s.publishState(ctx, ext, tx))
+	return errors.Join(recomposeNodesWithReservedDevices(ctx, ext, tx, s.reservation), s.publishStateEvent(ctx, ext, tx))
 }
 
-// nodeWithBooking returns a copy of node with the reservation booked on it.
-func (s *placementAttempt) nodeWithBooking(node *placement.Node, chosen []placement.Ranked, at time.Time) *placement.Node {
+// copyNodeWithReservation returns a copy of node in which the reservation's capacity, claims and chosen
+// devices are marked as taken.
+func (s *placementAttempt) copyNodeWithReservation(node *placement.Node, chosen []placement.Ranked, at time.Time) *placement.Node {
 	updated := *node
 	updated.Holds = slices.Clone(node.Holds)
 	held := placement.Held{By: s.holderName(), During: s.period()}

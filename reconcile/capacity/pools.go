@@ -104,24 +104,24 @@ func (c *Capacity) listPools(ctx context.Context, tx pgx.Tx) ([]api.Pool, error)
 	return out, err
 }
 
-func poolNames(ctx context.Context, ext *extension.Context) (all []string, err error) {
+func listUnarchivedPoolNames(ctx context.Context, ext *extension.Context) (all []string, err error) {
 	err = ext.Transact(ctx, func(tx pgx.Tx) (err error) {
 		all, err = queryStrings(ctx, tx, `SELECT name FROM mesh.pools WHERE archived_at IS NULL ORDER BY name`)
 		return err
 	})
-	return all, err // not "return all, ext.Transact(...)", which might read all before the callback sets it
+	return all, err
 }
 
 func listPoolsForAuthorization(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 	pools, err := readPools(ctx, tx, `ORDER BY name`)
 	rows := make([]extension.Projected, len(pools))
 	for i, p := range pools {
-		rows[i] = p.authzRow()
+		rows[i] = p.toAuthorizationResource()
 	}
 	return rows, err
 }
 
-func (p pool) authzRow() extension.Projected {
+func (p pool) toAuthorizationResource() extension.Projected {
 	return extension.Projected{Resource: extension.Resource{Type: "pool", ID: p.Name}, Tenant: p.Tenant, Labels: p.Where}
 }
 
@@ -130,7 +130,7 @@ func checkPool(in api.Pool) error {
 		return fmt.Errorf("pool name %q must match %s", in.Name, namePattern)
 	}
 	if in.Class == "" && in.Sharing != "" {
-		return errors.New("sharing: a sharing mode requires a device class")
+		return errors.New("a pool that sets a device sharing mode must also set a device class")
 	}
 	var images []string
 	if list, ok := in.Policy[api.PolicyPrewarmImages]; ok && json.Unmarshal(list, &images) != nil {
@@ -151,7 +151,7 @@ func (c *Capacity) putPool(ctx context.Context, m *extension.MethodContext, in a
 	if in.Policy == nil {
 		in.Policy = map[string]json.RawMessage{}
 	}
-	if len(before) == 0 || !samePolicy(before[0].Policy, in.Policy) {
+	if len(before) == 0 || !poolPoliciesEqual(before[0].Policy, in.Policy) {
 		readers := m.Registry.Parts(extension.KindPoolPolicy)
 		for _, key := range slices.Sorted(maps.Keys(in.Policy)) {
 			if key != api.PolicyPrewarmImages && len(readers) == 0 {
@@ -175,8 +175,9 @@ ON CONFLICT (name) DO UPDATE SET tenant = excluded.tenant, labels = excluded.lab
 	return c.propagatePoolChange(ctx, m, in.Name)
 }
 
-// samePolicy compares policies as JSON values, because the database reformats their text.
-func samePolicy(a, b map[string]json.RawMessage) bool {
+// poolPoliciesEqual compares two pool policies as decoded JSON. Comparing bytes would fail, because
+// PostgreSQL reformats the JSON that it stores.
+func poolPoliciesEqual(a, b map[string]json.RawMessage) bool {
 	normalise := func(policy map[string]json.RawMessage) (out any) {
 		text, _ := json.Marshal(policy)
 		_ = json.Unmarshal(text, &out)
@@ -192,7 +193,7 @@ func (c *Capacity) propagatePoolChange(ctx context.Context, m *extension.MethodC
 	if err != nil {
 		return updated.Pool, err
 	}
-	if err := m.Authz.Upsert(ctx, m.Tx, updated.authzRow()); err != nil {
+	if err := m.Authz.Upsert(ctx, m.Tx, updated.toAuthorizationResource()); err != nil {
 		return updated.Pool, err
 	}
 	all, err := c.readPoolNodes(ctx, m.Tx, "")

@@ -23,7 +23,7 @@ func (c *Capacity) preemptSpotReservations(ctx context.Context, ext *extension.C
 WHERE r.ended_at IS NULL AND r.spot AND r.priority < $1 AND r.state IN ('booked', 'bound') ORDER BY r.priority, r.created_at DESC, r.id`,
 		s.Wanted.Priority)
 	if err == nil {
-		spots, err = withoutStateful(ctx, tx, spots)
+		spots, err = excludeStatefulReservations(ctx, tx, spots)
 	}
 	if err != nil || len(spots) == 0 {
 		return false, err
@@ -98,7 +98,7 @@ func (s *placementAttempt) chooseReservationsToEvict(candidates []reservation, n
 			victims = append(victims, spot)
 		}
 	}
-	for i := len(victims) - 1; i >= 0; i-- { // spare each victim whose capacity is not needed after all, highest priority first
+	for i := len(victims) - 1; i >= 0; i-- { // avoid preempting a reservation if the request fits anyway; check the highest priority first
 		if fewer := slices.Delete(slices.Clone(victims), i, i+1); len(fewer) > 0 && slices.Equal(planWithout(fewer), chosen) {
 			victims = fewer
 		}

@@ -51,7 +51,7 @@ func checkDemandWithinQuota(ctx context.Context, tx pgx.Tx, tenant string, deman
 			return &api.Error{
 				Code: api.CodeConflict,
 				Message: fmt.Sprintf("the quota of %s is %d %s: %d already reserved, %d more requested",
-					describeTenant(tenant), limit, resource, sums[resource], demand[resource]),
+					tenantDisplayName(tenant), limit, resource, sums[resource], demand[resource]),
 				Remedy: "release a reservation, or raise the limit with `mesh quota set`",
 			}
 		}
@@ -69,8 +69,8 @@ func (r *reservation) demandsDevices() bool {
 	return false
 }
 
-// retryDeviceClaimsIfTenantHasQuota schedules another attempt to book the devices that modules claim, because
-// the tenant's quota may now allow them.
+// retryDeviceClaimsIfTenantHasQuota retries modules' requests for devices, which the tenant's quota may have
+// blocked earlier. It does nothing if no quota is set for the tenant.
 func retryDeviceClaimsIfTenantHasQuota(ctx context.Context, ext *extension.Context, tx pgx.Tx, tenant string) error {
 	limited, err := queryStrings(ctx, tx, `SELECT tenant FROM mesh.quotas WHERE tenant = $1`, tenant)
 	if err != nil || len(limited) == 0 {
@@ -79,7 +79,7 @@ func retryDeviceClaimsIfTenantHasQuota(ctx context.Context, ext *extension.Conte
 	return recomposeNodesWithDeviceClaims(ctx, ext, tx, "")
 }
 
-func describeTenant(tenant string) string {
+func tenantDisplayName(tenant string) string {
 	if tenant == "" {
 		return "the mesh itself"
 	}
@@ -94,7 +94,7 @@ var resourceCorrections = map[string]string{
 
 func validateQuotaLimits(in api.Quota) error {
 	for resource, limit := range in.Limits {
-		if correct := resourceCorrections[resource]; correct != "" { // reject only common wrong names; any other name may be a valid device class
+		if correct := resourceCorrections[resource]; correct != "" { // reject only known mistakes such as "ram"; any other name could be a device class
 			return fmt.Errorf("limits: unknown resource %s; use %s", resource, correct)
 		}
 		if limit < 0 {
@@ -193,7 +193,7 @@ ON CONFLICT (tenant, at, what) DO UPDATE SET amount = u.amount + excluded.amount
 	})
 }
 
-func showUsage(ctx context.Context, c *extension.MethodContext, in api.UsageIn) (api.UsageOut, error) {
+func queryTenantCapacityUsage(ctx context.Context, c *extension.MethodContext, in api.UsageIn) (api.UsageOut, error) {
 	out := api.UsageOut{Tenant: in.Tenant, From: in.From, To: in.To, Used: map[string]float64{}}
 	if out.To.IsZero() {
 		out.To = c.Clock.Now()

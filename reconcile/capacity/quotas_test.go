@@ -28,7 +28,7 @@ func TestRebuildRecordsUsageAtOldDemand(t *testing.T) {
 	m.recordBuild("train", withGPUClaim(1))
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train", Replicas: new(1)})
 	m.Settle()
-	m.advanceWithReports(30 * time.Second)
+	m.advanceClockWithHeartbeats(30 * time.Second)
 	m.recordBuild("train", withGPUClaim(2))
 	expectEqual(t, "GPU seconds", m.queryInt(`SELECT coalesce(sum(amount), 0)::int FROM mesh.capacity_usage WHERE what = 'gpu'`), 30)
 }

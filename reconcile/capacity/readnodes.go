@@ -21,10 +21,10 @@ func lockNodes(ctx context.Context, tx pgx.Tx, names []string) ([]*placement.Nod
 	batch := &pgx.Batch{}
 	batch.Queue(`SAVEPOINT held`)
 	batch.Queue(lockNodesSQL, names)
-	return readNodesInBatch(ctx, tx, batch, names)
+	return sendBatchAndReadNodes(ctx, tx, batch, names)
 }
 
-// rollbackNodeLocks undoes everything since lockNodes and releases its locks.
+// rollbackNodeLocks rolls tx back to the savepoint that lockNodes created, which releases the node locks.
 func rollbackNodeLocks(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `ROLLBACK TO SAVEPOINT held`)
 	return err
@@ -32,22 +32,23 @@ func rollbackNodeLocks(ctx context.Context, tx pgx.Tx) error {
 
 // readNodes reads the named nodes, or all nodes if names is nil.
 func readNodes(ctx context.Context, tx pgx.Tx, names []string) ([]*placement.Node, error) {
-	return readNodesInBatch(ctx, tx, &pgx.Batch{}, names)
+	return sendBatchAndReadNodes(ctx, tx, &pgx.Batch{}, names)
 }
 
-// readNodesInBatch is like readNodes, but first runs the statements already in batch.
-func readNodesInBatch(ctx context.Context, tx pgx.Tx, batch *pgx.Batch, names []string) ([]*placement.Node, error) {
+// sendBatchAndReadNodes runs the SQL statements in batch and then reads the nodes, as readNodes does. Sending
+// the queries together saves a round trip.
+func sendBatchAndReadNodes(ctx context.Context, tx pgx.Tx, batch *pgx.Batch, names []string) ([]*placement.Node, error) {
 	r := nodeReader{batch: batch, names: names, byName: map[string]*placement.Node{}, bookings: map[int64][]placement.Held{}}
 	r.queueNodesQuery()
-	r.queueAssignmentsQuery()
+	r.addAssignmentsQueryToBatch()
 	r.queueAllocationsQuery()
-	r.queueBookingsQuery()
+	r.queueDeviceBookingsQuery()
 	r.queueDevicesAndClaimsQuery()
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return nil, fmt.Errorf("read node capacity: %w", err)
 	}
 	for _, n := range r.nodes {
-		copyBookingsWithinGPUCards(n.Atoms, r.bookings)
+		markDevicesOnSameGPUAsBooked(n.Atoms, r.bookings)
 	}
 	return r.nodes, r.addAssignedModules(ctx, tx)
 }
@@ -78,8 +79,8 @@ func (r *nodeReader) nodeFilterSQL(column string) string {
 	return column + " = ANY($1)"
 }
 
-// queueQuery adds a query to the batch, with the names of the nodes to read as parameter $1 (see
-// nodeFilterSQL). scan is called for each result row.
+// queueQuery adds a query to the pgx batch and arranges for scan to be called on each result row. The query
+// receives the requested node names as $1 (see nodeFilterSQL).
 func (r *nodeReader) queueQuery(sql string, scan func(pgx.Row) error) {
 	var arg any = r.names
 	if len(r.names) == 1 {
@@ -110,7 +111,7 @@ WHERE `+r.nodeFilterSQL("n.name")+` ORDER BY n.name COLLATE "C"`, func(row pgx.R
 	})
 }
 
-func (r *nodeReader) queueAssignmentsQuery() {
+func (r *nodeReader) addAssignmentsQueryToBatch() {
 	r.queueQuery(`
 SELECT a.node, a.module, coalesce(a.pinned, m.digest, ''), a.origin
 FROM mesh.assignments a LEFT JOIN mesh.manifests m ON m.module = a.module
@@ -146,7 +147,7 @@ FROM mesh.allocations WHERE `+r.nodeFilterSQL("node")+` AND NOT (`+openEnded+`) 
 	})
 }
 
-func (r *nodeReader) queueBookingsQuery() {
+func (r *nodeReader) queueDeviceBookingsQuery() {
 	r.queueQuery(`
 SELECT atom, holder, starts_at, ends_at FROM mesh.bookings
 WHERE `+r.nodeFilterSQL("node")+` ORDER BY atom, starts_at`, func(row pgx.Row) error {
@@ -206,7 +207,7 @@ func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 		if m.origin != inventory.OriginPlacer { // modules placed by the scheduler are already counted through their reservations
 			n.Used = n.Used.Plus(needs.amounts)
 		}
-		for _, claim := range append([]string{""}, needs.claims...) { // add a claim named "" to mark the node as in use, which blocks whole-node reservations
+		for _, claim := range append([]string{""}, needs.claims...) { // the extra "" claim marks the node as in use, so that it cannot be reserved whole
 			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: m.module}})
 		}
 	}

@@ -44,7 +44,7 @@ const pinnedDigestSQL = `(
 func (c *Capacity) reconcileReservations(ctx context.Context, run *extension.Run, key string) (string, error) {
 	waiting := `('pending')`
 	if c.config.Placer == PlacerInline {
-		waiting = `('pending', 'queued')` // reservations may still be queued from when the controller used PlacerPoolLease
+		waiting = `('pending', 'queued')` // include reservations that were left queued when the Placer setting changed from PlacerPoolLease
 	}
 	began := time.Now()
 	var failed []error
@@ -62,11 +62,11 @@ WHERE r.ended_at IS NULL AND r.state = 'bound' ORDER BY r.id`, nil, c.endSuperse
 		{needsRepairSQL + ` ORDER BY r.priority DESC, r.created_at, r.id`, []any{rescheduleAfter}, c.repairReservation},
 		{`
 SELECT r.id FROM mesh.reservations r JOIN mesh.manifests m ON m.module = r.module
-WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pinnedDigestSQL + `, m.digest) ORDER BY r.id`, nil, refreshRequirements},
+WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pinnedDigestSQL + `, m.digest) ORDER BY r.id`, nil, updateReservationForNewManifest},
 		{`SELECT id FROM mesh.reservations WHERE state IN ` + waiting + ` ORDER BY priority DESC, created_at, id`, nil, c.retryPlacement},
 	}
 	if strings.Contains(key, timerKeyMarker) {
-		steps = steps[:3] // timer-triggered runs only start and end reservations; ending one schedules a run of all steps
+		steps = steps[:3] // a timer only starts and ends reservations; the other steps are scheduled when a reservation ends
 	}
 	for _, step := range steps {
 		failed = append(failed, c.forEachReservation(ctx, run, began, step.do, step.query, step.args...))
@@ -83,7 +83,7 @@ func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, b
 		return err
 	})}
 	for _, id := range ids {
-		failed = append(failed, c.runStepOnLockedReservation(ctx, run, id, began, fn))
+		failed = append(failed, c.withLockedReservation(ctx, run, id, began, fn))
 	}
 	return errors.Join(failed...)
 }
@@ -91,10 +91,10 @@ func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, b
 // reservationStep is an operation on one locked reservation.
 type reservationStep func(context.Context, *extension.Context, pgx.Tx, *reservation) error
 
-// runStepOnLockedReservation locks a reservation and calls fn in a separate transaction, so that a failure
-// does not affect other reservations. If fn fails with an api.Error, the message is stored in the
-// reservation's Reason field instead of being returned.
-func (c *Capacity) runStepOnLockedReservation(ctx context.Context, run *extension.Run, id string, began time.Time, fn reservationStep) error {
+// withLockedReservation opens a transaction, locks the reservation and calls fn. Each reservation gets its
+// own transaction, so a failure does not affect the others. An api.Error from fn is not returned; its message
+// is stored in the reservation's Reason field.
+func (c *Capacity) withLockedReservation(ctx context.Context, run *extension.Run, id string, began time.Time, fn reservationStep) error {
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
 		r, err := lockReservation(ctx, tx, api.ReservationRef{ID: id})
 		if err != nil || r.State == api.ReservationEnded {
@@ -166,12 +166,12 @@ func (c *Capacity) startReservation(ctx context.Context, ext *extension.Context,
 	return c.placeReservation(ctx, ext, tx, r, map[string]string{rejection.node: rejection.reason})
 }
 
-// refreshRequirements updates a reservation to match the requirements in its module's new manifest. The
+// updateReservationForNewManifest updates a reservation to match the requirements in its module's new manifest. The
 // module stays on its node even if it no longer fits.
 //
 // Ports and roles that the new manifest adds are not booked, because the module's assignment already keeps
 // other modules from claiming them. Devices are booked again when the node's declaration is next computed.
-func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
+func updateReservationForNewManifest(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
 	var at string
 	if err := tx.QueryRow(ctx, `SELECT coalesce(`+pinnedDigestSQL+`, '') FROM mesh.reservations r WHERE r.id = $1`, r.ID).Scan(&at); err != nil {
 		return fmt.Errorf("look up the pinned manifest for module %s: %w", r.Module, err)
@@ -196,8 +196,8 @@ WHERE l.id = b.allocation AND d.id = b.atom AND l.reservation = $1 AND d.class =
 	return nil
 }
 
-// repairReservation looks for a new node for a reservation whose node, device or assignment is no longer
-// available. If the module may still be running, it stays on its node unless it fits on another. A stateful
+// repairReservation tries to move a reservation that has lost its node, a device or its module's assignment.
+// If no other node fits and the module may still be running, the reservation stays where it is. A stateful
 // module is never moved.
 func (c *Capacity) repairReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	still, err := queryStrings(ctx, tx, needsRepairSQL+` AND r.id = $2`, rescheduleAfter, r.ID)
@@ -241,13 +241,13 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 	return savepoint.Commit(ctx)
 }
 
-// keepStatefulModuleOnNode handles a reservation that would normally be moved, but whose module has data on
-// the node. problem describes what is wrong with the node, and is recorded in the reservation's Reason. If
-// problem is empty, the module has only lost its assignment (for example in a rollback), and the function
-// tries to assign it to the same node again.
+// keepStatefulModuleOnNode leaves a reservation on its node, because moving it would separate its module from
+// its data. It records problem, which describes what is wrong with the node, in the reservation's Reason. An
+// empty problem means that the node is fine but the module was unassigned; the function then tries to
+// reassign the module there.
 func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
 	if problem == "" {
-		if stayed, err := c.rebookInPlace(ctx, ext, tx, r); err != nil || stayed {
+		if stayed, err := c.tryRebookOnSameNodes(ctx, ext, tx, r); err != nil || stayed {
 			return err
 		}
 		problem = "cannot run it"
@@ -263,7 +263,7 @@ func scheduleNextReconcile(ctx context.Context, ext *extension.Context, tx pgx.T
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
 	if err != nil {
-		return fmt.Errorf("clear the problem message on recovered reservations: %w", err)
+		return fmt.Errorf("clear the failure reason of reservations that no longer need repair: %w", err)
 	}
 	var next *time.Time
 	err = tx.QueryRow(ctx, `
@@ -334,8 +334,9 @@ func checkPendingReservations(ctx context.Context, ext *extension.Context) (find
 	return findings, err
 }
 
-// reservationsBoundTo returns the reservations whose module the scheduler assigned to node.
-func reservationsBoundTo(ctx context.Context, tx pgx.Tx, node string) ([]reservation, error) {
+// scheduledModuleReservationsOnNode returns the active reservations for which the scheduler has assigned a
+// module to node.
+func scheduledModuleReservationsOnNode(ctx context.Context, tx pgx.Tx, node string) ([]reservation, error) {
 	return readReservations(ctx, tx, `
 WHERE r.ended_at IS NULL AND r.state = 'bound' AND EXISTS (
   SELECT FROM mesh.allocations l JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module AND a.origin = 'placer'
@@ -349,7 +350,7 @@ const reasonLeaving = "the module is leaving this node"
 // Elsewhere reports where each scheduler-placed module on node would move if the node were drained, or why it
 // would have to wait. It changes nothing.
 func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[string]api.Instead, error) {
-	bound, err := reservationsBoundTo(ctx, tx, node)
+	bound, err := scheduledModuleReservationsOnNode(ctx, tx, node)
 	if err != nil || len(bound) == 0 {
 		return nil, err
 	}
@@ -371,9 +372,9 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 			continue
 		}
 		destinations[r.Module] = api.Instead{Node: result.Chosen[0].Node}
-		for i, n := range nodes { // count this module's usage when choosing a node for the next module
+		for i, n := range nodes { // simulate this booking on the chosen node, so that the next module sees the reduced capacity
 			if n.ID == result.Chosen[0].Node {
-				nodes[i] = s.nodeWithBooking(n, result.Chosen, c.ext.Clock.Now())
+				nodes[i] = s.copyNodeWithReservation(n, result.Chosen, c.ext.Clock.Now())
 			}
 		}
 	}
@@ -383,7 +384,7 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 // Leave moves the given scheduler-placed modules off node, or all of them if modules is nil. For each module
 // it returns the new node, or the reason why none was found.
 func (c *Capacity) Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error) {
-	bound, err := reservationsBoundTo(ctx, tx, node)
+	bound, err := scheduledModuleReservationsOnNode(ctx, tx, node)
 	if err != nil {
 		return nil, err
 	}

@@ -40,9 +40,9 @@ func TestReplicasMoveOffUnreachableAndDrainedNodes(t *testing.T) {
 		return ""
 	}
 	lost, spare := m.assignedNodes("web")[0], free()
-	m.advanceWithReports(6*time.Minute, lost)
+	m.advanceClockWithHeartbeats(6*time.Minute, lost)
 	expectEqual(t, "on the unreachable node within the grace period", slices.Contains(m.assignedNodes("web"), lost), true)
-	m.advanceWithReports(2*time.Minute, lost)
+	m.advanceClockWithHeartbeats(2*time.Minute, lost)
 	expectEqual(t, "on the unreachable node after the grace period", slices.Contains(m.assignedNodes("web"), lost), false)
 	expectEqual(t, "on the spare node", slices.Contains(m.assignedNodes("web"), spare), true)
 
@@ -62,22 +62,22 @@ func TestReplicasMoveOffUnreachableAndDrainedNodes(t *testing.T) {
 	expectEqual(t, "replicas after uncordon", len(m.assignedNodes("web")), 2)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(3)})
 	expectEqual(t, "nodes with three replicas", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
-	m.advanceWithReports(10*time.Minute, "n2")
+	m.advanceClockWithHeartbeats(10*time.Minute, "n2")
 	expectEqual(t, "nodes when no other node fits", m.assignedNodes("web"), []string{"n1", "n2", "n3"})
 	silent := mustCall(m, api.ReservationList, api.ReservationListIn{Node: "n2"}).Reservations[0]
 	expectEqual(t, "reason", silent.Reason, "n2 is silent, and no node fits (3 nodes): 2 × excluded: already has the module, 1 × cordoned: silent")
 	m.sendReports("n2")
-	m.advanceWithReports(time.Minute)
+	m.advanceClockWithHeartbeats(time.Minute)
 	expectEqual(t, "reason after the node recovers", m.getReservation(silent.ID).Reason, "")
 
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(0)})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "store", Replicas: new(1)})
 	data := m.assignedNodes("store")
-	m.advanceWithReports(20*time.Minute, data...)
+	m.advanceClockWithHeartbeats(20*time.Minute, data...)
 	expectEqual(t, "node of the stateful module", m.assignedNodes("store"), data)
 	delete(m.machines, data[0])
 	m.exec(`DELETE FROM mesh.nodes WHERE name = $1`, data[0])
-	m.advanceWithReports(2 * time.Minute)
+	m.advanceClockWithHeartbeats(2 * time.Minute)
 	expectEqual(t, "stateful replicas after the node is removed", len(m.assignedNodes("store")), 1)
 }
 
@@ -92,19 +92,19 @@ func TestMeshWideOutageMovesNothing(t *testing.T) {
 	m.recordBuild("web", nil)
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1)})
 	before := m.assignedNodes("web")
-	m.advanceWithReports(20*time.Minute, "n1", "n2", "n3")
+	m.advanceClockWithHeartbeats(20*time.Minute, "n1", "n2", "n3")
 	for _, node := range []string{"n1", "n2", "n3"} {
 		if !slices.Contains(before, node) {
 			m.sendReports(node) // the nodes that do not run the module reconnect first
 		}
 	}
-	m.advanceWithReports(2*time.Minute, before...)
+	m.advanceClockWithHeartbeats(2*time.Minute, before...)
 	expectEqual(t, "nodes", m.assignedNodes("web"), before)
-	m.advanceWithReports(5*time.Minute, before...)
+	m.advanceClockWithHeartbeats(5*time.Minute, before...)
 	expectEqual(t, "still on the node that stays unreachable", slices.Equal(m.assignedNodes("web"), before), false)
 }
 
-// A provider that was added as a dependency moves with its consumer.
+// When a drain moves a module to another node, the dependency that Mesh assigned for it must move too.
 func TestDrainMovesDependencies(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -218,7 +218,7 @@ func TestReservationEndKeepsManualAssignment(t *testing.T) {
 	m.recordBuild("night", nil)
 	m.reserve(api.ReservationIn{Module: "night", Wanted: api.Wanted{From: m.Now().Add(time.Hour), To: m.Now().Add(2 * time.Hour)}})
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "night", Node: "n1"})
-	m.advanceWithReports(3 * time.Hour)
+	m.advanceClockWithHeartbeats(3 * time.Hour)
 	expectEqual(t, "nodes after the reservation ends", m.assignedNodes("night"), []string{"n1"})
 }
 
@@ -274,14 +274,14 @@ func TestUsageIsRecordedAndRolledUp(t *testing.T) {
 	in := gpuRequest(1)
 	in.Wanted.Tenant, in.Wanted.Resources.CPU = "acme", 500
 	r := m.reserve(in)
-	m.advanceWithReports(30 * time.Minute)
+	m.advanceClockWithHeartbeats(30 * time.Minute)
 	used := func() map[string]float64 {
 		return mustCall(m, api.CapacityUsage, api.UsageIn{Tenant: "acme", To: m.Now().Add(time.Hour)}).Used
 	}
 	expectEqual(t, "usage after half an hour", used(), map[string]float64{"cpu": 250, "gpu": 0.5, "reservations": 0.5})
-	m.advanceWithReports(2 * time.Minute)
+	m.advanceClockWithHeartbeats(2 * time.Minute)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: r.ID})
-	m.advanceWithReports(10 * time.Minute)
+	m.advanceClockWithHeartbeats(10 * time.Minute)
 	expectEqual(t, "GPU minutes after release", used()["gpu"]*60, 32)
 	m.exec(`UPDATE mesh.capacity_usage SET at = at - interval '9 days'`)
 	m.exec(`UPDATE mesh.reservations SET ended_at = ended_at - interval '31 days'`)
@@ -385,8 +385,8 @@ func TestReconcilersDependOnPlacer(t *testing.T) {
 	}
 }
 
-// Capacity.Place, which applies mesh.json, replaces a whole placement, whereas the PlacementPut API method
-// merges changes into the existing placement.
+// Capacity.Place overwrites all of a placement's settings, as applying a mesh.json requires. The PlacementPut
+// API method changes only the settings that it is given.
 func TestPlaceReplacesAndPutMerges(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -450,7 +450,8 @@ func (m *mesh) onlyPlacement() api.PlaceIn {
 	return append(all, api.PlaceIn{})[0]
 }
 
-// The newest build fits on no node, which must not affect a replica pinned to an older one.
+// A replica pinned to an old build is scheduled by that build's requirements, even if no node meets those of
+// the newest build.
 func TestPinnedReplicaUsesPinnedRequirements(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -459,7 +460,7 @@ func TestPinnedReplicaUsesPinnedRequirements(t *testing.T) {
 	m.recordBuild("web", func(document *schema.Manifest) { document.Capabilities = []string{"warp-drive"} })
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", At: old})
 	expectEqual(t, "nodes", m.assignedNodes("web"), []string{"n1"})
-	m.advanceWithReports(2 * time.Minute)
+	m.advanceClockWithHeartbeats(2 * time.Minute)
 	expectEqual(t, "pin after reconciling", m.onlyPlacement().At, old)
 }
 
@@ -473,7 +474,7 @@ func TestReservationStartKeepsManualSettings(t *testing.T) {
 	wanted := api.Wanted{From: m.Context().Clock.Now().Add(time.Hour), Resources: placement.Amounts{CPU: 500}}
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Settings: map[string]string{"a": "placed"}, Wanted: &wanted})
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", Settings: map[string]string{"a": "mine"}})
-	m.advanceWithReports(2 * time.Hour)
+	m.advanceClockWithHeartbeats(2 * time.Hour)
 	expectEqual(t, "unchanged manual assignments", m.queryInt(`SELECT count(*) FROM mesh.assignments WHERE origin = 'hand' AND settings = '{"a": "mine"}'`), 1)
 	expectEqual(t, "reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NULL`), 0)
 }

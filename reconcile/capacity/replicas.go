@@ -32,12 +32,12 @@ func validatePlacement(in api.PlaceIn) error {
 		return nil
 	}
 	if in.Wanted.Gang > 0 {
-		return errors.New("gang: not supported for replicas; use `mesh reservation create` to book several nodes together")
+		return errors.New("option \"gang\" is not supported for replicas; use `mesh reservation create` to book several nodes together")
 	}
 	return validateRequirements(*in.Wanted)
 }
 
-func requireModule(ctx context.Context, tx pgx.Tx, module string) error {
+func checkModuleExists(ctx context.Context, tx pgx.Tx, module string) error {
 	known, err := inventory.Known(ctx, tx, module)
 	if err == nil && !known {
 		err = &api.Error{Code: api.CodeNotFound, Message: "module " + module + " not found", Remedy: "mesh status, or mesh repo add URL"}
@@ -45,8 +45,8 @@ func requireModule(ctx context.Context, tx pgx.Tx, module string) error {
 	return err
 }
 
-// requireNodes returns an error if one of the named nodes does not exist.
-func requireNodes(ctx context.Context, tx pgx.Tx, names ...string) error {
+// checkNodesExist returns an error if one of the named nodes does not exist.
+func checkNodesExist(ctx context.Context, tx pgx.Tx, names ...string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -58,12 +58,13 @@ func requireNodes(ctx context.Context, tx pgx.Tx, names ...string) error {
 	return err
 }
 
-// requireModuleAndNodes catches typos by checking that the module and the excluded nodes exist.
-func requireModuleAndNodes(ctx context.Context, tx pgx.Tx, in api.PlaceIn) error {
-	if err := requireModule(ctx, tx, in.Module); err != nil || in.Wanted == nil {
+// checkPlacementNamesExist returns an error if a placement request names an unknown module or excludes an
+// unknown node.
+func checkPlacementNamesExist(ctx context.Context, tx pgx.Tx, in api.PlaceIn) error {
+	if err := checkModuleExists(ctx, tx, in.Module); err != nil || in.Wanted == nil {
 		return err
 	}
-	return requireNodes(ctx, tx, in.Wanted.Exclude...)
+	return checkNodesExist(ctx, tx, in.Wanted.Exclude...)
 }
 
 // readReplicas returns the reservations for a module's replicas in a pool. Replicas already placed on a node
@@ -85,13 +86,13 @@ func newReplica(existing []reservation, spec replicaSpec) reservation {
 		r.Wanted = *spec.Wanted
 	}
 	r.Wanted.Pool, r.Wanted.Tenant = poolNameOrDefault(api.Wanted{Pool: spec.Pool}), spec.Tenant
-	r.assignment = spec.applyTo(r.assignment)
+	r.assignment = spec.applyToAssignment(r.assignment)
 	return r
 }
 
 // putPlacement is the API handler that creates, changes or scales a module's replicas in a pool.
 func (c *Capacity) putPlacement(ctx context.Context, m *extension.MethodContext, in api.PlaceIn) (api.PlaceOut, error) {
-	if err := errors.Join(inventory.LockAssignments(ctx, m.Tx), requireModuleAndNodes(ctx, m.Tx, in)); err != nil {
+	if err := errors.Join(inventory.LockAssignments(ctx, m.Tx), checkPlacementNamesExist(ctx, m.Tx, in)); err != nil {
 		return api.PlaceOut{}, err
 	}
 	return c.syncReplicas(ctx, m, replicaSpec{PlaceIn: in})
@@ -126,7 +127,7 @@ WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL
 		var later bool
 		var as api.Assignment
 		err = row.Scan(&in.Module, &in.Pool, &in.Tenant, in.Wanted, &later, in.Replicas, &as)
-		if in.Settings, in.Bindings = as.Settings, as.Bindings; as.RolledBack == "" { // omit a pin that a rollback set, because it was not requested in the placement
+		if in.Settings, in.Bindings = as.Settings, as.Bindings; as.RolledBack == "" { // include the pinned manifest only if the user chose it, not if a rollback set it
 			in.At = as.At
 		}
 		in.Wanted.Pool, in.Wanted.Tenant = "", ""
@@ -144,7 +145,7 @@ WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL
 // replicaSpec is the desired state of a module's replicas.
 type replicaSpec struct {
 	api.PlaceIn
-	replace bool // replace the settings, bindings and pin instead of merging them
+	replace bool // overwrite the existing settings, bindings and pin, instead of merging the requested ones into them
 }
 
 // syncReplicas creates, updates and removes a module's replicas in a pool to match spec. The caller must hold
@@ -184,7 +185,7 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 			return out, err
 		}
 	}
-	// Scale down first, to free capacity for the remaining replicas' new requirements.
+	// Remove surplus replicas first. The remaining replicas are updated next and may need the freed capacity.
 	if existing, err = c.scaleDown(ctx, m, existing, next, wanted); err != nil {
 		return out, err
 	}
@@ -227,7 +228,7 @@ func checkReplicasBelongToTenant(existing []reservation, in replicaSpec) error {
 		return &api.Error{
 			Code: api.CodeForbidden,
 			Message: fmt.Sprintf("the replicas of %s in the pool %s belong to %s",
-				in.Module, existing[0].Wanted.Pool, describeTenant(existing[0].Wanted.Tenant)),
+				in.Module, existing[0].Wanted.Pool, tenantDisplayName(existing[0].Wanted.Tenant)),
 			Remedy: "specify their tenant with --tenant, or remove them first with --replicas 0",
 		}
 	}
@@ -281,8 +282,9 @@ func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing 
 	return unscheduledNodes, err
 }
 
-// applyTo returns the assignment with the spec's settings, bindings and pin applied.
-func (in replicaSpec) applyTo(a api.Assignment) api.Assignment {
+// applyToAssignment returns a copy of a, updated with the settings, bindings and pin requested for the
+// replicas.
+func (in replicaSpec) applyToAssignment(a api.Assignment) api.Assignment {
 	merge := func(before, now map[string]string) map[string]string {
 		values := map[string]string{}
 		if !in.replace {
@@ -297,7 +299,7 @@ func (in replicaSpec) applyTo(a api.Assignment) api.Assignment {
 	switch {
 	case in.At != "":
 		a.At, a.RolledBack = in.At, ""
-	case in.Latest, in.replace && a.RolledBack == "": // unpin the module; replacing the spec keeps a pin that a rollback set
+	case in.Latest, in.replace && a.RolledBack == "": // unpin if asked to; replacing the spec also unpins, unless the pin came from a rollback
 		a.At, a.RolledBack = "", ""
 	}
 	a.Settings, a.Bindings = merge(a.Settings, in.Settings), merge(a.Bindings, in.Bindings)
@@ -307,7 +309,7 @@ func (in replicaSpec) applyTo(a api.Assignment) api.Assignment {
 // updateReplica applies new requirements and settings to a replica. The replica stays on its node if it still
 // fits there. If a placed replica would fit nowhere, the update fails.
 func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext, r *reservation, wanted api.Wanted, in replicaSpec) error {
-	assignment, starts := in.applyTo(r.assignment), r.starts
+	assignment, starts := in.applyToAssignment(r.assignment), r.starts
 	if now := m.Clock.Now(); starts.After(now) { // not started yet, so the start time can change
 		next := reservation{Reservation: api.Reservation{Wanted: wanted}}
 		next.setStartTime(now)
@@ -346,7 +348,7 @@ UPDATE mesh.reservations SET wanted = $2, demand = $3, priority = $4, spot = $5,
 	if len(r.Allocations) == 0 {
 		return c.placeReservation(ctx, m.Context, m.Tx, r, nil)
 	}
-	if stayed, err := c.rebookInPlace(ctx, m.Context, m.Tx, r); err != nil || stayed {
+	if stayed, err := c.tryRebookOnSameNodes(ctx, m.Context, m.Tx, r); err != nil || stayed {
 		return errors.Join(err, r.scheduleTimers(ctx, m.Context, m.Tx))
 	}
 	return c.moveReplica(ctx, m, r, in)
@@ -362,7 +364,7 @@ func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, 
 	if err := c.vacateNodes(ctx, m.Context, m.Tx, r); err != nil {
 		return err
 	}
-	r.assignment = in.applyTo(r.assignment)
+	r.assignment = in.applyToAssignment(r.assignment)
 	err := c.placeReservation(ctx, m.Context, m.Tx, r, nil)
 	if err == nil && r.State == api.ReservationPending {
 		err = &api.Error{
@@ -373,9 +375,9 @@ func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, 
 	return err
 }
 
-// rebookInPlace tries to fit reservation r's changed requirements on the nodes that it already occupies, and
+// tryRebookOnSameNodes tries to fit reservation r's changed requirements on the nodes that it already occupies, and
 // reports whether it succeeded.
-func (c *Capacity) rebookInPlace(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) (bool, error) {
+func (c *Capacity) tryRebookOnSameNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
 		return false, fmt.Errorf("create savepoint before rebooking reservation %s: %w", r.ID, err)

@@ -113,7 +113,7 @@ func hasImageCacheTable(ctx context.Context, tx pgx.Tx) (exists bool, err error)
 	return exists, err
 }
 
-// prewarmImagesSection returns the images that a node should pull in advance.
+// prewarmImagesSection returns the part of a node's declaration that lists the images to pull in advance.
 func prewarmImagesSection(ctx context.Context, ext *extension.Context, node extension.Node) (s extension.Section, err error) {
 	err = ext.Transact(ctx, func(tx pgx.Tx) error {
 		s.Site.CacheImages, err = imagesToPrewarm(ctx, tx, node)

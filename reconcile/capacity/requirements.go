@@ -37,7 +37,7 @@ var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
 // manifestRequirements derives a module's requirements from its manifest.
 func manifestRequirements(digest string, document schema.Manifest) requirements {
-	n := requirements{manifest: digest, capabilities: document.Capabilities, devices: claimedDevices(document)}
+	n := requirements{manifest: digest, capabilities: document.Capabilities, devices: deviceRequestsFromClaims(document)}
 	for _, claim := range document.Claims {
 		if label := compose.ClaimLabel(claim); label != "" {
 			n.claims = append(n.claims, label)
@@ -63,8 +63,8 @@ func manifestRequirements(digest string, document schema.Manifest) requirements 
 	return n
 }
 
-// claimedDevices returns a manifest's device claims as requests.
-func claimedDevices(document schema.Manifest) (requests []placement.DeviceRequest) {
+// deviceRequestsFromClaims converts a manifest's device claims to the scheduler's device requests.
+func deviceRequestsFromClaims(document schema.Manifest) (requests []placement.DeviceRequest) {
 	for _, claim := range document.Claims {
 		if claim.Device != "" {
 			requests = append(requests, placement.DeviceRequest{Class: claim.Device, Count: max(1, claim.Count), Topology: claim.Topology})
@@ -95,9 +95,9 @@ func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoi
 	return slices.Compact(common), false
 }
 
-// loadRequirements returns what a module needs from a node, according to its pinned manifest or, if
-// pinnedDigest is empty, its newest manifest. If the module has not been built or can run on no platform, the
-// string result says so.
+// loadRequirements returns what a module needs from a node. It reads the manifest with pinnedDigest, or the
+// newest manifest if that is empty. A non-empty string result explains why no node can run the module, for
+// example because it has not been built.
 func loadRequirements(ctx context.Context, tx pgx.Tx, module, pinnedDigest string) (requirements, string, error) {
 	if module == "" {
 		return requirements{}, "", nil
@@ -120,13 +120,13 @@ SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AN
 	return needs, "", err
 }
 
-// placementRequest builds the input of [placement.Plan] for r. peers lists the nodes that already have the
-// module.
+// placementRequest converts the reservation to a request for [placement.Plan]. peers lists the nodes that
+// already have a replica of the reservation's module.
 func (r *reservation) placementRequest(n requirements, peers []string) placement.Request {
 	w := r.Wanted
 	request := placement.Request{
 		Tenant: w.Tenant, Pool: poolNameOrDefault(w), Project: w.Project, Reservation: r.ID, Module: r.Module,
-		Devices: r.effectiveDevices(n.devices), Resources: r.effectiveAmounts(n), WholeNode: w.WholeNode,
+		Devices: r.mergeDeviceRequests(n.devices), Resources: r.effectiveAmounts(n), WholeNode: w.WholeNode,
 		Claims: n.claims, Platforms: n.platforms, Images: n.images,
 		Capabilities: slices.Concat(n.capabilities, w.Capabilities), Topology: w.Topology, Apart: w.Apart, Peers: peers,
 		During: r.period(), Priority: w.Priority, ExcludeNodes: w.Exclude, NodeLabels: w.Where,
@@ -137,7 +137,8 @@ func (r *reservation) placementRequest(n requirements, peers []string) placement
 	return request
 }
 
-// quotaDemand returns the amounts that the reservation counts against its tenant's quota.
+// quotaDemand returns how much of its tenant's quota the reservation uses, keyed by quota name such as "cpu"
+// or "memory".
 func (r *reservation) quotaDemand(n requirements) map[string]int64 {
 	size := int64(r.nodeCount())
 	amounts := r.effectiveAmounts(n)
@@ -145,24 +146,24 @@ func (r *reservation) quotaDemand(n requirements) map[string]int64 {
 	if r.Wanted.WholeNode {
 		demand["nodes"] = size
 	}
-	for _, d := range r.effectiveDevices(n.devices) {
+	for _, d := range r.mergeDeviceRequests(n.devices) {
 		demand[d.Class] += size * int64(d.Count)
 	}
 	maps.DeleteFunc(demand, func(_ string, amount int64) bool { return amount == 0 })
 	return demand
 }
 
-// effectiveAmounts returns the CPU, memory and disk that the reservation requests. An unset amount defaults
-// to the module's requirement in n.
+// effectiveAmounts returns the CPU, memory and disk to reserve. Each amount comes from the reservation if it
+// is set there, and otherwise from n, the module's own requirements.
 func (r *reservation) effectiveAmounts(n requirements) placement.Amounts {
 	a := r.Wanted.Resources
 	return placement.Amounts{CPU: cmp.Or(a.CPU, n.amounts.CPU), Memory: cmp.Or(a.Memory, n.amounts.Memory), Disk: cmp.Or(a.Disk, n.amounts.Disk)}
 }
 
-// effectiveDevices merges the devices that the reservation requests with those that its module's manifest
-// claims. If both ask for the same device class, the result uses the larger count and keeps the reservation's
-// other conditions on those devices.
-func (r *reservation) effectiveDevices(claims []placement.DeviceRequest) []placement.DeviceRequest {
+// mergeDeviceRequests combines the devices that the reservation asks for with claims, the devices that its
+// module needs. If both ask for the same class, such as GPUs, the larger count is used instead of the sum.
+// The reservation's device constraints still apply.
+func (r *reservation) mergeDeviceRequests(claims []placement.DeviceRequest) []placement.DeviceRequest {
 	requests := slices.Clone(r.Wanted.Devices)
 	for _, claim := range claims {
 		first := slices.IndexFunc(requests, func(d placement.DeviceRequest) bool { return d.Class == claim.Class })
@@ -202,9 +203,9 @@ func (r *reservation) isStateful(ctx context.Context, tx pgx.Tx) (bool, error) {
 	return false, nil
 }
 
-// withoutStateful omits the reservations whose module stores data on its node, because the scheduler must not
-// move those automatically.
-func withoutStateful(ctx context.Context, tx pgx.Tx, all []reservation) ([]reservation, error) {
+// excludeStatefulReservations drops the reservations of modules that store data on their node. The scheduler
+// must not move those modules automatically.
+func excludeStatefulReservations(ctx context.Context, tx pgx.Tx, all []reservation) ([]reservation, error) {
 	var movable []reservation
 	for _, r := range all {
 		stateful, err := r.isStateful(ctx, tx)

@@ -33,8 +33,8 @@ type reservation struct {
 	demand     map[string]int64
 	seed       int64 // seeds the random choice among the best nodes
 	starts     time.Time
-	// searchStarted is when this process started looking for nodes for the reservation. Node data cached
-	// before that time is reloaded before concluding that no node fits.
+	// searchStarted is when this process started looking for nodes for the reservation. If no node fits and
+	// the node cache is older than that, the search reloads the cache and tries again.
 	searchStarted time.Time
 	// background is set when a reconciler, rather than an API call, places the reservation. Placement may
 	// then rely on node data that another transaction cached.
@@ -49,9 +49,9 @@ func (r *reservation) period() placement.During {
 }
 
 // holderName returns the name shown as the holder of the reserved resources.
-func (r *reservation) holderName() string { return holderName(r.ID, r.Module) }
+func (r *reservation) holderName() string { return moduleOrReservationName(r.ID, r.Module) }
 
-func holderName(id, module string) string { return cmp.Or(module, "reservation "+id) }
+func moduleOrReservationName(id, module string) string { return cmp.Or(module, "reservation "+id) }
 
 // nodeCount returns the number of nodes that the reservation needs.
 func (r *reservation) nodeCount() int { return max(1, r.Wanted.Gang) }
@@ -61,7 +61,7 @@ const (
 	maxAmount = 1 << 50 // 1 PiB, small enough that sums do not overflow
 )
 
-func checkReservation(in api.ReservationIn) error {
+func validateReservationRequest(in api.ReservationIn) error {
 	w := in.Wanted
 	if in.Module == "" && w.Resources == (placement.Amounts{}) && len(w.Devices) == 0 && !w.WholeNode {
 		return errors.New("reservation is empty: specify a module, resources, devices or whole nodes")
@@ -104,7 +104,7 @@ func listReservations(ctx context.Context, c *extension.MethodContext, in api.Re
 		}
 	}
 	if in.Node != "" {
-		if err := requireNodes(ctx, c.Tx, in.Node); err != nil {
+		if err := checkNodesExist(ctx, c.Tx, in.Node); err != nil {
 			return api.ReservationListOut{}, err
 		}
 	}
@@ -169,13 +169,13 @@ func (c *Capacity) runAdmissionPlugins(ctx context.Context, request placement.Re
 	return nil
 }
 
-func newID() string { return strings.ToLower(rand.Text()[:10]) }
+func newRandomID() string { return strings.ToLower(rand.Text()[:10]) }
 
 // createReservation stores a new reservation and either chooses its nodes or queues it for the scheduler. The
 // caller must have run the admission plugins.
 func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	now := ext.Clock.Now()
-	r.ID, r.Created, r.searchStarted, r.seed = newID(), now, time.Now(), int64(c.config.Seed()>>1)
+	r.ID, r.Created, r.searchStarted, r.seed = newRandomID(), now, time.Now(), int64(c.config.Seed()>>1)
 	r.Wanted.Pool = poolNameOrDefault(r.Wanted)
 	r.setStartTime(now)
 	r.starts, r.Wanted.To = r.starts.Truncate(time.Microsecond), r.Wanted.To.Truncate(time.Microsecond) // truncate to the precision that PostgreSQL stores
@@ -212,9 +212,8 @@ func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context
 	return c.placeReservation(ctx, ext, tx, r, nil)
 }
 
-// timerKeyMarker is a substring that marks a work queue key as the timer for a reservation's start or end.
-// For such a key, reconcileReservations starts and ends the reservations that are due, and skips its other
-// work.
+// timerKeyMarker appears in the work queue keys that scheduleTimers creates: "<time> for <ID prefix>". When
+// reconcileReservations gets such a key, it only starts and ends the reservations that are due.
 const timerKeyMarker = " for "
 
 // scheduleTimers schedules reconcileReservations to run at r's start and end times. If r is still waiting for
@@ -255,10 +254,10 @@ func (r *reservation) transitionTo(ctx context.Context, ext *extension.Context, 
 	if err := r.save(ctx, tx); err != nil || !changed {
 		return err
 	}
-	return r.publishState(ctx, ext, tx)
+	return r.publishStateEvent(ctx, ext, tx)
 }
 
-// setState changes the state in memory only.
+// setState updates the reservation's state, reason and timestamps without writing to the database.
 func (r *reservation) setState(now time.Time, state, reason string) {
 	r.State, r.Reason = state, reason
 	switch {
@@ -271,7 +270,7 @@ func (r *reservation) setState(now time.Time, state, reason string) {
 	}
 }
 
-func (r *reservation) publishState(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
+func (r *reservation) publishStateEvent(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
 	return ext.Events.Publish(ctx, tx, extension.Event{
 		Type: "reservation." + r.State, Tenant: r.Wanted.Tenant, Subject: extension.Resource{Type: "reservation", ID: r.ID},
 		Data: map[string]any{"module": r.Module, "reason": r.Reason, "nodes": r.nodeNames()},
@@ -301,7 +300,7 @@ func (c *Capacity) endReservation(ctx context.Context, ext *extension.Context, t
 			return err
 		}
 	}
-	if r.demandsDevices() { // the freed quota may unblock another module's device claim
+	if r.demandsDevices() { // this frees some of the tenant's device quota, which another module may be waiting for
 		if err := retryDeviceClaimsIfTenantHasQuota(ctx, ext, tx, r.Wanted.Tenant); err != nil {
 			return err
 		}
@@ -315,7 +314,7 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 	var id string
 	err := tx.QueryRow(ctx, `SELECT reservation FROM mesh.allocations WHERE id = $1`, allocation).Scan(&id)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return &api.Error{Code: api.CodeNotFound, Message: "allocation " + allocation + " not found"}
+		return &api.Error{Code: api.CodeNotFound, Message: "capacity allocation " + allocation + " not found"}
 	}
 	if err != nil {
 		return fmt.Errorf("find the reservation that owns allocation %s: %w", allocation, err)

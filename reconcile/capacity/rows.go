@@ -90,15 +90,15 @@ func lockReservation(ctx context.Context, tx pgx.Tx, ref api.ReservationRef) (re
 
 func (r *reservation) save(ctx context.Context, tx pgx.Tx) error {
 	batch := &pgx.Batch{}
-	r.queueSave(batch)
+	r.queueInsertOrUpdate(batch)
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return fmt.Errorf("save reservation %s with state %s: %w", r.ID, r.State, err)
 	}
 	return nil
 }
 
-// queueSave adds a statement to batch that inserts the reservation or updates its state.
-func (r *reservation) queueSave(batch *pgx.Batch) {
+// queueInsertOrUpdate adds a statement to batch that inserts the reservation or updates its state.
+func (r *reservation) queueInsertOrUpdate(batch *pgx.Batch) {
 	if !r.unsaved {
 		batch.Queue(`
 UPDATE mesh.reservations SET state = $2, reason = $3, ended_at = $4, booked_at = $5,
@@ -116,11 +116,12 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $
 		r.Wanted.Priority, r.Wanted.Spot, r.starts, nilIfZero(r.Wanted.To), r.By, r.Created, nilIfZero(r.Booked))
 }
 
-// snapshotJSON encodes value immediately, because its maps may change before a queued statement is sent.
+// snapshotJSON encodes value as JSON for use as an argument of a queued SQL statement. Otherwise pgx would
+// encode it only when the statement is sent, and value's maps may have changed by then.
 func snapshotJSON(value any) any {
 	text, err := json.Marshal(value)
 	if err != nil {
-		return value // pgx reports the same error when it encodes the value
+		return value // leave the error to pgx, which will also fail to encode the value
 	}
 	return json.RawMessage(text)
 }

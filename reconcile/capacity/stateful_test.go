@@ -45,7 +45,7 @@ func TestStatefulModuleMovesOnlyWithTheFlag(t *testing.T) {
 	move := api.PlaceIn{Module: "volume", Wanted: &api.Wanted{Exclude: []string{"n1"}}}
 	expectAPIError(m, api.PlacementPut, move, api.CodeConflict, "is stateful", "volume data")
 	m.exec(`DELETE FROM mesh.assignments WHERE module = 'path'`) // simulate a rollback, which removes the assignment
-	m.advanceWithReports(8*time.Minute, "n1")
+	m.advanceClockWithHeartbeats(8*time.Minute, "n1")
 	expectEqual(t, "while n1 is unreachable", nodes(), []string{"n1", "n1", "n1", "n2", "n2"})
 
 	m.sendReports()

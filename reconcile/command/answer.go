@@ -7,9 +7,9 @@ const Topic = "command"
 
 // Command states. Held, pending, sent and accepted are intermediate; the rest are final.
 const (
-	StateHeld      = "held"      // waiting for its batch to be approved
+	StateHeld      = "held"      // part of a multi-node batch that another operator has not approved yet
 	StatePending   = "pending"   // stored but not yet sent
-	StateSent      = "sent"      // published while the node's host was connected
+	StateSent      = "sent"      // sent through the broker to a connected host, but not yet accepted
 	StateAccepted  = "accepted"  // received by the host and saved to its disk
 	StateSucceeded = "succeeded" // completed without error
 	StateFailed    = "failed"    // failed or refused; see the reason code

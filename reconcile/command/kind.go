@@ -37,10 +37,11 @@ type Kind struct {
 	SelfTerminating bool
 	// Attested is set if the node must sign its responses to this kind of command.
 	Attested bool
-	// Destructive marks commands that delete data from the machine. Like all commands, they run only if
-	// signed.
+	// Destructive marks commands that delete data from the machine. Only these commands can be put in a
+	// batch, which another operator must approve.
 	Destructive bool
-	// Roles is reserved for restricting a command to some agents. The only role, and the default, is [RoleNode].
+	// Roles lists the kinds of agent that may run the command. It is reserved for future use: the only role
+	// is [RoleNode], which is the default.
 	Roles []string
 	// Timeout limits the run time, measured from when the host accepts the command.
 	Timeout time.Duration

@@ -74,7 +74,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 		return nil, blocked
 	}
 	for i := range files {
-		files[i].Path, _ = v.expandText(files[i].Path)
+		files[i].Path, _ = v.expandReferences(files[i].Path)
 	}
 	out, cyclic := sortResources(append(files, out...))
 	if len(cyclic) > 0 {

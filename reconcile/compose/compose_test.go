@@ -439,8 +439,8 @@ func TestPathsHaveOneOwner(t *testing.T) {
 	}
 }
 
-// A host refuses a declaration with a duplicate port, so the module that newly requests the port must be
-// blocked and keep its previous resources.
+// If two modules want the same port, the one that already publishes it wins. The other is blocked at its
+// previous version, because the host would refuse a declaration that publishes a port twice.
 func TestExistingModuleKeepsPublishedPort(t *testing.T) {
 	t.Parallel()
 	publishing := func(id string, port int) schema.Resource {

@@ -38,7 +38,7 @@ func Diff(oldDecl, newDecl *schema.Declaration) []api.Change {
 		wanted[resource.ID] = true
 		previous, existed := existing[resource.ID]
 		if !existed {
-			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionCreate, Detail: describeCreation(resource)})
+			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionCreate, Detail: describeNewResource(resource)})
 			continue
 		}
 		if change := diffResource(previous, resource, oldDecl, newDecl); change.Detail != "" {
@@ -76,7 +76,7 @@ func diffResource(old, updated schema.Resource, before, after *schema.Declaratio
 	return change
 }
 
-func describeCreation(resource schema.Resource) string {
+func describeNewResource(resource schema.Resource) string {
 	switch {
 	case resource.Image != "":
 		return resource.Image
@@ -116,7 +116,7 @@ func diffFields(before, after schema.Resource) []string {
 		case "secrets":
 			out = append(out, strings.Join(changedKeys(before.Secrets, after.Secrets), ", ")+" changed")
 		case "files":
-			out = append(out, "files: "+cmp.Or(strings.Join(changedKeys(filesByTarget(before), filesByTarget(after)), ", "), "order")+" changed")
+			out = append(out, "files: "+cmp.Or(strings.Join(changedKeys(filesByContainerPath(before), filesByContainerPath(after)), ", "), "order")+" changed")
 		case "env":
 			out = append(out, "env: "+strings.Join(changedKeys(before.Env, after.Env), ", ")+" changed")
 		default:
@@ -180,7 +180,7 @@ func toJSONFields(value any) map[string]json.RawMessage {
 	return out
 }
 
-func filesByTarget(resource schema.Resource) map[string]schema.ContainerFile {
+func filesByContainerPath(resource schema.Resource) map[string]schema.ContainerFile {
 	files := map[string]schema.ContainerFile{}
 	for _, file := range resource.Files {
 		files[file.Target] = file

@@ -65,7 +65,8 @@ func (x *meshIndex) newBinding(module, node string, provision schema.Provision) 
 	}
 }
 
-// findProvision looks up a provision by name in the manifest that module uses on node.
+// findProvision returns the named entry from a module's "provides" list. It reads the version of the module
+// that is selected for the given node.
 func (m Mesh) findProvision(module, node, provision string) (schema.Provision, bool) {
 	for _, p := range m.On(module, node).Document.Provides {
 		if p.Name == provision {

@@ -5,17 +5,17 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// FoundationModule is a pseudo-module that owns the resources that the installer created. It also acts as the
-// provider of the installer's services, as long as no real module provides them.
+// FoundationModule is the name of a pseudo-module for the database, broker and registry that the installer
+// set up. It counts as the provider of each of those services until a real module provides it.
 const FoundationModule = "foundation"
 
-// Node holds the node properties that affect composition. Platform and Schema are zero until the node first
-// reports.
+// Node holds the properties of a node that are needed to compute its declaration. Platform and Schema are
+// zero until the node sends its first report.
 type Node struct {
 	Name         string
 	Address      string
 	Platform     string // os/arch
-	Schema       int    // newest schema version that its host supports
+	Schema       int    // newest declaration schema version that the node's mesh-host supports
 	Capabilities []string
 	Fingerprint  string // fingerprint of the public key to which the node's secrets are currently encrypted
 	Number       int    // the node's permanent unique number, which determines its private network address; 0 if unset
@@ -36,13 +36,12 @@ type Manifest struct {
 	Document schema.Manifest
 }
 
-// InUse names the active provider of a provision, such as the registry that holds the mesh's images. All
-// consumers bind to the active provider even if other providers are assigned, because the others lack its
-// data.
+// InUse names the module that currently provides a shared service, such as the registry that holds the mesh's
+// images. Other modules may offer the same service, but they lack the data, so all consumers use this one.
 type InUse struct {
 	Provision string
 	Module    string // name of the providing module, or FoundationModule
-	Node      string // empty for the foundation
+	Node      string // the provider's node; empty if Module is FoundationModule
 	Host      string
 	Port      int
 }
@@ -99,8 +98,8 @@ type Credential struct {
 	Sealed       schema.Sealed
 }
 
-// Grant is a consumer's sealed credential, delivered to a provider on the node being composed so that the
-// provider can create the account.
+// Grant is the sealed credential of a module that uses a provider, such as a database. The provider receives
+// it in order to create that module's account.
 type Grant struct {
 	Provider     string
 	Provision    string
@@ -116,11 +115,12 @@ type Input struct {
 	Secrets       []Secret
 	Credentials   []Credential
 	Grants        []Grant
-	PublicKeys    []PublicKey       // public keys of this node's modules, collected from every node that runs the same module
+	PublicKeys    []PublicKey       // for each module on this node, the public keys of that module's instances on all nodes
 	Foundation    []schema.Resource // resources installed by genesis, with IDs of the form "foundation/<id>"
 	ArtifactStore *schema.ArtifactStore
 	// Previous is the last pushed declaration, or nil. The resources of held-back modules are copied from it.
 	Previous *schema.Declaration
-	// Blocked lists modules that the caller holds back, for example because their devices could not be booked.
+	// Blocked lists modules that the caller wants left at their last pushed version, for example because
+	// their devices could not be reserved.
 	Blocked []api.Blocked
 }

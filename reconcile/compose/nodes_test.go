@@ -66,8 +66,8 @@ func TestPrivateAddressUserStartsAfterTunnel(t *testing.T) {
 	if after := findResource(t, pushed, "app/other").After; len(after) > 0 {
 		t.Errorf("app/other: after = %v, want none", after)
 	}
-	// Without the tunnel module, web cannot be composed and stays at its last pushed version. Its resources
-	// must no longer list the tunnel in After.
+	// Unassign the tunnel module. The module that needs it stays at its last pushed version, but its
+	// containers must no longer wait for the tunnel to start.
 	in.Mesh = newInput(in.Mesh.Nodes, in.Mesh.Assignments[:1], web).Mesh
 	in.Previous = &pushed
 	if after := findResource(t, mustCompose(t, in).Declaration, "app/inside").After; len(after) > 0 {

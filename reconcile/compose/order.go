@@ -54,10 +54,14 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 	return ordered, nil
 }
 
-// orderedResources returns all modules' resources, providers first, and adjusts their start order. A
-// container or service that uses the node's private address starts after the module that sets up that
-// address, because it cannot bind the address earlier. Dependencies on resources that no longer exist are
-// dropped; a blocked module's old version may still list them.
+// orderedResources returns the resources of all modules, with each provider before its consumers. It also
+// adjusts each resource's After list.
+//
+// A container or service that uses the node's private address is made to start after the module that sets up
+// that address.
+//
+// Entries for resources that no longer exist are removed. A module that is held back at an old version may
+// still have such entries.
 func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
 	var networkPrograms []string

@@ -41,9 +41,9 @@ func occupiesFilesystemPath(resource schema.Resource) bool {
 	return false
 }
 
-// findConflicts reports the module's paths that collide with each other or with those of other modules. It
-// checks published ports too, because a duplicate port makes the host refuse the whole declaration, which
-// would block every other module.
+// findConflicts checks that the module's file paths collide neither with each other nor with another
+// module's, and that its published ports are free. Catching a duplicate port here blocks only this module;
+// the host would reject the node's whole declaration.
 func (p *pathAndPortOwners) findConflicts(module string, resources []schema.Resource) []api.Blocked {
 	var blocked []api.Blocked
 	tentative := pathAndPortOwners{owned: p.owned[:len(p.owned):len(p.owned)]}

@@ -16,7 +16,7 @@ const (
 	SettingInvalid    = "SettingInvalid"    // a value is not of the setting's type or range
 	UnknownReference  = "UnknownReference"  // a ${…} reference cannot be resolved
 	PlatformMissing   = "PlatformMissing"   // not built for the node's platform
-	ArtifactKeyword   = "ArtifactKeyword"   // the manifest has an unresolved "artifact" field
+	ArtifactKeyword   = "ArtifactKeyword"   // a resource in the manifest still refers to an artifact by name; the module must be rebuilt
 	SchemaTooNew      = "SchemaTooNew"      // the node's host is too old for the manifest
 	DependencyCycle   = "DependencyCycle"   // the module's resources depend on each other in a cycle
 )

@@ -24,7 +24,7 @@ type Binding struct {
 	Host      string
 	Port      int
 	Grants    string // directory in which the provider receives consumers' credentials; empty if it creates no accounts
-	Token     bool   // the credential is a controller-issued token that the provider trusts, so no grant is needed
+	Token     bool   // true if the provider accepts a token issued by the controller, so it need not be sent the credential
 }
 
 // Placed describes one module on a node: its assignment, the provider chosen for each requirement, and any
@@ -68,7 +68,7 @@ func Resolve(mesh Mesh, node string) Resolution {
 	for _, name := range slices.Sorted(maps.Keys(r.assignments)) {
 		placed := Placed{Assignment: r.assignments[name], Brought: r.dependencies[name], Bindings: map[string]Binding{}}
 		for _, requirement := range r.manifestFor(placed.Assignment).Requires {
-			binding, blocked := r.bindRequirement(placed.Assignment, requirement.Name)
+			binding, blocked := r.chooseProviderForRequirement(placed.Assignment, requirement.Name)
 			switch {
 			case binding != nil:
 				placed.Bindings[requirement.Name] = *binding
@@ -109,9 +109,9 @@ func (b Binding) providerName() string {
 	return b.Module + "@" + b.Node
 }
 
-// addDependencies assigns a provider for each unmet requirement that has exactly one candidate. It repeats
-// until nothing is added, because providers have requirements too. Additions take effect at the end of each
-// round, so map iteration order does not affect the result.
+// addDependencies assigns a provider module for each unmet requirement that only one module can satisfy.
+// Providers have requirements too, so it loops until nothing is added. Each iteration collects its new
+// assignments before adding any, so that map order cannot affect the result.
 func (r *resolver) addDependencies() {
 	for {
 		add := map[string]bool{}
@@ -195,7 +195,7 @@ func (r *resolver) meshWideProvider(provision string) *Binding {
 	return nil
 }
 
-func (r *resolver) bindRequirement(assignment Assignment, provision string) (*Binding, *api.Blocked) {
+func (r *resolver) chooseProviderForRequirement(assignment Assignment, provision string) (*Binding, *api.Blocked) {
 	if bound, ok := assignment.Bindings[provision]; ok {
 		return r.resolveExplicitBinding(assignment, provision, bound)
 	}

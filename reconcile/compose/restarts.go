@@ -64,7 +64,7 @@ func restartCauses(previous, updated schema.Resource, before, after *schema.Decl
 	}
 	old, now := triggers(previous, before), triggers(updated, after)
 	if updated.Type == schema.TypeService && (len(old) == 0 || len(now) == 0) {
-		return nil // restart triggers take effect only if both the old and the new version of a service have some
+		return nil // adding a service's first restart trigger, or removing its last, does not restart it
 	}
 	return changedKeys(old, now)
 }

@@ -43,7 +43,7 @@ func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (file
 		}
 	}
 	for _, secret := range slices.Sorted(maps.Keys(document.OwnSecrets)) {
-		file, problem := c.ownSecretFile(name, secret, document.OwnSecrets[secret])
+		file, problem := c.composeModuleSecretFile(name, secret, document.OwnSecrets[secret])
 		add(schema.Reference{Kind: schema.RefSecret, Name: secret}, file, problem)
 	}
 	for _, provision := range CredentialsUsed(document) {
@@ -51,10 +51,10 @@ func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (file
 		if !bound {
 			continue // no provider: either the requirement is optional, or the module has already been marked as blocked
 		}
-		file, problem := c.credentialFile(name, binding, document.Secrets[provision])
+		file, problem := c.credentialFileResource(name, binding, document.Secrets[provision])
 		add(schema.Reference{Kind: schema.RefProvision, Name: provision, Field: "url"}, file, problem)
 	}
-	return append(files, c.grantFiles(name, document)...), byKey, blocked
+	return append(files, c.consumerCredentialFiles(name, document)...), byKey, blocked
 }
 
 // hasCredential reports whether consumers get a sealed credential, and not only an address.
@@ -81,7 +81,7 @@ func SetSecretCommand(module, name, node string) string {
 	return fmt.Sprintf("mesh secret give %s %s --node %s", module, name, node)
 }
 
-func (c *composer) ownSecretFile(module, name string, declared schema.OwnSecret) (schema.Resource, *api.Blocked) {
+func (c *composer) composeModuleSecretFile(module, name string, declared schema.OwnSecret) (schema.Resource, *api.Blocked) {
 	remedy := SetSecretCommand(module, name, c.node.Name)
 	secret, ok := c.secrets[[2]string{module, name}]
 	if ok && declared.Given && !secret.Given {
@@ -108,12 +108,12 @@ func (c *composer) ownSecretFile(module, name string, declared schema.OwnSecret)
 			Message: fmt.Sprintf("secret %q is sealed to a key that node %s no longer has", name, c.node.Name),
 		}
 	}
-	file := sealedFile(module+secretPrefix+name, declared.Path, secret.Sealed)
+	file := newSealedFileResource(module+secretPrefix+name, declared.Path, secret.Sealed)
 	file.Owner, file.Mode = declared.Owner, cmp.Or(declared.Mode, secretMode)
 	return file, nil
 }
 
-func (c *composer) credentialFile(module string, binding Binding, filePath string) (schema.Resource, *api.Blocked) {
+func (c *composer) credentialFileResource(module string, binding Binding, filePath string) (schema.Resource, *api.Blocked) {
 	id := module + credentialPrefix + binding.Provision
 	if !binding.hasCredential() {
 		data, err := schema.Canonical(schema.Credential{Host: binding.Host, Port: binding.Port})
@@ -127,7 +127,7 @@ func (c *composer) credentialFile(module string, binding Binding, filePath strin
 	if !ok || credential.Provider != binding.Module || credential.ProviderNode != binding.Node {
 		return schema.Resource{}, &api.Blocked{
 			Module: module, Reason: SecretNotMade,
-			Message: fmt.Sprintf("the %s credential for %s has not been generated yet", binding.Provision, binding.providerName()),
+			Message: fmt.Sprintf("the %s credential for connecting to %s has not been generated yet", binding.Provision, binding.providerName()),
 			Remedy:  "the controller generates it automatically; if this persists, run mesh doctor",
 		}
 	}
@@ -138,11 +138,12 @@ func (c *composer) credentialFile(module string, binding Binding, filePath strin
 			Remedy:  "the controller regenerates it automatically; if this persists, run mesh doctor",
 		}
 	}
-	return sealedFile(id, filePath, credential.Sealed), nil
+	return newSealedFileResource(id, filePath, credential.Sealed), nil
 }
 
-// grantFiles returns the files for a provider's grants directory, one per consumer.
-func (c *composer) grantFiles(module string, document schema.Manifest) []schema.Resource {
+// consumerCredentialFiles returns the sealed files that give a provider module the credentials of its
+// consumers. There is one file per consumer, in the provider's "grants" directory.
+func (c *composer) consumerCredentialFiles(module string, document schema.Manifest) []schema.Resource {
 	directories := map[string]string{}
 	for _, provision := range document.Provides {
 		directories[provision.Name] = provision.Grants
@@ -155,11 +156,11 @@ func (c *composer) grantFiles(module string, document schema.Manifest) []schema.
 		}
 		id := module + grantPrefix + strings.Join([]string{grant.Provision, grant.Consumer, grant.ConsumerNode}, ".")
 		file := path.Join(directory, grant.Consumer+"."+grant.ConsumerNode+".json")
-		files = append(files, sealedFile(id, file, grant.Sealed))
+		files = append(files, newSealedFileResource(id, file, grant.Sealed))
 	}
 	return files
 }
 
-func sealedFile(id, filePath string, sealed schema.Sealed) schema.Resource {
+func newSealedFileResource(id, filePath string, sealed schema.Sealed) schema.Resource {
 	return schema.Resource{ID: id, Type: schema.TypeFile, Path: filePath, Mode: secretMode, Sealed: &sealed}
 }

@@ -7,11 +7,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// LocalData lists where a module stores data on its node, as paths and "volume NAME". The module is stateful
-// if the list is not empty.
+// LocalData lists where a module stores data on its node. Each entry is a path or "volume NAME". The module
+// is stateful if the list is not empty.
 //
-// The list includes writable mounts and directory resources, except those mounted as disposable. It also
-// omits a directory that is mounted read-only, if the module has no service that could write to it.
+// Writable mounts and directory resources count as data, unless they are mounted as disposable. A directory
+// that is mounted read-only counts only if the module has a service, since a service could write to it from
+// outside the container.
 func LocalData(document schema.Manifest) []string {
 	var mounts []schema.Mount
 	hasService := false

@@ -48,7 +48,7 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 		}
 		text, err := e.moduleNodesJSON(e.module)
 		if err != nil {
-			return "", e.blockModuleForBadReference(err.Error())
+			return "", e.unknownReferenceError(err.Error())
 		}
 		return text, nil
 	case schema.RefProvision:
@@ -60,10 +60,10 @@ func (e referenceExpander) lookupReference(reference schema.Reference) (string, 
 			return path, nil
 		}
 	}
-	return "", e.blockModuleForBadReference(reference.String() + " is not a setting, provision or secret that the module can use here")
+	return "", e.unknownReferenceError(reference.String() + " is not a setting, provision or secret that the module can use here")
 }
 
-func (e referenceExpander) blockModuleForBadReference(message string) *api.Blocked {
+func (e referenceExpander) unknownReferenceError(message string) *api.Blocked {
 	return &api.Blocked{Module: e.module, Reason: UnknownReference, Message: message, Remedy: "correct the reference in module.json, build and push"}
 }
 
@@ -112,16 +112,16 @@ func (e referenceExpander) provisionField(name, field string) (string, bool) {
 // References to secrets remain in env values and file contents, for the host to expand after decrypting the
 // secrets.
 func (e referenceExpander) expandResource(resource schema.Resource) (schema.Resource, *api.Blocked) {
-	secrets, content := e.referencedSecrets(resource), e.expandText
+	secrets, content := e.referencedSecrets(resource), e.expandReferences
 	if secrets != nil {
-		content = e.buildHostTemplate
+		content = e.expandNonSecretReferences
 	}
 	out := resource
 	out.Env, out.Files = nil, slices.Clone(resource.Files)
 	for i := range out.Files {
 		out.Files[i].Content = nil
 	}
-	blocked := replaceStrings(reflect.ValueOf(&out).Elem(), e.expandText)
+	blocked := replaceStrings(reflect.ValueOf(&out).Elem(), e.expandReferences)
 	out.Env, out.Secrets = resource.Env, secrets
 	blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Env).Elem(), content))
 	for i := range out.Files {
@@ -172,7 +172,7 @@ func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked))
 			}
 			x.Set(clone)
 		}
-	case reflect.Map: // only string maps, such as env and labels, can hold references
+	case reflect.Map: // the only maps that can contain ${...} references are string maps, such as env and labels
 		texts, _ := x.Interface().(map[string]string)
 		clone := make(map[string]string, len(texts))
 		for _, key := range slices.Sorted(maps.Keys(texts)) {
@@ -187,7 +187,7 @@ func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked))
 	return first
 }
 
-func (e referenceExpander) expandText(text string) (string, *api.Blocked) {
+func (e referenceExpander) expandReferences(text string) (string, *api.Blocked) {
 	return e.expandWithLookup(text, e.lookupReference)
 }
 
@@ -201,7 +201,7 @@ func (e referenceExpander) expandWithLookup(text string, lookupFn func(schema.Re
 		return value, nil
 	})
 	if err != nil {
-		return text, e.blockModuleForBadReference(err.Error())
+		return text, e.unknownReferenceError(err.Error())
 	}
 	return out, first
 }

@@ -62,9 +62,10 @@ func (e referenceExpander) referencedSecrets(resource schema.Resource) map[strin
 	return used
 }
 
-// buildHostTemplate expands all ${…} references except those to secrets, which the host expands later. It
-// escapes the rest of the text, so that the host cannot mistake part of a setting's value for a reference.
-func (e referenceExpander) buildHostTemplate(text string) (string, *api.Blocked) {
+// expandNonSecretReferences expands the ${…} references in text, except those to secrets. The result is a
+// template in which the host fills in the secrets. All other text is escaped, so that it is not expanded
+// twice.
+func (e referenceExpander) expandNonSecretReferences(text string) (string, *api.Blocked) {
 	var deferred []schema.Reference
 	expanded, blocked := e.expandWithLookup(text, func(reference schema.Reference) (string, *api.Blocked) {
 		if _, sealed := e.sealedValues[reference.SecretKey()]; !sealed {

@@ -48,8 +48,8 @@ func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, secti
 	return composeAndStoreDeclaration(ctx, tx, secretStore, nil, sections, node)
 }
 
-// composeAndStoreDeclaration is like [Compose], and also allocates the devices that modules claim, unless
-// devices is nil.
+// composeAndStoreDeclaration computes and stores a node's declaration, like [Compose]. If devices is not nil,
+// it also allocates the devices that the node's modules claim.
 func composeAndStoreDeclaration(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
 ) ([]string, error) {
@@ -140,7 +140,8 @@ WHERE s.hash <> excluded.hash OR s.blocked <> excluded.blocked`, declaration.Nod
 	return nil
 }
 
-// storeAssignmentSnapshot records the assignments that the node was composed from, for later rollbacks.
+// storeAssignmentSnapshot saves a copy of the node's current assignments, so that a rollback can restore
+// them.
 func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error {
 	assignments, err := inventory.AssignmentsOf(ctx, tx, node)
 	if err != nil {
@@ -193,7 +194,7 @@ type composedState struct {
 	pushedHash  string
 }
 
-func readComposedState(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composedState, error) {
+func readComposedDeclaration(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composedState, error) {
 	sql := `SELECT document, blocked, pushed, pushed_hash FROM mesh.node_state WHERE node = $1`
 	if lock {
 		sql += ` FOR UPDATE`
@@ -226,7 +227,7 @@ func hasPendingComposition(ctx context.Context, q inventory.Queryer, nodes []str
 
 // Composed returns a node's most recently composed declaration and its blocked modules.
 func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Declaration, []api.Blocked, error) {
-	c, err := readComposedState(ctx, q, node, false)
+	c, err := readComposedDeclaration(ctx, q, node, false)
 	if err != nil {
 		return schema.Declaration{}, nil, err
 	}
@@ -236,7 +237,8 @@ func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Dec
 	return c.declaration, c.blocked, nil
 }
 
-// collectExtensionSections returns the other extensions' contributions to a node's declaration.
+// collectExtensionSections asks the extensions what they add to a node's declaration, and returns the
+// combined additions.
 func collectExtensionSections(ctx context.Context, c *extension.Context, node string) (extension.Section, error) {
 	labels := map[string]string{}
 	err := c.Store.QueryRow(ctx, `SELECT labels FROM mesh.nodes WHERE name = $1`, node).Scan(&labels)

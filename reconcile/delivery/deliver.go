@@ -94,5 +94,5 @@ WHERE node = $1 AND acknowledged_at IS NULL AND
 		return fmt.Errorf("mark declarations as acknowledged by node %s: %w", report.Node, err)
 	}
 	c.AfterCommit(tx, d.notifyWatchers)
-	return recordGenerationOutcomes(ctx, tx, report)
+	return recordPushOutcomes(ctx, tx, report)
 }

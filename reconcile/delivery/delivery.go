@@ -121,7 +121,7 @@ func (d *Delivery) apiMethods() []extension.Method {
 		extension.Handle(api.NodeShow, extension.Options{
 			LongPoll: true, Resources: extension.On("node", func(in api.NodeRef) string { return in.Node }),
 		}, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeShowOut, error) {
-			return d.showNode(ctx, c.Store, in.Node, c.Clock.Now())
+			return d.readNodeDetails(ctx, c.Store, in.Node, c.Clock.Now())
 		}),
 	}
 }

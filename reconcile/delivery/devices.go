@@ -34,8 +34,8 @@ func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Device
 		return out, err
 	}
 	if len(input.Blocked) > 0 {
-		// Compose again, this time blocking the modules that got no device. Modules that the first Compose
-		// call blocked must stay blocked, even if their port or path is now free, because no devices were
+		// Some modules got no device, so recompute the declaration with them blocked. That may free a port or
+		// path that an already blocked module needs. Keep such modules blocked too, because no devices were
 		// booked for them.
 		input.Blocked = append(input.Blocked, out.Blocked...)
 		if out, err = compose.Compose(input); err != nil {
@@ -51,7 +51,8 @@ func addAssignedDevices(declaration schema.Declaration) error {
 	return updateContainerDevices(declaration, func(devices []string, path string) []string { return append(slices.Clip(devices), path) })
 }
 
-// removeAssignedDevices undoes addAssignedDevices.
+// removeAssignedDevices removes the device paths that addAssignedDevices added to the declaration's
+// containers.
 func removeAssignedDevices(declaration schema.Declaration) error {
 	return updateContainerDevices(declaration, func(devices []string, path string) []string {
 		for i, device := range slices.Backward(devices) { // search from the end, where addAssignedDevices appended the path

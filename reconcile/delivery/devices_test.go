@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Device assignments must be reversible. A container definition may be reused from the previous declaration,
-// and by then its assigned devices may belong to another module.
+// removeAssignedDevices must undo addAssignedDevices exactly. Otherwise a container definition reused from
+// the previous declaration could keep a device that now belongs to another module.
 func TestAddAndRemoveAssignedDevices(t *testing.T) {
 	t.Parallel()
 	declaration := schema.Declaration{

@@ -30,9 +30,9 @@ func hashAssignments(modules map[string]string, assignments []api.Assignment) (s
 	return schema.Digest(text), err
 }
 
-// recordGenerationOutcomes records in the node's push history which generation the host applied, and which it
-// refused or failed to apply.
-func recordGenerationOutcomes(ctx context.Context, tx pgx.Tx, report schema.Report) error {
+// recordPushOutcomes updates a node's push history from its report, marking pushes as applied, refused or
+// failed.
+func recordPushOutcomes(ctx context.Context, tx pgx.Tx, report schema.Report) error {
 	store := func(generation int64, outcome, cause string) error {
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET outcome = $4, cause = $5, settled_at = mesh.mesh_now()
@@ -69,7 +69,7 @@ FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMI
 	if err != nil {
 		return out, fmt.Errorf("read the push history of node %s: %w", in.Node, err)
 	}
-	var after map[string]string // modules of the next newer generation; rows are read newest first
+	var after map[string]string // modules of the previous row, which is a later generation because rows are sorted newest first
 	_, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (none struct{}, err error) {
 		var g api.Generation
 		var settled *time.Time

@@ -28,11 +28,9 @@ func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.Resour
 	return statuses
 }
 
-// generationOutcome returns the result of applying the given generation, according to the node's last report.
-// It returns "" if the report has no result for that generation.
-//
-// A report has only one Outcome field. It describes the generation that the host refused, if any
-// (Report.Refused), and otherwise the newest one that it accepted (Report.Seen).
+// generationOutcome returns the outcome of the push with the given generation number, or "" if the node's
+// last report does not include it. Report.Outcome covers only one push: generation Report.Refused if that is
+// set, and generation Report.Seen otherwise.
 func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, cause string) {
 	switch r := f.report; {
 	case generation == 0:
@@ -50,7 +48,7 @@ func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, caus
 // module.
 type moduleApplyState struct {
 	running string   // digest of the manifest last applied completely
-	outcome string   // result of the last push, if its changes to this module are not applied; see [api.NodeModule.Outcome]
+	outcome string   // result of the last push; set only if the node has not applied its changes to this module; see [api.NodeModule.Outcome]
 	partial []string // IDs of resources left at the new version after a failed update
 }
 
@@ -107,10 +105,9 @@ func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule
 			updatedResourceIDs = append(updatedResourceIDs, status.ID)
 		}
 	}
-	// Return no updated resources in two cases:
-	//   - The host rolled back the whole module.
-	//   - The report blames no particular resource. The host then failed before it finished applying, so
-	//     the reported resource statuses may be from an earlier push.
+	// Do not list any resource as updated if the host rolled back the whole module. The same applies if the
+	// report names no resource as the cause of the failure: the host stopped early, so its resource statuses
+	// may describe an earlier push.
 	if hostRollsBackWholeModule && outcome == api.NodeRolledBack || f.PushedModules[schema.ModuleOf(f.report.Cause)] == "" {
 		updatedResourceIDs = nil
 	}

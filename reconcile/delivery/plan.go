@@ -30,7 +30,7 @@ type pushPlanner struct {
 // planNode returns the changes that a push would make on a node, or nil if no declaration has been computed
 // for the node yet.
 func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, error) {
-	now, err := readComposedState(ctx, p.q, f.Name, false)
+	now, err := readComposedDeclaration(ctx, p.q, f.Name, false)
 	if err != nil || now == nil {
 		return nil, err
 	}
@@ -77,10 +77,10 @@ SELECT body->'resources' FROM mesh.declarations
 WHERE node = $1 AND body->'modules'->>$2 = $3 AND (epoch, generation) < ($4, $5) AND outcome <> 'refused'
 ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name, module, r.running, pushed.Epoch, pushed.Generation).Scan(&earlier)
 		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-			return nil, fmt.Errorf("read the resources that module %s is running on node %s: %w", module, f.Name, err)
+			return nil, fmt.Errorf("read the declaration from which module %s is running on node %s: %w", module, f.Name, err)
 		}
 		if err != nil && r.running != "" {
-			continue // the running version's declaration has been pruned, so compare with the pushed version
+			continue // the running version's declaration is no longer stored, so base the plan on the last pushed version
 		}
 		reverted := func(resource schema.Resource) bool {
 			return schema.ModuleOf(resource.ID) == module && !slices.Contains(r.partial, resource.ID)

@@ -84,8 +84,8 @@ func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []stri
 	}
 }
 
-// pushPlans pushes to each node in in.Plans whose declaration still has the planned hash. A mismatch on one
-// node does not block the others.
+// pushPlans pushes to the nodes in in.Plans. It skips any node whose declaration has changed since its plan
+// was computed, and continues with the others.
 func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in api.PushIn) (api.PushOut, error) {
 	out := api.PushOut{Nodes: []api.NodePush{}}
 	if len(in.Plans) == 0 {
@@ -103,7 +103,7 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 
 // pushNode pushes the node's composed declaration if it still has the given hash.
 func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, node, hash string) (api.NodePush, error) {
-	current, err := readComposedState(ctx, c.Tx, node, true)
+	current, err := readComposedDeclaration(ctx, c.Tx, node, true)
 	if err != nil {
 		return api.NodePush{}, err
 	}
@@ -123,7 +123,7 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	if suspension != "" {
 		return api.NodePush{Node: node, State: api.NodeSuspended, Message: suspension + "; mesh node resume " + node}, nil
 	}
-	seen, failed, err := readReportedProgress(ctx, c.Tx, node, current.pushed, current.pushedHash)
+	seen, failed, err := readNodeApplyProgress(ctx, c.Tx, node, current.pushed, current.pushedHash)
 	if err != nil {
 		return result, err
 	}
@@ -147,13 +147,14 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	return result, c.Work.Enqueue(ctx, c.Tx, workDeliver, node, time.Time{})
 }
 
-// readReportedProgress reads from the node's last report the newest generation that it has seen, and whether
-// it failed to apply the given generation. After a failure, pushing the same declaration must create a new
-// generation, so that the host retries.
+// readNodeApplyProgress reads two values from a node's last report.
 //
-// lastSeenGeneration can exceed the last pushed generation if the machine was removed from the mesh and
-// rejoined. The host then accepts only higher generations.
-func readReportedProgress(
+// lastSeenGeneration is the newest generation that the host has received; the next push must use a higher
+// one. It can be ahead of the controller's count if the node was removed and joined again.
+//
+// applyFailed is true if the host failed to apply the given generation. To make it retry, the same
+// declaration must be pushed as a new generation.
+func readNodeApplyProgress(
 	ctx context.Context, q inventory.Queryer, node string, generation int64, hash string,
 ) (lastSeenGeneration int64, applyFailed bool, err error) {
 	err = q.QueryRow(ctx, `

@@ -28,7 +28,8 @@ type rollbackTarget struct {
 	assignments []api.Assignment
 }
 
-// restoredState is the result of composing a node from a past generation's assignments.
+// restoredState is a node's desired state for a rollback, computed from the assignments that the node had at
+// an earlier push.
 type restoredState struct {
 	rollbackTarget
 	current  *composedState
@@ -41,7 +42,7 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 	if err := d.Await(ctx, c.Context, []string{in.Node}); err != nil {
 		return out, err
 	}
-	err := d.withRestoredGeneration(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
+	err := d.withRolledBackAssignments(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
 		all, err := readNodeStatuses(ctx, c.Tx, []string{in.Node})
 		if err != nil {
 			return err
@@ -64,7 +65,7 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 // the reviewed plan.
 func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext, in api.RollbackIn) (api.PushOut, error) {
 	var out api.PushOut
-	err := d.withRestoredGeneration(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
+	err := d.withRolledBackAssignments(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
 		if state.planHash != in.Hash {
 			return &api.Error{
 				Code: api.CodeConflict, Message: "the node's desired state changed after the plan was shown; nothing was pushed",
@@ -91,9 +92,9 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 	return out, err
 }
 
-// withRestoredGeneration opens a transaction, resets the node's module assignments to those of an earlier
+// withRolledBackAssignments opens a transaction, resets the node's module assignments to those of an earlier
 // push (generation), and calls fn in that transaction.
-func (d *Delivery) withRestoredGeneration(
+func (d *Delivery) withRolledBackAssignments(
 	ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error,
 ) error {
 	if err := inventory.RequireNode(ctx, c.Store, in.Node); err != nil {
@@ -138,7 +139,7 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	if err != nil {
 		return state, err
 	}
-	if state.current, err = readComposedState(ctx, c.Tx, in.Node, true); err != nil {
+	if state.current, err = readComposedDeclaration(ctx, c.Tx, in.Node, true); err != nil {
 		return state, err
 	}
 	for _, blocked := range state.current.blocked {

@@ -41,7 +41,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 		state := f.overallState(c.Clock.Now())
 		switch state {
 		case api.NodeCloned:
-			findings = append(findings, api.Finding{Check: "node.cloned", Severity: extension.SeverityError, Message: f.describeClones(), Fix: f.cloneRemedy()})
+			findings = append(findings, api.Finding{Check: "node.cloned", Severity: extension.SeverityError, Message: f.duplicateNodeIdentityMessage(), Fix: f.remedyForClonedNode()})
 		case api.NodeSilent, api.NodeNeverHeard:
 			findings = append(findings, api.Finding{
 				Check: "delivery.silent", Severity: extension.SeverityWarning, Message: "node " + f.Name + " does not report",

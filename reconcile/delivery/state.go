@@ -24,7 +24,7 @@ const (
 	Cloned             = "Cloned"
 	ClockSkew          = "ClockSkew"
 	Suspended          = "Suspended"
-	Cordoned           = "Cordoned"       // informational; does not make the node behind
+	Cordoned           = "Cordoned"       // informational; does not mean that the node needs a push
 	SectionIgnored     = "SectionIgnored" // a warning; does not make the node behind
 	PlainNetwork       = "PlainNetwork"   // informational; does not make the node behind
 )
@@ -143,7 +143,7 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	}
 	switch node.State {
 	case api.NodeCloned:
-		node.Reasons = append([]api.Reason{{Code: Cloned, Message: f.describeClones() + "; " + f.cloneRemedy()}}, node.Reasons...)
+		node.Reasons = append([]api.Reason{{Code: Cloned, Message: f.duplicateNodeIdentityMessage() + "; " + f.remedyForClonedNode()}}, node.Reasons...)
 	case api.NodeNeverHeard:
 		node.Reasons = append(node.Reasons, api.Reason{Code: NeverHeard, Message: "its host has never reported"})
 	case api.NodeSilent:
@@ -163,7 +163,7 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	if f.hasReport {
 		node.Applied, node.LastReport, node.Outcome, node.Cause = f.report.Applied, f.received, f.report.Outcome, f.report.Cause
 		if outcome, _ := f.generationOutcome(f.Pushed); outcome == "" && f.Pushed > 0 {
-			node.Outcome, node.Cause = "", "" // the reported outcome and cause are not about the last pushed generation
+			node.Outcome, node.Cause = "", "" // the host has not reported on the latest push, so hide the stale outcome
 		}
 		node.Host = f.report.Agent.Version
 	}
@@ -171,12 +171,12 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	return node
 }
 
-func (f nodeStatus) describeClones() string {
+func (f nodeStatus) duplicateNodeIdentityMessage() string {
 	return "several machines report as " + f.Name + ": " + inventory.DescribeMachines(f.Clones)
 }
 
-// cloneRemedy explains how to fix several machines that share one node identity.
-func (f nodeStatus) cloneRemedy() string {
+// remedyForClonedNode tells the operator what to do when several machines report as this node.
+func (f nodeStatus) remedyForClonedNode() string {
 	return strings.ReplaceAll(reasons.Nodes.Remedy(Cloned), "NODE", f.Name)
 }
 
@@ -229,10 +229,10 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 	return out
 }
 
-// moduleFailureCause returns the host's error message for one of the module's resources, or "". It does not
-// return report.Cause, which may be about a different module.
+// moduleFailureCause returns the error that the host reported for one of the module's resources, or "" if
+// there is none. It prefers the resource that caused the node's failure.
 func (f nodeStatus) moduleFailureCause(module string) string {
-	for _, resource := range f.report.Resources { // first look for the resource that caused the failure; the others were merely rolled back
+	for _, resource := range f.report.Resources { // prefer the resource named in report.Cause; the module's other resources were only rolled back
 		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
 			return resource.ID + ": " + resource.Message
 		}

@@ -24,8 +24,8 @@ type nodeStatus struct {
 	received  time.Time
 }
 
-// statusRow is a row of the query in [readNodeStatuses]. Columns are matched to fields by name. Composed,
-// PushedModules and Running map module names to manifest digests.
+// statusRow holds one node's status as read by [readNodeStatuses]; its field names match the query's columns.
+// The Composed, PushedModules and Running fields map module names to manifest digests.
 type statusRow struct {
 	Name         string
 	Address      string
@@ -143,7 +143,7 @@ func (d *Delivery) Nodes(ctx context.Context, q inventory.Queryer, names []strin
 	return out, nil
 }
 
-// Behind lists the nodes that are behind, with the reasons.
+// Behind lists the nodes that have not applied their latest desired state, with the reasons for each.
 func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.BehindNode, error) {
 	all, err := readNodeStatuses(ctx, q, nil)
 	if err != nil {
@@ -161,7 +161,7 @@ func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.Behin
 	return out, nil
 }
 
-func (d *Delivery) showNode(ctx context.Context, q inventory.Queryer, node string, now time.Time) (api.NodeShowOut, error) {
+func (d *Delivery) readNodeDetails(ctx context.Context, q inventory.Queryer, node string, now time.Time) (api.NodeShowOut, error) {
 	all, err := readNodeStatuses(ctx, q, []string{node})
 	if err != nil {
 		return api.NodeShowOut{}, err
@@ -172,7 +172,7 @@ func (d *Delivery) showNode(ctx context.Context, q inventory.Queryer, node strin
 	out := api.NodeShowOut{Node: all[0].toAPINode(now), Resources: all[0].report.Resources, Agent: all[0].report.Agent}
 	for i, reason := range out.Node.Reasons {
 		if reason.Code == Silent || reason.Code == NeverHeard {
-			out.Node.Reasons[i].Message += d.diagnoseSilentHost(ctx, node)
+			out.Node.Reasons[i].Message += d.describeHostBrokerConnection(ctx, node)
 		}
 	}
 	if out.Resources == nil {
@@ -181,9 +181,9 @@ func (d *Delivery) showNode(ctx context.Context, q inventory.Queryer, node strin
 	return out, nil
 }
 
-// diagnoseSilentHost returns a message suffix that describes the host's broker connection, or "" if the
-// broker cannot be queried.
-func (d *Delivery) diagnoseSilentHost(ctx context.Context, node string) string {
+// describeHostBrokerConnection helps to explain why a node is not reporting. It returns text to append to the
+// node's status, such as "; it is not connected to the broker", or "" if the broker cannot be queried.
+func (d *Delivery) describeHostBrokerConnection(ctx context.Context, node string) string {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	if _, err := d.config.Admin.Account(ctx, bus.NodeName(node)); errors.Is(err, bus.ErrNotFound) {

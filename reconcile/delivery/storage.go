@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// emptyStorageWarnings warns about containers that would start with empty storage while their existing data
-// is in a differently named volume or directory, or on another node.
+// emptyStorageWarnings warns if a push would start a container without its existing data. That happens when
+// its volume or directory was renamed, or when the data is on another node.
 func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, f nodeStatus, before, after *schema.Declaration) ([]api.PlanWarning, error) {
 	manifests, err := inventory.Documents(ctx, p.q, slices.Collect(maps.Values(after.Modules)))
 	if err != nil {
@@ -66,7 +66,7 @@ type moduleStorageChange struct {
 	before    []schema.Resource
 	after     *schema.Declaration
 	volumes   []api.Volume // the volumes reported by all nodes
-	pastNodes []string     // every node that ever received the module; set only if the module is new on this node and has data directories
+	pastNodes []string     // nodes that may still hold the module's data; set only if it has data directories and is new on this node
 }
 
 func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
@@ -144,9 +144,8 @@ func (s moduleStorageChange) emptyMountWarning(containerID string, mount schema.
 	return fmt.Sprintf("%s gets %s at %s; the existing data stays in %s", containerID, gets, mount.Target, old)
 }
 
-// emptyImageVolumeWarning warns if a new container would start with an empty volume although data for it
-// exists on another node or under another container name. It covers only volumes declared by a Dockerfile
-// VOLUME instruction, and returns "" if there is nothing to warn about.
+// emptyImageVolumeWarning returns a warning if moving or renaming a container would leave its data behind,
+// and "" otherwise. It checks only volumes that the image declares with VOLUME.
 func (s moduleStorageChange) emptyImageVolumeWarning(container schema.Resource) string {
 	known := s.describeMatchingVolume(func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID })
 	if known != "" || resourceByID(s.before, container.ID).ID != "" {

@@ -29,8 +29,8 @@ func (d *Delivery) notifyWatchers() {
 	d.changed = make(chan struct{})
 }
 
-// nextChangeChannel returns a channel that is closed when this controller next stores a node's report.
-func (d *Delivery) nextChangeChannel() <-chan struct{} {
+// nextReportSignal returns a channel that is closed when this controller next stores a node's report.
+func (d *Delivery) nextReportSignal() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.changed
@@ -43,7 +43,7 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 	names := slices.Sorted(maps.Keys(in.Generations))
 	var before string
 	for round := 0; ; round++ {
-		wake := d.nextChangeChannel()
+		wake := d.nextReportSignal()
 		all, err := readNodeStatuses(context.WithoutCancel(ctx), c.Store, names)
 		if err != nil {
 			return api.DeliveryWatchOut{}, err
@@ -86,7 +86,7 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 	outcome, cause := f.generationOutcome(generation)
 	switch {
 	case f.Clones != nil:
-		push.Message = f.describeClones() + "; delivery is paused: " + f.cloneRemedy()
+		push.Message = f.duplicateNodeIdentityMessage() + "; delivery is paused: " + f.remedyForClonedNode()
 		return push, true
 	case !f.hasReport:
 		push.Message = "its host has never reported; the push will be applied when it connects"

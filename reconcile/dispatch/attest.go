@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// isCommandResponseTrusted reports whether a host's response to a command may be recorded. If the command's
-// kind has Attested set, the node must have signed the response.
+// isCommandResponseTrusted reports whether a host's response to a command may be recorded. Some kinds of
+// command, marked Attested, require the response to be signed by the node.
 func isCommandResponseTrusted(ctx context.Context, c *extension.Context, node string, answer command.Answer, d bus.Delivery) (bool, error) {
 	var name string
 	var identity []byte
@@ -22,7 +22,7 @@ func isCommandResponseTrusted(ctx context.Context, c *extension.Context, node st
 SELECT c.kind, n.identity, n.signs FROM mesh.commands c JOIN mesh.nodes n ON n.name = c.node
 WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return true, nil // unknown command, so recording the response has no effect
+		return true, nil // a response to an unknown command changes nothing, so it needs no signature check
 	}
 	if err != nil {
 		return false, fmt.Errorf("look up command %s to verify the host's response: %w", answer.ID, err)
@@ -32,8 +32,8 @@ WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs
 	}
 	signature, signed := d.Headers[command.SignatureHeader].([]byte)
 	if !signed && !signs {
-		// This host is too old to sign responses. Such a host can run exec, but fails every other command
-		// that requires a signed response. So accept only exec results and failures.
+		// This host is too old to sign responses. Of the commands that require a signed response, it supports
+		// only exec and reports failure for the rest. Accept those two kinds of response unsigned.
 		return name == command.Exec.Name || answer.State == command.StateFailed, nil
 	}
 	return command.Attested(identity, node, d.Body, signature), nil

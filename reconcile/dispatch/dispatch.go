@@ -68,7 +68,7 @@ func (d *Dispatch) apiMethods() []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, requestLogsFromHosts),
 		extension.Handle(api.ResourceRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, enqueueRestartCommands),
-		extension.Handle(api.ResourceExec, extension.Options{Resources: extension.On("module", func(in api.ResourceExecIn) string { return in.Module })}, handleExec),
+		extension.Handle(api.ResourceExec, extension.Options{Resources: extension.On("module", func(in api.ResourceExecIn) string { return in.Module })}, enqueueContainerExec),
 		extension.Handle(api.ResourceRunning, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })},
 			func(ctx context.Context, m *mc, in api.Target) (api.ResourceRunningOut, error) {
 				nodes, err := findTargetResources(ctx, m.Tx, in)

@@ -16,7 +16,7 @@ import (
 // maxExecSeconds limits the run time of a command in a container.
 const maxExecSeconds = 600
 
-func handleExec(ctx context.Context, c *extension.MethodContext, in api.ResourceExecIn) (api.CommandsOut, error) {
+func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in api.ResourceExecIn) (api.CommandsOut, error) {
 	if len(in.Command) == 0 || in.Command[0] == "" {
 		return api.CommandsOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "no command was given", Remedy: "mesh exec MODULE -- COMMAND"}
 	}

@@ -55,7 +55,7 @@ func enqueueCommandPerNode(
 		}
 		ids = append(ids, id)
 	}
-	return readCommands(ctx, c.Tx, ids, c.Caller.Name)
+	return readHostCommandStates(ctx, c.Tx, ids, c.Caller.Name)
 }
 
 // nodeCommandHandler returns an API handler that sends a command with an empty payload to one node.
@@ -84,9 +84,9 @@ func enqueueRestartCommands(ctx context.Context, c *extension.MethodContext, in 
 	return out, publishCommandEvent(ctx, c, "resource.restart", in, "")
 }
 
-// publishCommandEvent publishes an event that records who requested a command for a module or resource,
-// without the command's result. For an exec it includes only the program name, because the arguments may
-// contain a password.
+// publishCommandEvent publishes an event that records who requested a command and on which target. The event
+// omits the command's result. It also omits the arguments of an executed program, which may contain a
+// password.
 func publishCommandEvent(ctx context.Context, c *extension.MethodContext, event string, t api.Target, program string) error {
 	data := map[string]any{"by": c.Caller.Name, "resource": t.Resource, "node": t.Node}
 	if program != "" {

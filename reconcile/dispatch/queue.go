@@ -54,7 +54,7 @@ ON CONFLICT (node, key) WHERE key <> '' DO UPDATE SET key = excluded.key RETURNI
 }
 
 func unknownKindError(name string) error {
-	return &api.Error{Code: api.CodeInvalidInput, Message: "no extension registers the command kind " + name}
+	return &api.Error{Code: api.CodeInvalidInput, Message: "unknown node command kind " + name}
 }
 
 // Cancel cancels a command. A command that the host has already accepted still runs, but its result is
@@ -81,9 +81,8 @@ type commandOutcome struct {
 	result                 []byte
 }
 
-// finishCommand records a host command's outcome and wakes the reconciler that is waiting for it, if any. A
-// reconciler asks for this by giving the command an idempotency key of the form "<reconciler>:<work queue
-// key>:...".
+// finishCommand records the outcome of a command sent to a host. If the command's idempotency key starts with
+// "<reconciler name>:<work queue key>:", it also schedules that reconciler to run.
 func finishCommand(ctx context.Context, c *extension.Context, tx pgx.Tx, node, id string, o commandOutcome) error {
 	var key string
 	err := tx.QueryRow(ctx, `

@@ -30,7 +30,7 @@ func (d *Dispatch) sweepCommands(ctx context.Context, run *extension.Run, _ stri
 UPDATE mesh.commands SET state = $1 WHERE state = $2 AND sent_at < mesh.mesh_now() - $3::interval RETURNING node`,
 			command.StatePending, command.StateSent, responseGrace)
 		if err != nil {
-			return fmt.Errorf("requeue commands that no host accepted: %w", err)
+			return fmt.Errorf("requeue commands that were sent to a node but not acknowledged: %w", err)
 		}
 		nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil {

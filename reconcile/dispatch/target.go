@@ -22,7 +22,7 @@ FROM (SELECT DISTINCT ON (node) node, body FROM mesh.declarations WHERE $1 = '' 
   jsonb_array_elements(d.body->'resources') WITH ORDINALITY AS e(r, place)
 WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Module)
 	if err != nil {
-		return nil, fmt.Errorf("find the module's resources in pushed declarations: %w", err)
+		return nil, fmt.Errorf("look up the module's containers and services in the nodes' last pushed declarations: %w", err)
 	}
 	var node, id, kind string
 	found, others := []api.NodeResources{}, map[string]string{}
@@ -58,9 +58,9 @@ SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declaration
 	return found, nil
 }
 
-// targetNotFoundError explains why the command target t matches no container or service. modulePushed is true
-// if t's module is deployed on a targeted node. otherResources holds the resources that the module does have,
-// as a map from name to type.
+// targetNotFoundError returns an error that explains why t matches no container or service. modulePushed is
+// true if t.Module is deployed on any node that t selects. otherResources maps the names of the module's
+// resources to their types.
 func targetNotFoundError(t api.Target, modulePushed bool, otherResources map[string]string) error {
 	problem := &api.Error{Code: api.CodeNotFound, Remedy: "mesh status lists modules and the nodes that have them"}
 	kind, exists := otherResources[t.Resource]

@@ -12,7 +12,7 @@ func TestTruncatedExecFails(t *testing.T) {
 	for result, want := range map[string]string{
 		`{"exitCode":0}`:            command.StateSucceeded,
 		`{"exitCode":0,"cut":true}`: command.StateFailed,
-		`{"exitCode":3,"cut":true}`: command.StateSucceeded, // the non-zero exit code already makes the CLI fail
+		`{"exitCode":3,"cut":true}`: command.StateSucceeded, // truncated output need not be marked as failed here: exit code 3 already fails the CLI
 	} {
 		c := api.Command{Kind: command.Exec.Name, State: command.StateSucceeded, Result: []byte(result)}
 		if markFailedIfOutputTruncated(&c); c.State != want {

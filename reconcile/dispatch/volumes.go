@@ -29,8 +29,8 @@ SELECT ARRAY(SELECT n.name FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node 
 	return out, err
 }
 
-// iamResourcesForVolumeRemoval lists the IAM resources on which the caller needs the permission to remove a
-// volume.
+// iamResourcesForVolumeRemoval returns the volume's module and node. The caller's permission to remove the
+// volume is checked against both.
 func iamResourcesForVolumeRemoval(in api.VolumeRemoveIn) []extension.Resource {
 	return []extension.Resource{{Type: "module", ID: in.Module}, {Type: "node", ID: in.Node}}
 }
@@ -49,11 +49,11 @@ func removeVolume(ctx context.Context, c *extension.MethodContext, in api.Volume
 	})
 }
 
-// checkVolumeRemovable checks a request to remove a volume against the node's last report. The host checks
-// again before it deletes.
+// checkVolumeRemovable returns an error unless the node's last report shows that the volume exists and is
+// unused. The host checks again before deleting the volume.
 func checkVolumeRemovable(ctx context.Context, c *extension.MethodContext, in api.VolumeRemoveIn) error {
 	if in.Module == "" || in.Name == "" || in.Node == "" {
-		return &api.Error{Code: api.CodeInvalidInput, Message: "module, name and node are required", Remedy: "mesh volume rm MODULE/NAME --node NODE"}
+		return &api.Error{Code: api.CodeInvalidInput, Message: "module, volume name and node are required", Remedy: "mesh volume rm MODULE/NAME --node NODE"}
 	}
 	list, err := listVolumes(ctx, c, api.VolumeListIn{Module: in.Module, Node: in.Node})
 	i := slices.IndexFunc(list.Volumes, func(v api.Volume) bool { return v.Name == in.Name })

@@ -20,13 +20,14 @@ const (
 	watchPollInterval = 50 * time.Millisecond
 )
 
-// watchCommands waits until the commands' state differs from the state that the caller last saw (in.Known),
-// or until watchTimeout expires. Callers see only their own commands.
+// watchCommands is a long poll. It returns the commands listed in in.IDs as soon as their state changes, or
+// after watchTimeout. in.Known identifies the state that the caller last saw. Callers see only their own
+// commands.
 func watchCommands(ctx context.Context, c *extension.MethodContext, in api.CommandWatchIn) (api.CommandsOut, error) {
 	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	for {
-		out, err := readCommands(context.WithoutCancel(ctx), c.Store, in.IDs, c.Caller.Name)
+		out, err := readHostCommandStates(context.WithoutCancel(ctx), c.Store, in.IDs, c.Caller.Name)
 		if err != nil || out.Known != in.Known || ctx.Err() != nil {
 			return out, err
 		}
@@ -38,7 +39,7 @@ func watchCommands(ctx context.Context, c *extension.MethodContext, in api.Comma
 	}
 }
 
-func readCommands(ctx context.Context, q inventory.Queryer, ids []string, requester string) (api.CommandsOut, error) {
+func readHostCommandStates(ctx context.Context, q inventory.Queryer, ids []string, requester string) (api.CommandsOut, error) {
 	out := api.CommandsOut{Commands: []api.Command{}}
 	rows, err := q.Query(ctx, `
 SELECT id, node, kind, state, ended_at IS NOT NULL, note, reason, message, result FROM mesh.commands

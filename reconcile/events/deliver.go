@@ -32,8 +32,8 @@ const deliveriesPerRun = 50
 // maxRunTime limits how long one reconciler run keeps delivering events to a single webhook.
 const maxRunTime = 3 * time.Second
 
-// delivery is an event that is ready to be posted to a webhook. Events about the same subject, such as a
-// node, are posted in order, so only the oldest of them is ready.
+// delivery is an event that is ready to be posted to a webhook. To preserve ordering, an event is not ready
+// while an older event about the same subject, such as a node, is still waiting.
 type delivery struct {
 	position int64
 	event    string
@@ -41,8 +41,8 @@ type delivery struct {
 	attempts int
 }
 
-// deliverEvents posts the due events to the webhook whose ID is key. If key is periodicKey, it instead
-// schedules a run for every webhook that has due events.
+// deliverEvents posts a webhook's due events. The work queue key is the webhook's ID. The special key
+// periodicKey queues a delivery for every webhook that has events due.
 func (e *events) deliverEvents(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == periodicKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
@@ -50,7 +50,7 @@ func (e *events) deliverEvents(ctx context.Context, run *extension.Run, key stri
 SELECT id FROM mesh.webhooks w WHERE `+isDue+`
 AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dead AND `+isDue+`)`)
 			if err != nil {
-				return fmt.Errorf("list webhooks with due events: %w", err)
+				return fmt.Errorf("list webhooks that have events ready to send: %w", err)
 			}
 			webhooks, err := pgx.CollectRows(rows, pgx.RowTo[string])
 			if err != nil {
@@ -74,7 +74,7 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 	start := time.Now()
 	for _, d := range due {
 		if time.Since(start) > maxRunTime {
-			break // yield to other webhooks
+			break // out of time; give other webhooks a turn
 		}
 		problem := postSignedEvent(ctx, signer, address, d, run.Clock.Now())
 		if ctx.Err() != nil {
@@ -96,15 +96,16 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 	return extension.SyncAgain, nil
 }
 
-// isReceiverUnavailable reports whether the failure affects the whole receiver (no response, 5xx or 429), so
-// other events are not worth trying.
+// isReceiverUnavailable reports whether a webhook's server is down or overloaded (no response, 5xx or 429).
+// If so, there is no point in sending it more events now.
 func isReceiverUnavailable(problem error) bool {
 	var refused extension.Refused
 	return !errors.As(problem, &refused) || refused.Status >= http.StatusInternalServerError || refused.Status == http.StatusTooManyRequests
 }
 
-// readDueDeliveries returns a webhook's URL and, for each event subject (such as a node), the oldest
-// undelivered event if it is due. It returns no events if the webhook is backing off or was removed.
+// readDueDeliveries returns a webhook's URL and the events to post to it now. To preserve ordering, it
+// considers only the oldest undelivered event about each subject, such as a node. It returns no events if the
+// webhook is backing off or was removed.
 func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (address string, due []delivery, err error) {
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, `SELECT url FROM mesh.webhooks WHERE id = $1 AND `+isDue, webhook).Scan(&address)

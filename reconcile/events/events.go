@@ -75,7 +75,7 @@ func New(config Config) extension.Extension {
 		Reconcilers: []extension.Reconciler{every(workFanOut, time.Second, fanOutEvents), every(workDeliver, 2*time.Second, e.deliverEvents)},
 		Catalog:     extension.Catalog{Actions: []string{api.EventList.Action, api.WebhookAdd.Action}},
 		SelfCheck:   checkUndeliveredEvents,
-		Start:       initOutboxCursor,
+		Start:       initWebhookCursor,
 	}
 	if config.Retention > 0 {
 		out.Reconcilers = append(out.Reconcilers, every(workPrune, time.Hour, e.pruneDeadLetters))
@@ -86,9 +86,9 @@ func New(config Config) extension.Extension {
 // periodicKey is the work queue key that this extension's reconcilers receive on their scheduled runs.
 const periodicKey = "all"
 
-// initOutboxCursor points webhook delivery at the end of the event log on the first start, so that past
-// events are not delivered. It leaves an existing position unchanged.
-func initOutboxCursor(ctx context.Context, c *extension.Context) error {
+// initWebhookCursor sets the position in the event log from which webhooks are delivered, unless one is
+// already saved. It starts at the end of the log, so that past events are not delivered.
+func initWebhookCursor(ctx context.Context, c *extension.Context) error {
 	return c.Transact(ctx, func(tx pgx.Tx) error {
 		cursor, err := extension.LoadCursor(ctx, tx, cursorName)
 		if err != nil || cursor != (extension.Cursor{}) {

@@ -82,7 +82,7 @@ func resolveStartCursor(ctx context.Context, c *extension.Context, in api.EventL
 		return cursor, c.Transact(ctx, func(tx pgx.Tx) error {
 			tail, err := extension.OutboxTail(ctx, tx)
 			if err == nil && cursor.Xid > tail.Xid {
-				err = &api.Error{Code: api.CodeInvalidInput, Message: "the cursor predates a restore from backup", Remedy: "retry without a cursor"}
+				err = &api.Error{Code: api.CodeInvalidInput, Message: "a restore from backup invalidated this cursor", Remedy: "retry without a cursor"}
 			}
 			return err
 		})

@@ -64,7 +64,8 @@ func webhookNotFoundError(id string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: "there is no webhook " + id, Remedy: "mesh webhook ls"}
 }
 
-// replayWebhook makes all undelivered events due now, including dead letters, in their original order.
+// replayWebhook schedules an immediate retry of a webhook's undelivered events, in their original order. This
+// includes events whose retries had already been abandoned.
 func replayWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookReplayIn) (api.WebhookReplayOut, error) {
 	var exists bool
 	if err := c.Tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.webhooks WHERE id = $1)`, in.ID).Scan(&exists); err != nil {

@@ -49,8 +49,8 @@ func (r AuditRecord) Sum() []byte {
 // maxAuditResources limits the number of resources listed in one audit record.
 const maxAuditResources = 100
 
-// queueAuditNumber queues the query that allocates the audit record's number. It is sent with the
-// transaction's next statement.
+// queueAuditNumber requests the sequence number and timestamp for this call's audit record. To save a round
+// trip, the query is sent with the transaction's next statement.
 func (c *apiCall) queueAuditNumber(ctx context.Context, tx pgx.Tx) {
 	c.awaitAuditNumber = work.QueueQueryRow(ctx, tx, "allocate audit record number",
 		`SELECT nextval('mesh.audit_records_number_seq'), mesh.mesh_now()`, &c.auditNumber, &c.auditTime)

@@ -72,14 +72,14 @@ ON CONFLICT (name) DO UPDATE SET token_sha256 = EXCLUDED.token_sha256`, name, To
 // mesh:*:read, * matches any one colon-separated segment.
 func (c Caller) Allows(action string) bool {
 	for _, pattern := range c.Actions {
-		if matchesAction(pattern, action) {
+		if permissionPatternMatchesAction(pattern, action) {
 			return true
 		}
 	}
 	return false
 }
 
-func matchesAction(pattern, action string) bool {
+func permissionPatternMatchesAction(pattern, action string) bool {
 	want, have := strings.Split(pattern, ":"), strings.Split(action, ":")
 	if len(want) != len(have) {
 		return false

@@ -14,8 +14,8 @@ import (
 // use, and cannot change rows that another extension wrote.
 type authzWriter struct{ extension string }
 
-// Upsert stores the tenant and labels of each authorization resource. It does not rewrite unchanged rows, so
-// a full refresh does not lock every row.
+// Upsert stores the tenant and labels that permission checks use for each object, such as a node or pool. It
+// skips rows that have not changed, to avoid locking them.
 func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
@@ -32,11 +32,11 @@ func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Project
 SELECT p.type, p.id FROM unnest($1::text[], $2::text[]) AS n (type, id) JOIN mesh.authz_projection p USING (type, id) WHERE p.extension <> $3 LIMIT 1`,
 		types, ids, p.extension)
 	if err != nil {
-		return fmt.Errorf("check which extension owns the resources: %w", err)
+		return fmt.Errorf("check which extension owns the authorization resources: %w", err)
 	}
 	others, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Resource])
 	if err != nil {
-		return fmt.Errorf("check which extension owns the resources: %w", err)
+		return fmt.Errorf("check which extension owns the authorization resources: %w", err)
 	}
 	if len(others) > 0 {
 		return p.notOwnerError(others[0])
@@ -79,7 +79,7 @@ func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string,
 		}
 		var others bool
 		if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.authz_projection WHERE type = $1 AND id = $2)`, r.Type, r.ID).Scan(&others); err != nil {
-			return fmt.Errorf("check which extension owns resource %s: %w", r, err)
+			return fmt.Errorf("check which extension owns authorization resource %s: %w", r, err)
 		}
 		if others {
 			return p.notOwnerError(r)
@@ -104,9 +104,9 @@ func (p authzWriter) notOwnerError(r Resource) error {
 	}
 }
 
-// refreshAuthzTable rebuilds the stored tenants and labels that permission checks use, for the named
-// extensions or for all if none is named. This repairs wrong and missing rows. If one extension fails, its
-// rows stay unchanged and the others are still refreshed.
+// refreshAuthzTable rebuilds the table in which permission checks look up an object's tenant and labels. Each
+// extension supplies its own rows. Only the named extensions are refreshed, or all if none is named. An
+// extension that fails keeps its old rows and does not stop the others.
 func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...string) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err

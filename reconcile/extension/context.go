@@ -89,22 +89,24 @@ type scopedSecrets struct {
 	extension string
 }
 
-func (o scopedSecrets) addPrefix(s Secret) Secret { return Secret{s.Store, o.extension + "/" + s.Name} }
+func (o scopedSecrets) prefixWithExtensionName(s Secret) Secret {
+	return Secret{s.Store, o.extension + "/" + s.Name}
+}
 
 func (o scopedSecrets) Put(ctx context.Context, tx pgx.Tx, secret Secret, value []byte) error {
-	return o.Secrets.Put(ctx, tx, o.addPrefix(secret), value)
+	return o.Secrets.Put(ctx, tx, o.prefixWithExtensionName(secret), value)
 }
 
 func (o scopedSecrets) Resolve(ctx context.Context, secret Secret) ([]byte, error) {
-	return o.Secrets.Resolve(ctx, o.addPrefix(secret))
+	return o.Secrets.Resolve(ctx, o.prefixWithExtensionName(secret))
 }
 
 func (o scopedSecrets) Delete(ctx context.Context, tx pgx.Tx, secret Secret) error {
-	return o.Secrets.Delete(ctx, tx, o.addPrefix(secret))
+	return o.Secrets.Delete(ctx, tx, o.prefixWithExtensionName(secret))
 }
 
-// errInTransaction rejects a call that needs a second connection while the caller's transaction holds one.
-// That could deadlock a small connection pool.
+// errInTransaction is returned when an extension calls the API or IAM while it has a transaction open. The
+// call would need a second database connection, which could deadlock a small pool.
 var errInTransaction = errors.New("cannot call API or IAM inside a transaction: make the call before opening it")
 
 // guardedIAM wraps IAM and returns an error if a permission check is made while the caller has a transaction
@@ -123,10 +125,10 @@ func (o guardedIAM) Decide(ctx context.Context, caller Caller, action string, re
 
 type transactor = func(ctx context.Context, fn func(tx pgx.Tx) error) error
 
-// trackTransactions wraps transact to count open transactions. It also modifies c, so that c.IAM and c.API
-// reject calls while a transaction is open. c must therefore be a copy that belongs to a single reconciler
-// run or API call.
-func (c *Context) trackTransactions(transact transactor) transactor {
+// forbidAPICallsInTransactions returns a wrapper for transact, and makes c.IAM and c.API reject calls while
+// one of the wrapper's transactions is open. It modifies c, so c must not be shared between reconciler runs
+// or API calls.
+func (c *Context) forbidAPICallsInTransactions(transact transactor) transactor {
 	open := &atomic.Int32{}
 	if c.IAM != nil {
 		c.IAM = guardedIAM{c.IAM, open}
@@ -161,7 +163,7 @@ type namedLeases struct{ *work.Leases }
 func (l namedLeases) Acquire(ctx context.Context, name string, ttl time.Duration) (int64, bool, error) {
 	for _, prefix := range []string{"shard:", "singleton:", RoleScheduler + "/"} {
 		if strings.HasPrefix(name, prefix) {
-			return 0, false, fmt.Errorf("acquire lease %s: the prefix %s is reserved for workers", name, prefix)
+			return 0, false, fmt.Errorf("acquire lease %s: the name prefix %q is reserved for the work queue's own leases", name, prefix)
 		}
 	}
 	return l.Leases.Acquire(ctx, name, ttl)

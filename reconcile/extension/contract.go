@@ -52,9 +52,9 @@ type Extension struct {
 	// hour, and again in a new transaction for as long as it returns true.
 	Prune func(ctx context.Context, c *Context, tx pgx.Tx, limits PruneLimits) (more bool, err error)
 
-	// Projected lists the extension's resources with their tenant and labels. Permission checks need these
-	// when an operator's role is limited to a tenant or label. The hook is called periodically; to apply a
-	// change sooner, use [Authz] or call Context.Project.
+	// Projected is a hook that lists the extension's access-controlled objects, each with its tenant and
+	// labels. Permission checks use the list when an operator's role is limited to a tenant or label. The
+	// hook is called periodically; to apply a change sooner, use [Authz] or call Context.Project.
 	Projected func(ctx context.Context, c *Context, tx pgx.Tx) ([]Projected, error)
 
 	// Nodes lists all nodes and Pools lists all pool IDs. The controller periodically reruns the per-node and
@@ -70,8 +70,8 @@ type Extension struct {
 	pluginID string
 }
 
-// Plugin marks an extension as a plugin: its methods are served under plugins/<id>/ and its actions must have
-// the form mesh:<id>:<verb>. The name defaults to id.
+// Plugin marks an extension as a plugin. A plugin's API methods are served under plugins/<id>/, and the
+// permissions they require must have the form mesh:<id>:<verb>. e.Name defaults to id.
 func Plugin(id string, e Extension) Extension {
 	e.plugin, e.pluginID = true, id
 	if e.Name == "" {
@@ -107,15 +107,15 @@ const (
 	ShardNone = work.ShardNone
 )
 
-// Roles of a controller process. A process with RoleScheduler runs the reconcilers whose Role field is
-// RoleScheduler. A process with RoleControllers runs all other reconcilers.
+// A controller process's roles determine which reconcilers it runs. Each [Reconciler] belongs to one role, by
+// default RoleControllers.
 const (
 	RoleControllers = work.RoleControllers
 	RoleScheduler   = work.RoleScheduler
 )
 
-// ComposeKind is the reconciler that composes a node's declaration; its key is the node's
-// name. Desired.Invalidate enqueues it.
+// ComposeKind names the reconciler that computes a node's declaration. Its work queue key is the node's name.
+// Call Desired.Invalidate to schedule it.
 const ComposeKind = "node.compose"
 
 // FollowKind names the reconciler that moves a module's artifacts from a previous registry to the current
@@ -141,15 +141,15 @@ type Reconciler struct {
 	Role     string // which controller processes run it: RoleControllers (default) or RoleScheduler
 }
 
-// Periodic is a work queue key that is reconciled repeatedly, beginning when the controller first starts. The
-// Every field is the delay between runs and must be at least one second.
+// Periodic schedules repeated runs of a reconciler for one work queue key. The schedule begins when the
+// controller first starts. [Periodic.Every] is the delay between runs and must be at least one second.
 type Periodic struct {
 	Key   string
 	Every time.Duration
 }
 
-// Run is the context of one reconciler run. A transaction opened through Tx or Transact fails if another
-// process has taken over the run's lease.
+// Run is passed to a reconciler each time it handles a work item. The process holds a lease for that item; if
+// another process takes over the lease, transactions opened through Tx or Transact fail.
 type Run struct {
 	*Context
 	Shard int    // number of the shard that the key belongs to; -1 if the reconciler is not sharded
@@ -233,8 +233,9 @@ type Context struct {
 	Linger func(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc)
 }
 
-// Clock reports the database's time (mesh_now). Between readings it advances with the process's monotonic
-// clock, so changes to the local wall clock have no effect.
+// Clock reports the current time according to the database (the SQL function mesh_now). It queries the
+// database periodically and uses Go's monotonic clock in between, so it is unaffected by changes to this
+// machine's wall clock.
 type Clock interface {
 	Now() time.Time
 }
@@ -290,8 +291,8 @@ type Leases interface {
 type Authz interface {
 	Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error
 	Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error
-	// SetPending sets [Projected.Pending] on existing resources, so that roles limited to a tenant or label
-	// no longer give access to them.
+	// SetPending sets [Projected.Pending] on objects that are already recorded. Operators whose role is
+	// limited to a tenant or label then lose access to those objects.
 	SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error
 }
 
@@ -301,7 +302,7 @@ type Projected struct {
 	Resource
 	Tenant string
 	Labels map[string]string
-	// Pending makes permission checks ignore Tenant and Labels: a role that is limited to a tenant or label
-	// gives no access to the resource.
+	// Pending, if true, makes permission checks treat the object as having no tenant and no labels. Roles
+	// that are limited to a tenant or label then give no access to it.
 	Pending bool
 }

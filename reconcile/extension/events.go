@@ -36,7 +36,8 @@ func (outbox) Publish(ctx context.Context, tx pgx.Tx, events ...Event) error {
 	return nil
 }
 
-// Cursor is a position in the outbox or the audit log. The zero Cursor is the start.
+// Cursor is a position in the event log (the outbox table) or in the audit log. The zero value is the start
+// of the log.
 type Cursor struct {
 	Xid uint64
 	ID  int64
@@ -96,12 +97,13 @@ func OutboxBefore(ctx context.Context, tx pgx.Tx, n int, filter func(Entry) bool
 	return cursor, err
 }
 
-// OutboxTail returns the cursor after the last event that is currently readable.
+// OutboxTail returns a cursor at the current end of the event outbox. Reading from that cursor returns only
+// events that become readable later.
 func OutboxTail(ctx context.Context, tx pgx.Tx) (Cursor, error) {
 	var c Cursor
 	err := tx.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())`).Scan(&c.Xid)
 	if err != nil {
-		return Cursor{}, fmt.Errorf("find the end of the event outbox: %w", err)
+		return Cursor{}, fmt.Errorf("find the current end of the event log: %w", err)
 	}
 	return c, nil
 }
@@ -112,7 +114,7 @@ func LoadCursor(ctx context.Context, tx pgx.Tx, consumer string) (Cursor, error)
 	var c Cursor
 	err := tx.QueryRow(ctx, `SELECT xid, id FROM mesh.cursors WHERE consumer = $1`, consumer).Scan(&c.Xid, &c.ID)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return Cursor{}, fmt.Errorf("load the read position for consumer %s: %w", consumer, err)
+		return Cursor{}, fmt.Errorf("load the event log cursor of consumer %s: %w", consumer, err)
 	}
 	return c, nil
 }
@@ -124,7 +126,7 @@ func SaveCursor(ctx context.Context, tx pgx.Tx, consumer string, c Cursor) error
 INSERT INTO mesh.cursors (consumer, xid, id) VALUES ($1, $2::xid8, $3)
 ON CONFLICT (consumer) DO UPDATE SET xid = EXCLUDED.xid, id = EXCLUDED.id, moved = mesh.mesh_now()`, consumer, c.Xid, c.ID)
 	if err != nil {
-		return fmt.Errorf("save the read position for consumer %s: %w", consumer, err)
+		return fmt.Errorf("save how far %s has read the event or audit log: %w", consumer, err)
 	}
 	return nil
 }

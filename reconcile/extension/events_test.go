@@ -48,8 +48,8 @@ func publishEvents(t *testing.T, tx pgx.Tx, subjects ...string) {
 	}
 }
 
-// A slow transaction starts first and publishes events both before and after a quick transaction does. A
-// reader that ordered by row ID, or read past a running transaction, would miss an event.
+// A slow transaction stays open while a quick one publishes events and commits. The reader must wait for the
+// slow transaction. If it advanced its cursor past the quick one's events, it would miss the slow one's.
 func TestOutboxReturnsExactlyTheCommittedEvents(t *testing.T) {
 	t.Parallel()
 	_, pool := startHost(t)

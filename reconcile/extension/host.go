@@ -47,7 +47,7 @@ const DefaultTypePrefix = "mesh-"
 type Config struct {
 	Store      *store.Pool
 	Extensions []Extension
-	Plugins    []Extension // created by Plugin; registered after all extensions
+	Plugins    []Extension // extensions created with [Plugin]; registered after those in Extensions
 	Parts      []Part      // drivers, sinks and other components that belong to no extension
 	// Report is called with every node's report after all extensions' status handlers.
 	Report     StatusHandler
@@ -136,7 +136,7 @@ func New(config Config) (*Host, error) {
 	r.migrations = coreMigrations()
 	// The first extension is the built-in "server". checkExtensions would reject its reserved name, so
 	// register its actions and resource types separately.
-	r.registerActions(h.extensions[0])
+	r.registerPermissionActions(h.extensions[0])
 	r.registerParts("the program", config.Parts)
 	r.checkExtensions(h.extensions[1:])
 	h.migrations = r.migrations
@@ -158,7 +158,7 @@ func New(config Config) (*Host, error) {
 	if err := r.err(); err != nil {
 		return nil, err
 	}
-	h.initRunners()
+	h.createWorkQueueRunners()
 	return h, nil
 }
 
@@ -208,7 +208,7 @@ func (h *Host) registerAPIMethods(r *registration, e Extension) {
 	}
 }
 
-func (h *Host) initRunners() {
+func (h *Host) createWorkQueueRunners() {
 	var reconcilers []work.Reconciler
 	for _, e := range h.extensions {
 		for _, r := range e.Reconcilers {
@@ -235,7 +235,7 @@ func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 		Name: r.Name, ShardBy: r.ShardBy, Role: r.Role, Periodic: periodic,
 		Run: func(ctx context.Context, run *work.Run, key string) (string, error) {
 			c := *h.contexts[e.Name]
-			c.Transact = c.trackTransactions(run.Tx)
+			c.Transact = c.forbidAPICallsInTransactions(run.Tx)
 			c.Log = c.Log.With("reconciler", r.Name, "key", key)
 			return r.Run(ctx, &Run{Context: &c, Shard: run.Shard, Lease: run.Lease, Epoch: run.Epoch, Tx: c.Transact}, key)
 		},
@@ -334,8 +334,9 @@ func (h *Host) startWorkers() {
 	}
 }
 
-// rewindDueTimes moves the due time of all queued work back by clockJump, after the database's clock was set
-// back. Every controller detects the jump, so a lease ensures that the times are adjusted only once.
+// rewindDueTimes makes all queued work due earlier by clockJump. It is called after the database's clock was
+// set back, which would otherwise delay that work. Every controller detects the jump, but only the one that
+// acquires the lease adjusts the times.
 func (h *Host) rewindDueTimes(ctx context.Context, clockJump time.Duration) error {
 	_, first, err := h.leases.Acquire(ctx, "clock-set-back", 2*clockSyncInterval)
 	if err != nil || !first {
@@ -387,7 +388,7 @@ func (h *Host) Tick(ctx context.Context, reconciler string) (int, error) {
 			return runner.Tick(ctx, reconciler)
 		}
 	}
-	return 0, &api.Error{Code: api.CodeNotFound, Message: "no reconciler " + reconciler + " runs in this process"}
+	return 0, &api.Error{Code: api.CodeNotFound, Message: "reconciler " + reconciler + " is not running in this controller process"}
 }
 
 // Beat renews this controller's work queue leases and enqueues the reconcilers' periodic work. It is needed

@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// lifecycleRecorder returns an extension that records its Start and Stop calls in j.
-func lifecycleRecorder(name string, j *journal, failure error) Extension {
+// extensionRecordingStartAndStop returns an extension that records its Start and Stop calls in j.
+func extensionRecordingStartAndStop(name string, j *journal, failure error) Extension {
 	return Extension{
 		Name: name,
 		Start: func(ctx context.Context, c *Context) error {
@@ -73,7 +73,7 @@ func TestStartRunsAfterAllMigrations(t *testing.T) {
 func TestExtensionsStartInOrderAndStopInReverse(t *testing.T) {
 	t.Parallel()
 	j := &journal{}
-	h, _ := startHost(t, lifecycleRecorder("a", j, nil), lifecycleRecorder("b", j, nil), lifecycleRecorder("c", j, nil))
+	h, _ := startHost(t, extensionRecordingStartAndStop("a", j, nil), extensionRecordingStartAndStop("b", j, nil), extensionRecordingStartAndStop("c", j, nil))
 	if err := h.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestFailedStartStopsStartedExtensions(t *testing.T) {
 	j, failure := &journal{}, errors.New("start failed")
 	h := newHost(t, Config{
 		Store:      openStore(t, testenv.Database(t)),
-		Extensions: []Extension{lifecycleRecorder("a", j, nil), lifecycleRecorder("b", j, nil), lifecycleRecorder("c", j, failure), lifecycleRecorder("d", j, nil)},
+		Extensions: []Extension{extensionRecordingStartAndStop("a", j, nil), extensionRecordingStartAndStop("b", j, nil), extensionRecordingStartAndStop("c", j, failure), extensionRecordingStartAndStop("d", j, nil)},
 	})
 	if err := h.Initialize(t.Context()); !errors.Is(err, failure) {
 		t.Errorf("Initialize() = %v, want the error from Start", err)
@@ -393,7 +393,8 @@ func TestInvalidateEnqueuesNodeOnlyOnCommit(t *testing.T) {
 	}
 }
 
-// extensionWithStatusHandler returns an extension whose status handler writes a row, enqueues a key and returns end().
+// extensionWithStatusHandler returns an extension with a handler for node reports. The handler inserts a
+// database row, enqueues work, and then returns the result of the end callback.
 func extensionWithStatusHandler(name string, j *journal, end func() error) Extension {
 	return Extension{Name: name, StatusHandlers: []StatusHandler{func(ctx context.Context, c *Context, tx pgx.Tx, report schema.Report) error {
 		j.add(name)

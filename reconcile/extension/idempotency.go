@@ -20,9 +20,9 @@ type idempotencyKey struct {
 	caller, key string
 }
 
-// reserveOrLoadResponse records a new idempotency key and returns nil, or returns the stored response if the
+// claimKeyOrLoadResponse records a new idempotency key and returns nil, or returns the stored response if the
 // key was already used. A concurrent call with the same key blocks on the row until the first one ends.
-func (k idempotencyKey) reserveOrLoadResponse(ctx context.Context, tx pgx.Tx, m *route, body []byte) (json.RawMessage, error) {
+func (k idempotencyKey) claimKeyOrLoadResponse(ctx context.Context, tx pgx.Tx, m *route, body []byte) (json.RawMessage, error) {
 	sum := sha256.Sum256(body)
 	claimed, err := tx.Exec(ctx, `
 INSERT INTO mesh.idempotency (caller, key, method, request) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`, k.caller, k.key, m.path, sum[:])

@@ -41,7 +41,7 @@ func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, 
 		return nil, errNotReady
 	}
 	started := time.Now()
-	out, err := h.executeCall(ctx, &apiCall{host: h, method: m, caller: caller, key: key, body: body})
+	out, err := h.executeAPICall(ctx, &apiCall{host: h, method: m, caller: caller, key: key, body: body})
 	code := "OK"
 	if err != nil {
 		apiErr := h.toAPIError(m, caller, err)
@@ -66,8 +66,8 @@ type apiCall struct {
 	auditTime        time.Time
 }
 
-func (h *Host) executeCall(ctx context.Context, c *apiCall) (any, error) {
-	if err := c.checkRequest(ctx); err != nil {
+func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (any, error) {
+	if err := c.decodeAndCheckRequest(ctx); err != nil {
 		return nil, err
 	}
 	callContext := *h.contexts[c.method.owner]
@@ -78,7 +78,7 @@ func (h *Host) executeCall(ctx context.Context, c *apiCall) (any, error) {
 				return nil, err
 			}
 		}
-		callContext.Transact = callContext.trackTransactions(callContext.Transact)
+		callContext.Transact = callContext.forbidAPICallsInTransactions(callContext.Transact)
 		return c.method.callHandler(ctx, m, c.in)
 	}
 	transact := h.transact
@@ -87,12 +87,12 @@ func (h *Host) executeCall(ctx context.Context, c *apiCall) (any, error) {
 			return work.TransactRead(ctx, h.config.Store, fn)
 		}
 	}
-	transact = callContext.trackTransactions(transact)
+	transact = callContext.forbidAPICallsInTransactions(transact)
 	for try := 1; ; try++ {
 		var out any
 		err := transact(ctx, func(tx pgx.Tx) (err error) {
 			m.Tx = tx
-			out, err = c.runInTx(ctx, m)
+			out, err = c.runHandlerInTx(ctx, m)
 			return err
 		})
 		if err == nil || !isRetryableTxError(err) || try == maxAttempts {
@@ -101,8 +101,8 @@ func (h *Host) executeCall(ctx context.Context, c *apiCall) (any, error) {
 	}
 }
 
-// checkRequest decodes, authorises and validates the call's input.
-func (c *apiCall) checkRequest(ctx context.Context) (err error) {
+// decodeAndCheckRequest decodes, authorises and validates the call's input.
+func (c *apiCall) decodeAndCheckRequest(ctx context.Context) (err error) {
 	if c.in, err = c.method.decode(c.body); err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (c *apiCall) checkRequest(ctx context.Context) (err error) {
 	if i := slices.IndexFunc(c.resources, func(r Resource) bool { return len(r.ID) > maxResourceID }); i >= 0 {
 		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s name must be at most %d bytes", c.resources[i].Type, maxResourceID)}
 	}
-	if err := c.host.authorise(ctx, c.method, c.caller, c.resources); err != nil {
+	if err := c.host.checkCallerPermission(ctx, c.method, c.caller, c.resources); err != nil {
 		if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) && apiErr.Code == api.CodeForbidden {
 			c.host.auditForbidden(ctx, c)
 		}
@@ -126,15 +126,15 @@ func (c *apiCall) checkRequest(ctx context.Context) (err error) {
 	return validateIdempotencyKey(c.method, c.key)
 }
 
-// runInTx runs the handler, stores the response for the idempotency key and writes the audit record, all in
-// m.Tx.
-func (c *apiCall) runInTx(ctx context.Context, m *MethodContext) (any, error) {
+// runHandlerInTx runs the API method's handler in m.Tx, and writes the audit record in the same transaction.
+// If the call has an idempotency key, the response is stored, and a repeated call gets that response.
+func (c *apiCall) runHandlerInTx(ctx context.Context, m *MethodContext) (any, error) {
 	if c.needsAudit() {
 		c.queueAuditNumber(ctx, m.Tx)
 	}
 	key := idempotencyKey{c.caller.Name, c.key}
 	if c.key != "" {
-		if response, err := key.reserveOrLoadResponse(ctx, m.Tx, c.method, c.body); err != nil || response != nil {
+		if response, err := key.claimKeyOrLoadResponse(ctx, m.Tx, c.method, c.body); err != nil || response != nil {
 			return response, err
 		}
 	}
@@ -175,7 +175,7 @@ func validateIdempotencyKey(m *route, key string) error {
 	return nil
 }
 
-func (h *Host) authorise(ctx context.Context, m *route, caller Caller, resources []Resource) error {
+func (h *Host) checkCallerPermission(ctx context.Context, m *route, caller Caller, resources []Resource) error {
 	if m.Options.Open || m.Options.Own {
 		return nil
 	}

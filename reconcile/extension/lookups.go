@@ -23,8 +23,8 @@ type Declarations interface {
 type ModuleSecrets interface {
 	// SuppliedNames returns the names of the operator-supplied secrets on a node, keyed by module.
 	SuppliedNames(ctx context.Context, q Queryer, node string) (map[string][]string, error)
-	// IssuingNodes finds the providers for which the given modules on node hold credentials, and returns the
-	// nodes that those providers run on.
+	// IssuingNodes returns the nodes whose provider modules have issued credentials to the given consumer
+	// modules. The node argument is where the consumers run.
 	IssuingNodes(ctx context.Context, q Queryer, node string, modules []string) ([]string, error)
 }
 

@@ -39,7 +39,7 @@ func Merge(sections ...Section) Section {
 		merged.Resources = mergeByID(merged.Resources, s.Resources, resourceID)
 		maps.Copy(merged.Host.Config, s.Host.Config)
 		maps.Copy(merged.Host.Telemetry, s.Host.Telemetry)
-		mergeHostAccessSettings(merged.Host.Access, s.Host.Access)
+		mergeSettingsWithSSHCAKeyUnion(merged.Host.Access, s.Host.Access)
 		merged.Devices.Assignments = mergeByID(merged.Devices.Assignments, s.Devices.Assignments, jsonFieldGetter("allocationId"))
 		merged.Instances = mergeByID(merged.Instances, s.Instances, jsonFieldGetter("id"))
 		if s.Site.CacheImages != nil {
@@ -91,7 +91,7 @@ func jsonFieldGetter(name string) func(json.RawMessage) string {
 	}
 }
 
-func mergeHostAccessSettings(dst, src map[string]json.RawMessage) {
+func mergeSettingsWithSSHCAKeyUnion(dst, src map[string]json.RawMessage) {
 	before := dst[sshCAKeysField]
 	maps.Copy(dst, src)
 	var keys, more []string

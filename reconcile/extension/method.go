@@ -60,8 +60,9 @@ type Resources struct {
 	extract func(in any) []Resource
 }
 
-// On authorises a call against one resource of the given type, whose ID is taken from the input. If the ID is
-// empty, the caller needs the permission for the whole mesh.
+// On declares that an API method requires permission on one object of the given kind, such as a node. id
+// extracts the object's ID from the method's input. If the ID is empty, the caller needs the permission for
+// the whole mesh.
 func On[In any](kind string, id func(In) string) Resources {
 	return OnAll(func(in In) []Resource { return []Resource{{kind, id(in)}} }, kind)
 }
@@ -96,8 +97,8 @@ func Valid[In any](f func(In) error) func(any) error {
 	return func(in any) error { return f(in.(In)) }
 }
 
-// MethodContext is the context of one call. Tx is the call's transaction; it is read-only in a query and nil
-// in a long poll.
+// MethodContext is passed to the handler of an API call. Tx is the call's database transaction. It is
+// read-only for query methods, and nil for long-polling methods.
 type MethodContext struct {
 	*Context
 	Tx     pgx.Tx
@@ -108,8 +109,8 @@ type MethodContext struct {
 type Caller struct {
 	Name    string
 	Actions []string // permission patterns, such as mesh:*:read; see [Caller.Allows]
-	// Extension names the calling extension in an in-process call. Operator names the operator it acts for,
-	// if any.
+	// Extension and Operator are set when an extension calls the API in-process. Extension is its name.
+	// Operator is the operator on whose behalf the call is made, if any.
 	Extension, Operator string
 }
 

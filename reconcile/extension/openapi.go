@@ -25,8 +25,8 @@ func (h *Host) OpenAPI() ([]byte, error) {
 			"x-mesh-action": m.Action,
 			"x-mesh-kind":   m.Kind,
 			"x-mesh-owner":  m.owner,
-			// The resource types that the permission is checked on. If empty, the caller needs it for the
-			// whole mesh.
+			// x-mesh-resources lists the types of resource on which the caller needs this method's
+			// permission. An empty list means that the permission must cover the whole mesh.
 			"x-mesh-resources": m.Options.Resources.types,
 			"x-mesh-validated": m.Options.Validate != nil,
 			"x-mesh-own":       m.Options.Own,
@@ -103,17 +103,17 @@ func (s *schemas) schemaFor(t reflect.Type) any {
 
 func (s *schemas) structSchemaOrRef(t reflect.Type) any {
 	if t.Name() == "" {
-		return s.objectSchema(t)
+		return s.schemaForStruct(t)
 	}
 	name := t.PkgPath()[strings.LastIndex(t.PkgPath(), "/")+1:] + "." + t.Name()
 	if _, ok := s.known[name]; !ok {
 		s.known[name] = nil // placeholder that stops recursion in self-referential types
-		s.known[name] = s.objectSchema(t)
+		s.known[name] = s.schemaForStruct(t)
 	}
 	return map[string]any{"$ref": "#/components/schemas/" + name}
 }
 
-func (s *schemas) objectSchema(t reflect.Type) any {
+func (s *schemas) schemaForStruct(t reflect.Type) any {
 	properties := map[string]any{}
 	for _, f := range reflect.VisibleFields(t) {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")

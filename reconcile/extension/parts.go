@@ -72,7 +72,8 @@ func Attestor(id, version string, attest AttestorFunc) Part {
 	return Part{KindAttestor, id, version, attest}
 }
 
-// Attest runs the registered attestors and returns the first rejection.
+// Attest asks each registered [AttestorFunc] whether to trust the machine. It returns an error as soon as one
+// rejects it.
 func Attest(ctx context.Context, from Registry, machine Attestation) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -201,7 +201,7 @@ func TestStopReleasesLeasesAndGoroutines(t *testing.T) {
 	testenv.Eventually(t, testenv.Timeout, "the host's goroutines exit", func() bool { return runtime.NumGoroutine() <= before+2 })
 }
 
-// Concurrent calls with the same key must also run only once.
+// Calls that share an idempotency key must run the handler only once, even when they are concurrent.
 func TestIdempotencyKeyRunsCallOnce(t *testing.T) {
 	t.Parallel()
 	h, pool := startHost(t, widgetsExtension(nil))

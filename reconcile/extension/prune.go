@@ -13,7 +13,7 @@ import (
 // apply only to built-in extensions; plugins choose their own limits.
 type PruneLimits struct {
 	Batch        int           // maximum rows deleted per transaction
-	Events       time.Duration // maximum age of events that all consumers have read
+	Events       time.Duration // events older than this are deleted once every consumer has read them
 	UnreadEvents time.Duration // maximum age of unread events
 	Refused      time.Duration // maximum age of stored broker messages that the controller rejected
 	RefusedCount int           // maximum number of rejected broker messages to store

@@ -11,22 +11,22 @@ import (
 
 // Reference names registry content that an extension depends on.
 type Reference struct {
-	// Repository is the registry repository that must hold the content, such as "modules/web". It is
-	// optional. Without it, registry cleanup keeps Digest in every repository, but a switch to another
-	// registry does not check that the content was copied.
+	// Repository is the registry repository that must hold the content, such as "modules/web". If it is
+	// empty, registry cleanup keeps Digest in every repository. Set it so that `mesh registry move` can also
+	// verify that the content reached the new registry.
 	Repository string
 	Digest     string // "sha256:" and 64 hex digits
-	// Reason and Detail explain to operators why this registry content is needed. Reason is a one-word
-	// category for retention plans, such as "declared". Detail, such as "pinned on n1", is shown if a
-	// registry move finds the content missing. Both default to the extension's name.
+	// Reason and Detail tell operators why the content is needed. Reason is one word, such as "declared", and
+	// appears in registry cleanup plans. Detail is a phrase, such as "pinned on n1". It is shown if the mesh
+	// tries to switch to a registry that lacks the content. Both default to the extension's name.
 	Reason, Detail string
 }
 
 var digestPattern = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// QueryReferences finds the registry digests that database rows mention. The query must return the columns
-// repository, text, reason and detail. Every digest in the text column becomes a [Reference]. Select a whole
-// JSON document as text to cover fields that are added later; PostgreSQL does the searching.
+// QueryReferences runs sql and returns a [Reference] for each registry digest found in the result. The query
+// must return the columns repository, text, reason and detail; PostgreSQL searches the text column for
+// digests. For JSON data, select the whole document as text, so that digests in future fields are found too.
 func QueryReferences(ctx context.Context, q Queryer, sql string, args ...any) ([]Reference, error) {
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT repository, 'sha256:' || left(part, 64), reason, detail
@@ -46,7 +46,7 @@ func (h *Host) collectReferences(ctx context.Context, q Queryer) ([]Reference, e
 		if e.References == nil {
 			continue
 		}
-		references, err := h.callReferencesHook(ctx, q, e)
+		references, err := h.digestsUsedByExtension(ctx, q, e)
 		if err != nil {
 			return nil, fmt.Errorf("list the registry content that extension %s depends on: %w", e.Name, err)
 		}
@@ -55,7 +55,7 @@ func (h *Host) collectReferences(ctx context.Context, q Queryer) ([]Reference, e
 	return all, nil
 }
 
-func (h *Host) callReferencesHook(ctx context.Context, q Queryer, e Extension) (out []Reference, err error) {
+func (h *Host) digestsUsedByExtension(ctx context.Context, q Queryer, e Extension) (out []Reference, err error) {
 	defer recoverAsError(&err)
 	references, err := e.References(ctx, h.contexts[e.Name], q)
 	if err != nil {

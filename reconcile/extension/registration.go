@@ -38,7 +38,7 @@ type registration struct {
 	pools       string
 	providers   map[string]string // maps each shared service (a field of Ports) to the name of the extension that implements it
 	ports       Ports
-	parts       map[string]string // who registered each Part, keyed by kind:id@version
+	parts       map[string]string // name of the extension that registered each Part, keyed by "kind:id@version"
 	allParts    []Part
 	cli         map[string]string // name of the extension that registered each CLI subcommand
 	migrations  []store.Migration
@@ -60,10 +60,10 @@ func (r *registration) err() error {
 	if len(r.problems) == 0 {
 		return nil
 	}
-	return invalidConfig(errors.Join(r.problems...))
+	return invalidExtensionConfigError(errors.Join(r.problems...))
 }
 
-func invalidConfig(err error) error {
+func invalidExtensionConfigError(err error) error {
 	return &api.Error{Code: api.CodeInvalidConfig, Message: err.Error(), Remedy: "fix the listed extensions and restart"}
 }
 
@@ -72,15 +72,15 @@ func invalidConfig(err error) error {
 func (r *registration) checkExtensions(extensions []Extension) {
 	for _, e := range extensions {
 		r.checkExtensionName(e)
-		r.registerActions(e)
+		r.registerPermissionActions(e)
 		r.checkReconcilers(e)
 		r.checkMigrations(e)
 		r.checkCommandKinds(e)
 		if e.Nodes != nil {
-			r.setSoleProvider("the list of nodes", &r.nodes, e.Name)
+			r.registerExclusiveFeature("the list of nodes", &r.nodes, e.Name)
 		}
 		if e.Pools != nil {
-			r.setSoleProvider("the list of pools", &r.pools, e.Name)
+			r.registerExclusiveFeature("the list of pools", &r.pools, e.Name)
 		}
 		r.registerParts("extension "+e.Name, e.Parts)
 		r.checkCLI(e)
@@ -98,9 +98,9 @@ func (r *registration) checkExtensions(extensions []Extension) {
 	}
 }
 
-// setSoleProvider ensures that only one extension provides feature. It stores the extension's name in
-// *currentProvider, or records a registration error if that is already set.
-func (r *registration) setSoleProvider(feature string, currentProvider *string, extension string) {
+// registerExclusiveFeature stores the extension's name in *currentProvider, as the only provider of feature.
+// If another extension already provides it, a registration error is recorded instead.
+func (r *registration) registerExclusiveFeature(feature string, currentProvider *string, extension string) {
 	if *currentProvider != "" {
 		r.addProblem("extensions %s and %s both provide %s", *currentProvider, extension, feature)
 		return
@@ -126,7 +126,7 @@ func (r *registration) checkExtensionName(e Extension) {
 	r.names[e.Name] = true
 }
 
-func (r *registration) registerActions(e Extension) {
+func (r *registration) registerPermissionActions(e Extension) {
 	for _, action := range e.Catalog.Actions {
 		if !actionPattern.MatchString(action) {
 			r.addProblem("extension %s: action %q must have the form mesh:<area>:<verb>", e.Name, action)
@@ -221,7 +221,8 @@ func (r *registration) checkMigrations(e Extension) {
 	r.migrations = append(r.migrations, e.Migrations...)
 }
 
-// addRoute validates a method and returns its route relative to the base path.
+// addRoute registers an API method's route, such as "group/name", and returns it. It records a problem if the
+// method is invalid or the route is taken.
 func (r *registration) addRoute(e Extension, m Method) string {
 	route := m.Group + "/" + m.Name
 	if e.plugin {

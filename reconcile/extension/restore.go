@@ -43,7 +43,7 @@ func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 	for _, restore := range restores {
 		for _, e := range h.extensions {
 			if err := h.runRestoreHookOnce(ctx, tx, e, restore); err != nil {
-				return fmt.Errorf("extension %s: AfterRestore for backup %s: %w", e.Name, restore.Backup, err)
+				return fmt.Errorf("run AfterRestore hook of extension %s for backup %s: %w", e.Name, restore.Backup, err)
 			}
 		}
 	}

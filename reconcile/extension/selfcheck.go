@@ -17,8 +17,9 @@ const (
 	SeverityInfo    = "info"
 )
 
-// SelfCheck collects the findings of all extensions. A check that fails or panics produces one error finding,
-// extension.<name>, and does not affect the others. During a check, Context.Transact is read-only.
+// SelfCheck runs every extension's SelfCheck hook, with read-only transactions, and collects the findings. If
+// a hook fails or panics, that is reported as a finding named "extension.<name>", and the other hooks still
+// run.
 func (h *Host) SelfCheck(ctx context.Context) api.SelfCheck {
 	report := api.SelfCheck{OK: true, Findings: h.findUndeclaredMethods()}
 	for _, e := range h.extensions {
@@ -69,7 +70,7 @@ func (h *Host) findUndeclaredMethods() []api.Finding {
 		}
 		findings = append(findings, api.Finding{
 			Check: "catalog.undeclared", Severity: SeverityWarning,
-			Message: "method " + path + " of extension " + m.owner + " is not in the method table",
+			Message: "API method " + path + " of extension " + m.owner + " is not in the method table",
 			Fix:     "add it to the method table, or ship it as a plugin",
 		})
 	}

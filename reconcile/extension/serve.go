@@ -19,9 +19,9 @@ const (
 	maxOpenBody = 64 << 10
 )
 
-// Anyone can call the unauthenticated API methods, so they get a short timeout for reading the body and a low
-// concurrency limit. Otherwise they could use up the database connections, of which a small controller has
-// only four.
+// Limits for unauthenticated API calls: the time allowed for sending the request body, and the number of
+// concurrent calls. They stop anonymous clients from exhausting the database pool, which may have only four
+// connections.
 const (
 	openBodyTimeout = 10 * time.Second
 	maxOpenCalls    = 2
@@ -41,7 +41,7 @@ type problem struct {
 func (h *Host) Handler(auth Authenticator) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
-	mux.HandleFunc("GET /readyz", h.serveReady)
+	mux.HandleFunc("GET /readyz", h.serveReadinessProbe)
 	mux.Handle("GET /metrics", h.metrics.handler())
 	document, err := h.OpenAPI()
 	mux.HandleFunc("GET /api/openapi.json", func(w http.ResponseWriter, r *http.Request) {
@@ -49,13 +49,13 @@ func (h *Host) Handler(auth Authenticator) http.Handler {
 			h.writeError(w, r, err)
 			return
 		}
-		writeJSON(w, http.StatusOK, "application/json", document)
+		writeJSONResponse(w, http.StatusOK, "application/json", document)
 	})
 	mux.HandleFunc(h.config.BasePath+"/", func(w http.ResponseWriter, r *http.Request) { h.serveAPICall(w, r, auth) })
 	return mux
 }
 
-func (h *Host) serveReady(w http.ResponseWriter, r *http.Request) {
+func (h *Host) serveReadinessProbe(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	switch {
@@ -73,7 +73,7 @@ func (h *Host) serveAPICall(w http.ResponseWriter, r *http.Request, auth Authent
 	m, known := h.methods[path]
 	if known && r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		writeProblem(w, http.StatusMethodNotAllowed, &api.Error{Code: api.CodeUnsupported, Message: "API methods require POST"})
+		writeErrorResponse(w, http.StatusMethodNotAllowed, &api.Error{Code: api.CodeUnsupported, Message: "API methods require POST"})
 		return
 	}
 	// Check readiness first: authentication reads a table that may not exist until the migrations have run.
@@ -97,13 +97,13 @@ func (h *Host) serveAPICall(w http.ResponseWriter, r *http.Request, auth Authent
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
-		writeProblem(w, http.StatusRequestEntityTooLarge, &api.Error{
-			Code: api.CodeInvalidInput, Message: fmt.Sprintf("body is larger than %d KiB", limit>>10),
+		writeErrorResponse(w, http.StatusRequestEntityTooLarge, &api.Error{
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("request body is larger than %d KiB", limit>>10),
 		})
 		return
 	}
 	if err != nil {
-		h.writeError(w, r, &api.Error{Code: api.CodeInvalidInput, Message: "read body: " + err.Error()})
+		h.writeError(w, r, &api.Error{Code: api.CodeInvalidInput, Message: "read request body: " + err.Error()})
 		return
 	}
 	if open {
@@ -129,7 +129,7 @@ func (h *Host) serveAPICall(w http.ResponseWriter, r *http.Request, auth Authent
 		h.writeError(w, r, err)
 		return
 	}
-	writeJSON(w, http.StatusOK, "application/json", text)
+	writeJSONResponse(w, http.StatusOK, "application/json", text)
 }
 
 const mediaTypeFile = "application/octet-stream"
@@ -174,10 +174,10 @@ func (h *Host) writeError(w http.ResponseWriter, r *http.Request, err error) {
 			apiErr = &api.Error{Code: api.CodeInternal, Message: "internal controller error", Remedy: "check the controller's log"}
 		}
 	}
-	writeProblem(w, httpStatusForErrorCode(apiErr.Code), apiErr)
+	writeErrorResponse(w, httpStatusForErrorCode(apiErr.Code), apiErr)
 }
 
-func writeProblem(w http.ResponseWriter, status int, e *api.Error) {
+func writeErrorResponse(w http.ResponseWriter, status int, e *api.Error) {
 	text, err := encodeJSON(problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Detail: e.Message, Error: *e})
 	if err != nil {
 		http.Error(w, e.Message, status)
@@ -186,10 +186,10 @@ func writeProblem(w http.ResponseWriter, status int, e *api.Error) {
 	if status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	writeJSON(w, status, "application/problem+json", text)
+	writeJSONResponse(w, status, "application/problem+json", text)
 }
 
-func writeJSON(w http.ResponseWriter, status int, mediaType string, text []byte) {
+func writeJSONResponse(w http.ResponseWriter, status int, mediaType string, text []byte) {
 	w.Header().Set("Content-Type", mediaType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

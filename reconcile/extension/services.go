@@ -57,11 +57,11 @@ type Commands interface {
 type Command struct {
 	Node    string
 	Kind    string // name of a command kind listed in some extension's CommandKinds
-	Payload any    // must match the kind's payload type
+	Payload any    // the command's input; its Go type must be the one registered for Kind
 	// Key is the command's idempotency key, generated if empty. To have a reconciler run when the command
 	// expires or times out, start Key with "<reconciler name>:<work queue key>:".
 	Key      string
-	By       string    // the requester
+	By       string    // who requested the command
 	NotAfter time.Time // deadline for starting the command
 	// Batch is the ID of the command's batch, if any. The command is held until the batch is approved.
 	Batch string
@@ -113,8 +113,8 @@ type Inventory interface {
 // Capacity manages reservations and module placement.
 type Capacity interface {
 	// Reserve creates a reservation in tx, subject to the tenant's quota. If no node fits, the reservation
-	// stays pending. Scheduler plugins use admission (see [MethodContext.Admission]) to accept or reject the
-	// request; nil skips that check.
+	// stays pending. The admission argument comes from [MethodContext.Admission] and is passed to the
+	// scheduler's plugins, which may reject the reservation. Pass nil to skip that check.
 	Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission) (api.Reservation, error)
 	// Release frees a reservation's capacity on one node, identified by its allocation ID. Releasing the last
 	// allocation ends the reservation.
@@ -128,8 +128,8 @@ type Capacity interface {
 	// Admit checks whether an operator may assign module to node directly. It fails if the assignment
 	// conflicts with a reservation or a scheduler plugin rejects it. A nil admission skips the plugins.
 	Admit(ctx context.Context, tx pgx.Tx, module, node string, admission *placement.Admission) error
-	// Placements lists the modules whose nodes the scheduler chooses, with one entry per module and pool.
-	// Place creates a placement or replaces it entirely, including its settings, bindings and pin.
+	// A placement asks the scheduler to choose nodes for a module within a pool. Placements lists them all.
+	// Place creates one or replaces it entirely, including its settings, bindings and pin.
 	Placements(ctx context.Context, q Queryer) ([]api.PlaceIn, error)
 	Place(ctx context.Context, tx pgx.Tx, by Caller, in api.PlaceIn) (api.PlaceOut, error)
 }
@@ -187,7 +187,8 @@ type Registry interface {
 	Hosted(extension string) bool
 	Reconciles(reconciler string) bool
 	CommandKind(name string) (command.Kind, bool)
-	// Parts returns the parts of a kind in registration order.
+	// Parts returns every registered [Part] of the given kind, such as all audit sinks, in registration
+	// order.
 	Parts(kind string) []Part
 	// Actions and ResourceTypes return the permissions and resource types that all extensions declare in
 	// their [Catalog].

@@ -51,7 +51,7 @@ func Feeder[Item any, Sink ~func(context.Context, []Item) error](
 		}
 		sink, known := sinks[key]
 		if !known {
-			return Done, nil // the sink is not configured here; a controller with different sinks enqueued this key
+			return Done, nil // another controller queued this work for a sink that this controller does not have
 		}
 		var items []Item
 		err := run.Tx(ctx, func(tx pgx.Tx) error {

@@ -6,9 +6,9 @@ import (
 	"fmt"
 )
 
-// runTenantDeletedHooks calls every extension's TenantDeleted hook, even if one fails. A hook that returned
-// Done in an earlier run is called again, because its extension may have stored more data for the tenant
-// since then.
+// runTenantDeletedHooks calls every extension's TenantDeleted hook, even if one fails. When the cleanup is
+// retried, hooks that already returned Done are called again, because their extensions may have stored new
+// data for the tenant.
 func (h *Host) runTenantDeletedHooks(ctx context.Context, tenant string) (string, error) {
 	outcome := Done
 	var failures []error
@@ -16,7 +16,7 @@ func (h *Host) runTenantDeletedHooks(ctx context.Context, tenant string) (string
 		if e.TenantDeleted == nil {
 			continue
 		}
-		result, err := h.callTenantDeleted(ctx, e, tenant)
+		result, err := h.runTenantDeletedHook(ctx, e, tenant)
 		if err != nil {
 			failures = append(failures, fmt.Errorf("extension %s: %w", e.Name, err))
 		}
@@ -27,7 +27,7 @@ func (h *Host) runTenantDeletedHooks(ctx context.Context, tenant string) (string
 	return outcome, errors.Join(failures...)
 }
 
-func (h *Host) callTenantDeleted(ctx context.Context, e Extension, tenant string) (outcome string, err error) {
+func (h *Host) runTenantDeletedHook(ctx context.Context, e Extension, tenant string) (outcome string, err error) {
 	defer recoverAsError(&err)
 	return e.TenantDeleted(ctx, h.contexts[e.Name], tenant)
 }

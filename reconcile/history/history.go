@@ -19,7 +19,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Bounds are the retention limits for each kind of history.
+// Bounds limits how much history, such as events, declarations and build logs, the controller retains.
 type Bounds extension.PruneLimits
 
 // Default holds the controller's limits on how much history, such as events and build logs, is retained.
@@ -28,9 +28,9 @@ var Default = Bounds{
 	Refused: 30 * 24 * time.Hour, RefusedCount: 10_000, Declarations: 50, Logs: 1 << 30,
 }
 
-// workPrune is the work queue kind for deleting old database rows. Each extension has its own queue item,
-// keyed by its name, so that one failure does not delay the others. The key allExtensions runs periodically
-// and enqueues those items.
+// workPrune is the kind of work queue item that deletes old database rows. The item's key is an extension
+// name, so that a failure in one extension does not delay the others. A periodic item with the special key
+// allExtensions enqueues the per-extension items.
 const (
 	workPrune     = "history.prune"
 	allExtensions = "*"

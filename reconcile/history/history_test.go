@@ -76,7 +76,7 @@ SELECT count(*) FROM again`).Scan(&more)
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		if failed := f.queryColumn(`SELECT last_error FROM mesh.work WHERE last_error IS NOT NULL`); failed != "" {
+		if failed := f.queryJoinedStrings(`SELECT last_error FROM mesh.work WHERE last_error IS NOT NULL`); failed != "" {
 			f.t.Fatal(failed)
 		}
 		if more == 0 {
@@ -85,8 +85,8 @@ SELECT count(*) FROM again`).Scan(&more)
 	}
 }
 
-// queryColumn returns the values of a single-column query, joined by spaces.
-func (f *pruneFixture) queryColumn(sql string, args ...any) string {
+// queryJoinedStrings returns the values of a single-column query, joined by spaces.
+func (f *pruneFixture) queryJoinedStrings(sql string, args ...any) string {
 	f.t.Helper()
 	rows, err := f.pool.Query(f.t.Context(), sql, args...)
 	if err != nil {
@@ -101,7 +101,7 @@ func (f *pruneFixture) queryColumn(sql string, args ...any) string {
 
 func (f *pruneFixture) expectRows(want, sql string, args ...any) {
 	f.t.Helper()
-	if got := f.queryColumn(sql, args...); got != want {
+	if got := f.queryJoinedStrings(sql, args...); got != want {
 		f.t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
@@ -155,7 +155,8 @@ func TestPruneRetainsDeclarationsInUse(t *testing.T) {
 	for generation := 1; generation <= 15; generation++ {
 		f.execSQL(`INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by) VALUES ('quiet', 1, $1, '', '{}', '')`, generation)
 	}
-	// n1 runs generation 23, which is identical to 22, so its rollback target is 21.
+	// n1 runs generation 23. Generation 22 has the same content, so a rollback would go to 21, which must be
+	// kept.
 	f.execSQL(`INSERT INTO mesh.reports (node, epoch, sequence, seen, applied, body) VALUES ('n1', 1, 1, 23, 23, '{}')`)
 	f.pruneAll()
 	f.expectRows("4 21 23 31 32 33 34 35 36 37 38 39 40", `SELECT generation::text FROM mesh.declarations WHERE node = 'n1' ORDER BY declarations.generation`)

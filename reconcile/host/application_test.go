@@ -91,7 +91,8 @@ func (n *node) engineClient() *client.Client {
 	return cli
 }
 
-// reportedInventory returns a part of the report's inventory, as a controller parses it.
+// reportedInventory gets a report from the node's host, parses it as the controller would, and returns the
+// inventory entry whose key is part.
 func reportedInventory[T any](n *node, part string) (value T) {
 	n.t.Helper()
 	report, err := schema.ParseReport("report", encodeJSON(n.t, n.host.Report(context.Background())))

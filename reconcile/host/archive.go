@@ -91,7 +91,7 @@ func (h *Host) stageArchive(ctx context.Context, w DesiredResource) error {
 	if err := os.Rename(unfinished, version); err != nil {
 		return err
 	}
-	h.callFaultHook(PointUnpacked)
+	h.callFaultInjectionHook(PointUnpacked)
 	return files.SyncDirectory(filepath.Dir(name))
 }
 
@@ -149,7 +149,7 @@ func copyBounded(to io.Writer, from io.Reader, contentLength int64, dir string) 
 	}
 	n, err := io.Copy(to, io.LimitReader(from, limit+1))
 	if err == nil && n > limit {
-		err = fmt.Errorf("download exceeds the %d MB available for it in %s", limit>>20, dir)
+		err = fmt.Errorf("download exceeds its size limit of %d MB (downloading to %s)", limit>>20, dir)
 	}
 	return n, err
 }
@@ -183,9 +183,8 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 	return response.Body, max(0, response.ContentLength), nil
 }
 
-// activateArchiveVersion atomically points the archive's symlink at the newly unpacked version, and then
-// deletes old versions. It keeps the symlink's previous target, and the version needed to roll the module
-// back.
+// activateArchiveVersion atomically points the archive's symlink at the newly unpacked version. It then
+// deletes all other versions except the one just replaced and the one that a module rollback would restore.
 func (h *Host) activateArchiveVersion(w DesiredResource) error {
 	name := h.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
@@ -198,7 +197,7 @@ func (h *Host) activateArchiveVersion(w DesiredResource) error {
 	if err := files.Link(name, current); err != nil {
 		return err
 	}
-	h.callFaultHook(PointArchive)
+	h.callFaultInjectionHook(PointArchive)
 	return removeArchiveVersionsExcept(name, current, previous, archiveVersionDirName(name, h.releases.findResource(w.ID).Resource))
 }
 

@@ -63,8 +63,8 @@ func applyCgroupLimits(c *schema.Capacity, hierarchy, group string) {
 			text, _ := os.ReadFile(filepath.Join(hierarchy, group, name))
 			return string(text)
 		}
-		// A cgroup has either the v2 files or the v1 files, so concatenating both reads whichever exist.
-		// "max" (which fails to parse) and -1 mean unlimited.
+		// Read both the cgroup v2 and v1 files. Only one set exists, and the other reads as "". An unlimited
+		// cgroup has the value -1 or "max", which leaves the variable negative or zero.
 		var memory, quota, period int64
 		_, _ = fmt.Sscan(read("memory.max")+read("memory.limit_in_bytes"), &memory)
 		_, _ = fmt.Sscan(read("cpu.max")+read("cpu.cfs_quota_us")+read("cpu.cfs_period_us"), &quota, &period)

@@ -12,7 +12,7 @@ import (
 
 // consumeCommands runs the one-off commands that the controller sends, until ctx is done.
 func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
-	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.ownerLabels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redact}
+	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.ownerLabels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redactSecrets}
 	var runner *commands.Runner
 	collect := func(ctx context.Context, _ command.Order) (any, error) {
 		return h.collectSupportBundle(ctx, machine, runner.Journal)

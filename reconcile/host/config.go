@@ -23,7 +23,7 @@ type Config struct {
 	Address string `json:"address,omitempty"` // where other nodes reach this one
 	// Broker is the node's broker credential. If nil, the host only accepts local commands.
 	Broker *schema.Credential `json:"broker,omitempty"`
-	// DeclarationKey is the ed25519 public key that signs declarations.
+	// DeclarationKey is the controller's ed25519 public key, with which the host verifies declarations.
 	DeclarationKey []byte `json:"declarationKey"`
 	// Engine is the container engine's address, such as "unix:///run/docker.sock". Empty means no engine.
 	Engine string `json:"engine,omitempty"`
@@ -109,7 +109,7 @@ const (
 	PointStaged      Point = "staged"       // all images and archives are downloaded, but no resource has changed yet
 	PointFile        Point = "file"         // a file is written, but not yet recorded as created by this host
 	PointUnpacked    Point = "unpacked"     // an archive is unpacked but its symlink is not switched
-	PointArchive     Point = "archive"      // an archive's symlink points to the new version, which the host has not yet recorded on disk
+	PointArchive     Point = "archive"      // an archive's symlink is switched to the new version, but the host has not yet saved that fact
 	PointCreated     Point = "created"      // the new container is created and the old one still runs
 	PointSetAside    Point = "set-aside"    // the old container is stopped and the new one is not renamed yet
 	PointStarted     Point = "started"      // the new container runs but has not passed its health check
@@ -131,7 +131,7 @@ var Points = []Point{
 	PointRolledBack, PointRemoved, PointSettled,
 }
 
-func (h *Host) callFaultHook(p Point) {
+func (h *Host) callFaultInjectionHook(p Point) {
 	if h.cfg.Fault != nil {
 		h.cfg.Fault(p)
 	}

@@ -36,7 +36,7 @@ func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w Desi
 
 func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredResource, id string) error {
 	tail := func() string { return u.engine.Tail(ctx, id, tailLines) }
-	if w.RunOnce { // keep waiting even if the update fails, so that a rollback cannot interrupt a database migration
+	if w.RunOnce { // wait for the container to exit even if the update fails: a rollback must not interrupt, say, a database migration
 		u.startHealthCheck(u.current, w, func() error { return u.awaitRunOnceExit(u.current, w, id) }, tail)
 		return nil
 	}
@@ -44,7 +44,7 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 	if err != nil {
 		return err
 	}
-	if u.release.containsUnchanged(w) || c.Labels[engine.LabelHealthcheck] == "" {
+	if u.release.hasIdenticalResource(w) || c.Labels[engine.LabelHealthcheck] == "" {
 		c.Healthcheck = nil // skip the image's HEALTHCHECK if this version has worked before or an older mesh-host created the container
 	}
 	inspect := func() (runState, error) { return u.inspectContainerState(ctx, id) }
@@ -55,7 +55,8 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 // startOrRecreateContainer starts an existing container. If the start fails, as it can after an engine crash,
 // the container is recreated.
 func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredResource, c engine.Container) (string, error) {
-	// A one-shot container may have finished since it was inspected, and must not run twice.
+	// Do not start a one-shot container that has finished or was last seen running. It may have exited since
+	// then, and starting it would run it a second time.
 	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" {
 		return c.ID, nil
 	}
@@ -77,24 +78,24 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, 
 	if err != nil {
 		return "", err
 	}
-	u.callFaultHook(PointCreated)
+	u.callFaultInjectionHook(PointCreated)
 	if err := freeName(); err != nil {
 		return "", err
 	}
-	u.callFaultHook(PointSetAside)
+	u.callFaultInjectionHook(PointSetAside)
 	if err := u.engine.Rename(ctx, id, engine.Name(u.cfg.Node, w.ID)); err != nil {
 		return "", err
 	}
 	if err := u.startContainer(ctx, id); err != nil {
 		return "", err
 	}
-	u.callFaultHook(PointStarted)
+	u.callFaultInjectionHook(PointStarted)
 	return id, nil
 }
 
-// freeContainerName frees the name of a resource's current container for its replacement. If the current
-// container is the last working version, it is stopped and renamed ("set aside"), so that a rollback can
-// restore it. Otherwise it is removed.
+// freeContainerName moves a resource's current container out of the way, so that a new container can use the
+// same name. If the current container is the last working version, it is stopped and renamed ("set aside")
+// for a possible rollback. Otherwise it is removed.
 func (u *moduleUpdate) freeContainerName(ctx context.Context, resource string) error {
 	c, exists := u.snapshot.containers[resource]
 	if !exists {
@@ -139,9 +140,10 @@ func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource 
 	return u.stopAndRemoveContainer(ctx, c)
 }
 
-// restoreContainer rolls back to the old container c. It removes c's replacement, starts c unless c had run
-// to completion, and gives c its original name back. The rename comes last: if the host is interrupted, the
-// temporary name shows that the rollback must be repeated.
+// restoreContainer rolls back to the old container c, which was kept under a temporary name during the
+// update. It removes the new container, restarts the old one unless it had run to completion, and restores
+// the old one's name. Renaming comes last, so that after a crash the temporary name reveals the unfinished
+// rollback.
 func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container) error {
 	err := u.removeReplacementContainer(ctx, c.Resource())
 	if err != nil {
@@ -181,9 +183,8 @@ func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, 
 }
 
 // cleanUpContainers removes the module's leftover replacement containers, which still have their temporary
-// ".next" name. If removeOtherVersions is set, it also removes the containers of other versions of the
-// module. Finally, it deletes the files and revokes the access to secrets that only the removed containers
-// needed.
+// ".next" name. If removeOtherVersions is set, it also removes the containers of the module's other versions.
+// It then deletes unused container files, and restricts secret files to the remaining containers.
 func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersions bool) (err error) {
 	all := u.snapshot.allContainers()
 	if len(u.steps) > 0 {
@@ -194,8 +195,8 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 	var remaining []engine.Container
 	for _, c := range all {
 		w, _ := findResourceByID(u.resources, c.Resource())
-		// After a rollback, keep the failed version's exited run-once container, so that its log can still be
-		// read.
+		// A run-once container from another version counts as abandoned. The exception is one that has exited
+		// when the module is rolled back: it is kept, so that the failed version's log can still be read.
 		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !hasFinished(c))
 		switch {
 		case c.Labels[engine.LabelModule] != u.module:

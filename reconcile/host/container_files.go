@@ -52,7 +52,7 @@ func (h *Host) writeContainerFile(name string, w DesiredResource, f schema.Conta
 		}
 		data = []byte(text)
 	}
-	if containsSecret(w, f) {
+	if fileReferencesSecret(w, f) {
 		defaultMode = 0o400
 	}
 	mode, err := files.ParseMode(f.Mode, defaultMode)
@@ -65,7 +65,7 @@ func (h *Host) writeContainerFile(name string, w DesiredResource, f schema.Conta
 	return mode, files.Write(name, data, mode, files.KeepOwner)
 }
 
-func containsSecret(w DesiredResource, f schema.ContainerFile) bool {
+func fileReferencesSecret(w DesiredResource, f schema.ContainerFile) bool {
 	if len(w.Secrets) == 0 || f.Content == nil {
 		return false
 	}

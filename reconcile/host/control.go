@@ -44,7 +44,7 @@ func (h *Host) serveControlSocket() (stop func(), err error) {
 		release()
 		return nil, fmt.Errorf("restrict access to the control socket: %w", err)
 	}
-	server := &http.Server{Handler: h.controlHandler(), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: h.controlAPIHandler(), ReadHeaderTimeout: 10 * time.Second}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -58,7 +58,7 @@ func (h *Host) serveControlSocket() (stop func(), err error) {
 	}, nil
 }
 
-func (h *Host) controlHandler() http.Handler {
+func (h *Host) controlAPIHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		report := h.Report(r.Context())
@@ -144,4 +144,4 @@ func CallControlSocket(ctx context.Context, layout Layout, method, path string, 
 }
 
 // ErrNotRunning means that no host is listening on the state directory's control socket.
-var ErrNotRunning = errors.New("no host is running here")
+var ErrNotRunning = errors.New("mesh-host is not running")

@@ -54,7 +54,7 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	if err := h.handOverToDeclaredBinary(ctx, p); err != nil {
 		return "", "", err
 	}
-	outcome, cause = p.outcome()
+	outcome, cause = p.overallOutcome()
 	h.mu.Lock()
 	if current.Err() == nil {
 		h.failures = p.failures
@@ -65,8 +65,9 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	return outcome, cause, nil
 }
 
-// recordOutcome stores the result of applying declaration d. If a newer declaration has arrived, it updates
-// only the last applied generation, because the reported outcome must always describe the newest declaration.
+// recordOutcome stores the result of applying declaration d. The host's reports must give the outcome of the
+// newest declaration. So if d has been superseded, its outcome is not stored, although a success still
+// updates the last applied generation.
 func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
 	s := h.snapshotState()
 	if (!s.isCurrent(d) || s.Outcome == outcome && s.Cause == cause) && (outcome != OutcomeApplied || s.Epoch != d.Epoch || s.Applied == d.Generation) {
@@ -101,7 +102,8 @@ func (h *Host) interruptReconcilePass() {
 	h.failures = map[string]resourceFailure{}
 }
 
-// refreshStatusesPeriodically keeps reports current during a long reconcile pass, until stop is called.
+// refreshStatusesPeriodically updates the resource statuses in the background until stop is called. The
+// host's reports would otherwise go stale during a long reconcile pass.
 func (h *Host) refreshStatusesPeriodically(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

@@ -145,8 +145,8 @@ func TestFailureIsNotAttributedToNewerDeclaration(t *testing.T) {
 	}
 }
 
-// The host recreates a container each time it fails to start. The engine events that this causes must not
-// trigger an immediate retry and bypass the backoff.
+// When a container fails to start, the host recreates it, which makes the container engine emit events. Those
+// events must not trigger another attempt before the backoff delay has passed.
 func TestFailedStartIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

@@ -36,7 +36,7 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err := u.chownContainerFiles(ctx, w, id); err != nil {
 		return "", err
 	}
-	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, hasHostManagedReaders) {
+	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isPrivateSecretFileWithoutOwner) {
 		return id, nil
 	}
 	containers, err := u.listContainers(ctx)
@@ -90,8 +90,8 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResour
 	return d, err
 }
 
-// prepareMounts creates the sources of a container's mounts, and returns the mounts with local paths and
-// engine volume names.
+// prepareMounts creates the volumes, directories and files that a container mounts. The returned mounts use
+// the actual paths on this machine and the container engine's volume names.
 func (p *reconcilePass) prepareMounts(ctx context.Context, w DesiredResource, image engine.Image) ([]schema.Mount, error) {
 	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
 	for i, m := range mounts {

@@ -17,12 +17,12 @@ import (
 // DesiredResource is a declared resource with the hashes used to compare it with the observed state.
 type DesiredResource struct {
 	schema.Resource
-	// Spec is a hash of the resource's definition, computed before declared paths are mapped to paths on this
-	// machine. For a file, the hash covers path, content, mode and owner.
+	// Spec is a hash of the resource's definition. It uses paths as declared, without the Layout.Root prefix.
+	// For a file resource, the hash covers path, content, mode and owner.
 	Spec string
-	// Trigger is a hash of other resources; when it changes, this resource is restarted. For a service, it
-	// covers the restart-on list and the archive that contains the executable. For a container, it covers the
-	// mounted archives.
+	// Trigger is a hash of the other resources whose changes must restart this one. For a service, those are
+	// the resources in its restart-on list and the archive that contains its executable. For a container,
+	// they are its mounted archives.
 	Trigger string
 	// Content is a file's unsealed content. It is never saved in the host's state.
 	Content []byte
@@ -49,23 +49,24 @@ func (h *Host) resolveResources(resources []schema.Resource) []DesiredResource {
 	}
 	for i := range all {
 		if all[i].Type != schema.TypeFile {
-			all[i].Spec, all[i].Err = h.computeSpecHash(&all[i], p, files)
+			all[i].Spec, all[i].Err = h.hashResourceSpec(&all[i], p, files)
 		}
 	}
 	for i := range all {
 		all[i].Trigger = hashRestartTriggers(all[i], all)
-		// Include mounted archives in the hash, so that a run-once container runs again when one changes.
+		// A run-once container must run again when an archive that it mounts changes. Trigger covers those
+		// archives, so merge it into the Spec hash.
 		if w := &all[i]; w.RunOnce && w.Trigger != "" && w.Err == nil {
-			w.Spec, w.Trigger = hashOf(w.Spec, w.Trigger), ""
+			w.Spec, w.Trigger = sha256OfStrings(w.Spec, w.Trigger), ""
 		}
 	}
 	return all
 }
 
-func (h *Host) computeSpecHash(w *DesiredResource, p pathResolver, files map[string][]byte) (string, error) {
+func (h *Host) hashResourceSpec(w *DesiredResource, p pathResolver, files map[string][]byte) (string, error) {
 	switch w.Type {
 	case schema.TypeDirectory:
-		return hashOf(w.Path, w.Mode, w.Owner), nil
+		return sha256OfStrings(w.Path, w.Mode, w.Owner), nil
 	case schema.TypeArchive:
 		return hashArchiveSpec(w.Resource), nil
 	case schema.TypeContainer:
@@ -85,14 +86,14 @@ func (h *Host) computeSpecHash(w *DesiredResource, p pathResolver, files map[str
 
 func hashFileSpec(w DesiredResource) string {
 	sum := sha256.Sum256(w.Content)
-	return hashOf(w.Path, w.Mode, w.Owner, hex.EncodeToString(sum[:]))
+	return sha256OfStrings(w.Path, w.Mode, w.Owner, hex.EncodeToString(sum[:]))
 }
 
 func hashArchiveSpec(r schema.Resource) string {
 	if r.SyncTo != "" {
-		return hashOf(r.Path, r.Digest, fmt.Sprint(r.Strip), r.SyncTo)
+		return sha256OfStrings(r.Path, r.Digest, fmt.Sprint(r.Strip), r.SyncTo)
 	}
-	return hashOf(r.Path, r.Digest, fmt.Sprint(r.Strip))
+	return sha256OfStrings(r.Path, r.Digest, fmt.Sprint(r.Strip))
 }
 
 // hashDefinition hashes a container's or service's definition. It omits the fields that can change without
@@ -110,12 +111,12 @@ func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) 
 		if !declared {
 			var err error
 			if text, err = os.ReadFile(p.resolvePath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return "", fmt.Errorf("read env-file: %w", err)
+				return "", fmt.Errorf("read a file listed in env-files: %w", err)
 			}
 		}
-		parts = append(parts, hashOf(string(text)))
+		parts = append(parts, sha256OfStrings(string(text)))
 	}
-	return hashOf(parts...), nil
+	return sha256OfStrings(parts...), nil
 }
 
 // hashRestartTriggers hashes the resources that trigger a restart of w when they change. See
@@ -147,7 +148,7 @@ func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 	for _, id := range slices.Sorted(maps.Keys(specs)) {
 		parts = append(parts, id, specs[id])
 	}
-	return hashOf(parts...)
+	return sha256OfStrings(parts...)
 }
 
 // containsResourceID reports whether ids contains id. Each entry of ids is "module/name" or just "name". The
@@ -159,7 +160,7 @@ func containsResourceID(ids []string, referrerID, id string) bool {
 	})
 }
 
-func hashOf(parts ...string) string {
+func sha256OfStrings(parts ...string) string {
 	sum := sha256.New()
 	for _, part := range parts {
 		fmt.Fprintf(sum, "%d:%s", len(part), part)

@@ -18,8 +18,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// deviceClasses maps each device class to its device files. A card with NVIDIA's proprietary driver appears
-// under both "gpu" and "nvidia"; the controller pairs the two by their "pci" attribute.
+// deviceClasses maps each device class to a glob for its device files. A GPU that uses NVIDIA's proprietary
+// driver is listed twice, as "gpu" and as "nvidia". The controller recognises the two entries as one card
+// because they have the same "pci" attribute.
 var deviceClasses = []struct{ class, pattern string }{
 	{"gpu", "/dev/dri/renderD*"},
 	{"nvidia", "/dev/nvidia[0-9]*"},

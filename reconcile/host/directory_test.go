@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// dataDirectory declares /srv/data and a container that can write to it.
-func (n *node) dataDirectory(owner string) (dir, container schema.Resource) {
+// dataDirectoryAndContainer returns two resources: the directory /srv/data and a container that mounts it.
+func (n *node) dataDirectoryAndContainer(owner string) (dir, container schema.Resource) {
 	container = n.appContainer("m/db", "run")
 	container.Mounts = []schema.Mount{{Source: "/srv/data", Target: "/data"}}
 	return schema.Resource{ID: "m/data", Type: schema.TypeDirectory, Path: "/srv/data", Owner: owner}, container
@@ -27,18 +27,18 @@ func ownerOf(t *testing.T, name string) int {
 func TestPushKeepsTheOwnerThatAContainerGaveItsDirectory(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.mustApply(n.dataDirectory("1000"))
+	n.mustApply(n.dataDirectoryAndContainer("1000"))
 	check(t, os.Chown(n.localPath("/srv/data"), 999, 999))
-	n.mustApply(n.dataDirectory("1000"))
+	n.mustApply(n.dataDirectoryAndContainer("1000"))
 	assertEqual(t, "owner after an unchanged push", ownerOf(t, n.localPath("/srv/data")), 999)
-	n.mustApply(n.dataDirectory("70"))
+	n.mustApply(n.dataDirectoryAndContainer("70"))
 	assertEqual(t, "owner after a declared change", ownerOf(t, n.localPath("/srv/data")), 70)
 }
 
 func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
 	t.Parallel()
 	n, outside := newNode(t), t.TempDir()
-	dir, container := n.dataDirectory("")
+	dir, container := n.dataDirectoryAndContainer("")
 	nested := schema.Resource{ID: "m/uploads", Type: schema.TypeDirectory, Path: "/srv/data/uploads", Owner: "1000"}
 	n.mustApply(dir, nested, container)
 	assertEqual(t, "owner", ownerOf(t, n.localPath(nested.Path)), 1000)

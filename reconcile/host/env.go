@@ -38,7 +38,7 @@ func containerEnv(w DesiredResource, p pathResolver) ([]string, error) {
 			return nil, fmt.Errorf("read env-file: %w", err)
 		}
 		if w.EnvFileFormat != schema.EnvFileCompose {
-			env = append(env, parseLiteralEnvFile(text)...)
+			env = append(env, envFileLinesWithoutComments(text)...)
 		} else if err := parseComposeEnv(text, declared, variables); err != nil {
 			return nil, fmt.Errorf("parse env-file %s: %w", name, err)
 		}
@@ -50,7 +50,7 @@ func containerEnv(w DesiredResource, p pathResolver) ([]string, error) {
 	return env, nil
 }
 
-func parseLiteralEnvFile(text []byte) []string {
+func envFileLinesWithoutComments(text []byte) []string {
 	var lines []string
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {

@@ -24,9 +24,9 @@ import (
 // faultMain.
 const faultHostArg = "fault-host"
 
-// faultMain applies a declaration and kills the process at a fault point. args are the root directory,
-// configuration file, declaration file and point.
-func faultMain(args []string) {
+// applyAndCrashAtFaultPoint applies a declaration and kills its own process on reaching a fault injection
+// point. args are the root directory, the configuration file, the declaration file and the point's name.
+func applyAndCrashAtFaultPoint(args []string) {
 	fail := func(err error) {
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -51,8 +51,9 @@ func faultMain(args []string) {
 	fail(err)
 }
 
-// killAt applies d in a separate host process that kills itself at point, then reopens the node's host.
-func (n *node) killAt(point host.Point, d schema.Declaration) {
+// crashHostDuringApply applies d in a host subprocess, which kills itself when it reaches the given point. It
+// then reopens the host, as after a restart.
+func (n *node) crashHostDuringApply(point host.Point, d schema.Declaration) {
 	n.t.Helper()
 	n.closeHost()
 	dir := n.t.TempDir()
@@ -138,7 +139,7 @@ func TestConvergeResumesAfterKillAtEachPoint(t *testing.T) {
 			unchanged := n.appContainer("m/still", "run")
 			n.mustApply(append(one, unchanged)...)
 			before := n.inspectContainer("m/still")
-			n.killAt(point, n.nextDeclaration(append(two, unchanged)...))
+			n.crashHostDuringApply(point, n.nextDeclaration(append(two, unchanged)...))
 			outcome, cause := n.converge()
 			if outcome != want {
 				t.Fatalf("outcome = %s (%s), want %s", outcome, cause, want)
@@ -193,7 +194,7 @@ func TestServiceRollsBackAfterKillDuringUpdate(t *testing.T) {
 				}
 			}
 			n.mustApply(version("1", "run")...)
-			n.killAt(c.point, n.nextDeclaration(version("2", "exit")...))
+			n.crashHostDuringApply(c.point, n.nextDeclaration(version("2", "exit")...))
 			check(t, n.host.Accept("third", encodeJSON(t, n.nextDeclaration(version("3", "exit")...))))
 			if c.prune {
 				_, err := n.host.Prune(t.Context())

@@ -98,7 +98,8 @@ func lastEnvEntry(env []string, prefix string) string {
 	return found
 }
 
-// signalName normalises a signal to its name, because Podman stores the number.
+// signalName converts a signal number, as Podman reports it, to a name such as SIGTERM. Names are returned
+// unchanged.
 func signalName(signal string) string {
 	if number, err := strconv.Atoi(signal); err == nil {
 		return unix.SignalName(syscall.Signal(number))
@@ -145,8 +146,8 @@ func cpuLimitMillicores(in container.InspectResponse) int64 {
 	return in.HostConfig.CPUQuota * 1000 / max(1, in.HostConfig.CPUPeriod)
 }
 
-// A declared env-file is not on disk yet when its container is first planned. Writing the file must not count
-// as a change that recreates the container.
+// A module declares both an env-file and a container that reads it. The host plans the container before the
+// file exists. It must not mistake the file's creation for a change and recreate the container.
 func TestDeclaredEnvFileRecreatesContainerOnlyOnChange(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

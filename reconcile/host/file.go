@@ -23,7 +23,7 @@ func (p *reconcilePass) writeDeclaredFile(w DesiredResource) error {
 		return err
 	}
 	var readers []int
-	if hasHostManagedReaders(w) {
+	if isPrivateSecretFileWithoutOwner(w) {
 		readers = p.owned.get(w.ID).Readers
 	}
 	if len(readers) > 0 {
@@ -34,7 +34,7 @@ func (p *reconcilePass) writeDeclaredFile(w DesiredResource) error {
 	if err != nil {
 		return err
 	}
-	p.callFaultHook(PointFile)
+	p.callFaultInjectionHook(PointFile)
 	return p.recordOwnedPath(w, readers...)
 }
 

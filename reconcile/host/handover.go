@@ -59,13 +59,14 @@ func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) e
 	return ErrHandover
 }
 
-// recordFailedUpgrade records why the host keeps running its current binary.
+// recordFailedUpgrade records that switching to a new mesh-host binary failed, so that the switch is not
+// retried. If the binary is not a declared resource, it only logs the failure.
 func (h *Host) recordFailedUpgrade(p *reconcilePass, w DesiredResource, cause string) {
-	if w.ID == "" { // no resource to mark as failed: the target was the locally installed mesh-host, which is not in the declaration
+	if w.ID == "" { // the locally installed binary has no declared resource to mark as failed
 		h.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
 		return
 	}
-	p.blockRetryOfDefinition(w, resourceFailure{cause: cause})
+	p.markResourceRolledBack(w, resourceFailure{cause: cause})
 }
 
 // declaredHostBinary returns the mesh-host executable that the declaration specifies, and the archive
@@ -102,8 +103,8 @@ func (h *Host) waitForBroker(ctx context.Context) bool {
 	}
 }
 
-// markBinaryHealthy records that the running binary works, once it has completed a reconcile pass and the
-// broker has confirmed a report.
+// markBinaryHealthy records that the running mesh-host binary works. If the host has a broker, call it only
+// after a status report was delivered. It does nothing until the first reconcile pass has completed.
 func (h *Host) markBinaryHealthy() {
 	if !h.canUpgrade.Load() || !h.passCompleted.Load() || h.reported.Swap(true) {
 		return

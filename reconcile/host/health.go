@@ -68,7 +68,7 @@ func (p *prober) probe(ctx context.Context, health schema.Health, container stri
 		}
 		return nil
 	case len(health.Exec) > 0:
-		return probeCommand(ctx, health.Exec)
+		return runHealthCheckCommand(ctx, health.Exec)
 	}
 	return errors.New("health check: one of http, tcp or exec is required")
 }
@@ -100,9 +100,9 @@ func probeTCP(ctx context.Context, address string, viaPortProxy bool) error {
 	return nil
 }
 
-// probeCommand runs a health check command on the machine. It kills the command's process group when ctx is
+// runHealthCheckCommand runs a health check command on the machine. It kills the command's process group when ctx is
 // done, and does not wait for children that keep the output open.
-func probeCommand(ctx context.Context, args []string) error {
+func runHealthCheckCommand(ctx context.Context, args []string) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	out := &prefixWriter{remaining: 200}
 	cmd.Stdout, cmd.Stderr = out, out
@@ -221,7 +221,7 @@ func (p *prober) waitHealthy(
 		if inGrace {
 			first.restarts = now.restarts
 		}
-		switch done, err := evaluateRunState(now, first, health != nil || inGrace); {
+		switch done, err := checkProcessExitAndRestarts(now, first, health != nil || inGrace); {
 		case err != nil:
 			return err
 		case done:
@@ -248,10 +248,10 @@ func (p *prober) waitHealthy(
 	}
 }
 
-// evaluateRunState compares a process's current state with its first observed state. It returns true if the
-// process has exited successfully, and an error if it has failed. If allowRestarts is true, restarts count as
-// a failure only once they form a crash loop.
-func evaluateRunState(now, first runState, allowRestarts bool) (done bool, err error) {
+// checkProcessExitAndRestarts returns true if a process has exited successfully. It returns an error if the
+// process has failed, or has restarted since it was first observed. If allowRestarts is true, restarts are an
+// error only once they form a crash loop.
+func checkProcessExitAndRestarts(now, first runState, allowRestarts bool) (done bool, err error) {
 	restarts := now.restarts - first.restarts
 	switch {
 	case now.startError != "":

@@ -23,7 +23,8 @@ const (
 // image's HEALTHCHECK. Its paths are resolved for this machine.
 type healthCheck struct {
 	schema.Health
-	// retries is how many failures in a row make the image's HEALTHCHECK unhealthy. It is 0 for a declared check.
+	// retries is the number of consecutive failures of the image's HEALTHCHECK after which the container is
+	// unhealthy. It is 0 if the check comes from the module's definition instead.
 	retries int
 }
 
@@ -98,7 +99,7 @@ func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image en
 		defer body.Close()
 		err = json.NewDecoder(io.LimitReader(body, 8<<20)).Decode(&document)
 	}
-	if err != nil { // not fatal: the registry may be down because the container being created is the registry itself
+	if err != nil { // not fatal: this container may be the registry, which cannot serve the image until it starts
 		h.log.Warn("failed to read the image's HEALTHCHECK; the container runs without it", "resource", w.ID, "error", err)
 	}
 	return document.Config.Healthcheck

@@ -39,7 +39,7 @@ type Host struct {
 	store          *artifactStore
 	prober         *prober
 	httpClient     *http.Client
-	passDue        chan struct{} // requests an immediate reconcile pass, even during backoff, after a new declaration or an engine reconnect
+	passDue        chan struct{} // starts a reconcile pass without waiting for backoff; signalled on a new declaration or engine reconnect
 	machineChanged chan struct{} // a container or service changed state
 	reportDue      chan struct{} // requests a report
 	machineLock    chan struct{} // semaphore held by the reconcile pass or command that is changing the machine
@@ -59,18 +59,18 @@ type Host struct {
 	mu          sync.Mutex
 	state       state
 	declaration *schema.Declaration
-	interrupt   context.CancelFunc // cancels the running reconcile pass's waits for health checks and dependencies; may be nil
+	interrupt   context.CancelFunc // makes the current reconcile pass stop waiting for health checks and dependencies; may be nil
 	volumes     []schema.Volume    // volumes for the next report; nil if they could not be listed
 	failures    map[string]resourceFailure
 	statuses    []schema.ResourceStatus
 	health      map[string]probeResult
 	restarts    map[string]restartHistory
-	// lastDevicesWarning suppresses repeated warnings about the devices file. It is empty if the file is
-	// valid.
+	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
+	// if the file is valid. It is kept so that the same warning is not logged again.
 	lastDevicesWarning string
 }
 
-// ErrRunning means that another host has locked the state directory.
+// ErrRunning means that another mesh-host process has locked the state directory.
 var ErrRunning = errors.New("a host is already running here")
 
 // Open locks the state directory, loads the host's state, and adopts the services that an earlier host
@@ -90,20 +90,20 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		return nil, fmt.Errorf("lock host state: %w", err)
 	}
 	h := &Host{
-		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnedResourceStore(layout), adopted: openAdoptedVolumes(layout),
+		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
 		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
 		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1),
 		failures: map[string]resourceFailure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
 	}
-	if err := h.initialize(); err != nil {
+	if err := h.loadStateAndOpenSubsystems(); err != nil {
 		lockFile.Close()
 		return nil, err
 	}
 	return h, nil
 }
 
-func (h *Host) initialize() error {
-	err := checkIdentityNotLost(h.layout)
+func (h *Host) loadStateAndOpenSubsystems() error {
+	err := checkNodeKeysExist(h.layout)
 	if err != nil {
 		return err
 	}
@@ -137,8 +137,8 @@ func (h *Host) initialize() error {
 	}
 	h.prober = newProber(h.engine)
 	if h.supervisor, err = services.Open(services.Config{
-		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: h.notifyChanged,
-		Held: func() { h.callFaultHook(PointHeld) }, Recorded: func() { h.callFaultHook(PointRecorded) },
+		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: h.notifyMachineChanged,
+		Held: func() { h.callFaultInjectionHook(PointHeld) }, Recorded: func() { h.callFaultInjectionHook(PointRecorded) },
 	}); err != nil {
 		return err
 	}
@@ -164,8 +164,8 @@ func (h *Host) Close() {
 	h.lock.Close()
 }
 
-// notifyChanged wakes the main loop and requests a report.
-func (h *Host) notifyChanged() {
+// notifyMachineChanged wakes the host's main loop and triggers a report to the controller.
+func (h *Host) notifyMachineChanged() {
 	trySignal(h.machineChanged)
 	trySignal(h.reportDue)
 }
@@ -220,7 +220,7 @@ func (h *Host) Accept(name string, data []byte) error {
 	if err := saveDeclaration(h.layout, d); err != nil {
 		return fmt.Errorf("save declaration to disk: %w", err)
 	}
-	h.callFaultHook(PointAccepted)
+	h.callFaultInjectionHook(PointAccepted)
 	h.updateState(func(s *state) {
 		h.declaration = &d
 		if !s.isCurrent(d) {
@@ -243,8 +243,8 @@ func (h *Host) newDeclarationVerifier() Verifier {
 	return v
 }
 
-// unverifiedGeneration returns the generation number in a refused declaration, or 1 if it has none. It is
-// used only to report the refusal.
+// unverifiedGeneration reads a declaration's generation number without checking its signature, and defaults
+// to 1. The host uses it only to report which declaration it refused.
 func unverifiedGeneration(data []byte) int64 {
 	var claimed struct {
 		Generation int64 `json:"generation"`
@@ -305,13 +305,13 @@ const (
 func (h *Host) reconcileLoop(ctx context.Context) error {
 	retry := firstRetry
 	var pruner autoPruner
-	defer h.prefetcher.stopUnlessStartedFor(nil)
+	defer h.prefetcher.stopStalePrefetch(nil)
 	for ctx.Err() == nil {
 		if h.restarting.Load() {
 			return ErrHandover
 		}
 		d := h.currentDeclaration()
-		h.prefetcher.stopUnlessStartedFor(d)
+		h.prefetcher.stopStalePrefetch(d)
 		outcome, _, err := h.Converge(ctx)
 		if errors.Is(err, ErrHandover) {
 			return err
@@ -342,10 +342,10 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 }
 
 // waitForNextReconcile waits until a reconcile pass is requested, a container or service changes state, or
-// maxWait elapses. It returns true in the first case.
+// maxWait elapses. It reports whether a pass was requested.
 //
-// If the last pass failed, a state change only refreshes the reported statuses. A failed start is itself a
-// state change, so ending the wait would retry it in a busy loop.
+// If lastFailed is set, a state change refreshes the reported statuses but does not end the wait. A container
+// that fails to start also changes state, so it would otherwise be retried in a busy loop.
 func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, lastFailed bool) (requested bool) {
 	timeout := time.After(maxWait)
 	for {
@@ -378,7 +378,7 @@ func (h *Host) watchEngineEvents(ctx context.Context) {
 		return
 	}
 	for ctx.Err() == nil {
-		err := h.engine.Events(ctx, h.ownerLabels(), h.notifyChanged)
+		err := h.engine.Events(ctx, h.ownerLabels(), h.notifyMachineChanged)
 		if ctx.Err() != nil {
 			return
 		}

@@ -30,7 +30,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == faultHostArg {
-		faultMain(os.Args[2:])
+		applyAndCrashAtFaultPoint(os.Args[2:])
 		return
 	}
 	increaseParallelism()

@@ -74,10 +74,10 @@ func LoadIdentity(layout Layout) (Identity, error) {
 	return Identity{Signing: ed25519.NewKeyFromSeed(seed), Sealing: sealing, public: key.PublicKey().Bytes()}, nil
 }
 
-// checkIdentityNotLost returns an error if the node has a stored declaration but a key file is missing.
-// Silently generating a new key would hide the loss, and that key could not unseal existing secrets. A node
-// that rejoins passes this check, because joining generates the missing keys first.
-func checkIdentityNotLost(layout Layout) error {
+// checkNodeKeysExist returns an error if the node has received a declaration but one of its private keys is
+// missing. The host must not silently generate a replacement, which could not decrypt the node's secrets. The
+// operator has to restore the key or rejoin the node.
+func checkNodeKeysExist(layout Layout) error {
 	if _, err := os.Stat(layout.statePath(declarationFile)); err != nil {
 		return nil //nolint:nilerr // without a declaration, nothing is sealed to this node
 	}

@@ -38,7 +38,7 @@ func BenchmarkIdleHost(b *testing.B) {
 	}()
 	c.push(n.nextDeclaration(resources...))
 	eventually(b, "generation 1 is applied", func() bool { return c.lastReport().Applied == 1 })
-	time.Sleep(5 * time.Second) // let the remaining reports go out
+	time.Sleep(5 * time.Second) // wait for the host to finish sending reports, so that it is idle when measured
 
 	began, before := time.Now(), processCPUTime(b, program.Process.Pid)
 	for b.Loop() {

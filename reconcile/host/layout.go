@@ -26,15 +26,15 @@ func NewLayout(root string) Layout {
 	return Layout{Root: filepath.Clean(root), State: filepath.Join(root, "state")}
 }
 
-// Path returns the location of a declared path on this machine.
+// Path converts a path from a declaration to the actual path on this machine, by prefixing l.Root.
 func (l Layout) Path(declared string) string { return l.Root + path.Clean(declared) }
 
 func (l Layout) statePath(elements ...string) string {
 	return filepath.Join(append([]string{l.State}, elements...)...)
 }
 
-// meshDirectories lists Mesh's own directories. Paths inside them are always prefixed with Layout.Root, even
-// if no resource declares them.
+// meshDirectories lists Mesh's own directories. If the host runs with an alternative root directory
+// (Layout.Root), paths in these directories are always moved under that root.
 var meshDirectories = []string{"/etc/mesh", "/var/lib/mesh", "/run/mesh"}
 
 // pathResolver maps the paths in a declaration to paths on this machine.

@@ -63,8 +63,8 @@ func TestRevertDuringUpdateLeavesNoDuplicates(t *testing.T) {
 		))
 	}
 	first, update, revert := version("a"), version("b"), version("a")
-	// A declaration that reverts to the old version arrives while the host is still stopping programs that
-	// ignore SIGTERM.
+	// Both programs ignore SIGTERM, so they are slow to stop. While the host is stopping them for the update,
+	// send a declaration that reverts the update.
 	sendRevert, updating := sync.OnceFunc(func() { check(t, n.host.Accept("back", revert)) }), false
 	n.config.Fault = func(p host.Point) {
 		if p == host.PointSetAside && updating {

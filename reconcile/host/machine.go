@@ -41,8 +41,8 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 	return found
 }
 
-// canCreateWireGuardTunnel reports whether this process has CAP_NET_ADMIN and the kernel supports WireGuard or TUN devices.
-// Opening /dev/net/tun does not create an interface.
+// canCreateWireGuardTunnel reports whether this process has CAP_NET_ADMIN and the kernel supports WireGuard
+// or TUN devices. The check creates no network interface.
 func canCreateWireGuardTunnel() bool {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData

@@ -135,8 +135,9 @@ func hasFinished(c engine.Container) bool {
 	return c.Status == "exited" && (policy == "no" || policy == "on-failure" && c.ExitCode == 0)
 }
 
-// stoppedManually reports whether and when a user stopped a container. That is the case if it exited since
-// the last boot and the engine did not restart it despite its restart policy.
+// stoppedManually reports whether a user stopped the container, and when. It infers a manual stop when the
+// container exited after the machine booted and is still down, although its restart policy would have
+// restarted it after a crash.
 func stoppedManually(c engine.Container) (when time.Time, manual bool) {
 	wouldRestart := c.Policy == "always" || c.Policy == "on-failure" && c.ExitCode != 0
 	var machine unix.Sysinfo_t
@@ -151,8 +152,8 @@ func manualStopMessage(when time.Time) string {
 	return "stopped manually at " + when.UTC().Format(time.RFC3339)
 }
 
-// observeResource inspects the resource w on this machine and returns its state. It returns the zero Item if
-// the snapshot s needs no new entry, for example because s already lists the container.
+// observeResource returns the current state of a declared resource on this machine. It returns the zero Item
+// if there is nothing to add to the snapshot, for example for a container that the snapshot already lists.
 func (h *Host) observeResource(ctx context.Context, w DesiredResource, s machineSnapshot) (Item, error) {
 	if known := s.observed.Items[w.ID]; known.Type != "" && known.Type != w.Type {
 		return Item{}, nil
@@ -166,7 +167,7 @@ func (h *Host) observeResource(ctx context.Context, w DesiredResource, s machine
 		return h.observeArchive(w)
 	case schema.TypeContainer:
 		_, exists := s.containers[w.ID]
-		if w.RunOnce && (exists || h.hasRunOnceSucceeded(w)) {
+		if w.RunOnce && (exists || h.runOnceContainerSucceeded(w)) {
 			return h.observeRunOnceContainer(w, s), nil
 		}
 		if exists {
@@ -189,7 +190,7 @@ func (h *Host) findConflictingContainer(ctx context.Context, w DesiredResource) 
 	if err != nil {
 		return Item{}, err
 	}
-	if c.Carries(h.ownerLabels()) { // no name conflict: this host created the container since it last listed its containers
+	if c.Carries(h.ownerLabels()) { // not a name conflict: the container is ours, and was created after we listed the containers
 		return Item{}, nil
 	}
 	if c.Labels[engine.LabelNode] == h.cfg.Node {

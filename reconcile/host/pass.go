@@ -34,8 +34,8 @@ type reconcilePass struct {
 	snapshot    machineSnapshot
 	steps       []Step
 
-	// current is cancelled when a newer declaration arrives. That interrupts waits, such as for a health
-	// check, but never a change to the machine.
+	// current is cancelled when a newer declaration arrives. Use it only for waiting, such as for a health
+	// check, so that a change to the machine is never interrupted halfway.
 	current context.Context
 	updates map[string]*moduleUpdate
 	running sync.WaitGroup // tracks the goroutines of the module updates
@@ -48,7 +48,7 @@ type reconcilePass struct {
 type resourceFailure struct {
 	cause      string
 	rolledBack bool // the previous version is running
-	secondary  bool // caused by the failure of another resource
+	secondary  bool // true if this resource failed only because another one did
 }
 
 // runReconcilePass applies as much of a declaration as possible. The returned pass holds the failures.
@@ -75,19 +75,20 @@ func (h *Host) runReconcilePass(ctx, untilSuperseded context.Context, d schema.D
 	for module, reason := range p.rollbacks {
 		p.updates[module].recordRollbackFailures(reason, maps.Clone(p.failures))
 	}
-	h.callFaultHook(PointSettled)
+	h.callFaultInjectionHook(PointSettled)
 	return p, nil
 }
 
-// startModuleUpdates starts the modules' updates in order. Each starts once the previous one has applied its
-// changes, without waiting for that module's health checks or rollback. The caller must wait for p.running.
+// startModuleUpdates starts one update goroutine per module, in order. It waits for each update to apply its
+// changes before starting the next, but health checks and rollbacks run concurrently. Use p.running to wait
+// for the goroutines.
 func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context, modules []string) {
 	p.current, p.updates = untilSuperseded, map[string]*moduleUpdate{}
 	for i, module := range modules {
 		p.updates[module] = p.newModuleUpdate(module, i)
 	}
-	p.stageArtifacts(ctx)
-	p.callFaultHook(PointStaged)
+	p.downloadArtifacts(ctx)
+	p.callFaultInjectionHook(PointStaged)
 	for _, module := range modules {
 		p.updates[module].removeObsoleteResources(ctx)
 	}
@@ -102,12 +103,12 @@ func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context,
 // modules that the host knows of, such as those being removed.
 func (p *reconcilePass) orderedModules() []string {
 	var names, modules []string
-	for _, w := range inDependencyOrder(p.wanted) {
+	for _, w := range sortResourcesByDependency(p.wanted) {
 		names = append(names, w.ID)
 	}
 	names = slices.AppendSeq(names, maps.Keys(p.snapshot.observed.Items))
 	names = slices.AppendSeq(names, maps.Keys(p.declaration.Modules))
-	names = slices.AppendSeq(names, maps.Keys(p.releases.all()))
+	names = slices.AppendSeq(names, maps.Keys(p.releases.releasesByModule()))
 	for _, name := range names {
 		if module := schema.ModuleOf(name); !slices.Contains(modules, module) {
 			modules = append(modules, module)
@@ -149,8 +150,8 @@ func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, 
 	return p, nil
 }
 
-// planRules returns the options for [Plan]. It enables Repair, which reverts manual changes to the machine,
-// if d has not been applied yet or if d's host configuration sets "repair": true.
+// planRules returns the options for [Plan]. The Repair option reverts manual changes to the machine. It is on
+// while declaration d has not been applied yet, and stays on if d's host configuration sets "repair": true.
 func (h *Host) planRules(d schema.Declaration) Rules {
 	s, held := h.snapshotState(), map[string]string{}
 	for id, entry := range s.Held {
@@ -160,8 +161,9 @@ func (h *Host) planRules(d schema.Declaration) Rules {
 	return Rules{Repair: fresh || string(d.Host.Config["repair"]) == "true", Held: held}
 }
 
-// stageArtifacts downloads all images and archives that the steps need, before any step runs.
-func (p *reconcilePass) stageArtifacts(ctx context.Context) {
+// downloadArtifacts fetches all images and archives that this reconcile pass needs, before any resource is
+// updated. It first removes leftover containers.
+func (p *reconcilePass) downloadArtifacts(ctx context.Context) {
 	for _, c := range p.snapshot.leftovers {
 		if err := p.engine.Remove(ctx, c.ID); err != nil {
 			p.log.Warn("failed to remove leftover container", "resource", c.Resource(), "error", err)
@@ -199,19 +201,19 @@ func (p *reconcilePass) stageArtifacts(ctx context.Context) {
 // adoptUnrecordedResources rebuilds missing ownership records, as after a crash, for the volumes, paths and
 // services that this host created.
 func (p *reconcilePass) adoptUnrecordedResources() {
-	p.logSaveError(p.adopted.adoptAnonymousVolumes(p.snapshot))
+	p.logResourceSaveError(p.adopted.adoptAnonymousVolumes(p.snapshot))
 	for _, w := range p.wanted {
 		item := p.snapshot.observed.Items[w.ID]
 		if item.Made && item.Spec == w.Spec && p.owned.get(w.ID).Spec != w.Spec && w.Path != "" {
-			p.logSaveError(p.recordOwnedPath(w, p.owned.get(w.ID).Readers...))
+			p.logResourceSaveError(p.recordOwnedPath(w, p.owned.get(w.ID).Readers...))
 		}
 		if item.Spec == w.Spec && w.Type == schema.TypeService {
-			p.logSaveError(p.supervisor.Describe(w.ID, w.Trigger, p.serviceProgram(w.Resource)))
+			p.logResourceSaveError(p.supervisor.Describe(w.ID, w.Trigger, p.serviceProgram(w.Resource)))
 		}
 	}
 }
 
-func (p *reconcilePass) logSaveError(err error) {
+func (p *reconcilePass) logResourceSaveError(err error) {
 	if err != nil {
 		p.log.Error("failed to save resource record", "error", err)
 	}
@@ -219,13 +221,13 @@ func (p *reconcilePass) logSaveError(err error) {
 
 func (p *reconcilePass) pullImageIfMissing(ctx context.Context, w DesiredResource) error {
 	if w.Image == "" { // a definition that was reconstructed from an existing container has no image reference
-		return errors.New("the container is gone and its definition is unknown; push a working version")
+		return errors.New("cannot recreate the missing container, because its image is unknown; push a working version of the module")
 	}
 	reference, missing := p.lookupImage(ctx, w.Image)
 	if !missing {
 		return nil
 	}
-	p.prefetcher.stopUnlessStartedFor(nil) // stop background pulls: the engine limits concurrent downloads, and this pull has priority
+	p.prefetcher.stopStalePrefetch(nil) // stop background pulls: the engine limits concurrent downloads, and this pull has priority
 	return p.engine.Pull(ctx, reference)
 }
 
@@ -264,9 +266,9 @@ func (h *Host) markHealthPending(w DesiredResource, step Step) {
 	})
 }
 
-// blockRetryOfDefinition records that this version of resource w failed and was rolled back, so that it is
-// not retried until the next push.
-func (p *reconcilePass) blockRetryOfDefinition(w DesiredResource, f resourceFailure) {
+// markResourceRolledBack records that this version of resource w failed and was rolled back. The host will
+// not retry it until the next push.
+func (p *reconcilePass) markResourceRolledBack(w DesiredResource, f resourceFailure) {
 	f.rolledBack = true
 	p.recordFailure(w.ID, f)
 	p.updateState(func(s *state) {
@@ -275,9 +277,10 @@ func (p *reconcilePass) blockRetryOfDefinition(w DesiredResource, f resourceFail
 	})
 }
 
-// outcome returns the worst result among the resources (failed, then rolled back, then applied), and the
-// cause of the first failure in declaration order.
-func (p *reconcilePass) outcome() (outcome, cause string) {
+// overallOutcome summarises the pass. The outcome is "failed" if any resource failed without being rolled
+// back, otherwise "rolled-back" if any was rolled back, and otherwise "applied". cause describes the first
+// failure in declaration order.
+func (p *reconcilePass) overallOutcome() (overallOutcome, cause string) {
 	failures, held := maps.Clone(p.failures), p.snapshotState().Held
 	for _, w := range p.wanted {
 		if entry, isHeld := held[w.ID]; isHeld && entry.Spec == w.Spec && failures[w.ID].cause == "" {
@@ -288,7 +291,7 @@ func (p *reconcilePass) outcome() (outcome, cause string) {
 	for _, r := range p.declaration.Resources {
 		ids = append(ids, r.ID)
 	}
-	outcome = OutcomeApplied
+	overallOutcome = OutcomeApplied
 	for _, id := range append(ids, slices.Sorted(maps.Keys(failures))...) { // include undeclared resources, whose removal may have failed
 		f, failed := failures[id]
 		if !failed {
@@ -298,10 +301,10 @@ func (p *reconcilePass) outcome() (outcome, cause string) {
 			cause = cmp.Or(cause, id+": "+f.cause)
 		}
 		if !f.rolledBack {
-			outcome = OutcomeFailed
-		} else if outcome == OutcomeApplied {
-			outcome = OutcomeRolledBack
+			overallOutcome = OutcomeFailed
+		} else if overallOutcome == OutcomeApplied {
+			overallOutcome = OutcomeRolledBack
 		}
 	}
-	return outcome, cause
+	return overallOutcome, cause
 }

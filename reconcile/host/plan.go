@@ -45,12 +45,12 @@ func (s Step) String() string {
 type Item struct {
 	Type    string
 	Spec    string // hash of the definition that the resource was created from; "" if the resource does not exist
-	Trigger string // value of [DesiredResource.Trigger] when this resource last started; "" if unknown
+	Trigger string // hash of the resources whose change restarts this one, as of its last start; "" if unknown
 	Made    bool   // created by this host
 	Running bool   // whether the process is running; set only for containers and services
 	// Unproven is true if the resource has not passed its health check since it was started.
 	Unproven bool
-	Ended    bool   // exited, and its restart policy does not restart it
+	Ended    bool   // the process has exited and, under its restart policy, stays stopped
 	Drift    string // describes changes that mesh-host did not make, such as manual edits
 	Foreign  string // describes a conflicting object that this host did not create
 }
@@ -73,8 +73,8 @@ type Rules struct {
 // The plan is empty if the machine matches the declaration.
 func Plan(declared []DesiredResource, observed Observed, rules Rules) []Step {
 	var steps []Step
-	for _, w := range inDependencyOrder(declared) {
-		if step, needed := planResource(w, observed.Items[w.ID], rules); needed {
+	for _, w := range sortResourcesByDependency(declared) {
+		if step, needed := planStepForResource(w, observed.Items[w.ID], rules); needed {
 			steps = append(steps, step)
 		}
 	}
@@ -96,7 +96,7 @@ func Plan(declared []DesiredResource, observed Observed, rules Rules) []Step {
 	return slices.Concat(early, steps, late)
 }
 
-func planResource(w DesiredResource, item Item, rules Rules) (Step, bool) {
+func planStepForResource(w DesiredResource, item Item, rules Rules) (Step, bool) {
 	step := Step{ID: w.ID, Type: w.Type}
 	runs := w.Type == schema.TypeContainer || w.Type == schema.TypeService
 	switch {
@@ -137,9 +137,9 @@ func planStartIfNeeded(step Step, item Item) (Step, bool) {
 	return step, true
 }
 
-// inDependencyOrder sorts resources after their dependencies and otherwise keeps the declared order. It
+// sortResourcesByDependency sorts resources after their dependencies and otherwise keeps the declared order. It
 // tolerates cycles.
-func inDependencyOrder(declared []DesiredResource) []DesiredResource {
+func sortResourcesByDependency(declared []DesiredResource) []DesiredResource {
 	byID := map[string]DesiredResource{}
 	for _, w := range declared {
 		byID[w.ID] = w

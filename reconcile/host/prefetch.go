@@ -14,8 +14,8 @@ import (
 // them. It also caps the backoff after a failed pull.
 const prefetchInterval = 10 * time.Minute
 
-// imagePrefetcher pulls the images in a declaration's site.cacheImages in the background. Applying a
-// declaration never waits for it.
+// imagePrefetcher pulls images in the background, before any container needs them. The node's declaration
+// lists them in site.cacheImages. The host applies the declaration without waiting for these pulls.
 type imagePrefetcher struct {
 	mu            sync.Mutex
 	declaration   *schema.Declaration
@@ -39,9 +39,9 @@ func (p *imagePrefetcher) start(ctx context.Context, h *Host, d *schema.Declarat
 	p.declaration, p.cancelAndWait = d, func() { cancel(); <-ended }
 }
 
-// stopUnlessStartedFor stops the prefetcher unless it is pulling the images for declaration d. Pass nil to
-// stop it unconditionally.
-func (p *imagePrefetcher) stopUnlessStartedFor(d *schema.Declaration) {
+// stopStalePrefetch cancels image pulls that were started for a declaration other than d. If d is nil, it
+// cancels all pulls.
+func (p *imagePrefetcher) stopStalePrefetch(d *schema.Declaration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.cancelAndWait != nil && p.declaration != d {
@@ -87,7 +87,8 @@ func (h *Host) pullMissingImages(ctx context.Context, images []string) bool {
 	return all
 }
 
-// lookupImage returns the engine's reference for a declared image, and whether it still has to be pulled.
+// lookupImage returns the container engine's name for an image in the declaration, and whether the image
+// still has to be pulled.
 func (h *Host) lookupImage(ctx context.Context, declared string) (reference string, missing bool) {
 	reference = h.store.engineImageName(declared)
 	_, have := h.engine.HasImage(ctx, reference)
@@ -111,7 +112,8 @@ func (h *Host) pulledImages(ctx context.Context) []string {
 	return ready
 }
 
-// declaredImages returns the sorted images of a declaration's containers and site.cacheImages.
+// declaredImages returns the images that a node needs, sorted: those that its containers run, and those
+// listed in d.Site.CacheImages.
 func declaredImages(d schema.Declaration) []string {
 	images := append([]string{}, d.Site.CacheImages...)
 	for _, r := range d.Resources {

@@ -37,7 +37,7 @@ type repositoryGate struct {
 	repository               string
 	state                    atomic.Int32
 	refused                  atomic.Int64
-	slowStarted, slowAborted atomic.Int64 // counts of throttled writes
+	slowStarted, slowAborted atomic.Int64 // number of response writes that were throttled, and how many of those were aborted
 }
 
 const (
@@ -75,9 +75,9 @@ func (w *throttledWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// installRepositoryGates puts a proxy between the node and its registry. Each gate lets the test fail or slow
-// down the proxy's responses for one repository.
-func (n *node) installRepositoryGates(all ...*repositoryGate) {
+// proxyRegistryWithFaults puts a proxy between the node and its registry. Through each repositoryGate, the
+// test can make the proxy return 404 or respond slowly for one repository.
+func (n *node) proxyRegistryWithFaults(all ...*repositoryGate) {
 	n.front = registrytest.NewFront(n.t, n.registry)
 	n.front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		for _, g := range all {
@@ -107,7 +107,7 @@ func TestPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	cached, registry := n.pushUniqueImage("modules/app/cached"), &repositoryGate{repository: "modules/app/cached"}
-	n.installRepositoryGates(registry)
+	n.proxyRegistryWithFaults(registry)
 	c := n.connectToBroker(testenv.Broker(t))
 	n.config.ReportSeconds = 3600 // so that only changes trigger reports
 	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
@@ -134,7 +134,7 @@ func TestContainerPullPreemptsPrefetch(t *testing.T) {
 	n := newNode(t)
 	cached, late := &repositoryGate{repository: "modules/app/cached"}, &repositoryGate{repository: "modules/app/late"}
 	images := []string{n.pushUniqueImage(cached.repository), n.pushUniqueImage(late.repository)}
-	n.installRepositoryGates(cached, late)
+	n.proxyRegistryWithFaults(cached, late)
 	cached.state.Store(gateSlow)
 	c := n.connectToBroker(testenv.Broker(t))
 	c.push(n.declarationWithCache(images[:1], schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: images[1], Command: []string{"run"}}))

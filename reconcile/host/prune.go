@@ -125,8 +125,8 @@ func directorySize(dir string) int64 {
 	return size
 }
 
-// autoPruner removes unused images and archives once per declaration, Config.PruneSeconds after that
-// declaration was applied.
+// autoPruner removes unused images and archives. It runs once after each applied declaration, with a delay of
+// Config.PruneSeconds.
 type autoPruner struct {
 	epoch, generation int64
 	since             time.Time

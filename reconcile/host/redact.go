@@ -17,8 +17,8 @@ const (
 	// minRedacted is the length of the shortest value that is redacted. Shorter values would also match
 	// inside ordinary words.
 	minRedacted = 6
-	// minToken is a length threshold for the fields of a structured secret, such as a JSON document. A value
-	// at least this long is redacted even if its field name does not look sensitive.
+	// minToken is the length from which a value inside a structured secret, such as a JSON document, is
+	// assumed to be a token. It is then redacted whatever its field is called.
 	minToken = 20
 )
 
@@ -51,7 +51,7 @@ func (r *redactor) addSecret(resource string, value []byte) {
 	}
 }
 
-func (r *redactor) redact(resource, text string) string {
+func (r *redactor) redactSecrets(resource, text string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.byModule[schema.ModuleOf(resource)]
@@ -87,8 +87,8 @@ func newSecretReplacer(values []string) *strings.Replacer {
 var (
 	sensitiveName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|salt|auth|credential`)
 	assignment    = regexp.MustCompile(`^(?:export +)?([\w.-]+) *= *(?:"(.*)"|'(.*)'|([^=].*?))(?: +#.*)?$`)
-	// publicFields are the fields of credentials and grants that are not redacted, because connection errors
-	// are useless without them.
+	// publicFields lists the credential fields that are left unredacted in logs. Users need them to diagnose
+	// connection errors.
 	publicFields = []string{"host", "user", "database", "consumer", "node", "provision", "fingerprint"}
 )
 

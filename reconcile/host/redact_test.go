@@ -18,10 +18,10 @@ func TestRedact(t *testing.T) {
 	} {
 		var r redactor
 		r.addSecret("m/secret.s", []byte(c.secret))
-		if got := r.redact("m/c", c.text); got != c.want {
+		if got := r.redactSecrets("m/c", c.text); got != c.want {
 			t.Errorf("%s: redact = %q, want %q", name, got, c.want)
 		}
-		if got := r.redact("other/c", c.text); got != c.text {
+		if got := r.redactSecrets("other/c", c.text); got != c.text {
 			t.Errorf("%s: another module's output = %q, want it unchanged", name, got)
 		}
 	}
@@ -34,7 +34,7 @@ func FuzzRedact(f *testing.F) {
 	f.Fuzz(func(t *testing.T, secret string) {
 		var r redactor
 		r.addSecret("m/s", []byte(secret))
-		if got := r.redact("m/c", secret); len(strings.TrimSpace(secret)) >= minRedacted && !strings.Contains(got, redacted) {
+		if got := r.redactSecrets("m/c", secret); len(strings.TrimSpace(secret)) >= minRedacted && !strings.Contains(got, redacted) {
 			t.Errorf("redact(%q) = %q", secret, got)
 		}
 	})

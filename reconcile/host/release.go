@@ -50,8 +50,8 @@ func (r *lastGoodRelease) findResource(id string) lastGoodResource {
 	return lastGoodResource{}
 }
 
-// containsUnchanged reports whether r has resource w with the same definition and restart triggers.
-func (r *lastGoodRelease) containsUnchanged(w DesiredResource) bool {
+// hasIdenticalResource reports whether r has resource w with the same definition and restart triggers.
+func (r *lastGoodRelease) hasIdenticalResource(w DesiredResource) bool {
 	released := r.findResource(w.ID)
 	return released.Spec != "" && released.Spec == w.Spec && released.Trigger == w.Trigger
 }
@@ -91,7 +91,7 @@ func (s *lastGoodStore) get(module string) *lastGoodRelease {
 	return s.byModule[module]
 }
 
-func (s *lastGoodStore) all() map[string]*lastGoodRelease {
+func (s *lastGoodStore) releasesByModule() map[string]*lastGoodRelease {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.byModule)
@@ -105,7 +105,7 @@ func (s *lastGoodStore) findResource(id string) lastGoodResource {
 // allResources returns the resources of every module's last working version.
 func (s *lastGoodStore) allResources() []schema.Resource {
 	var all []schema.Resource
-	for _, r := range s.all() {
+	for _, r := range s.releasesByModule() {
 		for _, released := range r.Resources {
 			all = append(all, released.Resource)
 		}
@@ -113,7 +113,7 @@ func (s *lastGoodStore) allResources() []schema.Resource {
 	return all
 }
 
-func (s *lastGoodStore) set(module string, r *lastGoodRelease) error {
+func (s *lastGoodStore) saveRelease(module string, r *lastGoodRelease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if reflect.DeepEqual(s.byModule[module], r) {
@@ -136,12 +136,12 @@ func (s *lastGoodStore) remove(module string) error {
 	return nil
 }
 
-// manifestDigests maps each module to the manifest digest of its last working version, if known.
-// blockedResources lists resources that were rolled back individually. Their modules are omitted, because
-// they run a mix of two versions.
+// manifestDigests returns the manifest digest of each module's last working version, by module name. It omits
+// modules with an entry in blockedResources: they were only partly rolled back, so they run a mix of two
+// versions.
 func (s *lastGoodStore) manifestDigests(blockedResources map[string]blockedDefinition) map[string]string {
 	digests := map[string]string{}
-	for module, r := range s.all() {
+	for module, r := range s.releasesByModule() {
 		if r.Manifest != "" {
 			digests[module] = r.Manifest
 		}

@@ -47,16 +47,18 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 		}
 	}
 	inferred := newLastGoodRelease("", found)
-	if !slices.ContainsFunc(before, func(w DesiredResource) bool { return w.Type != schema.TypeDirectory && !inferred.containsUnchanged(w) }) {
+	if !slices.ContainsFunc(before, func(w DesiredResource) bool {
+		return w.Type != schema.TypeDirectory && !inferred.hasIdenticalResource(w)
+	}) {
 		inferred.Manifest = earlier.Modules[u.module]
 	}
 	return inferred
 }
 
-// inferResourceDefinition works out the definition of a resource that already exists and works on this
-// machine. It returns the candidate that matches the resource. If none does, it rebuilds the definition from
-// the resource's observed state. A container definition rebuilt this way has no image reference, so the
-// container can be restarted but not recreated.
+// inferResourceDefinition recovers the definition of a working resource on this machine, for use in a
+// rollback. It looks for a match among the candidate definitions, and otherwise reconstructs one by
+// inspecting the resource. A reconstructed container definition has no image, so it can restart the container
+// but not recreate it.
 func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredResource) (DesiredResource, bool) {
 	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
 	if c, ok := u.snapshot.previous[id]; ok {
@@ -77,9 +79,9 @@ func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredRe
 	ok := item.Type == schema.TypeContainer
 	switch item.Type {
 	case schema.TypeService:
-		ok = fillResourceFromServiceProgram(&w.Resource, u.snapshot.services[id].Program)
+		ok = copyProgramSettingsToResource(&w.Resource, u.snapshot.services[id].Program)
 	case schema.TypeArchive:
-		ok = fillResourceFromVersionDir(&w.Resource, version)
+		ok = parseArchiveDirNameInto(&w.Resource, version)
 	case schema.TypeFile:
 		declared, _ := findResourceByID(candidates, id)
 		// Skip secret files, so that their plaintext is never stored. A dot in the resource id identifies a
@@ -89,7 +91,7 @@ func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredRe
 	return w, ok
 }
 
-func fillResourceFromServiceProgram(r *schema.Resource, p services.Program) bool {
+func copyProgramSettingsToResource(r *schema.Resource, p services.Program) bool {
 	r.Exec, r.Args, r.User, r.Directory = p.Exec, p.Args, p.User, p.Directory
 	r.Restart, r.StopSignal, r.StopTimeout = p.Restart, p.StopSignal, p.StopTimeout
 	r.Env = map[string]string{}
@@ -100,10 +102,10 @@ func fillResourceFromServiceProgram(r *schema.Resource, p services.Program) bool
 	return p.Exec != ""
 }
 
-// fillResourceFromVersionDir sets r.Digest and r.Strip from the name of an unpacked archive's directory, and
+// parseArchiveDirNameInto sets r.Digest and r.Strip from the name of an unpacked archive's directory, and
 // reports whether the name could be parsed. The digest in the name is truncated, but is enough to find the
 // directory again.
-func fillResourceFromVersionDir(r *schema.Resource, version string) bool {
+func parseArchiveDirNameInto(r *schema.Resource, version string) bool {
 	digest, strip, ok := strings.Cut(strings.TrimPrefix(filepath.Ext(version), "."), "-")
 	r.Digest = "sha256:" + digest
 	r.Strip, _ = strconv.Atoi(strip)

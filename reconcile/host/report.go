@@ -77,7 +77,8 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	}
 }
 
-// runDueHealthChecks runs the health checks that are due, concurrently, and returns the check of each running resource.
+// runDueHealthChecks concurrently runs the health checks that are due and records their results. It returns
+// the health check definitions of all running resources, keyed by resource ID.
 func (h *Host) runDueHealthChecks(ctx context.Context, wanted []DesiredResource, s machineSnapshot, p pathResolver) map[string]*healthCheck {
 	checks := map[string]*healthCheck{}
 	var probing sync.WaitGroup
@@ -138,7 +139,7 @@ func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineS
 			status.Phase, status.Digest = PhaseFailed, ""
 		}
 	}
-	status.Message = h.secrets.redact(w.ID, status.Message)
+	status.Message = h.secrets.redactSecrets(w.ID, status.Message)
 	return h.withReconcileResult(status, w, item)
 }
 
@@ -159,7 +160,7 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 	case failed:
 		status.Message = f.cause
 		if unproven && item.Running {
-			status.Phase = PhaseFailing // it is running now, but has not passed its health check since the host started it
+			status.Phase = PhaseFailing // the resource is running, but has not passed its health check since it was started
 		} else if status.Phase != PhaseRunning && status.Phase != PhaseFailing {
 			status.Phase = PhaseFailed
 		}
@@ -171,7 +172,7 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 
 func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
 	c, ok := s.containers[w.ID]
-	if c.Labels[engine.LabelSpec] != w.Spec && h.hasRunOnceSucceeded(w) {
+	if c.Labels[engine.LabelSpec] != w.Spec && h.runOnceContainerSucceeded(w) {
 		status.Phase = PhaseStopped
 		_, status.Digest, _ = strings.Cut(w.Image, "@")
 		return

@@ -44,7 +44,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 	}
 	out := command.RestartOut{Resources: []command.Restarted{}}
 	var failed error
-	for _, w := range inDependencyOrder(p.wanted) {
+	for _, w := range sortResourcesByDependency(p.wanted) {
 		if !slices.Contains(in.Resources, w.ID) {
 			continue
 		}
@@ -63,7 +63,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 		}
 		out.Resources = append(out.Resources, result)
 	}
-	h.notifyChanged()
+	h.notifyMachineChanged()
 	if len(out.Resources) == 0 {
 		return nil, command.Refuse(command.NotRunning, "the declaration for node %s no longer contains the resources %v", h.cfg.Node, in.Resources)
 	}
@@ -96,9 +96,9 @@ func (p *reconcilePass) restartResource(ctx context.Context, w DesiredResource) 
 	case err == nil:
 		return nil
 	case container != "":
-		return withLogTail(err, p.secrets.redact(w.ID, p.engine.Tail(ctx, container, tailLines)))
+		return withLogTail(err, p.secrets.redactSecrets(w.ID, p.engine.Tail(ctx, container, tailLines)))
 	}
-	return withLogTail(err, p.secrets.redact(w.ID, p.supervisor.Tail(w.ID)))
+	return withLogTail(err, p.secrets.redactSecrets(w.ID, p.supervisor.Tail(w.ID)))
 }
 
 func nothingToRestartError(w DesiredResource) error {

@@ -27,7 +27,7 @@ func (h *Host) rolledBackModules(d schema.Declaration) map[string]rollbackReason
 func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollbackReason) ([]DesiredResource, pathResolver) {
 	resources := d.Resources
 	for _, module := range slices.Sorted(maps.Keys(rollbacks)) {
-		resources = replaceModuleResources(resources, module, h.releases.get(module))
+		resources = withModuleRolledBack(resources, module, h.releases.get(module))
 	}
 	wanted := h.resolveResources(resources)
 	for i, w := range wanted {
@@ -38,10 +38,10 @@ func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollb
 	return wanted, newPathResolver(h.layout, resources)
 }
 
-// replaceModuleResources returns the declared resources, with one module's resources taken from its last
+// withModuleRolledBack returns the declared resources, with one module's resources taken from its last
 // working version instead. Secret files keep their newly declared values, because a provider such as a
 // database may no longer accept the old passwords.
-func replaceModuleResources(declaredResources []schema.Resource, module string, lastGood *lastGoodRelease) []schema.Resource {
+func withModuleRolledBack(declaredResources []schema.Resource, module string, lastGood *lastGoodRelease) []schema.Resource {
 	if lastGood == nil {
 		return declaredResources
 	}
@@ -76,11 +76,11 @@ func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 				s.RolledBack[u.module] = reason
 			}
 		})
-		u.callFaultHook(PointRollingBack)
+		u.callFaultInjectionHook(PointRollingBack)
 	}
 	failures := u.restoreLastGoodRelease(ctx, reason)
 	if u.touched {
-		u.callFaultHook(PointRolledBack)
+		u.callFaultInjectionHook(PointRolledBack)
 		u.recordRollbackFailures(reason, failures)
 		return
 	}
@@ -88,7 +88,7 @@ func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 		u.recordFailure(id, f)
 	}
 	for _, w := range u.resources {
-		if !u.release.containsUnchanged(w) && !isSecretFile(w.Resource) {
+		if !u.release.hasIdenticalResource(w) && !isSecretFile(w.Resource) {
 			u.recordFailure(w.ID, resourceFailure{cause: "waits for " + reason.Resource + ", which failed", secondary: true})
 		}
 	}
@@ -110,7 +110,7 @@ func (u *moduleUpdate) restoreLastGoodRelease(ctx context.Context, reason rollba
 func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFailures map[string]resourceFailure) {
 	failures := map[string]resourceFailure{}
 	for _, w := range filterByModule(u.resolveResources(u.declaration.Resources), u.module) {
-		if !u.release.containsUnchanged(w) && !isSecretFile(w.Resource) {
+		if !u.release.hasIdenticalResource(w) && !isSecretFile(w.Resource) {
 			failures[w.ID] = resourceFailure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
 		}
 	}

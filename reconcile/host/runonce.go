@@ -12,20 +12,22 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// hasRunOnceSucceeded reports whether this definition of a run-once container has exited with code 0. The
-// result is stored on disk, because a rollback or `docker container prune` may remove the container.
-func (h *Host) hasRunOnceSucceeded(w DesiredResource) bool {
+// runOnceContainerSucceeded reports whether the run-once container w, in its current version, has already
+// exited with code 0. It consults the host's saved state, because a rollback or `docker container prune` may
+// have removed the container.
+func (h *Host) runOnceContainerSucceeded(w DesiredResource) bool {
 	return w.RunOnce && w.Spec != "" && (h.releases.findResource(w.ID).Spec == w.Spec || h.snapshotState().Completed[w.ID] == w.Spec)
 }
 
-// observeRunOnceContainer returns the observed state of a run-once container, adjusted to control when [Plan]
-// runs it again. A successful run is never repeated. A failed run is retried once per push.
+// observeRunOnceContainer returns the state of a run-once container for [Plan]. A container that succeeded is
+// reported as up to date, so it does not run again. One that failed before the latest push is reported as
+// outdated, so it is retried once per push.
 func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Item {
 	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
 		c.Labels[engine.LabelEpoch] == strconv.FormatInt(state.Epoch, 10)
 	switch {
-	case h.hasRunOnceSucceeded(w):
+	case h.runOnceContainerSucceeded(w):
 		return Item{Type: schema.TypeContainer, Spec: w.Spec, Made: true, Ended: true}
 	case item.Spec != w.Spec:
 	case item.Ended && c.ExitCode != 0 && !ofThisGeneration && !state.FailedRuns[w.ID]:
@@ -65,9 +67,9 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 	}
 }
 
-// pruneRunOnceRecords removes the module's entries from state.Completed, which records the run-once
-// containers that have finished. It is called after a successful update. By then, the module's saved working
-// version shows which containers have run, so the entries are redundant.
+// pruneRunOnceRecords deletes the completion records of the module's run-once containers after a successful
+// update. The host has by then saved the update as the last working version, which implies that those
+// containers have run.
 func (u *moduleUpdate) pruneRunOnceRecords() {
 	for id, spec := range u.snapshotState().Completed {
 		if w, declared := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
@@ -94,18 +96,18 @@ func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 			select {
 			case <-u.finished.done:
 			case <-time.After(pollInterval):
-				p.reconcileFinishedModules(ctx)
+				p.repairDriftInFinishedModules(ctx)
 				p.supervisor.TrimLogs()
 			}
 		}
 	}
 }
 
-// reconcileFinishedModules repairs drift while the pass p waits for a run-once container. It runs an extra
-// reconcile pass over the modules that p has already applied or rolled back. It skips failed modules, which
-// may depend on an update that is still running. Failures in the extra pass are not reported until the next
-// full pass.
-func (p *reconcilePass) reconcileFinishedModules(ctx context.Context) {
+// repairDriftInFinishedModules is called while p is blocked on a run-once container. It reconciles the
+// modules that p has already applied or rolled back, so that their drift is repaired during the wait. Failed
+// modules are skipped, because they may depend on an unfinished update. A failed repair is not reported until
+// the next full pass.
+func (p *reconcilePass) repairDriftInFinishedModules(ctx context.Context) {
 	modules := slices.DeleteFunc(p.orderedModules(), func(module string) bool {
 		u := p.updates[module]
 		return u == nil || !u.finished.fired() || u.anyStepFailed() && p.rolledBackModules(p.declaration)[module] == rollbackReason{}

@@ -17,9 +17,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// hasHostManagedReaders reports whether the host decides which users may read the file w. That is the case
-// for a secret file that declares no owner and whose mode gives no access to group or others.
-func hasHostManagedReaders(w DesiredResource) bool {
+// isPrivateSecretFileWithoutOwner reports whether w is a secret file that declares no owner and gives no
+// access to group or others. For such a file, the host decides which users may read it.
+func isPrivateSecretFileWithoutOwner(w DesiredResource) bool {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	return isSecretFile(w.Resource) && w.Owner == "" && err == nil && mode&0o077 == 0
 }
@@ -28,7 +28,7 @@ func hasHostManagedReaders(w DesiredResource) bool {
 func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containers []engine.Container) error {
 	for _, w := range u.resources {
 		record := u.owned.get(w.ID)
-		if !hasHostManagedReaders(w) || record.Spec != w.Spec || record.Path == "" {
+		if !isPrivateSecretFileWithoutOwner(w) || record.Spec != w.Spec || record.Path == "" {
 			continue
 		}
 		readers, err := u.uidsMountingFile(ctx, record.Path, containers)
@@ -83,7 +83,8 @@ func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) 
 	return owner, err
 }
 
-// writeSharedSecret replaces a secret file atomically, so that its readers never lose access.
+// writeSharedSecret atomically replaces a secret file. It gives readerUIDs access to the new file before
+// renaming it into place, so those users can read the secret throughout.
 func writeSharedSecret(name string, content []byte, mode fs.FileMode, readerUIDs []int) error {
 	next := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
 	defer os.Remove(next)
@@ -150,8 +151,8 @@ func encodeACL(mode fs.FileMode, uids []int) []byte {
 	return acl
 }
 
-// sharedFileInfo wraps the FileInfo of a secret file that has a POSIX ACL, and hides the group read bit. The
-// kernel reports the ACL's mask in the group bits, and the host would otherwise mistake it for drift.
+// sharedFileInfo is the FileInfo of a secret file, with the group read bit cleared. Linux sets that bit when
+// an ACL lets other users read the file. The host must not treat this as an unexpected change of permissions.
 type sharedFileInfo struct{ fs.FileInfo }
 
 func (i sharedFileInfo) Mode() fs.FileMode { return i.FileInfo.Mode() &^ 0o040 }

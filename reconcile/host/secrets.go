@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// These infixes identify the file resources that hold secrets and credentials, whose ids have the form
-// "<module><infix><name>".
+// A file resource holds a secret or credential if its ID contains one of these strings, as in
+// "<module>/secret.<name>".
 const (
 	secretInfix     = "/secret."
 	credentialInfix = "/credential."
@@ -78,7 +78,7 @@ func (w DesiredResource) expandSecrets(template string) (string, error) {
 		}
 		var credential schema.Credential
 		if json.Unmarshal(value, &credential) != nil {
-			return "", fmt.Errorf("expand secret reference %s: the sealed value is not a credential", r)
+			return "", fmt.Errorf("expand secret reference %s: the decrypted value is not valid credential JSON", r)
 		}
 		return credential.Field(r.Name, r.Field), nil
 	})

@@ -21,7 +21,7 @@ func (u *moduleUpdate) applyServiceStep(step Step, w DesiredResource) error {
 		if err := u.supervisor.Start(w.ID, w.Spec, w.Trigger, u.serviceProgram(w.Resource), nil); err != nil {
 			return err
 		}
-		u.callFaultHook(PointService)
+		u.callFaultInjectionHook(PointService)
 	}
 	inspect := func() (runState, error) { return u.inspectServiceState(w.ID) }
 	u.startHealthCheck(u.active, w, func() error {

@@ -15,8 +15,9 @@ import (
 // a newly issued credential.
 const loginWindow = time.Minute
 
-// startupGrace returns how long after its start a container or service may crash without counting as failed.
-// Many applications exit when their database is not ready, and rely on being restarted.
+// startupGrace returns the grace period for a newly started container or service. During that period, a crash
+// does not fail the update: many applications exit when their database is not ready, and rely on being
+// restarted.
 func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 	var declared time.Duration
 	if w.Health != nil {
@@ -32,8 +33,8 @@ func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 	return 0
 }
 
-// usesNewCredential reports whether resource w receives a credential for a required service, such as a
-// database, that the module's last working version did not have.
+// usesNewCredential reports whether resource w receives a provider's credential, such as a database password,
+// that is new or changed since the module's last working version.
 func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 	released := func(sealed schema.Sealed, key string) bool {
 		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry lastGoodResource) bool {
@@ -46,13 +47,13 @@ func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 		}
 	}
 	return slices.ContainsFunc(u.resources, func(file DesiredResource) bool {
-		return strings.Contains(file.ID, credentialInfix) && !u.release.containsUnchanged(file)
+		return strings.Contains(file.ID, credentialInfix) && !u.release.hasIdenticalResource(file)
 	})
 }
 
-// mayStartBeforePeer reports whether container w risks starting before peer is ready to serve it. That is so
-// if w depends on peer but peer has no health check. It is also assumed if the module has never been applied
-// on this node, and the two containers share a network but declare no start order.
+// mayStartBeforePeer reports whether container w might start before the container peer is ready. There are
+// two cases. In the first, w depends on peer, but peer has no health check to wait for. In the second, the
+// module is new on this node, and the containers share a network without declaring a start order.
 func (u *moduleUpdate) mayStartBeforePeer(w, peer DesiredResource) bool {
 	if peer.ID == w.ID || peer.Type != schema.TypeContainer || peer.RunOnce || u.ready[peer.ID] == nil {
 		return false

@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// state records the host's progress in applying declarations, and is saved to disk. It is only a cache, and
-// can be rebuilt from the declaration, container labels, service records and owned paths. If it is lost, the
-// report counter Sequence is initialised from the current time, so that it still increases.
+// state records the host's progress in applying declarations, and is saved to disk. If the file is lost, the
+// host rebuilds it from its declaration and the resources on the machine. It then restarts the report
+// counter, Sequence, from the current time, so that the counter never goes backwards.
 type state struct {
 	Epoch       int64                        `json:"epoch"`
 	Seen        int64                        `json:"seen"`
@@ -34,10 +34,11 @@ type state struct {
 	// Stopped records when each container was last stopped manually. The host restarts such containers, and
 	// mentions the stop in its reports.
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
-	// RolledBack are the modules whose update failed in this generation.
+	// RolledBack maps a module's name to the reason its update was rolled back. It covers only the current
+	// declaration.
 	RolledBack map[string]rollbackReason `json:"rolledBack,omitempty"`
-	// Suspended lists the containers that the host stopped and kept for rollback. Without this list, they
-	// would appear to have finished by themselves, and a rollback would not restart them.
+	// Suspended lists the old containers that the host stopped during an update and kept for rollback. A
+	// rollback must restart these, but not containers that exited by themselves.
 	Suspended map[string]bool `json:"suspended,omitempty"`
 	// Completed records the run-once containers that have exited with code 0 while their module's update is
 	// still incomplete. It maps each resource ID to the hash of the container's definition.
@@ -45,9 +46,9 @@ type state struct {
 	// FailedRuns is the set of run-once containers that failed while the current declaration was being
 	// applied.
 	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
-	// TracksReleases is always saved as true, so false means that an older mesh-host, which drops the field,
-	// last wrote the state. Older hosts do not record each module's last working version, so those records
-	// may then be stale.
+	// TracksReleases detects a downgrade of mesh-host. This version always saves it as true, and older
+	// versions omit it. Those versions also do not update the record of each module's last working version,
+	// so that record may be stale if the field is false.
 	TracksReleases bool `json:"tracksReleases,omitempty"`
 }
 
@@ -113,9 +114,9 @@ const (
 	previousFile    = "declaration.previous.json"
 )
 
-// loadState reads the host's state file. If that fails, it returns an empty but usable state, along with the
-// error unless the file is just missing. The empty state's report sequence number starts at the current time,
-// so that it exceeds the numbers of earlier reports.
+// loadState reads the host's state file. A missing file yields an empty state and no error. Any other failure
+// yields the same usable empty state, plus the error. In an empty state, the report sequence number is set to
+// the current time, so that new reports have higher numbers than those already sent.
 func loadState(layout Layout) (state, error) {
 	var s state
 	err := files.ReadJSON(layout.statePath(stateFile), &s)
@@ -139,8 +140,8 @@ func loadOwnedResources(layout Layout) (all map[string]ownedResource, complete b
 	return all, true
 }
 
-// loadDeclaration returns the last accepted declaration, or the previous one if that file is damaged. It
-// returns nil if there is none.
+// loadDeclaration reads the last accepted declaration from disk. If its file is missing or damaged, it falls
+// back to the declaration before it. It returns nil if neither exists.
 func loadDeclaration(layout Layout) (*schema.Declaration, error) {
 	var first error
 	for _, name := range []string{declarationFile, previousFile} {

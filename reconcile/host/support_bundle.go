@@ -31,7 +31,7 @@ const bundleLines = 300
 // secrets, so it also redacts the plaintext of the node's secrets wherever it appears.
 func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machine, journal func() []commands.Entry) (command.CollectOut, error) {
 	d := h.currentDeclaration()
-	redactor := strings.NewReplacer(h.secretReplacements(d)...)
+	redactor := strings.NewReplacer(h.secretRedactionPairs(d)...)
 	parts := map[string]any{
 		"host.json":     h.describeConfig(),
 		"report.json":   h.Report(ctx),
@@ -67,7 +67,7 @@ func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machi
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		text, err := encodeBundleFile(parts[name])
+		text, err := encodeSupportBundleFile(parts[name])
 		if err != nil {
 			return command.CollectOut{}, fmt.Errorf("encode support bundle file %s: %w", name, err)
 		}
@@ -102,8 +102,9 @@ func (h *Host) describeConfig() any {
 	return map[string]any{"version": h.cfg.Version, "config": config, "root": h.layout.Root, "state": h.layout.State}
 }
 
-// encodeBundleFile returns a string unchanged, and any other value as JSON without its sensitive fields.
-func encodeBundleFile(v any) (string, error) {
+// encodeSupportBundleFile returns the text to store for v in a support bundle. Strings are stored as they
+// are. Other values are encoded as JSON, with sensitive fields removed.
+func encodeSupportBundleFile(v any) (string, error) {
 	if text, ok := v.(string); ok {
 		return text, nil
 	}
@@ -144,9 +145,9 @@ func omitSensitiveFields(v any) any {
 	return v
 }
 
-// secretReplacements returns [strings.NewReplacer] pairs that redact the broker password, the declaration's
-// sealed values, and every string inside a sealed JSON document.
-func (h *Host) secretReplacements(d *schema.Declaration) []string {
+// secretRedactionPairs returns arguments for [strings.NewReplacer] that redact the broker password and the
+// decrypted secrets in d. If a secret is a JSON document, each string in it is also redacted separately.
+func (h *Host) secretRedactionPairs(d *schema.Declaration) []string {
 	var found []string
 	if h.cfg.Broker != nil {
 		found = append(found, h.cfg.Broker.URL, h.cfg.Broker.Password)

@@ -69,7 +69,7 @@ func (p *reconcilePass) newModuleUpdate(module string, position int) *moduleUpda
 	}
 	if u.mustInferRollbackTarget() {
 		u.release = u.inferRollbackTarget()
-		u.logSaveError(u.releases.set(module, u.release))
+		u.logResourceSaveError(u.releases.saveRelease(module, u.release))
 	}
 	return u
 }
@@ -83,12 +83,12 @@ func (u *moduleUpdate) canRollBack() bool {
 // since the module's last working version. If an unchanged resource fails, the update continues, because it
 // may contain the fix.
 func (u *moduleUpdate) failResource(id string, err error) {
-	cause := u.secrets.redact(id, err.Error())
+	cause := u.secrets.redactSecrets(id, err.Error())
 	u.recordFailure(id, resourceFailure{cause: cause, secondary: errors.As(err, new(dependencyError))})
 	if engine.Unreachable(err) {
 		u.retry.Store(true)
 	}
-	if w, _ := findResourceByID(u.resources, id); u.canRollBack() && !u.release.containsUnchanged(w) {
+	if w, _ := findResourceByID(u.resources, id); u.canRollBack() && !u.release.hasIdenticalResource(w) {
 		u.reason.CompareAndSwap(nil, &rollbackReason{Resource: id, Cause: cause})
 		u.abort()
 	}
@@ -99,9 +99,9 @@ type dependencyError string
 
 func (e dependencyError) Error() string { return "waits for " + string(e) + ", which failed" }
 
-// removeObsoleteResources removes the containers and services that the module no longer needs, and resources
-// whose type changes. It runs before any module is updated, so that new resources can reuse their ports,
-// names and paths.
+// removeObsoleteResources removes the containers and services that the module no longer needs. It also
+// removes any resource that is now declared with a different type. It runs before any module is updated, so
+// that new resources can reuse the freed ports, names and paths.
 func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 	u.failRemovalsIfEngineDown()
 	for _, step := range slices.Backward(u.steps) {
@@ -109,7 +109,7 @@ func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 		switch {
 		case u.active.Err() != nil:
 			return
-		case u.mustRemoveBeforeUpdates(step):
+		case u.isRemovalThatMustRunFirst(step):
 			u.touched = u.touched || isContainerOrService(step.Type)
 			err = u.removeResource(ctx, step)
 		case u.restoring && step.Action == Replace && step.Type == schema.TypeContainer:
@@ -121,9 +121,9 @@ func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 	}
 }
 
-// failRemovalsIfEngineDown marks pending container removals as failed if the container engine is unreachable.
-// The host cannot list containers in that case, so the plan has no removal steps that could fail by
-// themselves.
+// failRemovalsIfEngineDown records a failure for each container that this update should remove, if the
+// container engine is unreachable. Without the engine, the host sees no containers and plans no removals, so
+// the update would otherwise appear to succeed.
 func (u *moduleUpdate) failRemovalsIfEngineDown() {
 	if u.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
 		return
@@ -136,7 +136,7 @@ func (u *moduleUpdate) failRemovalsIfEngineDown() {
 	}
 }
 
-func (u *moduleUpdate) mustRemoveBeforeUpdates(step Step) bool {
+func (u *moduleUpdate) isRemovalThatMustRunFirst(step Step) bool {
 	_, changesType := findResourceByID(u.resources, step.ID)
 	return step.Action == Remove && (changesType || isContainerOrService(step.Type))
 }
@@ -148,7 +148,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 	defer u.abort()
 	for _, step := range u.steps {
 		if step.Action != Remove && step.Action != Forget && u.active.Err() == nil {
-			u.runStep(ctx, step)
+			u.applyStepAfterDependencies(ctx, step)
 		}
 	}
 	u.yielded.fire()
@@ -159,7 +159,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 		u.rollBack(ctx, *reason)
 	case u.restoring:
 		u.removeUnusedResources(ctx, !u.anyStepFailed())
-	case u.release == nil && u.anyStepFailed(), u.anyResourceBlockedFromRetry():
+	case u.release == nil && u.anyStepFailed(), u.hasResourceThatMustNotBeRetried():
 		u.removeUnusedResources(ctx, false)
 	default:
 		u.saveLastGoodRelease()
@@ -167,7 +167,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 	}
 }
 
-func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
+func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step) {
 	ready := u.ready[step.ID]
 	if _, already := u.lookupFailure(step.ID); already {
 		ready.fire()
@@ -179,8 +179,8 @@ func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
 		return
 	}
 	if err == nil || step.Action == Start || u.restoring {
-		u.touched = u.touched || isContainerOrService(w.Type) && !u.release.containsUnchanged(w)
-		err = u.applyStep(ctx, step, w)
+		u.touched = u.touched || isContainerOrService(w.Type) && !u.release.hasIdenticalResource(w)
+		err = u.applyResourceStep(ctx, step, w)
 	}
 	if err != nil {
 		u.failResource(w.ID, err)
@@ -212,7 +212,7 @@ func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id str
 	if dependencyUpdate.position > u.position {
 		u.yielded.fire()
 	}
-	if u.hasRunOnceStep() { // run-once containers can make this wait long, so let later modules start after yieldAfter
+	if u.hasRunOnceStep() { // this module has a run-once container, which may be slow; unblock the next module's update after yieldAfter
 		defer time.AfterFunc(yieldAfter, u.yielded.fire).Stop()
 	}
 	select {
@@ -228,7 +228,7 @@ func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id str
 	}
 }
 
-func (u *moduleUpdate) applyStep(ctx context.Context, step Step, w DesiredResource) error {
+func (u *moduleUpdate) applyResourceStep(ctx context.Context, step Step, w DesiredResource) error {
 	switch w.Type {
 	case schema.TypeDirectory:
 		return u.applyDirectory(w)
@@ -260,9 +260,9 @@ func (u *moduleUpdate) startHealthCheck(ctx context.Context, w DesiredResource, 
 		switch err := check(); {
 		case err == nil:
 			u.updateState(func(s *state) { delete(s.Unproven, w.ID) })
-			u.callFaultHook(PointProved)
+			u.callFaultInjectionHook(PointProved)
 		case ctx.Err() == nil:
-			u.failResource(w.ID, withLogTail(err, u.secrets.redact(w.ID, logTail())))
+			u.failResource(w.ID, withLogTail(err, u.secrets.redactSecrets(w.ID, logTail())))
 		}
 	})
 }
@@ -274,7 +274,7 @@ func (u *moduleUpdate) anyStepFailed() bool {
 	})
 }
 
-func (u *moduleUpdate) anyResourceBlockedFromRetry() bool {
+func (u *moduleUpdate) hasResourceThatMustNotBeRetried() bool {
 	held := u.snapshotState().Held
 	return slices.ContainsFunc(u.resources, func(w DesiredResource) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
 }
@@ -283,13 +283,13 @@ func (u *moduleUpdate) anyResourceBlockedFromRetry() bool {
 // unassigned module, it deletes that record.
 func (u *moduleUpdate) saveLastGoodRelease() {
 	if manifest, assigned := u.declaration.Modules[u.module]; assigned || len(u.resources) > 0 {
-		u.logSaveError(u.releases.set(u.module, newLastGoodRelease(manifest, u.resources)))
+		u.logResourceSaveError(u.releases.saveRelease(u.module, newLastGoodRelease(manifest, u.resources)))
 	} else {
-		u.logSaveError(u.releases.remove(u.module))
+		u.logResourceSaveError(u.releases.remove(u.module))
 	}
 	u.pruneRunOnceRecords()
 	if u.touched {
-		u.callFaultHook(PointCommitted)
+		u.callFaultInjectionHook(PointCommitted)
 	}
 }
 
@@ -297,7 +297,7 @@ func (u *moduleUpdate) saveLastGoodRelease() {
 // keeps the files and stopped containers of the version being replaced.
 func (u *moduleUpdate) removeUnusedResources(ctx context.Context, fullyApplied bool) {
 	for _, step := range u.steps {
-		if step.Action == Forget || step.Action == Remove && fullyApplied && !u.mustRemoveBeforeUpdates(step) {
+		if step.Action == Forget || step.Action == Remove && fullyApplied && !u.isRemovalThatMustRunFirst(step) {
 			if err := u.removeResource(ctx, step); err != nil {
 				u.recordFailure(step.ID, resourceFailure{cause: err.Error()})
 			}
@@ -327,7 +327,7 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 		return err
 	}
 	u.updateState(func(s *state) { delete(s.Unproven, step.ID) })
-	u.callFaultHook(PointRemoved)
-	u.logSaveError(u.owned.remove(step.ID))
+	u.callFaultInjectionHook(PointRemoved)
+	u.logResourceSaveError(u.owned.remove(step.ID))
 	return nil
 }

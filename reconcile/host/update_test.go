@@ -149,7 +149,7 @@ func TestRunOnceContinuesAcrossAHostKill(t *testing.T) {
 	n := newNode(t)
 	dependant := fileResource("m/f", "/srv/f", "done")
 	dependant.After = []string{"m/migrate"}
-	n.killAt(host.PointStarted, n.nextDeclaration(n.migrationContainer("run", "/d/go", "0"), dependant))
+	n.crashHostDuringApply(host.PointStarted, n.nextDeclaration(n.migrationContainer("run", "/d/go", "0"), dependant))
 	outcome := make(chan string)
 	go func() {
 		got, _, _ := n.host.Converge(t.Context())
@@ -218,7 +218,7 @@ func TestReportNeverCarriesAnOlderGenerationsOutcome(t *testing.T) {
 	assertEqual(t, "outcome of a generation that arrived during the pass", n.host.Report(t.Context()).Outcome, "")
 	n.converge()
 	n.config.Fault = nil
-	n.killAt(host.PointAccepted, n.nextDeclaration())
+	n.crashHostDuringApply(host.PointAccepted, n.nextDeclaration())
 	assertEqual(t, "outcome of a generation that arrived before a kill", n.host.Report(t.Context()).Outcome, "")
 
 	check(t, os.Remove(n.localPath("/srv/f")))

@@ -24,8 +24,8 @@ const volumePrefix = "mesh."
 // collide with a name that a module declares.
 func imageVolumeName(resource, target string) string { return path.Base(resource) + ":" + target }
 
-// imageVolumeMounts returns a volume mount for each VOLUME path of the image at which the container declares
-// no mount, file or tmpfs.
+// imageVolumeMounts returns a volume mount for each of the image's VOLUME paths. It skips paths where the
+// container r already has a mount, file or tmpfs.
 func imageVolumeMounts(r schema.Resource, image engine.Image) []schema.Mount {
 	covered := map[string]bool{}
 	for _, m := range r.Mounts {
@@ -55,7 +55,7 @@ func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, e
 	labels := h.ownerLabels()
 	labels[engine.LabelModule], labels[engine.LabelVolume] = module, name
 	if id, target, ofImage := strings.Cut(name, ":"); ofImage {
-		name = fmt.Sprintf("_%s.%.12s", id, strings.TrimPrefix(hashOf(target), "sha256:"))
+		name = fmt.Sprintf("_%s.%.12s", id, strings.TrimPrefix(sha256OfStrings(target), "sha256:"))
 	}
 	name = volumePrefix + h.cfg.Node + "." + module + "." + name
 	return name, h.engine.EnsureVolume(ctx, name, labels)
@@ -72,7 +72,7 @@ type adoptedVolumes struct {
 	dirty bool
 }
 
-func openAdoptedVolumes(layout Layout) *adoptedVolumes {
+func loadAnonymousVolumeRecords(layout Layout) *adoptedVolumes {
 	a := &adoptedVolumes{file: layout.statePath("volumes.json")}
 	if files.ReadJSON(a.file, &a.names) != nil || a.names == nil {
 		a.names = map[string]string{} // start empty; the next reconcile pass records the anonymous volumes that containers still mount
@@ -86,7 +86,7 @@ func (a *adoptedVolumes) all() map[string]string {
 	return maps.Clone(a.names)
 }
 
-func (a *adoptedVolumes) update(change func(names map[string]string)) error {
+func (a *adoptedVolumes) updateAndSaveNames(change func(names map[string]string)) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	before := maps.Clone(a.names)
@@ -98,11 +98,14 @@ func (a *adoptedVolumes) update(change func(names map[string]string)) error {
 	return err
 }
 
-// adoptAnonymousVolumes records the anonymous volumes of existing containers, so that their data can be
-// reused. Older mesh-host versions gave each replacement container new, empty volumes. If the replaced
-// container was kept for rollback, its volumes hold the data and are recorded instead.
+// adoptAnonymousVolumes records the anonymous volumes of existing containers, so that later containers can
+// reuse the data.
+//
+// During an update, a resource can have two containers: the new one, and the old one kept for rollback. The
+// old container's volumes take precedence, because earlier mesh-host versions gave the new container empty
+// ones.
 func (a *adoptedVolumes) adoptAnonymousVolumes(s machineSnapshot) error {
-	return a.update(func(names map[string]string) {
+	return a.updateAndSaveNames(func(names map[string]string) {
 		for _, c := range s.allContainers() {
 			for _, m := range c.Mounts {
 				if m.Volume != "" && !strings.HasPrefix(m.Volume, volumePrefix) {
@@ -130,7 +133,7 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 			v.Module, v.Name, _ = strings.Cut(key, "/")
 		} else if !found.Carries(labels) || v.Name == "" {
 			continue
-		} else if adopted[v.Module+"/"+v.Name] != "" { // this volume was superseded: an older mesh-host gave the container an anonymous volume instead
+		} else if adopted[v.Module+"/"+v.Name] != "" { // an anonymous volume created under an older mesh-host is used in place of this one
 			v.Name += ".superseded"
 		}
 		if id, target, ofImage := strings.Cut(v.Name, ":"); ofImage {
@@ -206,7 +209,7 @@ func (h *Host) deleteVolume(ctx context.Context, engineName string, v schema.Vol
 		return err
 	}
 	h.log.Info("volume removed", "module", v.Module, "volume", v.Name)
-	return h.adopted.update(func(names map[string]string) { delete(names, v.Module+"/"+v.Name) })
+	return h.adopted.updateAndSaveNames(func(names map[string]string) { delete(names, v.Module+"/"+v.Name) })
 }
 
 func (h *Host) deleteAllVolumes(ctx context.Context) error {

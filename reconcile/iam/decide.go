@@ -23,7 +23,7 @@ type permission struct {
 	scope   string
 }
 
-func (r permission) allows(action string) bool {
+func (r permission) allowsAction(action string) bool {
 	return extension.Caller{Actions: r.actions}.Allows(action)
 }
 
@@ -37,7 +37,7 @@ func (i *iam) Decide(ctx context.Context, caller extension.Caller, action string
 	if err != nil {
 		return err
 	}
-	granted = slices.DeleteFunc(granted, func(r permission) bool { return !r.allows(action) })
+	granted = slices.DeleteFunc(granted, func(r permission) bool { return !r.allowsAction(action) })
 	if slices.ContainsFunc(granted, func(r permission) bool { return r.scope == "" }) {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (i *iam) Who(ctx context.Context, tx pgx.Tx, action string) ([]string, erro
 		}
 		granted = append(granted, permission{actions: o.Actions})
 		expired := !o.Expires.IsZero() && !o.Expires.After(i.host.Clock.Now())
-		if !expired && slices.ContainsFunc(granted, func(r permission) bool { return r.scope == "" && r.allows(action) }) {
+		if !expired && slices.ContainsFunc(granted, func(r permission) bool { return r.scope == "" && r.allowsAction(action) }) {
 			names = append(names, o.Name)
 		}
 	}
@@ -99,9 +99,9 @@ SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN m
 	return all, nil
 }
 
-// loadTenantsAndLabels returns the tenant and labels of each authorization resource. It omits a resource if
-// it is marked [extension.Projected.Pending], or if its tenant is suspended or deleted. Roles that are
-// limited to a tenant or label give no access to an omitted resource.
+// loadTenantsAndLabels returns the tenant and labels of each object in a permission check, such as a node or
+// module. It omits objects that are marked [extension.Projected.Pending] or whose tenant is suspended or
+// deleted. As a result, roles limited to a tenant or label give no access to those objects.
 func loadTenantsAndLabels(ctx context.Context, q queryer, resources []extension.Resource) (map[extension.Resource]extension.Projected, error) {
 	types, ids := make([]string, len(resources)), make([]string, len(resources))
 	for i, r := range resources {
@@ -125,7 +125,7 @@ WHERE NOT EXISTS (SELECT FROM mesh.authz_projection t WHERE t.type = 'tenant' AN
 		return struct{}{}, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read resource tenants and labels for a permission check: %w", err)
+		return nil, fmt.Errorf("check permissions: read the tenant and labels of each object being accessed: %w", err)
 	}
 	return known, nil
 }

@@ -55,8 +55,8 @@ func Extension() extension.Extension {
 
 type iam struct{ host *extension.Context }
 
-// operatorAuditResources returns the objects to name in the audit record of an API call that changes an
-// operator: the operator and each role in grants.
+// operatorAuditResources returns the operator and the granted roles as a list for the audit log. It is used
+// by API calls that change an operator.
 func operatorAuditResources(operator string, grants ...api.Grant) []extension.Resource {
 	resources := []extension.Resource{{Type: "operator", ID: operator}}
 	for _, grant := range grants {

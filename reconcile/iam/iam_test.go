@@ -58,7 +58,7 @@ func thingsExtension() extension.Extension {
 
 func thingResource(id string) extension.Resource { return extension.Resource{Type: "thing", ID: id} }
 
-// mesh is a simulation with operators.
+// mesh is a simulated controller on which tests create operators and check their permissions.
 type mesh struct {
 	*simulator.Simulation
 	t *testing.T
@@ -85,8 +85,8 @@ func mustCall[In, Out any](m *mesh, call api.Call[In, Out], in In) Out {
 	return out
 }
 
-// isAllowed reports whether the given controller lets the holder of token call the test API method "polish".
-func (m *mesh) isAllowed(host *extension.Host, token string, in thingIn) bool {
+// mayCallTestMethod reports whether the given controller lets the holder of token call the test API method "polish".
+func (m *mesh) mayCallTestMethod(host *extension.Host, token string, in thingIn) bool {
 	m.t.Helper()
 	request, err := http.NewRequestWithContext(m.t.Context(), http.MethodPost, "/", nil)
 	if err != nil {
@@ -135,12 +135,12 @@ func TestGrantsApplyOnlyWithinScope(t *testing.T) {
 		name := "op-" + strings.ReplaceAll(c.name, " ", "-")
 		token := mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: name, Grants: []api.Grant{{Role: "polisher", Scope: c.scope}}}).Token
 		for _, in := range c.allowed {
-			if !m.isAllowed(m.Hosts[0], token, in) {
+			if !m.mayCallTestMethod(m.Hosts[0], token, in) {
 				t.Errorf("grant with scope %q denies %+v, want allowed", c.scope, in)
 			}
 		}
 		for _, in := range c.denied {
-			if m.isAllowed(m.Hosts[0], token, in) {
+			if m.mayCallTestMethod(m.Hosts[0], token, in) {
 				t.Errorf("grant with scope %q allows %+v, want denied", c.scope, in)
 			}
 		}
@@ -156,7 +156,7 @@ func TestPermissionChangesApplyImmediately(t *testing.T) {
 	expectAllowed := func(name string, token string, want bool) {
 		t.Helper()
 		for _, host := range []*extension.Host{m.Hosts[0], other} {
-			if got := m.isAllowed(host, token, thingIn{}); got != want {
+			if got := m.mayCallTestMethod(host, token, thingIn{}); got != want {
 				t.Errorf("%s: allowed = %v, want %v", name, got, want)
 			}
 		}
@@ -206,7 +206,7 @@ func TestExtensionChangesOnlyItsOwnProjectionRows(t *testing.T) {
 		if err := change(step.do); err != nil {
 			t.Fatal(err)
 		}
-		if got := m.isAllowed(m.Hosts[0], token, thingIn{Thing: "jar"}); got != step.allowed {
+		if got := m.mayCallTestMethod(m.Hosts[0], token, thingIn{Thing: "jar"}); got != step.allowed {
 			t.Errorf("after %s: allowed = %v, want %v", step.name, got, step.allowed)
 		}
 	}
@@ -227,7 +227,7 @@ func TestProjectionIsBuiltAtStartAndRepaired(t *testing.T) {
 	m := newMesh(t)
 	mustCall(m, api.RolePut, api.Role{Name: "polisher", Actions: []string{polish.Action}})
 	token := mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "polisher", Scope: "tenant/a"}}}).Token
-	if !m.isAllowed(m.Hosts[0], token, thingIn{Thing: "vase"}) {
+	if !m.mayCallTestMethod(m.Hosts[0], token, thingIn{Thing: "vase"}) {
 		t.Error("first call was denied, want allowed")
 	}
 	m.Settle()
@@ -235,7 +235,7 @@ func TestProjectionIsBuiltAtStartAndRepaired(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Advance(5 * time.Minute)
-	if !m.isAllowed(m.Hosts[0], token, thingIn{Thing: "vase"}) || m.isAllowed(m.Hosts[0], token, thingIn{Thing: "lamp"}) {
+	if !m.mayCallTestMethod(m.Hosts[0], token, thingIn{Thing: "vase"}) || m.mayCallTestMethod(m.Hosts[0], token, thingIn{Thing: "lamp"}) {
 		t.Error("corrupted projection was not repaired")
 	}
 }

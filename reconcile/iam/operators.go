@@ -65,7 +65,7 @@ func (i *iam) addOperator(ctx context.Context, c *extension.MethodContext, in ap
 	if err := lockGrants(ctx, c.Tx); err != nil {
 		return api.OperatorToken{}, err
 	}
-	out := newToken(c, in.Name, in.Days)
+	out := newOperatorToken(c, in.Name, in.Days)
 	added, err := extension.AddOperator(ctx, c.Tx, in.Name, out.Token, tokenExpiry(out))
 	if err != nil {
 		return api.OperatorToken{}, err
@@ -77,7 +77,7 @@ func (i *iam) addOperator(ctx context.Context, c *extension.MethodContext, in ap
 		}
 	}
 	for _, grant := range in.Grants {
-		if err := i.addGrant(ctx, c, in.Name, grant); err != nil {
+		if err := i.grantRoleToOperator(ctx, c, in.Name, grant); err != nil {
 			return out, err
 		}
 	}
@@ -93,7 +93,7 @@ func lockGrants(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-func newToken(c *extension.MethodContext, name string, days int) api.OperatorToken {
+func newOperatorToken(c *extension.MethodContext, name string, days int) api.OperatorToken {
 	out := api.OperatorToken{Name: name, Token: rand.Text() + rand.Text()}
 	if days > 0 {
 		out.Expires = c.Clock.Now().Add(time.Duration(days) * 24 * time.Hour).UTC().Truncate(time.Second)
@@ -148,11 +148,11 @@ func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api
 	if err := i.checkCallerCanModifyOperator(ctx, c, in.Name); err != nil {
 		return api.OperatorToken{}, err
 	}
-	out := newToken(c, in.Name, in.Days)
+	out := newOperatorToken(c, in.Name, in.Days)
 	if err := extension.SetOperatorToken(ctx, c.Tx, in.Name, out.Token, tokenExpiry(out)); err != nil {
 		return out, err
 	}
-	return out, requireOneAdmin(ctx, c.Tx)
+	return out, requireRemainingAdmin(ctx, c.Tx)
 }
 
 func (i *iam) removeOperator(ctx context.Context, c *extension.MethodContext, in api.OperatorRef) (api.None, error) {
@@ -162,17 +162,17 @@ func (i *iam) removeOperator(ctx context.Context, c *extension.MethodContext, in
 	if err := extension.RemoveOperator(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
 	}
-	return api.None{}, requireOneAdmin(ctx, c.Tx)
+	return api.None{}, requireRemainingAdmin(ctx, c.Tx)
 }
 
 func (i *iam) grantRole(ctx context.Context, c *extension.MethodContext, in api.OperatorGrantIn) (api.None, error) {
 	if _, err := lockOperator(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
 	}
-	return api.None{}, i.addGrant(ctx, c, in.Name, in.Grant)
+	return api.None{}, i.grantRoleToOperator(ctx, c, in.Name, in.Grant)
 }
 
-func (i *iam) addGrant(ctx context.Context, c *extension.MethodContext, operator string, grant api.Grant) error {
+func (i *iam) grantRoleToOperator(ctx context.Context, c *extension.MethodContext, operator string, grant api.Grant) error {
 	role, err := findRole(ctx, c.Tx, grant.Role)
 	if err != nil {
 		return err
@@ -226,18 +226,18 @@ func (i *iam) revokeRole(ctx context.Context, c *extension.MethodContext, in api
 			Code: api.CodeNotFound, Message: fmt.Sprintf("operator %s was not granted role %s", in.Name, in.Grant), Remedy: "mesh operator ls",
 		}
 	}
-	return api.None{}, requireOneAdmin(ctx, c.Tx)
+	return api.None{}, requireRemainingAdmin(ctx, c.Tx)
 }
 
-// requireOneAdmin returns an error unless an administrator with a non-expiring token remains.
-func requireOneAdmin(ctx context.Context, tx pgx.Tx) error {
+// requireRemainingAdmin returns an error unless an administrator with a non-expiring token remains.
+func requireRemainingAdmin(ctx context.Context, tx pgx.Tx) error {
 	var exists bool
 	err := tx.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM mesh.operators o WHERE o.expires IS NULL AND ('mesh:*:*' = ANY (o.actions)
   OR EXISTS (SELECT FROM mesh.grants g LEFT JOIN mesh.roles r ON r.name = g.role
     WHERE g.operator = o.name AND g.scope = '' AND (g.role = 'admin' OR 'mesh:*:*' = ANY (r.actions)))))`).Scan(&exists)
 	if err != nil {
-		return fmt.Errorf("check for a remaining administrator: %w", err)
+		return fmt.Errorf("check that the mesh would still have an administrator: %w", err)
 	}
 	if !exists {
 		return &api.Error{

@@ -98,7 +98,7 @@ ON CONFLICT (name) DO UPDATE SET summary = excluded.summary, actions = excluded.
 		return in, fmt.Errorf("store role %s: %w", in.Name, err)
 	}
 	in.BuiltIn = false
-	return in, requireOneAdmin(ctx, c.Tx)
+	return in, requireRemainingAdmin(ctx, c.Tx)
 }
 
 func (i *iam) removeRole(ctx context.Context, c *extension.MethodContext, in api.RoleRef) (api.None, error) {
@@ -137,7 +137,7 @@ func (i *iam) checkCanGrant(ctx context.Context, c *extension.MethodContext, rol
 	}
 	permissions = append(permissions, permission{actions: c.Caller.Actions})
 	for _, pattern := range role.Actions {
-		if !slices.ContainsFunc(permissions, func(r permission) bool { return r.scope == "" && r.allows(pattern) }) {
+		if !slices.ContainsFunc(permissions, func(r permission) bool { return r.scope == "" && r.allowsAction(pattern) }) {
 			return &api.Error{
 				Code: api.CodeForbidden, Message: fmt.Sprintf("%s lacks permission %s and so cannot grant or revoke it", c.Caller.Name, pattern),
 				Remedy: "ask an operator who has this permission",
@@ -151,7 +151,7 @@ func (i *iam) checkCanGrant(ctx context.Context, c *extension.MethodContext, rol
 func RolesFor(action string) []string {
 	var names []string
 	for _, role := range builtInRoles {
-		if (permission{actions: role.Actions}).allows(action) {
+		if (permission{actions: role.Actions}).allowsAction(action) {
 			names = append(names, role.Name)
 		}
 	}

@@ -127,8 +127,8 @@ func (i *Inventory) recreateAccount(ctx context.Context, run *extension.Run, nam
 	})
 }
 
-// deleteOrphanedAccounts deletes the broker accounts of hosts and builders that the database does not know.
-// It waits until an account has been unknown for the orphanGrace period.
+// deleteOrphanedAccounts deletes host and builder accounts that exist on the broker but not in the database.
+// It skips accounts that have been orphaned for less than orphanGrace.
 func (i *Inventory) deleteOrphanedAccounts(ctx context.Context, unrecorded map[string]string, now time.Time) error {
 	var problems []error
 	stray := map[string]time.Time{}
@@ -151,7 +151,8 @@ func (i *Inventory) deleteOrphanedAccounts(ctx context.Context, unrecorded map[s
 	return errors.Join(problems...)
 }
 
-// selfCheck reports missing broker accounts that cannot be recreated.
+// selfCheck reports accounts that are missing from the broker and that the controller cannot recreate,
+// because it has no password hash for them.
 func (i *Inventory) selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
@@ -173,7 +174,7 @@ func (i *Inventory) selfCheck(ctx context.Context, c *extension.Context) ([]api.
 		}
 		findings = append(findings, api.Finding{
 			Check: "broker.accounts", Severity: extension.SeverityError, Fix: fix,
-			Message: "the broker has no account " + account.Name + ", and the mesh does not know its password",
+			Message: "the broker has no account " + account.Name + ", and Mesh does not know its password and so cannot recreate it",
 		})
 	}
 	return findings, nil

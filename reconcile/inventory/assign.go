@@ -18,9 +18,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Place stores an assignment on behalf of the scheduler, which has chosen the node. It drops the assignment's
-// pin if the pinned manifest no longer exists, or if a rollback set the pin and a newer manifest has been
-// built since.
+// Place assigns a module to the node that the scheduler has chosen. If the assignment is pinned to a
+// manifest, Place keeps the pin unless it is obsolete. A pin is obsolete if its manifest was deleted, or if
+// it came from a rollback and a newer manifest now exists.
 func Place(ctx context.Context, c *extension.Context, tx pgx.Tx, assignment api.Assignment) error {
 	in := api.AssignIn{Module: assignment.Module, Node: assignment.Node, Settings: assignment.Settings, Bindings: assignment.Bindings}
 	var pinValid bool
@@ -108,7 +108,7 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	if !built && state == "" {
 		return out, &api.Error{Code: api.CodeNotFound, Message: "there is no module " + in.Module, Remedy: "mesh status, or mesh repo add URL"}
 	}
-	if note := sourceWarning(in.Module, state, problem, built); note != "" {
+	if note := moduleBuildWarning(in.Module, state, problem, built); note != "" {
 		out.Notes = append(out.Notes, note)
 	}
 	assignment, manifest, err := mergeAssignment(ctx, c, tx, mesh, in, origin)
@@ -157,9 +157,9 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	return out, scheduleRecomposeOfAffectedNodes(ctx, c, tx, in.Node, added...)
 }
 
-// mergeAssignment applies a request to the existing assignment, and returns the result with the manifest that
-// the node will run. Values that the request omits are preserved, so changing one setting does not reset the
-// others.
+// mergeAssignment merges an assign request into the module's existing assignment, if any. Settings, bindings
+// and the pin keep their values unless the request changes them. It returns the merged assignment and the
+// manifest that the node will run.
 func mergeAssignment(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, in api.AssignIn, origin string,
 ) (api.Assignment, compose.Manifest, error) {
@@ -226,9 +226,9 @@ SELECT state, error FROM catalogue.sources WHERE module = $1 ORDER BY state = 'r
 	return state, problem, err
 }
 
-// sourceWarning returns a warning if the module being assigned has not been built, has an invalid module.json
+// moduleBuildWarning returns a warning if the module being assigned has not been built, has an invalid module.json
 // or was removed from its repository. Otherwise it returns "".
-func sourceWarning(module, state, problem string, built bool) string {
+func moduleBuildWarning(module, state, problem string, built bool) string {
 	switch {
 	case state == catalogue.StateRemoved:
 		return module + " was removed from its repository; its last build will be deployed: " + problem
@@ -331,8 +331,8 @@ func unassignWithUnusedDependencies(ctx context.Context, c *extension.Context, t
 	return out, errors.Join(scheduleRecomposeOfAffectedNodes(ctx, c, tx, in.Node, in.Module), enqueuePlacement(ctx, c, tx))
 }
 
-// enqueuePlacement makes the scheduler look for nodes again, for reservations that have no node yet or whose
-// node is no longer usable.
+// enqueuePlacement queues a scheduler run. The scheduler finds a node for each reservation that has none, or
+// whose node is no longer usable.
 func enqueuePlacement(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	return c.Work.Enqueue(ctx, tx, extension.PlaceKind, extension.PlaceKey, time.Time{})
 }

@@ -135,13 +135,13 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 				}
 			}
 		}
-		if err := markProvidersOfUnassignedConsumersNeeded(ctx, c, tx, mesh, needed); err != nil {
+		if err := keepStatefulProvidersDuringMoves(ctx, c, tx, mesh, needed); err != nil {
 			return nil, err
 		}
 		rows, err := tx.Query(ctx, `DELETE FROM mesh.assignments WHERE origin = 'brought' AND NOT (module || '@' || node = ANY($1)) RETURNING module || '@' || node`,
 			slices.AppendSeq([]string{}, maps.Keys(needed)))
 		if err != nil {
-			return nil, fmt.Errorf("remove unused dependencies: %w", err)
+			return nil, fmt.Errorf("unassign dependency modules that are no longer needed: %w", err)
 		}
 		removed, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil || len(removed) == 0 {

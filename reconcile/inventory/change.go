@@ -24,7 +24,7 @@ func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, ups
 	if err != nil || len(upserts) == 0 {
 		return notes, err
 	}
-	return notes, unmetDeviceClaimsError(allocateDevicesWithDependencies(ctx, c, tx, upserts))
+	return notes, unmetDeviceClaimsError(allocateDevicesForAssignments(ctx, c, tx, upserts))
 }
 
 // storeAssignmentChanges is like [ChangeAssignments] but does not allocate the devices that the modules
@@ -95,7 +95,7 @@ func validateNewAssignments(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, u
 			if err != nil {
 				return nil, err
 			}
-			if note := sourceWarning(a.Module, state, problem, built); state == "" && !built {
+			if note := moduleBuildWarning(a.Module, state, problem, built); state == "" && !built {
 				notes = append(notes, a.Module+" is not known yet: its repository has to be read first")
 			} else if note != "" {
 				notes = append(notes, note)

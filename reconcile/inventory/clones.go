@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// cloneThreshold is how many times an old session must report after a newer one before the node counts as
-// cloned. A session is one broker connection of a host, so two active sessions mean two machines with the
-// same identity. Once or twice is not enough, because reports can simply arrive late.
+// cloneThreshold is used to detect two machines that report as the same node. Once a host has reconnected to
+// the broker, reports from its older connection should stop. One or two may simply arrive late, but if the
+// older connection reappears this many times, the node counts as cloned.
 const cloneThreshold = 3
 
 // sessionTTL is how long the record of a host session (one broker connection) is kept after its last report.
@@ -26,9 +26,10 @@ const sessionTTL = 10 * time.Minute
 // eventCloned is published when two machines report as the same node.
 const eventCloned = "node.cloned"
 
-// recordHostSession records which broker connection (session) sent a node's report. Reports that alternate
-// between sessions reveal a cloned machine. If isNewestReport is true, the caller must store the report
-// regardless of its sequence number, which goes backwards when a machine is restored from a snapshot.
+// recordHostSession records which broker connection (session) sent a node's report. If a node's reports
+// alternate between sessions, its machine has been cloned. When isNewestReport is true, the caller must store
+// the report even if it has a lower sequence number than the stored one. That happens after a machine is
+// restored from a snapshot.
 func recordHostSession(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) (isNewestReport bool, err error) {
 	var machine schema.Machine
 	if json.Unmarshal(report.Inventory[schema.InventoryMachine], &machine) != nil || machine.Session == "" {
@@ -58,24 +59,25 @@ WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Se
 		return false, nil // stale or duplicate report
 	}
 	if err == nil {
-		// Delete the host sessions that have stopped reporting. A deleted session may have been the clone, so
-		// also reset the evidence against the remaining ones: the "returns" column, which counts how often a
-		// session reported after a newer session did.
+		// Delete the host sessions that have stopped reporting. If one of them was a clone, the node should
+		// no longer count as cloned. So also reset the remaining sessions' "returns" counters. A counter
+		// increases when its session reports after a newer session has reported, which is how clones are
+		// detected.
 		_, err = tx.Exec(ctx, `
 WITH gone AS (DELETE FROM mesh.speakers WHERE node = $1 AND heard_at < mesh.mesh_now() - $2::interval RETURNING session)
 UPDATE mesh.speakers s SET returns = 0 WHERE node = $1 AND returns > 0
   AND EXISTS (SELECT FROM gone) AND NOT EXISTS (SELECT FROM gone WHERE gone.session = s.session)`, report.Node, sessionTTL)
 	}
 	if err == nil && returns == cloneThreshold && !last {
-		err = publishClonedEvent(ctx, c, tx, report.Node)
+		err = publishEventIfNodeIsCloned(ctx, c, tx, report.Node)
 	}
 	if err != nil {
-		return false, fmt.Errorf("record host session of node %s: %w", report.Node, err)
+		return false, fmt.Errorf("record which broker connection sent the report of node %s: %w", report.Node, err)
 	}
 	return !known || last, nil
 }
 
-func publishClonedEvent(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
+func publishEventIfNodeIsCloned(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	machines, err := Clones(ctx, tx, node)
 	if err != nil || machines == nil {
 		return err
@@ -90,8 +92,8 @@ var clonesSQL = fmt.Sprintf(`(SELECT jsonb_agg(machine || jsonb_build_object('he
   WHERE node = n.name AND heard_at > mesh.mesh_now() - interval '%[1]f seconds'
   HAVING count(*) > 1 AND max(returns) >= %[2]d)`, api.SilentAfter.Seconds(), cloneThreshold)
 
-// ClonesColumn returns an SQL expression with the same result as [Clones], for queries that alias mesh.nodes
-// as n.
+// ClonesColumn returns the SQL expression behind [Clones], which finds several machines reporting as the same
+// node. The enclosing query must select from "mesh.nodes n".
 func ClonesColumn() string { return clonesSQL }
 
 // Clones returns the machines that currently report under the node's name, if there are two or more.

@@ -93,7 +93,7 @@ WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.
 	if out.Notes, err = storeAssignmentChanges(ctx, c, tx, drained, nil); err != nil {
 		return out, err
 	}
-	unmet, err := allocateDevicesWithDependencies(ctx, c, tx, drained)
+	unmet, err := allocateDevicesForAssignments(ctx, c, tx, drained)
 	for _, blocked := range unmet { // warn instead of failing, so that the other modules are still reassigned to the node
 		out.Notes = append(out.Notes, blocked.Module+" is held back: "+blocked.Message)
 	}

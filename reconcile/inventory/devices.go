@@ -34,10 +34,10 @@ func anyModuleClaimsDevices(mesh compose.Mesh, node string, modules []string) bo
 	})
 }
 
-// allocateDevicesWithDependencies allocates the devices, such as GPUs, that newly assigned modules and their
-// dependencies claim. If any of them claims a device, the missing dependencies are assigned first. It returns
-// the claims that cannot be met.
-func allocateDevicesWithDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx, assignments []api.Assignment) ([]api.Blocked, error) {
+// allocateDevicesForAssignments allocates devices, such as GPUs, to newly assigned modules and to the modules
+// they depend on. Only an assigned module can hold a device, so on a node where devices are needed, it first
+// assigns any missing dependencies. It returns the device claims that cannot be met.
+func allocateDevicesForAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, assignments []api.Assignment) ([]api.Blocked, error) {
 	mesh, err := Mesh(ctx, tx)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func allocateDevicesWithDependencies(ctx context.Context, c *extension.Context, 
 		if err != nil {
 			return nil, err
 		}
-		modules = byNode[node] // list only the dependencies actually added; a provider added for an earlier node may make some unnecessary
+		modules = byNode[node] // rebuild the list, because AddDependencies may have added fewer modules than expected
 		for _, dependency := range added {
 			modules = append(modules, dependency.Module)
 		}

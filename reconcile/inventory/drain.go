@@ -61,10 +61,9 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	return plan, nil
 }
 
-// unmovableStatefulModules returns the stateful modules that a drain must leave on the node, each with a
-// reason. Modules that the scheduler placed stay unless relocateStateful is set. A stateful provider that the
-// scheduler did not place stays if a consumer will still need it; the consumer can reach it from another
-// node.
+// unmovableStatefulModules returns the stateful modules that a drain must leave on the node, mapped to the
+// reason. There are two cases. A module placed by the scheduler stays unless relocateStateful is set. Any
+// other module stays if modules that keep running depend on it; they can still reach it from other nodes.
 func unmovableStatefulModules(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool,
 ) (map[string]string, error) {
@@ -92,9 +91,11 @@ func unmovableStatefulModules(
 	return stays, nil
 }
 
-// exemptEssentialModulesFromDrain adds to reasonsToStay the modules that must keep running on a drained node.
-// These are the modules that Mesh itself needs, and providers whose consumers keep running. It overwrites any
-// existing reason, because that may suggest --relocate-stateful, which cannot move these modules.
+// exemptEssentialModulesFromDrain records in reasonsToStay which modules must keep running on a drained node.
+// These are the modules that Mesh itself needs, and providers whose consumers keep running.
+//
+// Existing entries for these modules are overwritten. Such an entry may advise using --relocate-stateful, but
+// that flag cannot move an essential module.
 func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToStay map[string]string) {
 	count, required := map[string]int{}, map[string]bool{}
 	for _, a := range mesh.Assignments {

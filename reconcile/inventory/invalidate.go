@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// providedSQL defines the CTE "provided", which lists the provisions of the modules in $1. It considers every
-// stored version of each module, because a pinned or just-unpinned version may have different provisions from
-// the newest.
+// providedSQL defines the CTE "provided", which lists the services that the modules in $1 provide. It covers
+// every stored version of each module. A node may be pinned to an older version, or have been until just now,
+// and that version may provide different services.
 const providedSQL = `WITH provided AS (
   SELECT p->>'name' AS name, p->>'scope' AS scope
   FROM mesh.manifest_documents, jsonb_array_elements(document->'provides') p WHERE module = ANY($1))
@@ -36,9 +36,11 @@ func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-// InvalidateUsers schedules new declarations for the nodes affected by a module's new manifest. These are the
-// nodes that run the module, and those that require something it provides or used to provide. If the module
-// provides the private network, nodes that list private addresses through ${module.nodes} are affected too.
+// InvalidateUsers schedules new declarations for the nodes affected by a new version of module. A node is
+// affected if it runs the module, or requires a service that the module provides or used to provide.
+//
+// If the module provides the private network, private addresses may change. Nodes whose modules read those
+// addresses from ${module.nodes} are then affected too.
 func InvalidateUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
 	err := scheduleRecomposeByQuery(ctx, c, tx, providedSQL+`
 SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consumersSQL+`(SELECT name FROM provided))
@@ -47,9 +49,9 @@ SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consume
 	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // rerun the scheduler: a reservation may be waiting for the module's build
 }
 
-// scheduleRecomposeOfAffectedNodes queues the recomputation of every declaration that a change to node may
-// affect (see [AffectedNodes]). The change is a new address, or adding or removing the given modules. It
-// takes the assignments lock, so that a concurrent assignment cannot miss the change.
+// scheduleRecomposeOfAffectedNodes schedules new declarations for the nodes that [AffectedNodes] returns.
+// Call it when node's address changes, or when the given modules are added to or removed from node. It locks
+// the assignments, so that a node that gets an assignment concurrently is not overlooked.
 func scheduleRecomposeOfAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
@@ -113,13 +115,13 @@ func queryNodeNames(ctx context.Context, q Queryer, sql string, args ...any) ([]
 	}
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return nil, fmt.Errorf("find nodes to recompose: %w", err)
+		return nil, fmt.Errorf("list the nodes whose declarations must be recomputed: %w", err)
 	}
 	return names, nil
 }
 
-// scheduleRecomposeOfNodeAndConsumers recomposes a node and the consumers of its modules. Call it when the node is added or
-// removed, or changes its address or keys.
+// scheduleRecomposeOfNodeAndConsumers schedules new declarations for a node and for the nodes that depend on
+// its modules. Call it when the node is added or removed, or changes its address or keys.
 func scheduleRecomposeOfNodeAndConsumers(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err

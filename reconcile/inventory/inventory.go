@@ -28,8 +28,8 @@ type Config struct {
 	Account *bus.Account // the controller's broker account, recreated if lost; nil if managed externally
 	Joining Joining
 	Log     *slog.Logger
-	// Topics handle host messages other than reports. They are keyed by the routing key's suffix after
-	// "report.<node>.".
+	// Topics maps a topic name to the handler for a host's messages on that topic. Hosts send such messages
+	// with the routing key "report.<node>.<topic>".
 	Topics map[string]Topic
 }
 
@@ -111,10 +111,10 @@ func (i *Inventory) apiMethods() []extension.Method {
 			if err := checkCanForgetNode(ctx, c.Context, c.Tx, in.Node); err != nil {
 				return api.None{}, err
 			}
-			return api.None{}, i.forgetNode(ctx, c.Context, c.Tx, in.Node)
+			return api.None{}, i.deleteNodeAndBrokerAccounts(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeAbandon, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
-			return api.None{}, i.forgetNode(ctx, c.Context, c.Tx, in.Node)
+			return api.None{}, i.deleteNodeAndBrokerAccounts(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeInvite, extension.Options{
 			Secret: true, Resources: extension.On("node", func(in api.NodeInviteIn) string { return in.Node }),

@@ -108,7 +108,7 @@ func nameTakenError(node string) error {
 func (i *Inventory) localAddressWarnings(activeRegistry *Registry) []string {
 	parts := []struct{ name, host string }{{"controller", hostnameOfAddress(i.config.Joining.Controller)}, {"broker", hostnameOfAddress(i.config.Joining.Broker)}}
 	if activeRegistry != nil {
-		parts = append(parts, struct{ name, host string }{"registry", activeRegistry.asProvider().Host})
+		parts = append(parts, struct{ name, host string }{"registry", activeRegistry.asArtifactStoreProvider().Host})
 	}
 	bridge, _ := foundation.BridgeAddress()
 	var names []string

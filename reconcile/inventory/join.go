@@ -42,7 +42,7 @@ func (i *Inventory) joinNode(ctx context.Context, c *extension.Context, tx pgx.T
 	}
 	if invited.broker != nil {
 		out.Broker = *invited.broker
-		out.Heard, err = i.handleRepeatedJoin(ctx, c, tx, machine)
+		out.Heard, err = i.handleJoinWithUsedToken(ctx, c, tx, machine)
 		return out, err
 	}
 	if invited.expired {
@@ -105,9 +105,9 @@ WHERE node = $1 AND nonce_sha256 = $2 FOR UPDATE`, in.Node, nonceHash(in.Nonce))
 	return found, nil
 }
 
-// handleRepeatedJoin handles a join request whose token was already used. If the same machine is retrying, it
+// handleJoinWithUsedToken handles a join request whose token was already used. If the same machine is retrying, it
 // updates the node's address and returns the time of the node's last report. It rejects any other machine.
-func (i *Inventory) handleRepeatedJoin(ctx context.Context, c *extension.Context, tx pgx.Tx, machine api.NodeAddIn) (time.Time, error) {
+func (i *Inventory) handleJoinWithUsedToken(ctx context.Context, c *extension.Context, tx pgx.Tx, machine api.NodeAddIn) (time.Time, error) {
 	var same, moved bool
 	var lastReport *time.Time
 	err := tx.QueryRow(ctx, `
@@ -148,8 +148,8 @@ func (i *Inventory) createNodeAccount(ctx context.Context, tx pgx.Tx, machine ap
 	if _, err := tx.Exec(ctx, `UPDATE mesh.invitations SET broker = $2 WHERE node = $1`, machine.Name, sealed); err != nil {
 		return sealed, fmt.Errorf("store broker credential of node %s: %w", machine.Name, err)
 	}
-	// Another machine may have joined under this name before. Revoke its host's and its builder's broker
-	// accounts, to disconnect them.
+	// If another machine previously used this node name, disconnect it by revoking the node's existing broker
+	// accounts (for the host and the builder).
 	if err = i.revokeAccounts(ctx, tx, machine.Name); err == nil {
 		err = PutAccount(ctx, tx, i.config.Admin, machine.Name, account)
 	}

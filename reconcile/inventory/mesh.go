@@ -15,7 +15,8 @@ import (
 // Queryer is a connection pool or a transaction.
 type Queryer = extension.Queryer
 
-// Mesh loads the nodes, manifests and assignments needed to resolve the bindings of every node.
+// Mesh loads all nodes, manifests and assignments, so that the caller can find the provider for any module's
+// requirement.
 func Mesh(ctx context.Context, q Queryer) (compose.Mesh, error) {
 	return loadMesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) { return Assignments(ctx, q) })
 }
@@ -42,7 +43,7 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 		return mesh, err
 	}
 	if used != nil {
-		mesh.InUse = append(mesh.InUse, used.asProvider())
+		mesh.InUse = append(mesh.InUse, used.asArtifactStoreProvider())
 	}
 	nodes, err := Nodes(ctx, q)
 	if err != nil {
@@ -86,7 +87,7 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource, error) {
 	rows, err := q.Query(ctx, `SELECT document FROM mesh.foundation_resources WHERE node = $1 ORDER BY id`, node)
 	if err != nil {
-		return nil, fmt.Errorf("read foundation resources for node %s: %w", node, err)
+		return nil, fmt.Errorf("read the resources that the installer created on node %s: %w", node, err)
 	}
 	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (schema.Resource, error) {
 		var resource schema.Resource
@@ -99,7 +100,8 @@ func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource,
 	return out, nil
 }
 
-// PutFoundation replaces a node's foundation resources.
+// PutFoundation replaces the stored definitions of the resources that run Mesh's own database, broker and
+// registry on a node.
 func PutFoundation(ctx context.Context, tx pgx.Tx, node string, resources []schema.Resource) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.foundation_resources WHERE node = $1`, node); err != nil {
 		return fmt.Errorf("delete previous foundation resources for node %s: %w", node, err)

@@ -103,8 +103,8 @@ UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint
 	if put.RowsAffected() == 0 {
 		return api.NoNode(in.Name)
 	}
-	// Delete the old machine's report and host sessions. The new machine restarts its report sequence
-	// numbers, so its reports would otherwise look stale.
+	// Delete the report and host sessions stored before the node rejoined. A rejoined node numbers its
+	// reports from the beginning again, so they would look older than the stored report.
 	for _, statement := range []string{`DELETE FROM mesh.reports WHERE node = $1`, `DELETE FROM mesh.speakers WHERE node = $1`} {
 		if _, err := tx.Exec(ctx, statement, in.Name); err != nil {
 			return fmt.Errorf("delete the old machine's reports for rejoining node %s: %w", in.Name, err)
@@ -132,8 +132,8 @@ func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx
 	return api.Node{Name: in.Name, Address: in.Address, State: api.NodeNeverHeard, Labels: in.Labels}, nil
 }
 
-// forgetNode deletes a node with all its records, broker accounts and queues.
-func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, name string) error {
+// deleteNodeAndBrokerAccounts deletes a node with all its records, broker accounts and queues.
+func (i *Inventory) deleteNodeAndBrokerAccounts(ctx context.Context, c *extension.Context, tx pgx.Tx, name string) error {
 	if err := deleteRegistryRecord(ctx, c, tx, name); err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ func FreezeAssignments(ctx context.Context, tx pgx.Tx) error {
 func FreezeManifests(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `LOCK TABLE mesh.manifests IN SHARE MODE`)
 	if err != nil {
-		return fmt.Errorf("lock manifests: %w", err)
+		return fmt.Errorf("lock the manifests table: %w", err)
 	}
 	return nil
 }

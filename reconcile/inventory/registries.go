@@ -23,7 +23,7 @@ const RegistryModule = "registry"
 type Registry struct {
 	Node        string `json:"node,omitempty"` // node that runs the registry module; empty for the installer's registry
 	URL         string `json:"url"`            // https://host:port
-	CA          string `json:"ca"`             // PEM
+	CA          string `json:"ca"`             // PEM certificate of the CA that signed the registry's TLS certificate
 	Fingerprint string `json:"fingerprint,omitempty"`
 	InUse       bool   `json:"inUse,omitempty"`
 }
@@ -36,8 +36,9 @@ func (r Registry) Name() string {
 	return RegistryModule + "@" + r.Node
 }
 
-// asProvider describes the registry as the provider for modules that require "artifact-store".
-func (r Registry) asProvider() compose.InUse {
+// asArtifactStoreProvider returns the registry's address in the form given to modules that require
+// "artifact-store".
+func (r Registry) asArtifactStoreProvider() compose.InUse {
 	used := compose.InUse{Provision: schema.ConfigArtifactStore, Module: compose.FoundationModule, Node: r.Node}
 	if r.Node != "" {
 		used.Module = RegistryModule
@@ -132,7 +133,7 @@ func deleteRegistryRecord(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 	}
 	if users = slices.DeleteFunc(users, func(n string) bool { return n == node }); len(users) > 0 {
 		return &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("nodes %s still pull from %s", strings.Join(users, ", "), r.Name()),
+			Code: api.CodeConflict, Message: fmt.Sprintf("nodes %s still pull images from registry %s", strings.Join(users, ", "), r.Name()),
 			Remedy: "run mesh push --behind, and mesh node forget for nodes that are permanently gone",
 		}
 	}

@@ -14,9 +14,11 @@ import (
 
 var errUnknownNode = errors.New("the mesh has no such node")
 
-// Report stores a node's report if it is newer than the stored one: it has a higher epoch or sequence number,
-// or is the first report since the host reconnected to the broker. If the node's platform, schema version or
-// capabilities changed, Report updates the node and recomposes its declaration.
+// Report stores a node's status report, unless it is stale or a duplicate. Reports are ordered by epoch and
+// sequence number, but the first one after the host reconnects to the broker is always stored.
+//
+// If the node's platform, schema version or capabilities changed, Report updates the node and recomposes its
+// declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var platform string
 	var schemaVersion int

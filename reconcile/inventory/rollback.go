@@ -28,7 +28,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 	if err := scheduleRecomposeOfNodeAndConsumers(ctx, c.Context, c.Tx, node); err != nil {
 		return err
 	}
-	kept := make([]string, len(assignments)) // modules to update in place; deleting and recreating an assignment would free its devices
+	kept := make([]string, len(assignments)) // modules whose assignments must not be deleted, because that would release their devices
 	for i, a := range assignments {
 		kept[i] = a.Module
 	}
@@ -40,7 +40,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 		manualPin := a.At != "" && a.RolledBack == ""
 		switch {
 		case manualPin && (target == "" || target == a.At):
-		case target == "" || target == latest: // target is empty if the module was blocked in the generation being restored
+		case target == "" || target == latest: // no pin is needed; target is empty if the module was blocked in the push being rolled back to
 			a.At, a.RolledBack = "", ""
 		default:
 			a.At, a.RolledBack = target, latest

@@ -67,10 +67,10 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 	return nil
 }
 
-// relocatableModules returns the modules that Mesh would start elsewhere if they were removed from node:
-//   - modules that the scheduler placed;
-//   - mesh-wide providers that a consumer would still need, because the consumer runs on another node, would
-//     move too, or currently has no node (it is drained or awaiting placement).
+// relocatableModules returns the modules that Mesh would start elsewhere if they were removed from node.
+// These are the modules that the scheduler placed, and the mesh-wide providers that would still have a
+// consumer. A consumer counts if it runs on another node, is itself relocatable, or is temporarily without a
+// node (drained or awaiting placement).
 func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
 	absent, err := listDrainedOrUnplacedModules(ctx, c, tx)
 	if err != nil {
@@ -79,7 +79,7 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 	here, err := AssignmentsOf(ctx, tx, node)
 	moves := map[string]bool{}
 	for _, a := range here {
-		moves[a.Module] = a.Origin == OriginPlacer || satisfiesAnyConsumerRequirement(mesh, a, absent)
+		moves[a.Module] = a.Origin == OriginPlacer || isProviderForAnyConsumer(mesh, a, absent)
 	}
 	for changed := true; changed; {
 		changed = false
@@ -89,7 +89,7 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 					continue
 				}
 				for _, b := range placed.Bindings {
-					if b.Node == node && !b.Token && !moves[b.Module] && providesMeshWide(mesh.On(b.Module, node), b.Provision) {
+					if b.Node == node && !b.Token && !moves[b.Module] && providesServiceToWholeMesh(mesh.On(b.Module, node), b.Provision) {
 						moves[b.Module], changed = true, true
 					}
 				}
@@ -100,7 +100,7 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 	return moves, err
 }
 
-func providesMeshWide(provider compose.Manifest, provision string) bool {
+func providesServiceToWholeMesh(provider compose.Manifest, provision string) bool {
 	return slices.ContainsFunc(provider.Document.Provides, func(p schema.Provision) bool { return p.Name == provision && p.Scope == "mesh" })
 }
 
@@ -126,10 +126,10 @@ func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, no
 	return nil
 }
 
-// markProvidersOfUnassignedConsumersNeeded adds stateful providers to keepSet, as "module@node", while their
-// consumers are drained or being moved. Such a consumer temporarily has no assignment, so its provider looks
-// unused. If the provider were removed, it would be recreated without its data on the consumer's next node.
-func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, keepSet map[string]bool) error {
+// keepStatefulProvidersDuringMoves prevents data loss while a module is being drained or moved. The module
+// briefly has no assignment, so a provider it depends on, such as a database, looks unused and would be
+// removed. This function adds such providers to keepSet, as "module@node", if they have local data.
+func keepStatefulProvidersDuringMoves(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, keepSet map[string]bool) error {
 	unused, err := queryAssignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
 		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(keepSet)))
 	if err != nil || len(unused) == 0 {
@@ -144,23 +144,23 @@ func markProvidersOfUnassignedConsumersNeeded(ctx context.Context, c *extension.
 		if err != nil {
 			return err
 		}
-		if len(data) > 0 && satisfiesAnyConsumerRequirement(mesh, provider, consumers) {
+		if len(data) > 0 && isProviderForAnyConsumer(mesh, provider, consumers) {
 			keepSet[provider.Module+"@"+provider.Node] = true
 		}
 	}
 	return nil
 }
 
-func satisfiesAnyConsumerRequirement(mesh compose.Mesh, provider api.Assignment, consumers []string) bool {
+func isProviderForAnyConsumer(mesh compose.Mesh, provider api.Assignment, consumers []string) bool {
 	return slices.ContainsFunc(consumers, func(consumer string) bool {
 		return slices.ContainsFunc(mesh.Manifests[consumer].Document.Requires, func(r schema.Requirement) bool {
-			return providesMeshWide(mesh.On(provider.Module, provider.Node), r.Name)
+			return providesServiceToWholeMesh(mesh.On(provider.Module, provider.Node), r.Name)
 		})
 	})
 }
 
-// listDrainedOrUnplacedModules lists the modules that a drain removed from a node, and those that are waiting
-// for the scheduler to assign them to one.
+// listDrainedOrUnplacedModules lists the modules that a drain removed from their node, and the modules for
+// which the scheduler has not yet found a node.
 func listDrainedOrUnplacedModules(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
 	var drained, reserved []string
 	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.drained_assignments)`).Scan(&drained)

@@ -39,7 +39,9 @@ func Extension() extension.Extension {
 	}
 }
 
-func eventSubject(node string) extension.Resource { return extension.Resource{Type: "node", ID: node} }
+func nodeEventSubject(node string) extension.Resource {
+	return extension.Resource{Type: "node", ID: node}
+}
 
 // nodeHealth is a node's health as of its last report.
 type nodeHealth struct {
@@ -73,10 +75,10 @@ ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.ca
 	}
 	var events []extension.Event
 	if before.silent {
-		events = append(events, extension.Event{Type: "node.heard", Subject: eventSubject(report.Node)})
+		events = append(events, extension.Event{Type: "node.heard", Subject: nodeEventSubject(report.Node)})
 	}
 	if before.healthy != current.healthy {
-		event := extension.Event{Type: "node.recovered", Subject: eventSubject(report.Node)}
+		event := extension.Event{Type: "node.recovered", Subject: nodeEventSubject(report.Node)}
 		if !current.healthy {
 			event.Type, event.Data = "node.failing", map[string]string{"cause": current.cause}
 		}
@@ -108,16 +110,17 @@ UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now()
 		if err != nil {
 			return fmt.Errorf("mark nodes that stopped reporting as silent: %w", err)
 		}
-		// If most nodes have stopped reporting, the fault is probably in the control plane. Modules are moved
-		// off a node some time after its silent_since, so keep resetting that column to postpone the moves.
+		// The scheduler moves modules off a node that has not reported for a while. But if most nodes stop
+		// reporting, the control plane is probably at fault. In that case, reset silent_since so that nothing
+		// is moved.
 		_, err = tx.Exec(ctx, `
 UPDATE mesh.node_health SET silent_since = mesh.mesh_now()
 WHERE silent AND (SELECT 2 * count(*) FILTER (WHERE silent) > count(*) FROM mesh.node_health)`)
 		if err != nil {
-			return fmt.Errorf("postpone moving modules off silent nodes: %w", err)
+			return fmt.Errorf("delay rescheduling for nodes that have stopped reporting: %w", err)
 		}
 		for _, node := range silent {
-			if err := run.Events.Publish(ctx, tx, extension.Event{Type: "node.silent", Subject: eventSubject(node)}); err != nil {
+			if err := run.Events.Publish(ctx, tx, extension.Event{Type: "node.silent", Subject: nodeEventSubject(node)}); err != nil {
 				return err
 			}
 		}

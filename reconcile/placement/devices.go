@@ -45,7 +45,8 @@ func (p *planner) countDevices(n *Node) []deviceCount {
 	return p.deviceCounts
 }
 
-// describeDeviceShortage explains why a node has too few devices: they are missing or held by others.
+// describeDeviceShortage explains why a node cannot satisfy a device request: either it has too few such
+// devices, or they are already booked.
 func (p *planner) describeDeviceShortage(n *Node, d *DeviceRequest, count deviceCount) string {
 	if count.all < d.Count || count.free == count.all {
 		if count.all == 0 {
@@ -125,8 +126,8 @@ func (p *planner) pickDevicesForRequest(n *Node, d DeviceRequest, free []Atom) (
 		return chosen, nil
 	}
 	reason := fmt.Sprintf("no %d free %s", d.Count, d.Class)
-	if d.requiredLink() != "" {
-		reason += " linked by " + d.requiredLink()
+	if d.requiredInterconnect() != "" {
+		reason += " linked by " + d.requiredInterconnect()
 	}
 	return nil, &Rejected{Node: n.ID, Filter: FilterCapacity, Reason: reason}
 }
@@ -146,7 +147,7 @@ func checkPickedDevices(d DeviceRequest, free, picked []Atom) (chosen []Atom, re
 		if at < 0 {
 			return nil, "picked a " + d.Class + " that was not offered"
 		}
-		if link := d.requiredLink(); link != "" && !isDeviceLinkedToAll(free[at], chosen, link) {
+		if link := d.requiredInterconnect(); link != "" && !isDeviceLinkedToAll(free[at], chosen, link) {
 			return nil, "picked " + d.Class + " that are not linked by " + link
 		}
 		chosen = append(chosen, free[at])
@@ -154,9 +155,9 @@ func checkPickedDevices(d DeviceRequest, free, picked []Atom) (chosen []Atom, re
 	return chosen, ""
 }
 
-// requiredLink returns the interconnect, such as "nvlink", that must join the requested devices, or "" if
-// none is required.
-func (d DeviceRequest) requiredLink() string {
+// requiredInterconnect returns the kind of link required between the requested devices, such as "nvlink", or
+// "" if there is no such requirement.
+func (d DeviceRequest) requiredInterconnect() string {
 	link, _ := strings.CutSuffix(d.Topology, "-all")
 	return link
 }
@@ -177,7 +178,7 @@ const maxLinkSearchSteps = 10_000
 // findLinkedDevices picks d.Count devices from free. If d requires an interconnect, every picked device must
 // be linked to all the others by it. The result is nil if no such set is found.
 func findLinkedDevices(d DeviceRequest, free []Atom) []Atom {
-	link := d.requiredLink()
+	link := d.requiredInterconnect()
 	if link == "" {
 		if len(free) < d.Count {
 			return nil

@@ -49,7 +49,8 @@ func ExamplePlan() {
 	// c rack is draining
 }
 
-// gangCap limits gangs to 8 nodes when an extension acts on behalf of an operator.
+// gangCap is an example admission hook. It rejects a multi-node (gang) reservation of more than 8 nodes if an
+// extension requests it on an operator's behalf.
 var gangCap = placement.Define(placement.Hooks{
 	ID: "gang-cap",
 	Admit: func(_ context.Context, request placement.Request, admission placement.Admission) error {

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// chooseGangNodes sets result.Chosen to the best nodes for a gang, a request that needs several nodes at once. If
-// Request.Topology names a label, the nodes must share its value, and the group with the highest total score
-// wins.
+// chooseGangNodes sets result.Chosen for a request that needs several nodes at once (a gang). If
+// Request.Topology names a label, such as "rack", all chosen nodes must have the same value for that label.
+// The set of nodes with the highest total score wins.
 func (p *planner) chooseGangNodes(result *Result, nodes []*Node) {
 	size := p.request.Gang.Size
 	groups := map[string][]Ranked{}

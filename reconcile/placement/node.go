@@ -22,8 +22,8 @@ type Node struct {
 	Claims []Claim `json:"claims,omitempty"` // claims of assigned modules and of reservations
 }
 
-// Hold is a booking of node capacity that has an end time, starts in the future or covers the whole node.
-// Such bookings are tracked individually; all others are only summed in Node.Used.
+// Hold is a booking of node capacity that the scheduler tracks individually, because it has an end time,
+// starts in the future or takes the whole node. Other bookings are simply added to Node.Used.
 type Hold struct {
 	Held
 	Amounts Amounts `json:"amounts,omitzero"`
@@ -167,9 +167,9 @@ func (n *Node) Take(h Hold, hasStarted bool) {
 	n.Holds = slices.Insert(n.Holds, at, h)
 }
 
-// Without returns a copy of the node with all of holder's bookings released. Bookings listed in n.Holds are
-// simply removed. Bookings with no end time are not listed there, only summed in n.Used. So if holder has no
-// entry in n.Holds, Without subtracts amounts from the sum instead.
+// Without returns a copy of the node with all of holder's bookings released. amounts is the capacity that
+// holder booked. It is needed only for a booking with no end time, which is counted in n.Used but not listed
+// in n.Holds.
 func (n *Node) Without(holder string, amounts Amounts) *Node {
 	left := *n
 	isHolder := func(h Held) bool { return h.By == holder }

@@ -92,7 +92,7 @@ func TestInvalidPickRejectsOnlyThatNode(t *testing.T) {
 			}
 			return nil
 		}))
-		expectEqual(t, "rejection", rejectionOf(t, result, "a"), "faulty: "+reason)
+		expectEqual(t, "rejection", nodeRejectionReason(t, result, "a"), "faulty: "+reason)
 		expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"b"})
 	}
 }
@@ -107,7 +107,7 @@ func TestHeldDevicesAreNotOffered(t *testing.T) {
 		expectEqual(t, "offered", len(free), 2)
 		return []placement.Atom{nodes[0].Atoms[0]}
 	}))
-	expectEqual(t, "rejection", rejectionOf(t, result, "a"), "p: picked a gpu that was not offered")
+	expectEqual(t, "rejection", nodeRejectionReason(t, result, "a"), "p: picked a gpu that was not offered")
 }
 
 func TestPlanFindsLinkedDevices(t *testing.T) {
@@ -117,11 +117,11 @@ func TestPlanFindsLinkedDevices(t *testing.T) {
 	result := planEvaluatingAllNodes(gpuRequest(2, "nvlink-all"), []*placement.Node{node})
 	expectEqual(t, "first device", result.Chosen[0].Atoms[0].ID, 3)
 	expectEqual(t, "three linked devices",
-		rejectionOf(t, planEvaluatingAllNodes(gpuRequest(3, "nvlink-all"), []*placement.Node{node}), "a"), "capacity: no 3 free gpu linked by nvlink")
+		nodeRejectionReason(t, planEvaluatingAllNodes(gpuRequest(3, "nvlink-all"), []*placement.Node{node}), "a"), "capacity: no 3 free gpu linked by nvlink")
 }
 
-// A device request with an attribute selector must be served first, or a request that accepts any device
-// could take the device it needs.
+// When one request needs a specific GPU and another accepts any, the specific request must pick first.
+// Otherwise its GPU could already be taken.
 func TestSelectiveDeviceRequestPicksFirst(t *testing.T) {
 	t.Parallel()
 	r := gpuRequest(1, "")
@@ -140,6 +140,6 @@ func TestDeviceShortageReasons(t *testing.T) {
 		"capacity: gpu held by a, b, 2 more": gpuRequest(1, ""), "capacity: only 4 gpu": gpuRequest(5, ""),
 		"capacity: no tpu": newRequest(func(r *placement.Request) { r.Devices = []placement.DeviceRequest{{Class: "tpu", Count: 1}} }),
 	} {
-		expectEqual(t, "rejection", rejectionOf(t, planEvaluatingAllNodes(r, []*placement.Node{node}), "a"), reason)
+		expectEqual(t, "rejection", nodeRejectionReason(t, planEvaluatingAllNodes(r, []*placement.Node{node}), "a"), reason)
 	}
 }

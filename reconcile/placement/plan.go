@@ -47,7 +47,7 @@ type Result struct {
 // Ranked is a node that satisfies the request, with its scores.
 type Ranked struct {
 	Node   string
-	Peers  int // replicas on nodes with the same value of the [Request.Apart] label; fewer peers outranks a higher score
+	Peers  int // replicas in this node's group (nodes with the same [Request.Apart] label value); nodes rank by fewest Peers, then by Total
 	Total  float64
 	Scores map[string]float64 // unweighted scores, keyed by [Scorer] ID
 	Atoms  []Atom             // devices that would be booked
@@ -56,9 +56,9 @@ type Ranked struct {
 // Rejected describes why a node does not fit.
 type Rejected struct {
 	Node   string
-	Filter string // ID of the filter that rejected the node; if a plugin or scorer returned an invalid result, its ID instead
+	Filter string // ID of the filter that rejected the node, or of the plugin or scorer that returned an invalid result for it
 	Reason string // short description of why the node was rejected; the same input always gives the same text
-	Detail string // additional information for the user, such as free amounts
+	Detail string // additional information for the user, such as how much CPU or memory the node has free
 }
 
 // Plan chooses the best node for a request, or several nodes if request.Gang is set.
@@ -73,7 +73,7 @@ func Plan(request Request, nodes []*Node, options Options) Result {
 	for _, node := range nodes {
 		p.evaluateNodeInto(&result, node)
 	}
-	p.setChosenNodes(&result, nodes)
+	p.chooseFromRankedNodes(&result, nodes)
 	return result
 }
 
@@ -82,7 +82,7 @@ func (r Ranked) compare(other Ranked) int {
 	return cmp.Or(cmp.Compare(r.Peers, other.Peers), cmp.Compare(other.Total, r.Total), strings.Compare(r.Node, other.Node))
 }
 
-func (p *planner) setChosenNodes(result *Result, nodes []*Node) {
+func (p *planner) chooseFromRankedNodes(result *Result, nodes []*Node) {
 	slices.SortFunc(result.Rejected, func(a, b Rejected) int { return strings.Compare(a.Node, b.Node) })
 	slices.SortFunc(result.Ranked, Ranked.compare)
 	result.Weights = p.scorerWeights()
@@ -119,8 +119,8 @@ type candidateNode struct {
 	total float64
 }
 
-// compare orders candidate nodes best first: by fewest peer replicas, then by highest score, then by name. It
-// is on the hot path, so it compares names only to break ties.
+// compare orders candidate nodes best first: by fewest existing replicas of the module, then by highest
+// score, then by name. For speed, the name comparison runs only if the other two are equal.
 func (r *candidateNode) compare(other *candidateNode) int {
 	switch {
 	case r.peers != other.peers:
@@ -131,8 +131,8 @@ func (r *candidateNode) compare(other *candidateNode) int {
 	return strings.Compare(r.node.ID, other.node.ID)
 }
 
-// chooseFromShortlist evaluates candidates, best first, until topN of them fit. It returns false if none fits; the
-// caller then evaluates all nodes to collect their rejection reasons.
+// chooseFromShortlist evaluates nodes in ranked order, and stops once p.topN of them satisfy the placement
+// request. It returns false if no node does. The caller then evaluates every node to find out why.
 func (p *planner) chooseFromShortlist(nodes []*Node) (Result, bool) {
 	result := Result{Nodes: len(nodes)}
 	next := p.nextShortlist(nodes, nil)
@@ -144,7 +144,7 @@ func (p *planner) chooseFromShortlist(nodes []*Node) (Result, bool) {
 			next = p.nextShortlist(nodes, &next[len(next)-1])
 		}
 	}
-	p.setChosenNodes(&result, nodes)
+	p.chooseFromRankedNodes(&result, nodes)
 	return result, len(result.Chosen) > 0
 }
 
@@ -158,9 +158,9 @@ func (p *planner) nextShortlist(nodes []*Node, lastSeen *candidateNode) []candid
 	return p.topCandidates(nodes, lastSeen, size, func(n *Node) bool { return p.excluded[n.ID] == "" && p.requestFitsNode(n) })
 }
 
-// topCandidates returns up to maxCount of the best-ranked nodes for which fits returns true. If lastSeen is
-// not nil, it considers only nodes that rank below lastSeen. It discards the rest, because callers rarely
-// need more.
+// topCandidates returns the maxCount best-ranked nodes for which fits returns true. To get the next page,
+// pass the last result as lastSeen; pass nil for the first page. Paging avoids sorting all nodes, since the
+// first page is usually enough.
 func (p *planner) topCandidates(nodes []*Node, lastSeen *candidateNode, maxCount int, fits func(*Node) bool) []candidateNode {
 	top := make([]candidateNode, 0, maxCount+1)
 	for _, node := range nodes {

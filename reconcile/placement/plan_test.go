@@ -72,8 +72,8 @@ func nodeIDs(ranked []placement.Ranked) []string {
 	return out
 }
 
-// rejectionOf returns the filter and reason that rejected node.
-func rejectionOf(t *testing.T, r placement.Result, node string) string {
+// nodeRejectionReason returns why the scheduler rejected node, as "filter: reason".
+func nodeRejectionReason(t *testing.T, r placement.Result, node string) string {
 	t.Helper()
 	for _, rejected := range r.Rejected {
 		if rejected.Node == node {
@@ -132,7 +132,7 @@ func TestEndedHoldDoesNotBlockRequest(t *testing.T) {
 		By: "batch", During: placement.During{From: now.Add(-time.Hour), To: now.Add(time.Hour)},
 	}, Amounts: placement.Amounts{CPU: 8000}}
 	nodes := []*placement.Node{newNode("a", func(n *placement.Node) { n.Holds = []placement.Hold{full} })}
-	expectEqual(t, "during the hold", rejectionOf(t, planEvaluatingAllNodes(newRequest(nil), nodes), "a"), "capacity: not enough cpu")
+	expectEqual(t, "during the hold", nodeRejectionReason(t, planEvaluatingAllNodes(newRequest(nil), nodes), "a"), "capacity: not enough cpu")
 	later := newRequest(func(r *placement.Request) { r.During.From = now.Add(time.Hour) })
 	expectEqual(t, "after the hold", nodeIDs(planEvaluatingAllNodes(later, nodes).Chosen), []string{"a"})
 }
@@ -141,7 +141,7 @@ func TestExcludedNodesAreNeverChosen(t *testing.T) {
 	t.Parallel()
 	r := newRequest(func(r *placement.Request) { r.ExcludeNodes = []string{"a"} })
 	result := placement.Plan(r, []*placement.Node{newNode("a", nil)}, placement.Options{})
-	expectEqual(t, "reason", rejectionOf(t, result, "a"), "excluded: in the exclude list")
+	expectEqual(t, "reason", nodeRejectionReason(t, result, "a"), "excluded: in the exclude list")
 	expectEqual(t, "chosen", len(result.Chosen), 0)
 }
 
@@ -155,7 +155,7 @@ func TestLabelsMatchExactlyBeforePluginsRun(t *testing.T) {
 	result := planEvaluatingAllNodes(newRequest(func(r *placement.Request) { r.NodeLabels = map[string]string{"zone": "a"} }), nodes,
 		filterPlugin("record", func(_ placement.Request, n placement.NodeView) string { seen = append(seen, n.ID()); return "" }))
 	for _, node := range []string{"missing", "other-case", "longer", "other-key"} {
-		expectEqual(t, node, rejectionOf(t, result, node), "labels: not zone=a")
+		expectEqual(t, node, nodeRejectionReason(t, result, node), "labels: not zone=a")
 	}
 	expectEqual(t, "nodes passed to the plugin", seen, []string{"good"})
 }
@@ -183,7 +183,7 @@ func TestHooksRunInOrderUntilRejection(t *testing.T) {
 	order = nil
 	result := planEvaluatingAllNodes(r, []*placement.Node{newNode("a", func(n *placement.Node) { withGPUs(1, 1)(n); withLabel("refuse", "no")(n) })}, plugin)
 	expectEqual(t, "hooks for a rejected node", order, []string{"first", "second"})
-	expectEqual(t, "rejection", rejectionOf(t, result, "a"), "second: no")
+	expectEqual(t, "rejection", nodeRejectionReason(t, result, "a"), "second: no")
 
 	order = nil
 	for filter, mutate := range map[string]func(*placement.Node){
@@ -199,7 +199,7 @@ func TestHooksRunInOrderUntilRejection(t *testing.T) {
 		node := newNode("a", func(n *placement.Node) { withGPUs(1, 1)(n); n.Capabilities = []string{"kvm"}; mutate(n) })
 		strict := r
 		strict.Capabilities, strict.Claims, strict.Platforms = []string{"kvm"}, []string{"port 5432"}, []string{"linux/amd64"}
-		expectEqual(t, "rejection", rejectionOf(t, planEvaluatingAllNodes(strict, []*placement.Node{node}, plugin), "a"), filter)
+		expectEqual(t, "rejection", nodeRejectionReason(t, planEvaluatingAllNodes(strict, []*placement.Node{node}, plugin), "a"), filter)
 	}
 	expectEqual(t, "hooks called after a built-in rejection", len(order), 0)
 }
@@ -257,8 +257,8 @@ func TestResultUsesFilterAndScorerIDs(t *testing.T) {
 		Filters: []placement.Filter{{ID: "p.a", Filter: refuses("a")}, {ID: "p.b", Filter: refuses("b")}},
 		Scorers: []placement.Scorer{{ID: "p.x", Score: one}, {ID: "p.y", Score: one}, {ID: "p.z", Score: one}},
 	}))
-	expectEqual(t, "a", rejectionOf(t, result, "a"), "p.a: no")
-	expectEqual(t, "b", rejectionOf(t, result, "b"), "p.b: no")
+	expectEqual(t, "a", nodeRejectionReason(t, result, "a"), "p.a: no")
+	expectEqual(t, "b", nodeRejectionReason(t, result, "b"), "p.b: no")
 	expectEqual(t, "scores", slices.Sorted(maps.Keys(result.Ranked[0].Scores)), []string{"binpack", "p.x", "p.y", "p.z", "spread"})
 }
 
@@ -347,7 +347,7 @@ func TestPlanAppliesPluginFiltersAndScores(t *testing.T) {
 	best := result.Ranked[0]
 	expectEqual(t, "score", best.Scores["power-tier.low"], 1)
 	expectEqual(t, "total", best.Total, 1*best.Scores["binpack"]+0.5*1+2*best.Scores["spread"])
-	expectEqual(t, "draining", rejectionOf(t, result, "c"), "power-tier.no-drain: rack is draining")
+	expectEqual(t, "draining", nodeRejectionReason(t, result, "c"), "power-tier.no-drain: rack is draining")
 	expectEqual(t, "all are ranked or rejected", len(result.Ranked)+len(result.Rejected), len(nodes))
 }
 
@@ -459,7 +459,7 @@ func TestApartSpreadsReplicas(t *testing.T) {
 		}
 	}
 	r.Peers = []string{"n0000", "n0001", "n0002", "n0005"}
-	expectEqual(t, "rejection of a peer", rejectionOf(t, planEvaluatingAllNodes(r, nodes), "n0000"), "excluded: already has the module")
+	expectEqual(t, "rejection of a peer", nodeRejectionReason(t, planEvaluatingAllNodes(r, nodes), "n0000"), "excluded: already has the module")
 	expectEqual(t, "ranking with four peers", nodeIDs(planEvaluatingAllNodes(r, nodes).Ranked), []string{"n0003", "n0004"})
 }
 
@@ -476,9 +476,9 @@ func TestWholeNodeIsExclusive(t *testing.T) {
 	result := planEvaluatingAllNodes(whole, nodes)
 	expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"d"})
 	expectEqual(t, "devices", len(result.Chosen[0].Atoms), 2)
-	expectEqual(t, "c", rejectionOf(t, result, "c"), "capacity: held by trainer")
+	expectEqual(t, "c", nodeRejectionReason(t, result, "c"), "capacity: held by trainer")
 	nodes[3].Holds = []placement.Hold{{Held: held("r9"), Whole: true}}
-	expectEqual(t, "rejection of a fully reserved node", rejectionOf(t, planEvaluatingAllNodes(newRequest(nil), nodes), "d"), "capacity: held by r9")
+	expectEqual(t, "rejection of a fully reserved node", nodeRejectionReason(t, planEvaluatingAllNodes(newRequest(nil), nodes), "d"), "capacity: held by r9")
 }
 
 func TestNonFiniteScoreRejectsNode(t *testing.T) {
@@ -490,7 +490,7 @@ func TestNonFiniteScoreRejectsNode(t *testing.T) {
 			}
 			return 1
 		}))
-		expectEqual(t, "rejection", rejectionOf(t, result, "n0000"), fmt.Sprintf("s: invalid score %v", score))
+		expectEqual(t, "rejection", nodeRejectionReason(t, result, "n0000"), fmt.Sprintf("s: invalid score %v", score))
 		expectEqual(t, "chosen", nodeIDs(result.Chosen), []string{"n0001"})
 	}
 }

@@ -24,7 +24,7 @@ const (
 // IDs of the built-in scorers. Each returns a score between 0 and 1.
 const (
 	ScoreBinpack     = "binpack"      // how full the node will be
-	ScoreSpread      = "spread"       // how empty the node will be
+	ScoreSpread      = "spread"       // favours the nodes that will be emptiest after the placement
 	ScoreImageCached = "image-cached" // 1 if the node has all the request's images cached
 )
 
@@ -50,14 +50,14 @@ type planner struct {
 	peersByLabel map[string]int // number of existing replicas for each value of the label named by Request.Apart
 	counted      *Node          // the node that deviceCounts describes
 	deviceCounts []deviceCount
-	devices      []DeviceRequest // sorted so that requests with more selector attributes get their devices first
+	devices      []DeviceRequest // in allocation order: requests with the most specific selector come first
 }
 
 // requiredLabel is a label that a node must have, with a precomputed rejection reason.
 type requiredLabel struct{ key, value, reason string }
 
-// scorer is a function that scores a node, together with the weight of its score. Its fullness argument is
-// the node's utilisation, computed once and shared by all scorers.
+// scorer is a weighted criterion for ranking nodes. Its score function receives a node and that node's
+// precomputed utilisation (fullness).
 type scorer struct {
 	id     string
 	weight float64
@@ -99,9 +99,9 @@ func newPlanner(request Request, nodes []*Node, options Options) *planner {
 	p.devices = slices.Clone(request.Devices)
 	slices.SortStableFunc(p.devices, func(a, b DeviceRequest) int { return cmp.Compare(len(b.Selector), len(a.Selector)) })
 	p.initScorers(options.Weights)
-	// Skip the ranking cache for short node lists, which are cheap to scan. Also skip it for requests with
-	// images: their score depends on which nodes have pulled the images, and the cache cannot detect changes
-	// to that.
+	// Skip the ranking cache for short node lists, which are cheap to scan. Also skip it if the request lists
+	// container images. A node's score then depends on whether it has pulled those images, and the cache does
+	// not notice new pulls.
 	if options.Surveys != nil && p.canShortlistNodes() && len(nodes) > Shortlisted && len(request.Images) == 0 {
 		p.survey = options.Surveys.rankingForRequest(request, p.scorerWeights())
 	}

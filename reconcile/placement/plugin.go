@@ -99,7 +99,7 @@ func (p Plugin) ID() string {
 func (p Plugin) Check() error {
 	for i, f := range p.hooks.Filters {
 		if f.ID == "" || f.Filter == nil {
-			return fmt.Errorf("filter at index %d (id %q) needs an id and a function", i, f.ID)
+			return fmt.Errorf("placement filter at index %d (ID %q) must set both ID and Filter", i, f.ID)
 		}
 	}
 	for i, s := range p.hooks.Scorers {

@@ -162,7 +162,7 @@ func TestTruncatedSurveysDoNotChangeResult(t *testing.T) {
 			next := slices.Clone(nodes)
 			for range random.IntN(30) {
 				at := random.IntN(len(next))
-				if len(got.Chosen) > 0 && random.IntN(2) == 0 { // often change the node that was just chosen, as booking it would
+				if len(got.Chosen) > 0 && random.IntN(2) == 0 { // half the time, modify the node that the plan chose, to simulate booking capacity on it
 					at = slices.IndexFunc(next, func(n *placement.Node) bool { return n.ID == got.Chosen[0].Node })
 				}
 				changed := *next[at]

@@ -31,22 +31,22 @@ func (s *Surveys) Forget() {
 // themselves.
 const maxCachedRankings = 16
 
-// cachedRanking is a ranking of nodes that similar placement requests share. Two requests are similar if they
-// are equal apart from their requester, period, existing replicas and excluded nodes.
+// cachedRanking lists nodes from best to worst for a placement request. It is reused for other requests that
+// differ only in their requester, reservation period, existing replicas or excluded nodes.
 type cachedRanking struct {
 	key string
 
 	mu      sync.Mutex
 	entries []rankingEntry // entries[i] is for the i-th node passed to Plan
-	// top holds the best nodes that fit, in rank order. If truncated is set, more nodes may fit, but they all
-	// rank below cutoff.
+	// top lists the highest-ranked nodes that fit the request, best first. If truncated is true, the list
+	// omits the nodes that rank below cutoff.
 	top       []candidateNode
 	truncated bool
 	cutoff    candidateNode
 }
 
-// rankingEntry is used to decide whether a node's cached rank can be reused. node is the node's data at the
-// time it was ranked, and valid describes the reservation start and end times for which the rank holds.
+// rankingEntry records the conditions under which a node was ranked. The cached rank can be reused if the
+// node is unchanged and the requested reservation period satisfies valid.
 type rankingEntry struct {
 	node  *Node
 	valid rankValidity
@@ -80,8 +80,9 @@ func (s *Surveys) rankingForRequest(r Request, weights map[string]float64) *cach
 	return found
 }
 
-// spareFactor is how many times more nodes a cached ranking holds than the scheduler's shortlist needs. When
-// the best nodes fill up, the spare ones take their place, so the ranking rarely needs rebuilding.
+// spareFactor sets the size of a cached node ranking, as a multiple of the number of candidates that the
+// scheduler needs. When the best nodes fill up, the extra nodes replace them, so the ranking rarely needs
+// rebuilding.
 const spareFactor = 4
 
 // topNodes returns at most maxCount top-ranked nodes, skipping nodes that the request excludes.
@@ -170,17 +171,20 @@ func (d During) unixMicros() (from, to unixMicro) {
 // depends on which of the node's bookings overlap the requested period. Every period that starts and ends
 // within these bounds overlaps the same bookings.
 type rankValidity struct {
-	fromAfter, fromBefore unixMicro // bounds on the start of the requested reservation period: fromAfter <= start < fromBefore
-	toAfter, toBefore     unixMicro // the rank is valid if the requested reservation ends in (toAfter, toBefore]
+	fromAfter, fromBefore unixMicro // the rank is valid if the requested reservation starts in [fromAfter, fromBefore)
+	toAfter, toBefore     unixMicro // bounds on the end of the requested reservation period: toAfter < end <= toBefore
 }
 
 func (s *rankValidity) isValidForPeriod(from, to unixMicro) bool {
 	return s.fromAfter <= from && from < s.fromBefore && s.toAfter < to && to <= s.toBefore
 }
 
-// rankValidityAround returns the range of reservation periods that can reuse the rank computed for node n and
-// the period [from, to). A node's free capacity changes only when a booking starts or ends. The range
-// therefore extends to the nearest such times on either side of from and of to.
+// rankValidityAround determines when a later request can reuse the rank that node n got for the reservation
+// period [from, to).
+//
+// A node's free capacity changes only at booking boundaries, the times when an existing booking starts or
+// ends. The result holds the nearest boundary before and after the period's start, and likewise for its end.
+// The rank is valid for any period that starts and ends within those bounds.
 func rankValidityAround(n *Node, from, to unixMicro) rankValidity {
 	s := rankValidity{math.MinInt64, never, math.MinInt64, never}
 	for at := range n.bookingBoundaries() {

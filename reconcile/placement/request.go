@@ -13,7 +13,7 @@ type Request struct {
 	Project     string `json:"project,omitempty"`
 	Reservation string `json:"reservation,omitempty"` // reservation ID
 	Module      string `json:"module,omitempty"`      // empty to reserve resources without running a module
-	Node        string `json:"node,omitempty"`        // set only for a manual assignment, so that plugins' Admit hooks can see the target node
+	Node        string `json:"node,omitempty"`        // target node of a manual assignment, for plugins' Admit hooks; otherwise empty
 
 	Devices   []DeviceRequest `json:"devices,omitempty"`
 	Resources Amounts         `json:"resources,omitzero"`
@@ -29,8 +29,8 @@ type Request struct {
 	// have the same value on all those nodes.
 	Gang     *Gang  `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
-	// Apart names a node label, such as zone, to spread replicas over: label values with fewer replicas are
-	// preferred. Peers lists the nodes that already have a replica, which are never chosen again.
+	// Apart is a node label to spread replicas over. With "zone", for example, the zone with the fewest
+	// replicas is preferred. Peers lists the nodes that already have a replica; they cannot get another.
 	Apart string   `json:"apart,omitempty"`
 	Peers []string `json:"peers,omitempty"`
 
@@ -50,8 +50,8 @@ type DeviceRequest struct {
 	Class    string            `json:"class"`
 	Count    int               `json:"count"`
 	Selector map[string]string `json:"selector,omitempty"` // attributes that the devices must match exactly
-	// Topology has the form "<link>-all", such as "nvlink-all", and requires that link between every pair of
-	// devices.
+	// Topology requires every pair of the chosen devices to be connected by a given type of link. Its value
+	// is the link type followed by "-all", such as "nvlink-all".
 	Topology string `json:"topology,omitempty"`
 	Sharing  string `json:"sharing,omitempty"` // must equal the device's sharing mode; empty means not shared
 }
@@ -68,8 +68,7 @@ func (a Amounts) Plus(b Amounts) Amounts {
 	return Amounts{a.CPU + b.CPU, a.Memory + b.Memory, a.Disk + b.Disk}
 }
 
-// resourceNames names the elements of the array that toArray returns. An array is used instead of a map to
-// avoid allocating memory for every node.
+// resourceNames labels the elements of the array that Amounts.toArray returns, in the same order.
 var resourceNames = [...]string{"cpu", "memory", "disk"}
 
 func (a Amounts) toArray() [len(resourceNames)]int64 { return [...]int64{a.CPU, a.Memory, a.Disk} }

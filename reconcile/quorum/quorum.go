@@ -28,8 +28,8 @@ var migrations embed.FS
 // defaultBatchTTL is how long a batch without a deadline waits for approval.
 const defaultBatchTTL = 24 * time.Hour
 
-// Extension returns the extension to register with the controller. A batch needs the given number of
-// approvals, capped at the number of other operators who can approve.
+// Extension returns the extension that handles approval of command batches. approvals is how many operators,
+// besides the requester, must approve a batch. If fewer operators are allowed to approve, all of them must.
 func Extension(approvals int) extension.Extension {
 	q := &quorum{approvals: approvals}
 	type mc = extension.MethodContext
@@ -145,7 +145,7 @@ func (q *quorum) Admit(ctx context.Context, tx pgx.Tx, id, node, kind string) (h
 	case !inScope:
 		return false, &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("command %s for node %s is outside the scope of batch %s", kind, node, id)}
 	case batch.State != api.BatchPending && batch.State != api.BatchApproved:
-		return false, notPendingError(batch)
+		return false, batchNotPendingError(batch)
 	}
 	return batch.State == api.BatchPending, nil
 }
@@ -154,7 +154,7 @@ func batchNotFound(id string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: "batch " + id + " not found", Remedy: "mesh batch ls"}
 }
 
-func notPendingError(batch api.Batch) error {
+func batchNotPendingError(batch api.Batch) error {
 	return &api.Error{Code: api.CodeConflict, Message: "batch " + batch.ID + " is " + batch.State, Remedy: "mesh batch ls"}
 }
 
@@ -166,7 +166,7 @@ func (q *quorum) approveBatch(ctx context.Context, c *extension.MethodContext, i
 	case err != nil:
 		return batch, err
 	case batch.State != api.BatchPending:
-		return batch, notPendingError(batch)
+		return batch, batchNotPendingError(batch)
 	case !batch.NotAfter.After(c.Clock.Now()):
 		return batch, &api.Error{Code: api.CodeConflict, Message: "batch " + in.ID + " has expired", Remedy: "run the original command again"}
 	case batch.By == c.Caller.Name:
@@ -189,11 +189,11 @@ func (q *quorum) approveBatch(ctx context.Context, c *extension.MethodContext, i
 	if err := queue.ReleaseBatch(ctx, c.Tx, in.ID); err != nil {
 		return batch, err
 	}
-	return q.setFinalState(ctx, c.Tx, batch, api.BatchApproved)
+	return q.finishBatch(ctx, c.Tx, batch, api.BatchApproved)
 }
 
-// setFinalState stores the batch's final state and publishes an event.
-func (q *quorum) setFinalState(ctx context.Context, tx pgx.Tx, batch api.Batch, state string) (api.Batch, error) {
+// finishBatch stores a command batch's final state and publishes a batch.<state> event.
+func (q *quorum) finishBatch(ctx context.Context, tx pgx.Tx, batch api.Batch, state string) (api.Batch, error) {
 	batch.State = state
 	if _, err := tx.Exec(ctx, `UPDATE mesh.command_batches SET state = $2 WHERE id = $1`, batch.ID, state); err != nil {
 		return batch, fmt.Errorf("set command batch %s to state %s: %w", batch.ID, state, err)
@@ -204,7 +204,7 @@ func (q *quorum) setFinalState(ctx context.Context, tx pgx.Tx, batch api.Batch, 
 // abortBatch cancels a pending batch's commands and gives the batch its final state, cancelled or expired.
 func (q *quorum) abortBatch(ctx context.Context, tx pgx.Tx, batch api.Batch, state, reason string) (api.Batch, error) {
 	if batch.State != api.BatchPending {
-		return batch, notPendingError(batch)
+		return batch, batchNotPendingError(batch)
 	}
 	queue, err := q.commandQueue()
 	if err != nil {
@@ -213,7 +213,7 @@ func (q *quorum) abortBatch(ctx context.Context, tx pgx.Tx, batch api.Batch, sta
 	if err := queue.CancelBatch(ctx, tx, batch.ID, reason); err != nil {
 		return batch, err
 	}
-	return q.setFinalState(ctx, tx, batch, state)
+	return q.finishBatch(ctx, tx, batch, state)
 }
 
 func (q *quorum) expireBatches(ctx context.Context, run *extension.Run, _ string) (string, error) {

@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Backup writes a backup of the test mesh, with the given node, which must have joined, as the control-plane
-// node. The returned function stops the controller, recreates its database from the backup as the installer
-// would, and starts the controller again.
+// Backup backs up the test mesh. node names an already joined node to record as running the control plane.
+// The returned function restores the backup: it stops the controller, recreates the database and starts the
+// controller again.
 func (m *Mesh) Backup(node string) (restore func()) {
 	m.T.Helper()
 	ctx := m.T.Context()

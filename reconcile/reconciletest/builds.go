@@ -129,8 +129,9 @@ func (w Work) Say(phase schema.Phase, line string) {
 		schema.Progress{ID: w.ID, Phase: phase, Line: line, Builder: w.builder.node, At: time.Now().UTC()})
 }
 
-// Cancelled reports whether the build was cancelled. Like a real builder, it publishes a probe message that
-// the broker can route only for a cancelled build.
+// Cancelled reports whether the build was cancelled. Like a real builder, it finds out by publishing a
+// message with the build's cancellation routing key. The broker has a route for that key only if the build
+// was cancelled.
 func (w Work) Cancelled() bool {
 	ctx, cancel := context.WithTimeout(w.builder.m.T.Context(), Patience)
 	defer cancel()

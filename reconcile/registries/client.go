@@ -39,7 +39,7 @@ func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry
 	if used == nil {
 		return nil, ErrNone
 	}
-	return r.newClient(*used, append(pullAccess(), listAccess))
+	return r.newClient(*used, append(pullPermissions(), listAccess))
 }
 
 // RetentionClient returns a client that can delete from the active registry. It fails while images are still
@@ -62,7 +62,7 @@ func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (
 	if copied != nil && copied.State != api.CopyDone {
 		return nil, fmt.Errorf("%s is not ready: content is being copied into it; mesh registry ls shows the progress", used.Name())
 	}
-	access := pullAccess()
+	access := pullPermissions()
 	for i := range access {
 		access[i].Actions = append(access[i].Actions, registry.ActionDelete)
 	}
@@ -74,8 +74,8 @@ func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (
 // listAccess allows listing the repositories.
 var listAccess = registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}
 
-// pullAccess returns permission to pull from all repositories.
-func pullAccess() []registry.Access {
+// pullPermissions returns permission to pull from all repositories.
+func pullPermissions() []registry.Access {
 	var access []registry.Access
 	for _, pattern := range repositoryPatterns {
 		access = append(access, registry.Access{Repository: pattern, Actions: []string{registry.ActionPull}})
@@ -85,7 +85,7 @@ func pullAccess() []registry.Access {
 
 // pushAccess returns permission to pull from and push to all repositories.
 func pushAccess() []registry.Access {
-	access := pullAccess()
+	access := pullPermissions()
 	for i := range access {
 		access[i].Actions = append(access[i].Actions, registry.ActionPush)
 	}

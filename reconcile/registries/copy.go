@@ -49,7 +49,7 @@ func (r *Registries) runRegistryCopy(ctx context.Context, run *extension.Run, na
 		return extension.Done, err
 	}
 	c := &registryCopy{Registries: r, run: run, job: *job, to: known[at]}
-	if err := c.execute(ctx); errors.Is(err, errSuperseded) {
+	if err := c.copyOrMoveRegistry(ctx); errors.Is(err, errSuperseded) {
 		return extension.Done, nil
 	} else if err != nil {
 		c.job.State, c.job.Message = api.CopyWaiting, err.Error()
@@ -71,18 +71,18 @@ type registryCopy struct {
 	to  inventory.Registry
 }
 
-// errSuperseded means that a newer request replaced this registry copy. The reconciler's next run handles
-// that request.
+// errSuperseded stops copying to a registry because an operator has since requested another copy. The
+// reconciler starts the new copy on its next run.
 var errSuperseded = errors.New("registry copy superseded by a newer request")
 
-// execute copies content to the target registry. For `mesh registry move`, it then activates the target and
+// copyOrMoveRegistry copies content to the target registry. For `mesh registry move`, it then activates the target and
 // copies again, to pick up content published just before the switch. A move that was interrupted after the
 // switch resumes with that second copy.
-func (c *registryCopy) execute(ctx context.Context) error {
+func (c *registryCopy) copyOrMoveRegistry(ctx context.Context) error {
 	c.job.State, c.job.Message = api.CopyCopying, ""
 	switch {
 	case !c.job.Use:
-		return c.copyFromActive(ctx)
+		return c.copyFromActiveRegistry(ctx)
 	case c.job.source == c.to.Node:
 		return c.recordContentMissingFromTarget(ctx)
 	case !c.to.InUse:
@@ -97,8 +97,9 @@ func (c *registryCopy) execute(ctx context.Context) error {
 	return nil
 }
 
-// copyFromActive copies from the active registry, and repeats if another one became active during the copy.
-func (c *registryCopy) copyFromActive(ctx context.Context) error {
+// copyFromActiveRegistry copies the active registry's content to c.to. If the mesh switches to a third
+// registry in the meantime, it copies from that registry too.
+func (c *registryCopy) copyFromActiveRegistry(ctx context.Context) error {
 	for {
 		used, err := inventory.RegistryInUse(ctx, c.run.Store)
 		if err != nil {
@@ -190,7 +191,7 @@ func (c *registryCopy) copyMissingContent(ctx context.Context, keepTags bool) er
 	if from == nil {
 		return fmt.Errorf("source registry %s no longer exists", c.job.From)
 	}
-	progress, err := c.replicate(ctx, *from, c.to, registry.ReplicationOptions{KeepTags: keepTags, Progress: c.progressCallback(ctx)})
+	progress, err := c.copyRegistryContent(ctx, *from, c.to, registry.ReplicationOptions{KeepTags: keepTags, Progress: c.newThrottledProgressSaver(ctx)})
 	c.updateProgress(progress)
 	return err
 }
@@ -198,7 +199,7 @@ func (c *registryCopy) copyMissingContent(ctx context.Context, keepTags bool) er
 // progressInterval is how often copy progress is saved to the database.
 const progressInterval = time.Second
 
-func (c *registryCopy) progressCallback(ctx context.Context) func(registry.Replication) {
+func (c *registryCopy) newThrottledProgressSaver(ctx context.Context) func(registry.Replication) {
 	last := time.Now()
 	return func(progress registry.Replication) {
 		if time.Since(last) < progressInterval {
@@ -231,8 +232,9 @@ WHERE node = $1 AND asked_at = $8`,
 	})
 }
 
-// recordContentMissingFromTarget stores in c.job.Missing the content that the mesh needs but the target
-// registry lacks. It is used when the mesh switches registries without copying from the old one.
+// recordContentMissingFromTarget checks the target registry for the content that the mesh needs, and lists
+// anything absent in c.job.Missing. It is used when the mesh switches registries without copying from the old
+// one.
 func (c *registryCopy) recordContentMissingFromTarget(ctx context.Context) error {
 	needed, err := readRequiredContent(ctx, c.run.Context, c.run.Store)
 	if err != nil {
@@ -246,9 +248,9 @@ func (c *registryCopy) recordContentMissingFromTarget(ctx context.Context) error
 	return nil
 }
 
-// replicate copies from one registry of the mesh to another.
-func (r *Registries) replicate(ctx context.Context, from, to inventory.Registry, options registry.ReplicationOptions) (registry.Replication, error) {
-	source, err := r.newClient(from, append(pullAccess(), registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}))
+// copyRegistryContent copies content from one of the mesh's registries to another.
+func (r *Registries) copyRegistryContent(ctx context.Context, from, to inventory.Registry, options registry.ReplicationOptions) (registry.Replication, error) {
+	source, err := r.newClient(from, append(pullPermissions(), registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}))
 	if err != nil {
 		return registry.Replication{}, err
 	}
@@ -269,7 +271,7 @@ func (r *Registries) replicate(ctx context.Context, from, to inventory.Registry,
 func deleteRegistryCopyRecords(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies`)
 	if err != nil {
-		return fmt.Errorf("delete registry copy records: %w", err)
+		return fmt.Errorf("delete the status of registry copy jobs: %w", err)
 	}
 	return nil
 }

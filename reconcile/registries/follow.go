@@ -55,7 +55,7 @@ func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run
 			}
 			copyCtx, cancel = context.WithTimeout(ctx, attachmentCopyTimeout)
 		}
-		_, err = r.replicate(copyCtx, other, used, registry.ReplicationOptions{Repositories: repositories, KeepTags: true})
+		_, err = r.copyRegistryContent(copyCtx, other, used, registry.ReplicationOptions{Repositories: repositories, KeepTags: true})
 		cancel()
 		if !complete {
 			errs = append(errs, err)

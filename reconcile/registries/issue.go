@@ -34,7 +34,7 @@ const (
 // renew its certificate, and nothing else can impersonate it. After a reissue, the old certificate is trusted
 // along with the new one, so nodes keep working while the change is pushed to them.
 func (r *Registries) issueCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.Registry, error) {
-	issued, err := r.createCertificateAndSecrets(ctx, tx, node)
+	issued, err := r.createRegistryCertificateAndSecrets(ctx, tx, node)
 	if err != nil {
 		return api.Registry{}, err
 	}
@@ -47,7 +47,7 @@ func (r *Registries) issueCredentials(ctx context.Context, c *extension.Context,
 	return findRegistry(ctx, c, tx, node)
 }
 
-func (r *Registries) createCertificateAndSecrets(ctx context.Context, tx pgx.Tx, node string) (inventory.Registry, error) {
+func (r *Registries) createRegistryCertificateAndSecrets(ctx context.Context, tx pgx.Tx, node string) (inventory.Registry, error) {
 	issued := inventory.Registry{Node: node}
 	address, err := r.registryAddress(ctx, tx, node)
 	if err != nil {
@@ -113,6 +113,6 @@ func (r *Registries) registryAddress(ctx context.Context, tx pgx.Tx, node string
 		}
 	}
 	return "", &api.Error{
-		Code: api.CodeNotFound, Message: "no built registry module provides " + schema.ConfigArtifactStore, Remedy: "mesh build --behind",
+		Code: api.CodeNotFound, Message: "the registry module is not built, or does not provide " + schema.ConfigArtifactStore, Remedy: "mesh build --behind",
 	}
 }

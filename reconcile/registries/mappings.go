@@ -15,7 +15,7 @@ import (
 
 func (r *Registries) imageMappingAPIMethods() []extension.Method {
 	return []extension.Method{
-		imageMappingAPIMethod(r, api.ImageUpload, uploadChunk), imageMappingAPIMethod(r, api.ImageMap, createImageMapping),
+		imageMappingAPIMethod(r, api.ImageUpload, uploadImportedImageChunk), imageMappingAPIMethod(r, api.ImageMap, createImageMapping),
 		imageMappingAPIMethod(r, api.ImageMappings, listImageMappings), imageMappingAPIMethod(r, api.ImageUnmap, deleteImageMapping),
 	}
 }
@@ -66,7 +66,7 @@ func parseMappedImageReference(text string) (registry.Reference, error) {
 	return name, nil
 }
 
-func uploadChunk(ctx context.Context, client *registry.Client, in api.ImageChunkIn) (api.ImageChunkOut, error) {
+func uploadImportedImageChunk(ctx context.Context, client *registry.Client, in api.ImageChunkIn) (api.ImageChunkOut, error) {
 	name, err := parseMappedImageReference(in.Name)
 	if err != nil {
 		return api.ImageChunkOut{}, err

@@ -46,7 +46,7 @@ func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context
 		// Cancel unfinished moves to other registries. Otherwise a stalled move could resume after an outage
 		// and switch away from the registry chosen here.
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies WHERE use AND state <> 'done'`); err != nil {
-			return fmt.Errorf("cancel other registry moves: %w", err)
+			return fmt.Errorf("cancel unfinished moves to other registries: %w", err)
 		}
 		if err := r.activateRegistry(ctx, c, tx, to.Node); err != nil {
 			return err
@@ -62,13 +62,14 @@ ON CONFLICT (node) DO UPDATE SET source = excluded.source, use = excluded.use, s
 	return nil
 }
 
-// skipFinalCopy is used when the old registry is lost during a move, after the mesh has switched to the new
-// one. It lets the move finish without copying the remaining content.
+// skipFinalCopy lets a registry move finish when the old registry has become permanently unavailable. After
+// switching to the new registry, a move normally copies any remaining content from the old one; this cancels
+// that step.
 func skipFinalCopy(ctx context.Context, tx pgx.Tx, to inventory.Registry) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', asked_at = mesh.mesh_now() WHERE node = $1 AND state <> 'done'`, to.Node)
 	if err != nil {
-		return fmt.Errorf("skip the final copy of the move to registry %q: %w", to.Name(), err)
+		return fmt.Errorf("mark the move to registry %q to finish without copying the remaining content: %w", to.Name(), err)
 	}
 	return nil
 }
@@ -115,7 +116,7 @@ func resolveCopyTargetAndSource(ctx context.Context, tx pgx.Tx, in api.RegistryC
 		return target, active, nil
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("check for another registry move: %w", err)
+		return nil, nil, fmt.Errorf("check whether a move to another registry is in progress: %w", err)
 	}
 	if other.Node == active.Node {
 		return refuse(api.CodeConflict,

@@ -30,7 +30,7 @@ func readRequiredContent(ctx context.Context, c *extension.Context, q extension.
 // findMissingContent returns a description of each entry of requiredContent that is missing or incomplete in
 // the target registry.
 func (r *Registries) findMissingContent(ctx context.Context, target inventory.Registry, requiredContent map[string]string) ([]string, error) {
-	client, err := r.newClient(target, pullAccess())
+	client, err := r.newClient(target, pullPermissions())
 	if err != nil {
 		return nil, err
 	}

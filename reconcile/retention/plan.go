@@ -20,10 +20,9 @@ type Place struct {
 // content and what the mesh still uses.
 type Facts struct {
 	Contents []registry.Content
-	// Named maps each digest that the mesh references to the reason for retaining it.
-	//
-	// A digest with the reason [api.StaysRecent] is not in use; it is only one of its module's newest builds.
-	// Its grace period already runs, but it is not deleted while it has that reason.
+	// Named maps each digest that the mesh references to the reason for retaining it. The reason
+	// [api.StaysRecent] marks an unused build that is kept only because it is among its module's newest. The
+	// time that it is kept for that reason counts towards its grace period.
 	Named map[string]string
 	// Images maps the digest of a module manifest to the images it references.
 	Images map[string][]Place
@@ -79,7 +78,7 @@ func Make(f Facts, r Rules) Plan {
 		}
 		// Retain the entry if it is needed itself, or if it is an attachment (such as an SBOM) of a needed
 		// manifest. That manifest may not have been uploaded yet.
-		return cmp.Or(p.neededReason(e.Digest), p.neededReason(e.Subject))
+		return cmp.Or(p.reasonDigestIsInUse(e.Digest), p.reasonDigestIsInUse(e.Subject))
 	})
 	p.retainReferencedBlobs()
 	for _, e := range p.entries {
@@ -181,17 +180,18 @@ func newPlanner(f Facts) *retentionPlanner {
 	return p
 }
 
-// neededReason returns why the mesh still uses a digest, or "" if it does not. Being a recent build does not
-// count as a use.
-func (p *retentionPlanner) neededReason(digest string) string {
+// reasonDigestIsInUse returns why the mesh still uses a digest, or "" if it does not. A digest that is
+// retained only because it was built recently counts as unused.
+func (p *retentionPlanner) reasonDigestIsInUse(digest string) string {
 	if why := p.Named[digest]; why != api.StaysRecent {
 		return why
 	}
 	return ""
 }
 
-// setStateOfUndecidedEntries calls reasonFor on each registry entry that has no retention state yet. If the
-// reason is not empty, the entry and its descendants get the given state.
+// setStateOfUndecidedEntries applies one retention rule to the registry entries that no earlier rule has
+// matched. An entry matches if reasonFor returns a reason. The entry and its descendants then get the given
+// state.
 func (p *retentionPlanner) setStateOfUndecidedEntries(state string, reasonFor func(*Entry) string) {
 	for _, e := range p.entries {
 		if e.State != "" {
@@ -232,7 +232,7 @@ func (p *retentionPlanner) retainReferencedBlobs() {
 			continue
 		}
 		for _, blob := range e.Blobs {
-			if why := p.neededReason(blob.Digest); why != "" && !retained[Place{e.Repository, blob.Digest}] {
+			if why := p.reasonDigestIsInUse(blob.Digest); why != "" && !retained[Place{e.Repository, blob.Digest}] {
 				p.setStateOfEntryAndDescendants(e, Kept, why)
 				retainBlobs(e)
 				break
@@ -266,8 +266,8 @@ func (p *retentionPlanner) buildPlan() Plan {
 	return append(deletions, retained...)
 }
 
-// markForDeletion marks each entry in deletions as to be deleted, and records the bytes that this frees.
-// Shared blobs are counted once.
+// markForDeletion marks the entries in deletions and records how many bytes deleting each one frees. A shared
+// blob counts only once, and not at all if a retained entry uses it.
 func markForDeletion(deletions, retained Plan) {
 	counted := map[string]bool{}
 	countBytes := func(e *Entry) (size int64) {

@@ -30,8 +30,8 @@ func newContent(repository, name string, change func(*registry.Content)) registr
 	return c
 }
 
-// statesByName returns the retention decision for each named test manifest, as "state reason".
-func statesByName(plan Plan, names ...string) map[string]string {
+// retentionDecisionsByName returns the retention decision for each named test manifest, as "state reason".
+func retentionDecisionsByName(plan Plan, names ...string) map[string]string {
 	found := map[string]string{}
 	for _, e := range plan {
 		for _, name := range names {
@@ -87,15 +87,15 @@ func TestMakeRetainsChildrenOfRetainedContent(t *testing.T) {
 		"recent": "kept recent", "young": "waits young", "of young": "waits young", "gone": "goes ", "of gone": "goes ",
 		"being built": "waits building", "archive's": "kept running", "tagged": "kept carried", "by digest": "kept carried",
 	}
-	if got := statesByName(Make(facts, Rules{Grace: time.Minute}), names...); !maps.Equal(got, want) {
+	if got := retentionDecisionsByName(Make(facts, Rules{Grace: time.Minute}), names...); !maps.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 	want["by digest"] = "goes "
-	if got := statesByName(Make(facts, Rules{Grace: time.Minute, Carried: true}), names...); !maps.Equal(got, want) {
+	if got := retentionDecisionsByName(Make(facts, Rules{Grace: time.Minute, Carried: true}), names...); !maps.Equal(got, want) {
 		t.Errorf("with carried images:\ngot  %v\nwant %v", got, want)
 	}
 	facts.Building = append(facts.Building, "")
-	if got := statesByName(Make(facts, Rules{}), "gone", "young")["gone"]; got != "waits building" {
+	if got := retentionDecisionsByName(Make(facts, Rules{}), "gone", "young")["gone"]; got != "waits building" {
 		t.Errorf("state during a build of an unknown module = %s, want waits building", got)
 	}
 }
@@ -108,7 +108,7 @@ func drawRandomRegistryState(t *rapid.T) Facts {
 	reasons := []string{api.StaysDeclared, api.StaysRunning, api.StaysCurrent, api.StaysRecent}
 	for i := range rapid.IntRange(0, 14).Draw(t, "contents") {
 		c := newContent(rapid.SampledFrom(repositories).Draw(t, "repository"), fmt.Sprint(i), nil)
-		// Content can only reference earlier content, so there are no cycles.
+		// Each manifest references only manifests generated before it, so there are no cycles.
 		for _, before := range f.Contents {
 			switch rapid.IntRange(0, 7).Draw(t, "relation") {
 			case 0:
@@ -252,7 +252,7 @@ func TestMoreReferencesNeverCauseMoreDeletions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f, r := drawRandomRegistryState(t), drawRandomRetentionRules(t)
 		for _, c := range f.Contents {
-			delete(f.Named, c.Blobs[0].Digest) // the property does not hold for blob references, which can be satisfied by retaining different manifests
+			delete(f.Named, c.Blobs[0].Digest) // exclude blob references: any manifest with the blob can be kept for one, so the choice may change
 		}
 		deletions := func() (places []Place) {
 			for _, e := range Make(f, r) {

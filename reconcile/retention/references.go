@@ -44,7 +44,7 @@ func readReferencedDigests(ctx context.Context, c *extension.Context, q extensio
 	return reasons, nil
 }
 
-func readFirstUnneededTimes(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, error) {
+func readWhenContentBecameUnneeded(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, error) {
 	rows, err := q.Query(ctx, `SELECT repository, digest, since FROM mesh.unneeded`)
 	if err != nil {
 		return nil, fmt.Errorf("list unneeded registry content: %w", err)
@@ -95,7 +95,7 @@ func readImagesByManifest(ctx context.Context, q inventory.Queryer, client *regi
 			if isRequestFailure(err) {
 				return nil, wrapRegistryError(err)
 			}
-			artifacts = manifest.Artifacts // nil if it is not a valid Mesh manifest
+			artifacts = manifest.Artifacts // nil if the registry's copy is missing or is not a valid module manifest
 		}
 		for artifact, built := range artifacts {
 			repository := registry.ImageRepository(name, artifact)

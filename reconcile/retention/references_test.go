@@ -32,9 +32,9 @@ func TestRetentionPreservesReferencesOfPlugins(t *testing.T) {
 	}
 }
 
-// A module that runs on no node can still need registry content: it may be drained, or waiting to be
-// scheduled. That content must count as referenced. A reference to a pinned manifest must also name its
-// registry repository, or `mesh registry move` would not verify it.
+// A module that is drained or waiting to be scheduled runs on no node, but the registry must keep its
+// content. The test also checks that each pinned manifest is listed with its registry repository, which `mesh
+// registry move` needs in order to verify the manifest.
 func TestReferencesCoverModulesWithoutNode(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))

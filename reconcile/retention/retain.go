@@ -23,9 +23,9 @@ func (r *Retention) applyRetentionPlan(ctx context.Context, c *extension.MethodC
 	return waitForRetentionState(ctx, c.Store, id, func(state string) bool { return state == api.RetentionDone || state == api.RetentionFailed })
 }
 
-// startDeletion queues a retention plan's deletions, or fails if any of that content is now in use. It skips
-// modules that were built after the plan was requested. Modules whose builds start later still are skipped by
-// deleteNextBatch.
+// startDeletion queues the deletions in a retention plan. It fails if any content to be deleted has come into
+// use. It deletes nothing from a module that was built after the plan was requested. deleteNextBatch checks
+// for builds that start after this call.
 func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	var state string
 	var keep int

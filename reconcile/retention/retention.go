@@ -62,7 +62,7 @@ func (r *Retention) Extension() extension.Extension {
 		},
 		Catalog:     extension.Catalog{Actions: []string{api.RegistryPlan.Action, api.RegistryRetain.Action}},
 		Reconcilers: []extension.Reconciler{{Name: workRetain, ShardBy: extension.ShardNone, Run: r.advanceRetentionRun}},
-		SelfCheck:   selfCheck,
+		SelfCheck:   checkLastRegistryCleanup,
 	}
 	if r.config.Interval > 0 {
 		e.Reconcilers = append(e.Reconcilers, extension.Reconciler{
@@ -89,8 +89,8 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
-// requestRetentionPlan starts a registry scan and long-polls for the resulting retention plan. If in.ID is
-// set, it waits for the plan of that retention run instead.
+// requestRetentionPlan starts a scan for registry content that can be deleted, and long-polls for the result.
+// If in.ID names an existing scan, it waits for that scan instead of starting one.
 func (r *Retention) requestRetentionPlan(ctx context.Context, c *extension.MethodContext, in api.RegistryPlanIn) (api.Retention, error) {
 	id := in.ID
 	if id == "" {

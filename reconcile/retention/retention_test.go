@@ -117,7 +117,7 @@ func TestRetentionDeletesUnrecordedContent(t *testing.T) {
 	if _, err := registrytest.PushImage(t.Context(), l.client, "modules/web/server", "of no manifest"); err != nil {
 		t.Fatal(err)
 	}
-	lost := l.publishModule("old", "1") // published, but no result is recorded
+	lost := l.publishModule("old", "1") // in the registry, but with no build result in the database
 	l.store.Age(t, 100*time.Hour)
 	if out := l.planAndApply(api.RegistryPlanIn{}); out.Freed.Blobs == 0 || out.Freed.Bytes == 0 {
 		t.Errorf("freed = %+v, want some blobs and bytes", out.Freed)
@@ -187,8 +187,9 @@ func TestRetentionSkipsModulesBeingBuilt(t *testing.T) {
 	}
 }
 
-// Interrupting the deletion of a manifest leaves its attachments behind, and the next retention plan lists
-// them for deletion. If the module is rebuilt before that plan is confirmed, the attachments must be kept.
+// An interrupted cleanup deletes a manifest but not its attachments, so the next plan lists the attachments
+// for deletion. The module is then rebuilt and needs them again. Applying the outdated plan must not delete
+// them.
 func TestRetentionSkipsAttachmentsOfRebuiltModule(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))
@@ -295,9 +296,9 @@ func TestRetentionRetriesRegistryOutage(t *testing.T) {
 	l.expectDeleted(web[0])
 }
 
-// applyWithRegistryOutage applies a retention plan while the registry fails all deletions. It calls
-// onFirstDelete during the first DELETE request, and beforeRecovery just before the outage ends. It returns
-// the state of the retention run after planning and after completion.
+// applyWithRegistryOutage creates a retention plan and applies it during a simulated outage, in which every
+// registry DELETE fails. It calls onFirstDelete during the first DELETE, and beforeRecovery just before the
+// outage ends. It returns the initial plan and the final result.
 func (l *retentionFixture) applyWithRegistryOutage(onFirstDelete, beforeRecovery func()) (plan, ended api.Retention) {
 	l.t.Helper()
 	l.stopController(l.host)

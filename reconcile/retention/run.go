@@ -77,9 +77,9 @@ func wrapRegistryError(err error) error {
 	return registryError{err, false}
 }
 
-// handleStepError records a registry error on the retention run. It normally returns the error, so that the
-// step is retried. It marks the run as failed and returns nil if the error is permanent, if retryWindow has
-// passed, or if an operator is waiting for the registry scan to finish.
+// handleStepError saves a registry error in the retention run's record and decides whether to retry the step.
+// To retry, it returns err. To give up, it marks the run as failed and returns nil. It gives up if the error
+// is permanent, retryWindow has passed, or an operator is waiting for the registry scan.
 func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	var regErr registryError
 	if ctx.Err() != nil || !errors.As(err, &regErr) {
@@ -98,8 +98,8 @@ func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	}))
 }
 
-// setState moves the retention run to its next state and clears its stored error message. If a deletion has
-// failed, the message is kept so that the operator can see why.
+// setState saves the retention run's new state. It also clears the run's error message, unless one of its
+// deletions failed.
 func (s *retentionStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.retentions SET state = $2, freed = $3,
@@ -150,7 +150,7 @@ func (s *retentionStep) scanRegistry(ctx context.Context) error {
 		if err := checkLostManifests(dangling, facts.Named); err != nil {
 			return err
 		}
-		if facts.Since, err = readFirstUnneededTimes(ctx, tx); err != nil {
+		if facts.Since, err = readWhenContentBecameUnneeded(ctx, tx); err != nil {
 			return err
 		}
 		if err := tx.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&facts.Now); err != nil {
@@ -174,7 +174,7 @@ func checkLostManifests(dangling []registry.Tag, referenced map[string]string) e
 	}
 	for _, tag := range dangling {
 		if reason := needed[tag.Name]; reason != "" {
-			err := fmt.Errorf("the registry has lost %s:%s, which is needed (%s), so nothing is deleted; rebuild it with mesh build MODULE",
+			err := fmt.Errorf("nothing is deleted, because the registry has lost %s:%s, which is needed (reason: %s); rebuild it with mesh build MODULE",
 				tag.Repository, tag.Name, reason)
 			return registryError{err, true}
 		}
@@ -182,8 +182,8 @@ func checkLostManifests(dangling []registry.Tag, referenced map[string]string) e
 	return nil
 }
 
-// modulesBeingBuilt returns the modules with a build in progress, or errConcurrentDelete if any retention run
-// has deleted content since the given time.
+// modulesBeingBuilt returns the modules with a build in progress. It fails with errConcurrentDelete if
+// registry content was deleted after since, because the caller's view of the registry is then out of date.
 func (s *retentionStep) modulesBeingBuilt(ctx context.Context, since time.Time) (building []string, err error) {
 	err = s.Tx(ctx, func(tx pgx.Tx) error {
 		if err := builds.HoldRequests(ctx, tx); err != nil { // taking this lock also waits for a running batch of deletions to commit
@@ -311,12 +311,13 @@ func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items 
 	return true, nil
 }
 
-// deleteBatch deletes manifests from the registry until batchTime passes. It returns the state of each
+// deleteBatch deletes manifests from the registry until batchTime has elapsed. It returns the state of each
 // processed item, and the error message of the last deletion that the registry refused.
 //
-// On shutdown it waits for the request in flight. If the request were cancelled, the registry could still
-// execute it after builds have resumed, and delete content that a build is reusing. That risk remains if
-// the registry stalls beyond batchLimit, because the transaction that blocks builds cannot stay open longer.
+// New builds are blocked during a batch, so that they cannot reuse content that is being deleted. The
+// registry may still execute a cancelled request after builds resume. So even on shutdown, deleteBatch waits
+// for the request in flight. It gives up and accepts that risk after batchLimit, because the transaction that
+// blocks builds cannot stay open longer.
 func (s *retentionStep) deleteBatch(
 	shutdownCtx context.Context, items []pendingDeletion, modulesBeingBuilt []string,
 ) (itemStates []string, lastRefusal string, err error) {

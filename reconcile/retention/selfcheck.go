@@ -14,8 +14,9 @@ import (
 // garbageThreshold is the minimum reclaimable registry space, in bytes, that `mesh doctor` reports.
 const garbageThreshold = 1 << 30
 
-// selfCheck reports on the last retention run, without contacting the registry.
-func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+// checkLastRegistryCleanup reports a finding if the last registry cleanup failed, or if its plan shows that
+// much space can be freed. It reads only the database.
+func checkLastRegistryCleanup(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	var state, lastError string
 	var plan *api.RetentionPlan
 	err := c.Store.QueryRow(ctx, `SELECT state, trouble, plan FROM mesh.retentions WHERE state <> 'looking' ORDER BY asked_at DESC LIMIT 1`).
@@ -27,7 +28,7 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 		return nil, fmt.Errorf("load the latest retention run: %w", err)
 	case state == api.RetentionFailed:
 		return []api.Finding{{
-			Check: "registry.retention", Severity: extension.SeverityWarning, Message: "the last retention of the registry failed: " + lastError,
+			Check: "registry.retention", Severity: extension.SeverityWarning, Message: "the last registry cleanup failed: " + lastError,
 			Fix: "check that the registry is reachable, then run mesh registry retain",
 		}}, nil
 	case state == api.RetentionPlanned && plan.Bytes+plan.Unnamed.Bytes >= garbageThreshold:

@@ -79,8 +79,8 @@ func readPlanItems(ctx context.Context, q inventory.Queryer, id string) ([]api.R
 	return items, nil
 }
 
-// saveRetentionPlan stores the plan of the retention run with the given id, and updates the table of unneeded
-// registry content. It skips the plan's items if the run's database row has already been deleted.
+// saveRetentionPlan stores what a retention run plans to delete, unless the run no longer exists. In either
+// case it updates mesh.unneeded, the table of registry content that nothing needs.
 func saveRetentionPlan(ctx context.Context, tx pgx.Tx, id string, plan Plan, summary api.RetentionPlan) error {
 	summary.Items = nil
 	updated, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, plan = $3 WHERE id = $1`, id, api.RetentionPlanned, summary)
@@ -107,7 +107,7 @@ DELETE FROM mesh.unneeded u WHERE NOT EXISTS (
 INSERT INTO mesh.unneeded (repository, digest) SELECT * FROM unnest($1::text[], $2::text[]) ON CONFLICT DO NOTHING`, repositories, digests)
 	}
 	if err != nil {
-		return fmt.Errorf("record unneeded registry content: %w", err)
+		return fmt.Errorf("mark registry content as no longer needed: %w", err)
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func storePlannedDeletions(ctx context.Context, tx pgx.Tx, id string, plan Plan)
 	var rows [][]any
 	for _, e := range plan {
 		if e.State != Goes {
-			break // the plan lists the entries to delete first, so none remain
+			break // deletions are sorted first in the plan, so there are no more
 		}
 		earlier := e.Earlier
 		if earlier == nil {

@@ -29,8 +29,8 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The name of the rollout reconciler, and the work queue key of its scheduled runs. Every run processes all
-// rollouts, whatever its key.
+// workKind is the name of the rollout reconciler, and periodicKey is the work queue key of its periodic runs.
+// The reconciler ignores the key and always processes all rollouts.
 const (
 	workKind    = "rollout"
 	periodicKey = "all"
@@ -100,7 +100,7 @@ func rolloutEventSubject(id string) extension.Resource {
 
 func startRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutStartIn) (api.Rollout, error) {
 	if len(in.Plans) == 0 {
-		return api.Rollout{}, &api.Error{Code: api.CodeInvalidInput, Message: "no plan was given", Remedy: "mesh rollout start --behind"}
+		return api.Rollout{}, &api.Error{Code: api.CodeInvalidInput, Message: "a rollout needs at least one node plan", Remedy: "mesh rollout start --behind"}
 	}
 	size, err := api.WaveSize(in.Wave, len(in.Plans))
 	if err != nil {

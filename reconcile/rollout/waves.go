@@ -104,8 +104,8 @@ func groupByWave(nodes []api.RolloutNode) [][]api.RolloutNode {
 	return out
 }
 
-// pushWave pushes the reviewed plans to a wave's nodes. It is idempotent, so it is safe to repeat after a
-// controller crash.
+// pushWave pushes to each waiting node in a rollout wave, passing the hash of the plan that the operator
+// reviewed. It is safe to repeat after a controller crash.
 func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave []api.RolloutNode) (problem string, err error) {
 	// An operator may have paused the rollout since it was read, so check its state again. A pause that
 	// arrives just after this check is too late to stop this wave.
@@ -176,8 +176,8 @@ func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollo
 		if err != nil {
 			return fmt.Errorf("record which nodes have applied the rollout's push: %w", err)
 		}
-		// Check the rollout again when the wait between waves ends. This needs a new work queue key: the key
-		// being processed now would run again immediately.
+		// Schedule another check for the end of the wait between waves. The timestamp makes the work queue
+		// key unique, because re-enqueuing the current key would trigger the check immediately.
 		soakEnd := run.Clock.Now().Add(time.Duration(rollout.Soak)*time.Second + clockTolerance)
 		return run.Work.Enqueue(ctx, tx, workKind, fmt.Sprintf("%s/%d", rollout.ID, soakEnd.UnixMilli()), soakEnd)
 	})

@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// credentialRow is the stored credential with which one module accesses one provision. The variant field
-// summarises the values that the credential was generated from, such as the provider's address. If they
-// change, the credential is regenerated.
+// credentialRow is a module's stored credential for one provision. Its variant field identifies the inputs
+// that the credential was generated from, such as the provider's address. When those inputs change, the
+// credential is regenerated.
 type credentialRow struct {
 	provider, providerNode, variant string
 	credential                      schema.Sealed
@@ -112,7 +112,7 @@ func (s *Secrets) ensureRegistryCredential(
 		return nil, err
 	}
 	var changed []string
-	if before.grant != nil { // recompose the previous provider's node to remove its grant
+	if before.grant != nil { // the previous provider still has the old credential, so its node needs a new declaration
 		changed = append(changed, before.providerNode)
 	}
 	return changed, upsertCredential(ctx, tx, consumer, recipient.node, binding.Provision, after)
@@ -135,7 +135,7 @@ ON CONFLICT (consumer, node, provision) DO UPDATE SET provider = excluded.provid
   request = excluded.request, version = excluded.version, made_at = excluded.made_at`,
 		consumer, node, provision, r.provider, r.providerNode, r.variant, r.credential, r.grant, r.version)
 	if err != nil {
-		return fmt.Errorf("store module %s's credential for provision %s on node %s: %w", consumer, provision, node, err)
+		return fmt.Errorf("store module %s's credential for required service %s on node %s: %w", consumer, provision, node, err)
 	}
 	return nil
 }

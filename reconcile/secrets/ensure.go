@@ -13,14 +13,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Kept is the result of [Secrets.Ensure]: the sealed secrets, credentials and grants to put in one node's
-// declaration. Its Stale field lists the other nodes that must be recomposed: providers whose grants changed,
-// and nodes that use one of this node's changed public keys.
+// Kept is the result of [Secrets.Ensure]: the sealed secrets and credentials to put in one node's
+// declaration. Stale lists other nodes whose declarations must now be recomputed, because they contain a
+// credential or public key that Ensure changed.
 type Kept struct {
 	Secrets       []compose.Secret
 	Credentials   []compose.Credential
 	Grants        []compose.Grant
-	PublicKeys    []compose.PublicKey // for each module on this node, its public keys from all the nodes that run it
+	PublicKeys    []compose.PublicKey // public keys of this node's modules, including those modules' keys on other nodes
 	ArtifactStore *schema.ArtifactStore
 	Stale         []string
 }
@@ -143,7 +143,7 @@ WHERE provider_node = $1 AND request IS NOT NULL
   AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = consumer AND a.node = credentials.node)
 ORDER BY provider, consumer, node`, node)
 	if err != nil {
-		return fmt.Errorf("read grants for the providers on node %s: %w", node, err)
+		return fmt.Errorf("load the consumer credentials to deliver to provider modules on node %s: %w", node, err)
 	}
 	result.Grants, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Grant, error) {
 		var g compose.Grant
@@ -151,7 +151,7 @@ ORDER BY provider, consumer, node`, node)
 		return g, err
 	})
 	if err != nil {
-		return fmt.Errorf("read grants for the providers on node %s: %w", node, err)
+		return fmt.Errorf("load the consumer credentials to deliver to provider modules on node %s: %w", node, err)
 	}
 	return nil
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Put stores an extension's secret in the external store that secret.Store names, or by default in the
-// database. Values in the database are encrypted with the controller's key, and decrypt only under the same
-// secret name. It implements [extension.Secrets].
+// Put stores an extension's secret. It uses the external store named by secret.Store, or the database if that
+// field is empty. In the database, the value is encrypted with the controller's key, using the secret's name
+// as associated data. Put implements [extension.Secrets].
 func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, value []byte) error {
 	if secret.Store != "" {
 		store, err := s.lookupExternalStore(secret)

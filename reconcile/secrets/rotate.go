@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// rotateSecret regenerates a secret and seals it to every node that needs it. The nodes receive it with the
-// next push.
+// rotateSecret generates a new value for a secret and encrypts it for every node that needs it. The nodes
+// receive it with the next push.
 func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretRotateIn) (api.SecretRotateOut, error) {
 	out := api.SecretRotateOut{Nodes: []string{in.Node}}
 	mesh, err := inventory.MeshOf(ctx, tx, in.Node)

@@ -76,8 +76,8 @@ func generateKeyPair() (private, public string, err error) {
 	return base64.StdEncoding.EncodeToString(key.Bytes()), base64.StdEncoding.EncodeToString(key.PublicKey().Bytes()), nil
 }
 
-// accountName returns the user and database name for a consumer. A name over PostgreSQL's limit of 63 bytes
-// is truncated and ends in a hash.
+// accountName returns "<consumer>_<node>", which a module uses as both its user name and its database name. A
+// name over PostgreSQL's limit of 63 bytes is truncated and ends in a hash.
 func accountName(consumer, node string) string {
 	name := consumer + "_" + node
 	if len(name) <= 63 {

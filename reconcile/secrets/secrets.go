@@ -119,9 +119,9 @@ func (s *Secrets) ensureGeneratedSecret(
 	return true, s.storeSecretVersion(ctx, tx, recipient, before, []byte(value))
 }
 
-// readPublicKeys returns the public key of every key-pair secret that the given modules have on any node. It
-// skips a key pair if the node's sealing key has changed since, because the node can then no longer decrypt
-// the private key.
+// readPublicKeys returns the public keys of the given modules' key-pair secrets, on all nodes. It skips a
+// pair whose private key was encrypted to a node's former sealing key, because that node can no longer use
+// it.
 func readPublicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose.PublicKey, error) {
 	if len(modules) == 0 {
 		return nil, nil
@@ -134,7 +134,7 @@ WHERE s.module = ANY($1) AND s.variant <> '' ORDER BY s.node, s.module, s.name`,
 	}
 	keys, err := pgx.CollectRows(rows, pgx.RowToStructByPos[compose.PublicKey])
 	if err != nil {
-		return nil, fmt.Errorf("read the public keys of modules' key-pair secrets: %w", err)
+		return nil, fmt.Errorf("load the public keys of the key pairs generated for modules: %w", err)
 	}
 	return keys, nil
 }

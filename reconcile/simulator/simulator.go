@@ -113,7 +113,7 @@ func (s *Simulation) AddController() *extension.Host {
 	if err == nil {
 		err = host.Initialize(s.t.Context())
 	}
-	if err == nil { // enqueue the reconcilers' periodic work before the first check for due work
+	if err == nil { // Beat enqueues the periodic work, which the simulation would otherwise not see yet
 		err = host.Beat(s.t.Context())
 	}
 	if err != nil {
@@ -184,7 +184,8 @@ func (s *Simulation) Settle() {
 	}
 }
 
-// runDueWork runs each reconciler that has due work once on each controller, in random order.
+// runDueWork finds the reconcilers that have work due, and lets every simulated controller run each of them
+// once. The order is random.
 func (s *Simulation) runDueWork() (ran int) {
 	s.t.Helper()
 	kinds := s.reconcilersWithDueWork()

@@ -156,7 +156,7 @@ func (r repositoryChange) apply(ctx context.Context, tx pgx.Tx) error {
 		if _, err := builds.AddRepository(ctx, tx, *r.add); err != nil {
 			return err
 		}
-		if !r.suspended { // AddRepository already resumed polling, so only a suspension needs another request
+		if !r.suspended { // AddRepository leaves the repository unsuspended, so there is nothing more to do
 			return nil
 		}
 	}

@@ -34,7 +34,7 @@ type repositoryChange struct {
 	suspended bool
 }
 
-func (d *changeSet) addToSummary(action, kind, name, detail string) {
+func (d *changeSet) addChangeToSummary(action, kind, name, detail string) {
 	d.summary = append(d.summary, api.StateChange{Action: action, Kind: kind, Name: name, Detail: detail})
 }
 
@@ -53,7 +53,7 @@ func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
 		d.recordPlacementChanges(current, wanted.Placements)
 	}
 	if wanted.Suspended != nil {
-		d.recordSuspensionChanges(current.suspended, wanted.Suspended)
+		d.diffSuspendedModules(current.suspended, wanted.Suspended)
 	}
 	return d
 }
@@ -91,12 +91,12 @@ func (d *changeSet) recordRepositoryChanges(current []api.Repository, wanted []s
 			change.add = &api.RepositoryAddIn{URL: change.url, Ref: w.Ref, Watch: r.Watch}
 		}
 		d.repositories = append(d.repositories, change)
-		d.addToSummary(action, "repository", change.url, describeFieldChanges(previous, desired))
+		d.addChangeToSummary(action, "repository", change.url, describeFieldChanges(previous, desired))
 	}
 	for _, r := range current {
 		if _, left := watched[repositoryKey(r.URL)]; left {
 			d.unwatch = append(d.unwatch, r.URL)
-			d.addToSummary(api.StateRemove, "repository", r.URL, "")
+			d.addChangeToSummary(api.StateRemove, "repository", r.URL, "")
 		}
 	}
 }
@@ -134,7 +134,7 @@ func (d *changeSet) recordNodeLabelChanges(current []inventory.NodeRow, wanted [
 			}
 		}
 		d.labels = append(d.labels, api.NodeLabelIn{Node: w.Name, Labels: labels})
-		d.addToSummary(api.StateUpdate, "node", w.Name, describeFieldChanges(current[at].Labels, w.Labels))
+		d.addChangeToSummary(api.StateUpdate, "node", w.Name, describeFieldChanges(current[at].Labels, w.Labels))
 	}
 }
 
@@ -156,26 +156,26 @@ func (d *changeSet) recordAssignmentChanges(current []api.Assignment, wanted []s
 		}
 		d.assign = append(d.assign, put)
 		detail := joinNonEmpty(describeFieldChanges(a.Settings, w.Settings), describeFieldChanges(a.Bindings, w.Bindings),
-			describeFieldChanges(pinAsFieldMap(explicitPin(a)), pinAsFieldMap(w.At)))
+			describeFieldChanges(pinnedDigestToMap(explicitPin(a)), pinnedDigestToMap(w.At)))
 		d.replicaTakenOver[w.Module] = d.replicaTakenOver[w.Module] || known && a.Origin == inventory.OriginPlacer
 		switch {
 		case !known:
-			d.addToSummary(api.StateAdd, "assignment", name, detail)
+			d.addChangeToSummary(api.StateAdd, "assignment", name, detail)
 		case isManualAssignment(a):
-			d.addToSummary(api.StateUpdate, "assignment", name, detail)
+			d.addChangeToSummary(api.StateUpdate, "assignment", name, detail)
 		default:
-			d.addToSummary(api.StateUpdate, "assignment", name, joinNonEmpty(fmt.Sprintf("now assigned explicitly (was %s)", originDescriptions[a.Origin]), detail))
+			d.addChangeToSummary(api.StateUpdate, "assignment", name, joinNonEmpty(fmt.Sprintf("now assigned explicitly (was %s)", originDescriptions[a.Origin]), detail))
 		}
 	}
 	for _, a := range current {
 		if _, left := existing[a.Module+"@"+a.Node]; left && isManualAssignment(a) {
 			d.unassign = append(d.unassign, api.UnassignIn{Module: a.Module, Node: a.Node})
-			d.addToSummary(api.StateRemove, "assignment", a.Module+"@"+a.Node, "")
+			d.addChangeToSummary(api.StateRemove, "assignment", a.Module+"@"+a.Node, "")
 		}
 	}
 }
 
-func pinAsFieldMap(pinnedDigest string) map[string]string {
+func pinnedDigestToMap(pinnedDigest string) map[string]string {
 	if pinnedDigest == "" {
 		return nil
 	}
@@ -187,17 +187,17 @@ var originDescriptions = map[string]string{
 	inventory.OriginBrought: "added as a dependency", inventory.OriginGenesis: "installed by genesis", inventory.OriginPlacer: "placed",
 }
 
-func (d *changeSet) recordSuspensionChanges(current, wanted []string) {
+func (d *changeSet) diffSuspendedModules(current, wanted []string) {
 	for _, module := range wanted {
 		if !slices.Contains(current, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module, Suspended: true})
-			d.addToSummary(api.StateAdd, "suspension", module, "")
+			d.addChangeToSummary(api.StateAdd, "suspension", module, "")
 		}
 	}
 	for _, module := range current {
 		if !slices.Contains(wanted, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module})
-			d.addToSummary(api.StateUpdate, "suspension", module, "builds resumed")
+			d.addChangeToSummary(api.StateUpdate, "suspension", module, "builds resumed")
 		}
 	}
 }

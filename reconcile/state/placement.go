@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// linkedToAll is appended to a link type, as in "nvlink-all", to request that every pair of devices has that
-// link.
+// linkedToAll is a suffix for the name of a device interconnect. For example, "nvlink-all" requests devices
+// that are all connected to each other by NVLink.
 const linkedToAll = "-all"
 
 // toMeshPlacement converts a placement request to its mesh.json form.
@@ -64,16 +64,16 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		p = toMeshPlacement(toPlaceRequest(p)) // round CPUs to millicores, as they are stored
 		before, known := existing[p.Name()]
 		delete(existing, p.Name())
-		if !p.From.After(current.readAt) || known && before.From.IsZero() { // already started: ignore the start time, which is no longer stored
+		if !p.From.After(current.readAt) || known && before.From.IsZero() { // a placement's start time is not stored once it has started, so do not compare it
 			p.From = time.Time{}
 		}
 		desired := flattenPlacement(p)
 		if !known {
-			d.addToSummary(api.StateAdd, "placement", p.Name(), describeFieldChanges(nil, desired))
+			d.addChangeToSummary(api.StateAdd, "placement", p.Name(), describeFieldChanges(nil, desired))
 		} else if detail := describeFieldChanges(flattenPlacement(before), desired); detail != "" {
-			d.addToSummary(api.StateUpdate, "placement", p.Name(), detail)
+			d.addChangeToSummary(api.StateUpdate, "placement", p.Name(), detail)
 		} else if d.replicaTakenOver[p.Module] {
-			d.addToSummary(api.StateUpdate, "placement", p.Name(), "replace the replica that is now assigned explicitly")
+			d.addChangeToSummary(api.StateUpdate, "placement", p.Name(), "replace the replica that is now assigned explicitly")
 		} else {
 			continue
 		}
@@ -82,7 +82,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 	for _, p := range current.placements {
 		if _, left := existing[p.Name()]; left {
 			d.unplace = append(d.unplace, api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: new(int)})
-			d.addToSummary(api.StateRemove, "placement", p.Name(), "")
+			d.addChangeToSummary(api.StateRemove, "placement", p.Name(), "")
 		}
 	}
 }

@@ -36,7 +36,7 @@ func lockAssignmentsAndNodes(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-func readSnapshot(ctx context.Context, c *extension.Context, q inventory.Queryer) (snapshot, error) {
+func readCurrentMeshConfig(ctx context.Context, c *extension.Context, q inventory.Queryer) (snapshot, error) {
 	current := snapshot{readAt: c.Clock.Now()}
 	var err error
 	if current.repositories, err = builds.Repositories(ctx, q); err != nil {

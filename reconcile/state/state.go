@@ -36,7 +36,7 @@ func Extension() extension.Extension {
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.StateExport, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
-					current, err := readSnapshot(ctx, c.Context, c.Tx)
+					current, err := readCurrentMeshConfig(ctx, c.Context, c.Tx)
 					if err != nil {
 						return api.StateExportOut{}, err
 					}
@@ -44,7 +44,7 @@ func Extension() extension.Extension {
 					return api.StateExportOut{Document: text}, err
 				}),
 				extension.Handle(api.StatePlan, extension.Options{}, planMeshDocument),
-				extension.Handle(api.StateApply, extension.Options{}, handleApplyMeshJSON),
+				extension.Handle(api.StateApply, extension.Options{}, handleStateApplyRequest),
 			}
 		},
 	}
@@ -55,13 +55,13 @@ func Extension() extension.Extension {
 func planMeshDocument(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
 	tx, err := c.Tx.Begin(ctx)
 	if err != nil {
-		return api.StateOut{}, fmt.Errorf("open savepoint to preview mesh.json: %w", err)
+		return api.StateOut{}, fmt.Errorf("open database savepoint for a dry run of mesh.json: %w", err)
 	}
 	out, err := applyMeshJSON(ctx, c, tx, in)
 	return out, errors.Join(err, tx.Rollback(ctx))
 }
 
-func handleApplyMeshJSON(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
+func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
 	out, err := applyMeshJSON(ctx, c, c.Tx, in.StateIn)
 	if err != nil {
 		return out, err
@@ -91,7 +91,7 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, i
 	if err := lockAssignmentsAndNodes(ctx, tx); err != nil {
 		return api.StateOut{}, err
 	}
-	current, err := readSnapshot(ctx, c.Context, tx)
+	current, err := readCurrentMeshConfig(ctx, c.Context, tx)
 	if err != nil {
 		return api.StateOut{}, err
 	}

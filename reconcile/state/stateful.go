@@ -22,8 +22,8 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	shared := mesh.Shared()
 	recorded, err := inventory.Assignments(ctx, tx)
 	for _, a := range recorded {
-		// Skip a module that Mesh added as a dependency, unless other nodes can use it. A dependency that
-		// serves only its own node follows its consumer to another node.
+		// Skip automatically added dependencies that only their own node can use. They move with their
+		// consumer, so the next loop computes where they will run.
 		if a.Origin != inventory.OriginBrought || slices.Contains(shared, a.Module) {
 			nodes[a.Module] = append(nodes[a.Module], a.Node)
 		}

@@ -27,7 +27,7 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	if err != nil {
 		return nil, err
 	}
-	current, err := readSnapshot(ctx, c, c.Store)
+	current, err := readCurrentMeshConfig(ctx, c, c.Store)
 	out.Differences = len(computeChanges(current, *desired).summary)
 	return out, err
 }
@@ -69,7 +69,7 @@ func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.Stat
 		return nil, err
 	case file == nil:
 		return nil, &api.Error{
-			Code: api.CodeNotFound, Message: "no state repository is set", Remedy: "mesh repo state URL selects the repository that holds mesh.json",
+			Code: api.CodeNotFound, Message: "no state repository is set", Remedy: "select the repository that holds mesh.json: mesh repo state URL",
 		}
 	case file.Error != "":
 		return nil, &api.Error{Code: api.CodeConflict, Message: file.Repository + ": " + file.Error, Remedy: "correct mesh.json and commit"}

@@ -23,9 +23,9 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// These constants belong to the reconciler that removes deleted tenants' data. Its work queue key is either
-// sweepKey, to search for unfinished removals, or a prefix plus a tenant name. The prefix keeps a tenant
-// named "sweep" from colliding with sweepKey.
+// Name and work queue keys of the reconciler that removes deleted tenants' data. sweepKey makes it search for
+// unfinished removals. tenantKeyPrefix plus a tenant name makes it clean up that tenant. Without the prefix,
+// a tenant named "sweep" would collide with sweepKey.
 const (
 	reconcilerName  = "tenancy"
 	sweepKey        = "sweep"
@@ -71,7 +71,8 @@ func Extension() extension.Extension {
 	}
 }
 
-// rowDisablingTenantGrants returns the authorisation table row that disables all grants scoped to tenant.
+// rowDisablingTenantGrants returns a row for the authorisation table. While that row exists, roles granted
+// for the tenant give no permissions.
 func rowDisablingTenantGrants(tenant string) extension.Projected {
 	return extension.Projected{Resource: extension.Resource{Type: "tenant", ID: tenant}, Tenant: tenant, Pending: true}
 }
@@ -124,7 +125,7 @@ func suspendOrResumeTenant(ctx context.Context, c *extension.MethodContext, in a
 		if err := c.Authz.Remove(ctx, c.Tx, rowDisablingTenantGrants(in.Name).Resource); err != nil {
 			return api.Tenant{}, err
 		}
-		return api.Tenant{Name: in.Name, State: api.TenantActive, By: c.Caller.Name}, publishEvent(ctx, c, "tenant.resumed", in.Name, "")
+		return api.Tenant{Name: in.Name, State: api.TenantActive, By: c.Caller.Name}, publishTenantEvent(ctx, c, "tenant.resumed", in.Name, "")
 	}
 	return setTenantState(ctx, c, in.Name, api.TenantSuspended, in.Reason)
 }
@@ -142,7 +143,7 @@ ON CONFLICT (tenant) DO UPDATE SET state = excluded.state, reason = excluded.rea
 	if err := c.Authz.Upsert(ctx, c.Tx, rowDisablingTenantGrants(name)); err != nil {
 		return api.Tenant{}, err
 	}
-	if err := publishEvent(ctx, c, "tenant."+state, name, reason); err != nil {
+	if err := publishTenantEvent(ctx, c, "tenant."+state, name, reason); err != nil {
 		return api.Tenant{}, err
 	}
 	updated, err := readTenants(ctx, c.Tx, name)
@@ -152,7 +153,7 @@ ON CONFLICT (tenant) DO UPDATE SET state = excluded.state, reason = excluded.rea
 	return updated[0], nil
 }
 
-func publishEvent(ctx context.Context, c *extension.MethodContext, event, tenant, reason string) error {
+func publishTenantEvent(ctx context.Context, c *extension.MethodContext, event, tenant, reason string) error {
 	return c.Events.Publish(ctx, c.Tx, extension.Event{
 		Type: event, Tenant: tenant, Subject: rowDisablingTenantGrants(tenant).Resource, Data: map[string]string{"by": c.Caller.Name, "reason": reason},
 	})

@@ -38,8 +38,8 @@ var chaosKinds = map[string]string{"nodes": ShardNode, "pools": ShardPool, "alon
 
 const keysPerKind = 200
 
-// chaosWorkerPrefix selects runChaosWorker in a child test process. The parent passes chaosWorkerPrefix plus
-// a worker ID to startWorkerProcess, in place of a breakpoint name.
+// chaosWorkerPrefix makes a child test process run runChaosWorker. To start one, pass this prefix followed by
+// a worker ID to startWorkerProcess.
 const chaosWorkerPrefix = "worker "
 
 // runChaosWorker runs a queue worker until stdin is closed. The worker records each reconciler run in the

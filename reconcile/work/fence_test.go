@@ -75,10 +75,9 @@ func insertSideEffectRow(tx pgx.Tx, worker, key string, epoch int64) error {
 	return err
 }
 
-// A worker is paused with SIGSTOP, either just before or during a transaction. Its lease expires and a second
-// worker does the work. When the first worker resumes, its transaction must not commit. This depends on the
-// lease check locking the lease row FOR SHARE, which makes the second worker wait for the paused transaction
-// to end.
+// A worker is paused with SIGSTOP just before or during a transaction. Its lease expires and a second worker
+// takes over. When the first worker resumes, it must not be able to commit. The lease check locks the lease
+// row FOR SHARE, so the second worker cannot take over until a paused transaction has ended.
 func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 	t.Parallel()
 	for _, breakpoint := range []string{"within", "before"} {

@@ -78,15 +78,16 @@ func (l *Leases) Release(ctx context.Context, name string, epoch int64) error {
 // Fence returns [ErrFenced] if the lease has changed hands since Acquire returned epoch, its fencing token.
 // Otherwise it locks the lease, so that nobody can take it over until tx ends.
 func (l *Leases) Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error {
-	return scanFenceResult(tx.QueryRow(ctx, fenceSQL, l.fenceQueryArgs(name, epoch)...), name, epoch)
+	return scanLeaseCheckResult(tx.QueryRow(ctx, fenceSQL, l.leaseCheckQueryArgs(name, epoch)...), name, epoch)
 }
 
-func (l *Leases) fenceQueryArgs(name string, epoch int64) []any {
+func (l *Leases) leaseCheckQueryArgs(name string, epoch int64) []any {
 	return []any{name, epoch, fmt.Sprintf("%dms", l.idle.Milliseconds())}
 }
 
-// scanFenceResult reads the result of fenceSQL. No row means that the lease was taken over.
-func scanFenceResult(row pgx.Row, name string, epoch int64) error {
+// scanLeaseCheckResult reads the result of fenceSQL, which checks that a lease is still held. It returns
+// ErrFenced if the lease was taken over.
+func scanLeaseCheckResult(row pgx.Row, name string, epoch int64) error {
 	var set string
 	err := row.Scan(&set)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -105,8 +106,9 @@ func (l *Leases) ensureLeaseRows(ctx context.Context, names []string) error {
 	return nil
 }
 
-// acquireFreeLeases acquires those of the named leases that are free and returns each one's epoch (fencing token).
-// The leases last for ttl or, if worker is not nil, for as long as that worker is alive.
+// acquireFreeLeases tries to acquire each named lease, skipping any that are already held. It returns the
+// fencing token of each acquired lease, by name. If worker is nil, the leases expire after ttl. Otherwise
+// they last as long as that worker is alive.
 func (l *Leases) acquireFreeLeases(ctx context.Context, names []string, ttl time.Duration, worker *string) (map[string]int64, error) {
 	if len(names) == 0 {
 		return nil, nil

@@ -200,9 +200,9 @@ func eventually(t testing.TB, description string, ok func() bool) {
 	testenv.Eventually(t, testenv.Timeout, description, ok)
 }
 
-// scriptedReconciler returns a reconciler and a pointer to the list of keys it has run. Its runs return the
-// given results in order, repeating the last. A result that is neither an error nor an outcome string makes
-// the run panic.
+// scriptedReconciler returns a fake reconciler and a list that records the key of each call to it. Each call
+// returns the next value in results, and the last value repeats. A value that is not an error or a string
+// causes a panic.
 func scriptedReconciler(name string, results ...any) (Reconciler, *[]string) {
 	var mu sync.Mutex
 	keys := &[]string{}

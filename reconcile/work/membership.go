@@ -41,7 +41,7 @@ type workerLeases struct {
 // heldLease is a lease that this worker holds. Its context is cancelled when the lease is lost or released.
 type heldLease struct {
 	epoch  int64
-	until  time.Time // local estimate of the expiry, used to skip work early; the database decides who holds the lease
+	until  time.Time // estimated time at which the lease expires; only the expiry in the database is authoritative
 	ctx    context.Context
 	cancel context.CancelFunc
 }
@@ -83,7 +83,7 @@ func (m *workerLeases) heartbeat(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.addLeases(taken, until)
+	m.recordAcquiredLeases(taken, until)
 	return nil
 }
 
@@ -109,8 +109,9 @@ func (m *workerLeases) desiredLeases(ctx context.Context) ([]string, error) {
 	return wanted, nil
 }
 
-// possibleLeases returns every lease that this worker could hold, in order.
-func (m *workerLeases) possibleLeases() []string {
+// eligibleLeaseNames returns the names of all leases that this worker may acquire: singleton leases first,
+// then shard leases.
+func (m *workerLeases) eligibleLeaseNames() []string {
 	names := append([]string(nil), m.singletons...)
 	if m.sharded {
 		for shard := range Shards {
@@ -120,9 +121,9 @@ func (m *workerLeases) possibleLeases() []string {
 	return names
 }
 
-// syncLeases updates the worker's in-memory leases. dbEpochs lists the leases that the database says this
-// worker holds. A lease is extended if it is in both dbEpochs and desired, and dropped otherwise. The caller
-// must then release and acquire the returned leases in the database.
+// syncLeases updates the worker's in-memory leases. dbEpochs lists the leases that this worker holds
+// according to the database. A lease is extended if it is in both dbEpochs and desired, and dropped
+// otherwise. The caller must then update the database: release toRelease and acquire toAcquire.
 func (m *workerLeases) syncLeases(dbEpochs map[string]int64, desired []string, until time.Time) (toRelease map[string]int64, toAcquire []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -146,7 +147,7 @@ func (m *workerLeases) syncLeases(dbEpochs map[string]int64, desired []string, u
 	return toRelease, toAcquire
 }
 
-func (m *workerLeases) addLeases(taken map[string]int64, until time.Time) {
+func (m *workerLeases) recordAcquiredLeases(taken map[string]int64, until time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, epoch := range taken {
@@ -231,7 +232,7 @@ func Owner(workers []string, shard int) string {
 		h := fnv.New64a()
 		h.Write([]byte(worker))
 		h.Write([]byte{0, byte(shard)})
-		rank := mixBits(h.Sum64())
+		rank := mixHashBits(h.Sum64())
 		if owner == "" || rank > best || rank == best && worker < owner {
 			owner, best = worker, rank
 		}
@@ -239,8 +240,9 @@ func Owner(workers []string, shard int) string {
 	return owner
 }
 
-// mixBits applies the MurmurHash3 finaliser, so that the last byte hashed by FNV affects all bits.
-func mixBits(x uint64) uint64 {
+// mixHashBits scrambles an FNV hash with the MurmurHash3 finaliser. Without it, inputs that differ only in
+// their last byte would have similar hashes.
+func mixHashBits(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
 	x ^= x >> 33

@@ -258,7 +258,7 @@ func TestStopCancelsRun(t *testing.T) {
 	}}))
 	b.enqueue("widgets", "a")
 	<-running
-	stop() // waits for the run to return
+	stop() // blocks until the running reconciler returns
 	row, ok := b.readQueueRow("widgets", "a")
 	if !ok || row.dueIn > 0 || row.attempts != 0 {
 		t.Errorf("after Stop the key is %+v, %v; want it due, without a failure", row, ok)
@@ -360,8 +360,8 @@ func TestAnotherProcessIsWokenByNotification(t *testing.T) {
 			eventually(t, "the other process was listening", func() bool {
 				return queryValue[int](b, `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'`) == 1
 			})
-			// The runner polls once when it starts listening, and may find the first key that way. It can
-			// learn of the second key only through NOTIFY.
+			// The runner polls the queue once when it starts listening, so it could find a key without a
+			// NOTIFY. Let it process one key first. It can then learn of the second key only through NOTIFY.
 			b.enqueue("widgets", "first")
 			<-ran
 			begin := b.Tx
@@ -438,8 +438,8 @@ UNION ALL SELECT 'work ' || kind || ' ' || key, xmin::text FROM mesh.work`)
 	}
 }
 
-// After a lost response or a restart with the same ID, the database lists leases that the worker is unaware
-// of. Its next heartbeat reacquires or releases them.
+// A worker can hold leases in the database without knowing it, if a query's response was lost or the worker
+// restarted with the same ID. The worker's next heartbeat must reacquire or release those leases.
 func TestWorkerRecoversUnknownLeases(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)

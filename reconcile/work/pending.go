@@ -19,9 +19,9 @@ type Filter struct {
 	Limit int                 // maximum number of keys; 0 for no limit
 }
 
-// Pending returns the work queue keys that are queued or running, in no particular order. It reads one
-// database snapshot, so if a reconciler enqueues follow-up work and finishes, at least one of the two items
-// is seen.
+// Pending returns the work queue keys that are queued or running, in no particular order. It reads a single
+// database snapshot. So the queue never appears empty in the moment when one item finishes and its follow-up
+// work is enqueued.
 func Pending(ctx context.Context, q Queryer, filter Filter) ([]string, error) {
 	var wholeKinds, keyKinds, keys []string
 	for kind, selected := range filter.Kinds {

@@ -62,7 +62,7 @@ type Queue struct {
 	id            string
 	mu            sync.Mutex
 	wakes         map[string]chan struct{} // wake-up channels of this process's reconcilers, by reconciler name
-	notifyPending chan struct{}            // signalled when other processes need a NOTIFY
+	notifyPending chan struct{}            // signals that a PostgreSQL NOTIFY must be sent to wake workers in other processes
 }
 
 // NewQueue returns a queue for the process with the given ID.

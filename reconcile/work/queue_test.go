@@ -112,8 +112,9 @@ func TestKeyEnqueuedDuringRunRunsAgain(t *testing.T) {
 	}
 }
 
-// A key that is enqueued while it is being reconciled must run again. The runner detects this by the queue
-// row's version, but deleting and recreating the row resets the version, so the row can look unchanged.
+// A key that is enqueued while it is being reconciled must run again. The runner normally notices that the
+// version of the key's queue row has increased. This test deletes and recreates the row instead, which resets
+// the version and makes the row look unchanged.
 func TestKeyRecreatedDuringRunRunsAgain(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)

@@ -45,8 +45,8 @@ type Reconciler struct {
 	Run      func(ctx context.Context, run *Run, key string) (string, error)
 }
 
-// Periodic is a work queue key that is reconciled repeatedly, beginning when a [Runner] first starts. The
-// Every field is the delay between runs.
+// Periodic schedules repeated runs of a reconciler for one work queue key. The schedule begins when a
+// [Runner] first starts. [Periodic.Every] is the delay between runs.
 type Periodic struct {
 	Key   string
 	Every time.Duration

@@ -40,7 +40,7 @@ func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueI
 		run.Shard = -1
 	}
 	run.Tx = func(ctx context.Context, fn func(tx pgx.Tx) error) error {
-		return r.runFencedTx(ctx, c, fn)
+		return r.runTxIfLeaseHeld(ctx, c, fn)
 	}
 	started := time.Now()
 	outcome, err := callReconciler(runCtx, l, run, c.key)
@@ -80,8 +80,9 @@ func callReconciler(ctx context.Context, l *reconcilerState, run *Run, key strin
 	return l.Run(ctx, run, key)
 }
 
-// runFencedTx runs fn in a transaction that first checks and locks the lease covering the queue item.
-func (r *Runner) runFencedTx(ctx context.Context, c queueItem, fn func(tx pgx.Tx) error) error {
+// runTxIfLeaseHeld runs fn in a transaction, after verifying that this worker still holds the queue item's
+// lease. The lease stays locked until the transaction ends.
+func (r *Runner) runTxIfLeaseHeld(ctx context.Context, c queueItem, fn func(tx pgx.Tx) error) error {
 	return Transact(ctx, r.config.Store, func(tx pgx.Tx) error {
 		if err := r.leases.Fence(ctx, tx, c.lease, c.held.epoch); err != nil {
 			return err
@@ -90,8 +91,8 @@ func (r *Runner) runFencedTx(ctx context.Context, c queueItem, fn func(tx pgx.Tx
 	})
 }
 
-// contextForRecordingOutcome returns the context for recording a run's outcome. It ignores cancellation, because the run has
-// already taken effect and should be recorded even during shutdown.
+// contextForRecordingOutcome returns a context for saving a reconciler's result. It is not cancelled with
+// ctx, so that completed work is still recorded during shutdown.
 func (r *Runner) contextForRecordingOutcome(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), r.config.LeaseTTL)
 }
@@ -159,13 +160,13 @@ func (r *Runner) recordOutcome(ctx context.Context, l *reconcilerState, c queueI
 	// holds the lock on the key's queue row, which would block anyone enqueuing that key.
 	lease, epoch := c.lease, c.held.epoch
 	var batch pgx.Batch
-	batch.Queue(fenceSQL, r.leases.fenceQueryArgs(lease, epoch)...)
+	batch.Queue(fenceSQL, r.leases.leaseCheckQueryArgs(lease, epoch)...)
 	if outcome == Done && !periodic {
 		batch.Queue(finishDeleteSQL, l.Name, c.key, c.generation, c.due, lease, epoch)
 	}
 	batch.Queue(finishMoveSQL, l.Name, c.key, c.generation, delay, attempts, message, lease, epoch)
 	results := r.config.Store.SendBatch(ctx, &batch)
-	err := scanFenceResult(results.QueryRow(), lease, epoch)
+	err := scanLeaseCheckResult(results.QueryRow(), lease, epoch)
 	if err = errors.Join(err, results.Close()); err != nil {
 		r.config.Log.Warn("failed to record reconciler outcome", "reconciler", l.Name, "key", c.key, "error", err)
 	}

@@ -48,7 +48,7 @@ type Runner struct {
 	heartbeatMu sync.Mutex
 }
 
-// reconcilerState is a reconciler together with the work queue keys that this process is running for it.
+// reconcilerState tracks which work queue keys a reconciler is currently handling in this process.
 type reconcilerState struct {
 	Reconciler
 	wake chan struct{}
@@ -57,8 +57,7 @@ type reconcilerState struct {
 	running map[string]*runningKey // runs in progress, by work queue key
 }
 
-// runningKey is a work queue key that is being processed. It exists from the time the key is read from the
-// queue until the reconciler's result is stored.
+// runningKey tracks one work queue key, from when it is dequeued until its reconciler's result is stored.
 type runningKey struct {
 	shard    int16
 	dueAgain bool // a poll returned the key while it was running, so poll again when the run ends
@@ -146,9 +145,9 @@ func (r *Runner) Serve(ctx context.Context) {
 	}
 }
 
-// heartbeatLoop sends three heartbeats per lease TTL. Cancelling ctx does not interrupt a heartbeat in
-// progress: the database might grant leases that this process never learns of or releases, and other workers
-// would have to wait for them to expire.
+// heartbeatLoop sends three heartbeats per lease TTL. A heartbeat in progress always finishes, even if ctx is
+// cancelled. An interrupted one could acquire leases without this process knowing, which would block other
+// workers until those leases expire.
 func (r *Runner) heartbeatLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		beatCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.LeaseTTL/3)
@@ -170,7 +169,7 @@ func (r *Runner) Beat(ctx context.Context) error {
 	r.heartbeatMu.Lock()
 	defer r.heartbeatMu.Unlock()
 	if !r.created {
-		if err := r.leases.ensureLeaseRows(ctx, r.member.possibleLeases()); err != nil {
+		if err := r.leases.ensureLeaseRows(ctx, r.member.eligibleLeaseNames()); err != nil {
 			return err
 		}
 		if err := r.seedPeriodicKeys(ctx); err != nil {
@@ -257,8 +256,9 @@ const pollBatch = 256
 
 func (r *Runner) pollBatchSize() int { return max(pollBatch, r.config.Concurrency) }
 
-// queueItem is a work queue row that is ready to run, and the lease that lets this worker run it. The worker
-// acquires the lease before it reads the row, so no other worker can have processed the row in between.
+// queueItem is a work queue row that is due, together with the lease that allows this worker to process it.
+// The row is read only after the lease is acquired, so it cannot be a stale copy of work that another worker
+// has finished.
 type queueItem struct {
 	key        string
 	shard      int
@@ -269,7 +269,8 @@ type queueItem struct {
 	held       *heldLease
 }
 
-// takeDueItems reads the due queue items covered by this worker's leases and marks them as running.
+// takeDueItems reads the queue items that are due to run and marks them as running. It reads only the shards
+// for which this worker holds a lease.
 func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState) ([]queueItem, error) {
 	held := r.member.activeLeases()
 	shards := l.runnableShards(r.config.Role, held)
@@ -306,7 +307,8 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState) ([]queueI
 	return l.markRunning(items, busy), nil
 }
 
-// leaseName returns the name of the lease that covers a shard's keys.
+// leaseName returns the name of the lease that a worker must hold to run this reconciler on a shard of the
+// work queue.
 func (l *reconcilerState) leaseName(role string, shard int) string {
 	if l.ShardBy == ShardNone {
 		return singletonLeaseName(l.Name)
@@ -332,9 +334,9 @@ func (l *reconcilerState) runningKeys() map[string]*runningKey {
 	return maps.Clone(l.running)
 }
 
-// markRunning marks polled queue items as running and returns them. It omits an item whose key was already
-// being processed during the poll, because that run may have changed the item's row. Such a key is polled
-// again when its run ends.
+// markRunning takes the items just read from the queue, marks those that can start as running, and returns
+// them. It skips keys in runningAtPoll. A reconciler was processing those while the queue was read, so their
+// items may be stale. They are read again after that reconciler finishes.
 func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[string]*runningKey) []queueItem {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -352,8 +354,8 @@ func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[strin
 	})
 }
 
-// markNotRunning records that key is no longer being processed. If pollAgain is true, it also wakes the
-// reconciler to poll the queue; set it if the key's row may still be due.
+// markNotRunning records that key is no longer being processed. Set pollAgain if the key may still have work
+// due: the reconciler then polls the queue immediately.
 func (l *reconcilerState) markNotRunning(key string, pollAgain bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

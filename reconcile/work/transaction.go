@@ -52,15 +52,15 @@ func (stmt queuedStatement) readResult(results pgx.BatchResults) error {
 // Transact runs fn in one READ COMMITTED transaction whose AfterCommit hooks run once it has
 // committed.
 func Transact(ctx context.Context, pool *store.Pool, fn func(tx pgx.Tx) error) error {
-	return transact(ctx, pool, pgx.TxOptions{}, fn)
+	return runInTransaction(ctx, pool, pgx.TxOptions{}, fn)
 }
 
 // TransactRead is like Transact, but the transaction is read-only and sees a single snapshot.
 func TransactRead(ctx context.Context, pool *store.Pool, fn func(tx pgx.Tx) error) error {
-	return transact(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, fn)
+	return runInTransaction(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, fn)
 }
 
-func transact(ctx context.Context, pool *store.Pool, options pgx.TxOptions, fn func(tx pgx.Tx) error) error {
+func runInTransaction(ctx context.Context, pool *store.Pool, options pgx.TxOptions, fn func(tx pgx.Tx) error) error {
 	conn, err := pool.Acquire(ctx)
 	if err != nil {
 		return err
@@ -158,9 +158,9 @@ func (t *transaction) sendWithQueued(ctx context.Context, callerBatch *pgx.Batch
 	return results
 }
 
-// wrapQueuedError prefixes err with the operation name of the queued statement that caused it. If pgx cannot
-// prepare or encode one statement of a batch, it reports the error on the first statement, so the failing one
-// is identified by its SQL text.
+// wrapQueuedError prefixes err with the operation name of the batched statement that failed. Normally that is
+// the one passed as first. However, pgx returns errors from preparing or encoding any statement as the
+// batch's first result. For those, the failed statement is found by its SQL text.
 func wrapQueuedError(err error, first queuedStatement, all []queuedStatement) error {
 	var unsent pgx.ErrPreprocessingBatch
 	if errors.As(err, &unsent) {
@@ -287,7 +287,7 @@ var closedTx = func() pgx.Tx {
 
 func (t *transaction) Rollback(ctx context.Context) error {
 	begun := t.Tx
-	if len(t.queued) > 0 && t.failed == nil { // callers of QueueQueryRow must learn that their query never ran
+	if len(t.queued) > 0 && t.failed == nil { // fail the queued statements, so that reading their results returns an error
 		t.failed = pgx.ErrTxClosed
 	}
 	t.Tx, t.queued = closedTx, nil
@@ -332,7 +332,8 @@ func (t *transaction) commit(ctx context.Context) error {
 	return t.Tx.Commit(ctx)
 }
 
-// lastRows wraps the rows of a batch's last statement. Closing them closes the batch.
+// lastRows holds the result rows of the last statement in a pgx batch. Its Close method also closes the
+// batch.
 type lastRows struct {
 	pgx.Rows
 	results pgx.BatchResults

@@ -352,7 +352,7 @@ func TestCancelledContextKeepsQueuedStatements(t *testing.T) {
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-		for range 2 { // before and after BEGIN is sent
+		for range 2 { // the first iteration starts before BEGIN is sent, the second after
 			if err := QueueExec(t.Context(), tx, "insert effect", insertSQL, "queued"); err != nil {
 				return err
 			}

@@ -9,10 +9,10 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// listenLoop receives PostgreSQL notifications on a dedicated connection and wakes this process's workers.
-// That covers work enqueued by other processes, or in transactions that this package did not open. After each
-// connect, it first runs LISTEN and then wakes the workers once, so that they find work enqueued while it was
-// not listening.
+// listenLoop wakes this process's workers whenever PostgreSQL announces new work on a dedicated LISTEN
+// connection. This is how they learn of work enqueued by other processes, or in transactions opened outside
+// this package. Notifications are lost while disconnected, so listenLoop also wakes the workers each time it
+// has started listening.
 func (r *Runner) listenLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := r.listenForWorkUntilError(ctx); err != nil && ctx.Err() == nil {

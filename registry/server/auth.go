@@ -41,7 +41,7 @@ func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.next.ServeHTTP(w, r)
 		return
 	}
-	if action := registryWideAction(r); action != "" {
+	if action := requiredRegistryWideAction(r); action != "" {
 		if !claims.Allows(registry.WholeRegistry, action) {
 			g.denyRequest(w, r, claims, "this registry")
 			return
@@ -58,7 +58,7 @@ func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		registry.Refuse(w, http.StatusNotFound, "NAME_INVALID", "not a registry API path")
 		return
 	}
-	if !g.isAllowed(claims, repository, r) {
+	if !g.claimsAllowRequest(claims, repository, r) {
 		g.denyRequest(w, r, claims, repository)
 		return
 	}
@@ -76,8 +76,9 @@ func (g *authHandler) denyRequest(w http.ResponseWriter, r *http.Request, claims
 	registry.Refuse(w, http.StatusForbidden, "DENIED", "the token of "+claims.Subject+" does not allow "+r.Method+" in "+scope)
 }
 
-// registryWideAction returns the registry-wide action that a request requires, or "" if there is none.
-func registryWideAction(r *http.Request) string {
+// requiredRegistryWideAction returns the permission needed to list all repositories or to collect garbage, if
+// r requests one of those. It returns "" for any other request.
+func requiredRegistryWideAction(r *http.Request) string {
 	switch {
 	case r.URL.RawPath != "":
 	case r.URL.Path == "/v2/_catalog" && r.Method == http.MethodGet:
@@ -106,7 +107,7 @@ func requestRepository(r *http.Request) (string, bool) {
 	return match[1], true
 }
 
-func (g *authHandler) isAllowed(claims registry.Claims, repository string, r *http.Request) bool {
+func (g *authHandler) claimsAllowRequest(claims registry.Claims, repository string, r *http.Request) bool {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
 		return claims.Allows(repository, registry.ActionPull)

@@ -20,9 +20,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// blobStore keeps garbage collection from deleting blobs that are about to be referenced. When a client with
-// push permission reads, uploads or references a blob, its modification time is updated, which restarts its
-// grace period. The blob also cannot be deleted until the request completes.
+// blobStore protects blobs from garbage collection while a client is pushing an image that will use them. The
+// collector skips recently modified blobs. So whenever a client with push permission reads, uploads or
+// references a blob, blobStore updates the blob's modification time. It also blocks deletion of the blob
+// until that request completes.
 type blobStore struct {
 	dir    string
 	driver driver.StorageDriver // Distribution's driver for the storage directory
@@ -56,10 +57,10 @@ func (s *blobStore) protectBlobsFromGC(digests []string) (done func()) {
 
 var digestPathPattern = regexp.MustCompile(`/(?:blobs|manifests)/(sha256:[0-9a-f]{64})$`)
 
-// serveWithBlobsProtectedFromGC serves a request from a client with push permission, protecting the blobs that it
-// references.
+// serveWithBlobsProtectedFromGC passes r to next. While next runs, garbage collection cannot delete the blobs
+// that r references. It is used for clients that have push permission.
 func (s *blobStore) serveWithBlobsProtectedFromGC(w http.ResponseWriter, r *http.Request, next http.Handler) error {
-	digests, err := requestDigests(w, r)
+	digests, err := extractDigestsFromRequest(w, r)
 	if err != nil {
 		return err
 	}
@@ -74,9 +75,9 @@ func (s *blobStore) serveWithBlobsProtectedFromGC(w http.ResponseWriter, r *http
 	return nil
 }
 
-// requestDigests returns the digests in a request's path, query and manifest body. If the body cannot be
+// extractDigestsFromRequest returns the digests in a request's path, query and manifest body. If the body cannot be
 // read, it also writes the error response.
-func requestDigests(w http.ResponseWriter, r *http.Request) ([]string, error) {
+func extractDigestsFromRequest(w http.ResponseWriter, r *http.Request) ([]string, error) {
 	var digests []string
 	if match := digestPathPattern.FindStringSubmatch(r.URL.Path); match != nil {
 		digests = append(digests, match[1])

@@ -72,8 +72,9 @@ func (c *garbageCollector) close() {
 	c.running.Wait()
 }
 
-// ServeHTTP starts a collection or waits for the running one. The query parameters are grace (a duration),
-// dry=1 for a dry run, and run, the ID of a collection to wait for.
+// ServeHTTP starts a garbage collection, or waits for one in progress. The query parameter "grace" is how
+// long to keep unreferenced blobs, "dry=1" requests a dry run, and "run" is the ID of the collection to wait
+// for.
 func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	grace, err := time.ParseDuration(query.Get("grace"))
@@ -82,7 +83,7 @@ func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	dry := query.Get("dry") == "1"
-	run := c.startOrJoinRun(query.Get("run"), grace, dry)
+	run := c.findOrStartGarbageCollection(query.Get("run"), grace, dry)
 	response := registry.Collection{ID: run.id, Running: true}
 	timer := time.NewTimer(collectWait)
 	defer timer.Stop()
@@ -97,16 +98,17 @@ func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if run.grace != grace || run.dry != dry {
-		// The result belongs to a different request. With no ID, the client's next call starts its own collection.
+		// This garbage collection was started with different options, so do not return its result. Respond
+		// "running" without a collection ID, so that the client calls again and starts a new collection.
 		response = registry.Collection{Running: true}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(response)
 }
 
-// startOrJoinRun returns the most recent garbage collection if it is in progress or has the given ID.
+// findOrStartGarbageCollection returns the most recent garbage collection if it is in progress or has the given ID.
 // Otherwise it starts a new one.
-func (c *garbageCollector) startOrJoinRun(id string, grace time.Duration, dry bool) *collectRun {
+func (c *garbageCollector) findOrStartGarbageCollection(id string, grace time.Duration, dry bool) *collectRun {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last != nil {

@@ -28,8 +28,8 @@ func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bo
 	if err != nil {
 		return registry.Collected{}, err
 	}
-	// Leave the RemoveUntagged option off: Mesh tags everything it publishes, and deletes manifests only
-	// through retention.
+	// RemoveUntagged is not needed, because Mesh tags everything it publishes. Unused manifests are deleted
+	// separately, by `mesh registry retain`.
 	err = storage.MarkAndSweep(ctx, sweeper, namespace, storage.GCOpts{Quiet: true})
 	return sweeper.result, err
 }

@@ -9,10 +9,9 @@ import (
 	"regexp"
 )
 
-// uploadCleaner is HTTP middleware that removes the directory of a cancelled upload. The Distribution library
-// leaves a hash state file there, which its own periodic cleanup never removes. An upload counts as cancelled
-// after a DELETE request, or when the client disconnects during the final PUT, because clients do not resume
-// it.
+// uploadCleaner is HTTP middleware that removes the temporary directory of a cancelled blob upload. The
+// Distribution library would leave that directory behind forever. An upload is cancelled if the client sends
+// DELETE, or disconnects during the final PUT.
 type uploadCleaner struct {
 	store string // Distribution's storage root
 	next  http.Handler

@@ -54,7 +54,7 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 		return Image{}, err
 	}
 	e := &imageExporter{Store: store, out: out, bases: b.bases, log: b.spec.Log, layers: map[digest.Digest]layer{}}
-	response, err := b.runOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: e, Attrs: map[string]string{
+	response, err := b.runBuildOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: e, Attrs: map[string]string{
 		"tar": "false", "compression": "uncompressed", "source-date-epoch": strconv.FormatInt(epoch.Unix(), 10),
 	}})
 	if e.size.Load() > out.MaxSize {
@@ -134,8 +134,8 @@ func (e *imageExporter) writeOCILayout(ctx context.Context, root ocispec.Descrip
 		return root, err
 	}
 	return root, errors.Join(
-		writeJSON(filepath.Join(e.out.Layout, ocispec.ImageLayoutFile), ocispec.ImageLayout{Version: ocispec.ImageLayoutVersion}),
-		writeJSON(filepath.Join(e.out.Layout, ocispec.ImageIndexFile), ocispec.Index{
+		writeJSONFile(filepath.Join(e.out.Layout, ocispec.ImageLayoutFile), ocispec.ImageLayout{Version: ocispec.ImageLayoutVersion}),
+		writeJSONFile(filepath.Join(e.out.Layout, ocispec.ImageIndexFile), ocispec.Index{
 			Versioned: specs.Versioned{SchemaVersion: 2}, Manifests: []ocispec.Descriptor{root},
 		}),
 	)
@@ -202,7 +202,7 @@ func (e *imageExporter) blobDir() string {
 	return filepath.Join(e.out.Layout, ocispec.ImageBlobsDir, "sha256")
 }
 
-func writeJSON(name string, document any) error {
+func writeJSONFile(name string, document any) error {
 	data, err := json.Marshal(document)
 	if err != nil {
 		return err

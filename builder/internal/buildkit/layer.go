@@ -51,7 +51,7 @@ func (e *imageExporter) normaliseAndCompressLayer(ctx context.Context, exported 
 		return layer{}, err
 	}
 	e.layers[id] = converted
-	return converted, errors.Join(e.Delete(ctx, id), e.writeLayerCache(id, converted))
+	return converted, errors.Join(e.Delete(ctx, id), e.cacheLayerMetadata(id, converted))
 }
 
 func (e *imageExporter) writeCompressedLayer(blob io.Reader) (layer, error) {
@@ -110,11 +110,11 @@ func (e *imageExporter) readLayerCache(id digest.Digest) (known layer, ok bool) 
 	return known, ok
 }
 
-func (e *imageExporter) writeLayerCache(id digest.Digest, converted layer) error {
+func (e *imageExporter) cacheLayerMetadata(id digest.Digest, converted layer) error {
 	if err := os.MkdirAll(e.out.LayerIndex, 0o700); err != nil {
 		return err
 	}
-	return writeJSON(e.layerCachePath(id), converted)
+	return writeJSONFile(e.layerCachePath(id), converted)
 }
 
 func (e *imageExporter) layerCachePath(id digest.Digest) string {

@@ -57,7 +57,7 @@ func (b *Build) resourceLimits() *pb.LinuxResources {
 	return limits
 }
 
-func (b *Build) cacheScope() string { return digest.FromString(b.spec.Scope).Encoded() }
+func (b *Build) hashCacheScope() string { return digest.FromString(b.spec.Scope).Encoded() }
 
 // applySourceOpPolicy handles an operation that fetches a build input. It redirects image pulls to this build's
 // base image store, and rejects downloads if the build has no network access.
@@ -77,25 +77,25 @@ func (b *Build) applySourceOpPolicy(source *pb.SourceOp) error {
 	return nil
 }
 
-// isolateStepCaches prevents a RUN step from sharing cache mounts or cached results with builds that have
-// another [Spec.Scope], that is, with other repositories.
+// isolateStepCaches prevents a RUN step from sharing cache mounts or cached results with builds of other
+// repositories. [Spec.Scope] identifies the repository.
 func (b *Build) isolateStepCaches(step *pb.ExecOp) {
 	for _, mount := range step.Mounts {
 		if mount.CacheOpt != nil {
-			mount.CacheOpt.ID = b.cacheScope() + mount.CacheOpt.ID
+			mount.CacheOpt.ID = b.hashCacheScope() + mount.CacheOpt.ID
 			b.usesCacheMounts = true
 		}
 	}
 	// BuildKit's cache keys ignore secret values and cache mount contents, so another repository with the
 	// same Dockerfile could get this build's cached result. Secret IDs do affect the key, so mount a dummy
 	// secret whose ID is unique to this repository. The step cannot see the mount.
-	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.cacheScope(), Optional: true}))
+	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.hashCacheScope(), Optional: true}))
 }
 
-// provideStepSecrets supplies the build secrets that a RUN step requests. It renames each secret to
-// "granted/<name>" if it is available, or "absent/<name>" if not. The ID is part of the step's cache key, so
-// granting or revoking a secret reruns the step. The prefix also avoids clashes with Mesh's own BuildKit
-// secrets, which hold network settings.
+// provideStepSecrets supplies the build secrets that a RUN step requests. It sets each secret's ID to
+// "granted/<name>" if the secret is available, or "absent/<name>" if not. BuildKit includes the ID in the
+// step's cache key, so granting or revoking a secret reruns the step. The prefixes also keep these IDs apart
+// from the ones that Mesh uses internally.
 func (b *Build) provideStepSecrets(step *pb.ExecOp) (err error) {
 	grant := func(name string, optional bool) string {
 		if value, ok := b.spec.Secrets[name]; ok {

@@ -46,7 +46,7 @@ func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 		return nil, err
 	}
 	for _, platform := range slices.Compact(slices.Sorted(slices.Values(spec.Platforms))) {
-		t, err := b.convertDockerfileToGraph(ctx, platform)
+		t, err := b.convertDockerfileToLLB(ctx, platform)
 		if err != nil {
 			return nil, addLineNumberToError(err)
 		}
@@ -73,7 +73,7 @@ func (b *Build) UsesNetwork() bool { return b.usesNetwork }
 // cargo compare timestamps and would otherwise reuse stale output.
 func (b *Build) usesFixedTimes() bool { return !b.usesNetwork && !b.usesCacheMounts }
 
-func (b *Build) convertDockerfileToGraph(ctx context.Context, platformName string) (t platformTarget, err error) {
+func (b *Build) convertDockerfileToLLB(ctx context.Context, platformName string) (t platformTarget, err error) {
 	if t.platform, err = platforms.Parse(platformName); err != nil {
 		return t, err
 	}

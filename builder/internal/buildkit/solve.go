@@ -28,11 +28,11 @@ const compatibilityVersion = 30
 
 // Files runs the build and writes the target stage's file system to dir.
 func (b *Build) Files(ctx context.Context, d *Daemon, dir string) error {
-	_, err := b.runOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterLocal, OutputDir: dir})
+	_, err := b.runBuildOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterLocal, OutputDir: dir})
 	return err
 }
 
-func (b *Build) runOnDaemon(ctx context.Context, d *Daemon, export client.ExportEntry) (*client.SolveResponse, error) {
+func (b *Build) runBuildOnDaemon(ctx context.Context, d *Daemon, export client.ExportEntry) (*client.SolveResponse, error) {
 	files, err := b.writeBuildContext(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("write the build context: %w", err)
@@ -43,7 +43,7 @@ func (b *Build) runOnDaemon(ctx context.Context, d *Daemon, export client.Export
 	response, err := d.client.Build(ctx, client.SolveOpt{
 		Exports:              []client.ExportEntry{export},
 		CompatibilityVersion: compatibilityVersion,
-		SharedKey:            b.cacheScope(),
+		SharedKey:            b.hashCacheScope(),
 		LocalMounts:          map[string]fsutil.FS{dockerui.DefaultLocalNameContext: files},
 		OCIStores:            map[string]content.Store{b.id: b.bases},
 		Session:              []session.Attachable{secretsprovider.FromMap(b.secrets)},

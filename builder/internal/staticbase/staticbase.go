@@ -30,15 +30,15 @@ nobody:x:65534:65534:nobody:/nonexistent:/sbin/nologin
 // digest does not depend on a compressor's version.
 func Layer() ([]byte, error) { return layer() }
 
-var layer = sync.OnceValues(buildLayer)
+var layer = sync.OnceValues(buildBaseImageLayer)
 
-func buildLayer() ([]byte, error) {
+func buildBaseImageLayer() ([]byte, error) {
 	files := map[string][]byte{
 		"etc/passwd":        []byte(passwd),
 		"etc/group":         []byte(group),
 		"etc/nsswitch.conf": []byte("passwd: files\ngroup: files\nhosts: files dns\n"),
-		// Keep a single copy of the CA certificates, so that mounting over /etc/ssl/certs replaces all
-		// trusted CAs.
+		// Store the CA certificates only at this path. A user can then replace all trusted CAs by mounting a
+		// directory over /etc/ssl/certs.
 		"etc/ssl/certs/ca-certificates.crt": rootCertificates(),
 	}
 	zones, err := openEmbeddedTimeZones()

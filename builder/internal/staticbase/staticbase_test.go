@@ -16,7 +16,7 @@ func TestLayerHasRootsZonesTmpAndUsers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, _ := buildLayer(); !bytes.Equal(data, again) {
+	if again, _ := buildBaseImageLayer(); !bytes.Equal(data, again) {
 		t.Error("two builds of the layer differ")
 	}
 	files, modes := map[string][]byte{}, map[string]int64{}

@@ -50,13 +50,13 @@ func Pushes(a Addresses, secret string) map[string]Delivery {
 		"github":           GitHub("push", a, secret),
 		"github form":      githubFormPush(a, secret),
 		"gitlab token":     GitLab(a, secret),
-		"gitlab signed":    gitlabSignedPush(a, secret, false),
-		"gitlab both":      gitlabSignedPush(a, secret, true),
+		"gitlab signed":    newSignedGitLabPushWebhook(a, secret, false),
+		"gitlab both":      newSignedGitLabPushWebhook(a, secret, true),
 		"gitea":            giteaPush("Gitea", a, secret),
 		"forgejo":          giteaPush("Forgejo", a, secret),
 		"gitea form":       giteaFormPush(a, secret),
 		"generic":          Generic(a.Clone, secret),
-		"generic standard": standardWebhooksPush(a.Clone, secret),
+		"generic standard": newStandardWebhooksPushRequest(a.Clone, secret),
 	}
 }
 
@@ -83,7 +83,7 @@ func GitLab(a Addresses, secret string) Delivery {
 		"X-Gitlab-Webhook-UUID", "13792a34-cac6-4fda-95a8-c58e00a3954e", "Idempotency-Key", "f5e57e6a-0b2b-4f4e-b0a0-8c4c5f4b2a10", "X-Gitlab-Token", secret)
 }
 
-func gitlabSignedPush(a Addresses, secret string, withToken bool) Delivery {
+func newSignedGitLabPushWebhook(a Addresses, secret string, withToken bool) Delivery {
 	d := GitLab(a, secret)
 	if !withToken {
 		d.Header.Del("X-Gitlab-Token")
@@ -123,7 +123,7 @@ func Generic(address, secret string) Delivery {
 	return d
 }
 
-func standardWebhooksPush(address, secret string) Delivery {
+func newStandardWebhooksPushRequest(address, secret string) Delivery {
 	d := Generic(address, secret)
 	d.Header.Del("X-Hub-Signature-256")
 	return signStandardWebhooks(d, secret)

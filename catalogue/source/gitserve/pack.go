@@ -57,7 +57,8 @@ func walkHistory(repository *filesystem.Storage, tips []plumbing.Hash, depth int
 	return h, nil
 }
 
-// addObject adds a git object to the history. For a commit, or a tag of one, it returns the commit's parents.
+// addObject adds a git object to h. If the object is a commit, or a tag that points to a commit, it returns
+// that commit's parents.
 func (h *history) addObject(repository *filesystem.Storage, hash plumbing.Hash) ([]plumbing.Hash, error) {
 	if h.seen[hash] {
 		return nil, nil
@@ -189,7 +190,7 @@ func writePack(ctx context.Context, w io.Writer, repository *filesystem.Storage,
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := writeObject(out, deflate, repository, hash); err != nil {
+		if err := writeObjectToPack(out, deflate, repository, hash); err != nil {
 			return fmt.Errorf("write git object %s to pack: %w", hash, err)
 		}
 	}
@@ -197,7 +198,7 @@ func writePack(ctx context.Context, w io.Writer, repository *filesystem.Storage,
 	return err
 }
 
-func writeObject(out io.Writer, deflate *zlib.Writer, repository *filesystem.Storage, hash plumbing.Hash) error {
+func writeObjectToPack(out io.Writer, deflate *zlib.Writer, repository *filesystem.Storage, hash plumbing.Hash) error {
 	o, err := repository.EncodedObject(plumbing.AnyObject, hash)
 	if err != nil {
 		return err

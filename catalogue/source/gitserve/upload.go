@@ -101,9 +101,9 @@ type uploadPackRequest struct {
 	packp.UploadRequest
 	haves []plumbing.Hash // the client's "have" commits that also exist in this repository
 	done  bool
-	// expectsAck reports whether the response must contain an ACK or NAK. It is false if the request ends
-	// after its "want" section: a shallow fetch first sends such a request to learn where its history will
-	// end, and fails on an unexpected ACK or NAK.
+	// expectsAck reports whether the response must contain an ACK or NAK. It is false if the request has only
+	// a "want" section. A git client begins a shallow fetch with such a request, to learn where the history
+	// will be cut off. The client fails if that response contains an ACK or NAK.
 	expectsAck bool
 }
 
@@ -115,7 +115,7 @@ func readUploadPackRequest(r io.Reader, repository *filesystem.Storage) (*upload
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
 	if depth, ok := n.Depth.(packp.DepthCommits); !ok || depth < 0 {
-		return nil, fmt.Errorf("%w: depth must be a number of commits", errProtocol)
+		return nil, fmt.Errorf("%w: the depth of a shallow fetch must be a number of commits", errProtocol)
 	}
 	lines := pktline.NewScanner(r)
 	for lines.Scan() {

@@ -15,7 +15,8 @@ import (
 // Timeout limits each wait for the controller.
 const Timeout = 2 * time.Minute
 
-// AwaitCatalogue waits until the catalogue has read Mesh's source repository.
+// AwaitCatalogue waits until the catalogue has read Mesh's source repository. It returns a summary with the
+// commit and the number of modules found.
 func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()

@@ -48,8 +48,8 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 // imageRecord is the content of [layout.ImageRecordFile]. It records the image aliases chosen at
 // installation, which an upgrade or a restore must not change.
 type imageRecord struct {
-	// PublicNames is true if Docker Hub names, such as busybox:1.35, are aliases for the images that the
-	// installer assembled from this machine's OS packages.
+	// PublicNames is true if the installer's own images are used in place of Docker Hub images such as
+	// busybox:1.35. The installer assembles those images from this machine's OS packages.
 	PublicNames bool `json:"publicNames"`
 	// Servers maps names such as [carried.InstalledPostgres] to the image that the mesh was installed with.
 	Servers map[string]string `json:"servers"`
@@ -62,9 +62,9 @@ var legacyServerImages = map[string]string{
 	carried.InstalledBroker:   carried.BrokerReference,
 }
 
-// updateImageRecord records in [layout.ImageRecordFile] which images the PostgreSQL server and the broker
-// were installed with, and returns the record. Existing entries are kept. An offline installation also sets
-// the record's PublicNames field.
+// updateImageRecord saves the names of the PostgreSQL and broker images in [layout.ImageRecordFile], and
+// returns the file's new content. It never changes a name that is already saved. If offline is true, it also
+// sets [imageRecord.PublicNames].
 func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imageRecord, error) {
 	file := im.Layout.Path(layout.ImageRecordFile)
 	record := imageRecord{Servers: map[string]string{}}
@@ -83,9 +83,10 @@ func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imag
 	return record, fsutil.WriteJSON(file, record)
 }
 
-// aliasServerImages makes the postgres and broker modules use the images that the mesh was installed with, by
-// creating aliases in the registry. If such an image is missing, it warns instead of substituting this
-// machine's image. A different PostgreSQL or RabbitMQ version might be unable to read the existing data.
+// aliasServerImages creates registry aliases so that the postgres and broker modules use the images that the
+// mesh was installed with. If one of those images is missing, it only prints a warning. Substituting the
+// version available on this machine would be unsafe, because that version might be unable to read the
+// existing data.
 func (im Importer) aliasServerImages(ctx context.Context, client *registry.Client, record imageRecord, images []carried.Image) error {
 	for name, recorded := range record.Servers {
 		named, err := addAliasIfUnused(ctx, client, recorded, name)

@@ -34,10 +34,10 @@ import (
 type Build struct {
 	Layout     layout.Layout
 	Node       string
-	Engine     string // container engine socket, used if Go is not installed
+	Engine     string // container engine socket, for compiling in a container if Go is not installed
 	GoImage    string // toolchain image, used if Go is not installed
 	GoProxy    string // GOPROXY for builds that run in GoImage
-	GitAddress string // host and port on which to serve the carried Go modules
+	GitAddress string // host:port on which to serve the Go dependencies that ship with the installer
 	SourceURL  string // repository URL to record in the manifests
 	Registry   *registry.Client
 	SigningKey ed25519.PrivateKey // signs the provenance statement of each build

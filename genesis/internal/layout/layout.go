@@ -47,7 +47,8 @@ func (l Layout) PortsFile() string { return l.Path("genesis", "ports.json") }
 // ProgramFile returns the path of an installed binary.
 func (l Layout) ProgramFile(name string) string { return l.Path("programs", name) }
 
-// NodeRoot returns the root directory of this machine's node.
+// NodeRoot returns the directory under which this machine's mesh-host stores its state and the modules'
+// files.
 func (l Layout) NodeRoot() string { return l.Path("node") }
 
 // NodePath maps a path in a declaration to its location under the node's root directory.
@@ -56,12 +57,12 @@ func (l Layout) NodePath(declared string) string { return l.Path("node", declare
 // OperatorFile returns the path of the operator's CLI context file.
 func (l Layout) OperatorFile() string { return l.Path("operator.json") }
 
-// MarkerFile returns the path of an empty file that the installer keeps open, so that all its children
-// inherit the descriptor.
+// MarkerFile returns the path of an empty file that identifies the installer's child processes. The installer
+// keeps the file open, and its children inherit the descriptor.
 //
-// Children of a killed installer (a compiler, git, initdb) would keep writing during the next installer run,
-// so the next run terminates every process that has the marker open. mesh-host closes inherited descriptors
-// when it detaches, so it and its servers are not terminated.
+// If the installer is killed, children such as git or initdb may keep running. The next installer stops every
+// process that has the file open. This spares mesh-host and its servers, because mesh-host closes inherited
+// descriptors when it detaches.
 func (l Layout) MarkerFile() string { return l.Path("genesis", "mark") }
 
 // TempDir returns the directory for temporary files. The installer empties it at the start of each run.
@@ -93,9 +94,9 @@ func (l Layout) SourceDir() string {
 // Host returns the layout of the host's files.
 func (l Layout) Host() host.Layout { return host.NewLayout(l.NodeRoot()) }
 
-// PortsAreFinal reports whether the ports in [Layout.PortsFile] can no longer change, because the host is
-// configured with them or the nodes of a restored mesh expect them. Until then, the installer chooses new
-// ports if another program binds one.
+// PortsAreFinal reports whether the ports in [Layout.PortsFile] are fixed. They are fixed once the host's
+// configuration exists, and also in a restored mesh, whose nodes already use them. Until then, the installer
+// may choose new ports to avoid a conflict.
 func (l Layout) PortsAreFinal() bool {
 	return fsutil.Exists(l.Host().ConfigFile()) || fsutil.Exists(l.RestoreStateFile())
 }

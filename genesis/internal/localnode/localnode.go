@@ -25,8 +25,8 @@ type Host struct {
 	Env    []string // environment of the process; nil inherits the installer's
 }
 
-// Epoch and generation of the installer's declaration, which runs only the foundation. The epoch is lower
-// than any that the controller uses, so every declaration from the controller supersedes this one.
+// The installer writes the node's first declaration, which runs only the database, broker and registry. Its
+// epoch is lower than any that the controller uses, so every declaration from the controller supersedes it.
 const (
 	foundationEpoch      = 0
 	foundationGeneration = 1

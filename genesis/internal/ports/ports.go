@@ -55,9 +55,9 @@ func ReadByName(l layout.Layout) (map[string]int, error) {
 	return recorded, nil
 }
 
-// Choose returns the installation's ports and saves them in the ports file. It keeps the ports already in
-// that file, or uses fixedPorts if there is no file. Each port that is still unset, as in a file from an
-// older Mesh version, gets the next free port starting at lowestPort.
+// Choose returns the installation's ports. It starts from the saved ports file, or from fixedPorts if that
+// file does not exist. It then gives each unset port a free number, counting up from lowestPort, and saves
+// the file if it chose any.
 func Choose(l layout.Layout, address string, lowestPort int, fixedPorts *Set) (Set, error) {
 	p, err := Read(l)
 	if errors.Is(err, os.ErrNotExist) {

@@ -114,7 +114,7 @@ func (t Target) checkImages() Check {
 	}
 	if err := carried.CheckPackages(t.Containers); err != nil {
 		return Check{
-			Level: Fail, Message: "images cannot be assembled: " + err.Error(),
+			Level: Fail, Message: "cannot build container images from this machine's packages: " + err.Error(),
 			Fix: "install the missing package, or supply images with --carried",
 		}
 	}

@@ -49,9 +49,9 @@ func (t Target) checkOtherInstallations(ctx context.Context) []Check {
 	return found
 }
 
-// checkConflictingFiles returns a failed check and true if the target directory is not an installation, yet
-// contains paths that install would overwrite and uninstall would remove. A Mesh source checkout has several
-// such paths.
+// checkConflictingFiles protects unrelated files in the installation directory, such as those of a Mesh
+// source checkout. It returns a failed check and true if installing would overwrite any. A directory that
+// already holds a Mesh installation passes.
 func (t Target) checkConflictingFiles() (Check, bool) {
 	l := t.Layout
 	found := slices.DeleteFunc(slices.Concat(layout.DisposablePaths, layout.DataPaths), func(name string) bool { return !fsutil.Exists(l.Path(name)) })
@@ -68,8 +68,8 @@ func (t Target) checkConflictingFiles() (Check, bool) {
 	}, true
 }
 
-// checkConflictingContainers looks for containers that belong to another mesh whose node has the same name as
-// this one. This node's containers would need the same container names.
+// checkConflictingContainers looks for containers that another mesh created under the same node name.
+// Container names include the node name, so they could collide with this installation's containers.
 func (t Target) checkConflictingContainers(ctx context.Context) []Check {
 	e, err := engine.Open(t.Engine)
 	if err != nil {
@@ -95,7 +95,7 @@ func (t Target) checkConflictingContainers(ctx context.Context) []Check {
 		return nil
 	}
 	return []Check{{
-		Level: Fail, Message: fmt.Sprintf("the engine has containers from node %s of another mesh: %s", t.Node, strings.Join(names, ", ")),
+		Level: Fail, Message: fmt.Sprintf("another mesh has a node named %s with containers on this machine: %s", t.Node, strings.Join(names, ", ")),
 		Fix: "choose another --node or, if that mesh no longer exists, run: docker rm -f " + strings.Join(names, " "),
 	}}
 }

@@ -38,7 +38,7 @@ const (
 	minMemory, recommendedMemory = 700 << 20, 2 << 30
 )
 
-func (t Target) checkDisk() Check {
+func (t Target) checkInstallDirSpaceAndAccess() Check {
 	dir := fsutil.NearestExistingPath(t.Layout.Dir)
 	if err := unix.Access(dir, unix.W_OK); err != nil {
 		return Check{Level: Fail, Message: fmt.Sprintf("%s is not writable: %v", dir, err), Fix: "choose another --dir"}

@@ -62,7 +62,7 @@ func (t Target) checkPorts(ctx context.Context) []Check {
 		err = nil
 	}
 	if err != nil {
-		return []Check{{Level: Fail, Message: err.Error(), Fix: "if nothing is running yet, remove that file to choose new ports"}}
+		return []Check{{Level: Fail, Message: err.Error(), Fix: "if no server is running yet, remove the ports file to choose new ports"}}
 	}
 	var taken []Check
 	for _, name := range slices.Sorted(maps.Keys(recorded)) {
@@ -89,7 +89,7 @@ func (t Target) checkPorts(ctx context.Context) []Check {
 		if *port != 0 && !ports.IsFree(t.Address, *port) {
 			pid, program := host.Listener(*port)
 			taken = append(taken, Check{
-				Level: Fail, Message: fmt.Sprintf("port %d, which a foundation module needs, is in use by %s", *port, describeProcess(pid, program)),
+				Level: Fail, Message: fmt.Sprintf("port %d, which a Mesh server needs, is in use by %s", *port, describeProcess(pid, program)),
 				Fix: "stop that process, or pass --foundation processes, which can use any port",
 			})
 		}

@@ -46,7 +46,7 @@ type Check struct {
 func Run(ctx context.Context, t Target) []Check {
 	checks := []Check{
 		checkRunningAsRoot(os.Getuid()).withName("rights"),
-		t.checkDisk().withName("disk"),
+		t.checkInstallDirSpaceAndAccess().withName("disk"),
 		checkMemory(meminfoBytes("MemAvailable")).withName("memory"),
 		t.checkAddress().withName("address"),
 		t.checkNodeName().withName("node"),

@@ -20,7 +20,7 @@ func TestCheckClockRejectsImplausibleTimes(t *testing.T) {
 	for now, want := range map[time.Time]Level{
 		built.Add(time.Hour):       OK,
 		built.AddDate(2, 0, 0):     OK,
-		time.Unix(0, 0):            Fail, // dead clock battery
+		time.Unix(0, 0):            Fail, // a machine whose clock battery is dead boots in 1970
 		built.AddDate(0, 0, -3):    Fail,
 		built.AddDate(25, 0, 0):    Fail,
 		built.Add(-20 * time.Hour): OK,

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// The installer finds its orphaned processes by a marker file that they hold open. Simulated machines are
-// mount namespaces, so each can have its own marker file at the same path. Processes in another namespace
-// must not be reported.
+// The installer finds processes left by an earlier run by looking for those that have its marker file open. A
+// process in another mount namespace, such as another lab machine, may have a different file open at the same
+// path. That process must not be reported.
 func TestProcessesWithOpenFileIgnoresOtherMountNamespaces(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -113,7 +113,7 @@ func (f containerFoundation) Declaration(_ context.Context, report schema.Report
 		}
 		input.Secrets = append(input.Secrets, compose.Secret{Module: secret.Module, Name: secret.Name, Given: true, Sealed: sealed})
 	}
-	token, err := seal(compose.FoundationModule, schema.ConfigArtifactStore, []byte(f.registryToken("pull")))
+	token, err := seal(compose.FoundationModule, schema.ConfigArtifactStore, []byte(f.signRegistryToken("pull")))
 	if err != nil {
 		return schema.Declaration{}, err
 	}
@@ -152,7 +152,7 @@ func (f containerFoundation) waitReady(ctx context.Context) error {
 	if f.Layout.HandedOver() {
 		return nil // do not wait for the registry: an installed mesh may have moved it to another node
 	}
-	if err := f.waitRegistry(ctx); err != nil {
+	if err := f.waitForRegistry(ctx); err != nil {
 		return fmt.Errorf("wait for registry: %w", err)
 	}
 	return nil

@@ -92,7 +92,7 @@ func (f processFoundation) waitReady(ctx context.Context) error {
 	if err := broker.WaitReady(ctx); err != nil {
 		return fmt.Errorf("wait for broker: %w", err)
 	}
-	if err := f.waitRegistry(ctx); err != nil {
+	if err := f.waitForRegistry(ctx); err != nil {
 		return fmt.Errorf("wait for registry: %w", err)
 	}
 	return Renew(ctx, f.Layout.Dir, time.Now(), f.Out)
@@ -109,7 +109,8 @@ func (f processFoundation) DatabaseRecords(ctx context.Context) (Records, error)
 	}, err
 }
 
-// prepareServices initialises the servers' directories and returns the service resources that run them.
+// prepareServices initialises the data directories of PostgreSQL and the broker. It returns service
+// definitions for both, for the registry and for certificate renewal.
 func (f processFoundation) prepareServices(ctx context.Context) ([]schema.Resource, error) {
 	postgres, err := f.postgresConfig()
 	if err != nil {

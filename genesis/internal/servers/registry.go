@@ -21,8 +21,8 @@ import (
 // nonexistentDigest matches no blob. The installer requests it only to check that a registry responds.
 const nonexistentDigest = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
 
-// registryProcess is the bootstrap registry, a child process that runs until the foundation starts. It uses
-// the data directory of the foundation's registry, so nothing has to be copied afterwards.
+// registryProcess is a temporary registry that the installer runs as a child process until the permanent
+// registry starts. Both use the same data directory, so nothing has to be copied between them.
 type registryProcess struct {
 	stop    func()
 	exited  chan struct{}
@@ -71,7 +71,7 @@ func (f *Foundation) StartBootstrapRegistry(ctx context.Context) error {
 		case <-waitCtx.Done():
 		}
 	}()
-	if err = f.waitRegistry(waitCtx); err != nil {
+	if err = f.waitForRegistry(waitCtx); err != nil {
 		select {
 		case <-child.exited:
 			text, _ := os.ReadFile(log.Name())
@@ -108,8 +108,8 @@ func (f *Foundation) RegistryClient() (*registry.Client, error) {
 	return f.NewRegistryClient(f.publishURL, fingerprint)
 }
 
-// waitRegistry blocks until the registry responds.
-func (f *Foundation) waitRegistry(ctx context.Context) error {
+// waitForRegistry blocks until the registry responds.
+func (f *Foundation) waitForRegistry(ctx context.Context) error {
 	client, err := f.RegistryClient()
 	if err != nil {
 		return err
@@ -130,10 +130,10 @@ func (f *Foundation) waitRegistry(ctx context.Context) error {
 
 // NewRegistryClient returns a client with full access to one of the mesh's registries.
 func (f *Foundation) NewRegistryClient(url, fingerprint string) (*registry.Client, error) {
-	return registry.NewClient(registry.Config{URL: url, Fingerprint: fingerprint, Token: f.registryToken("pull", "push", "delete")})
+	return registry.NewClient(registry.Config{URL: url, Fingerprint: fingerprint, Token: f.signRegistryToken("pull", "push", "delete")})
 }
 
-func (f *Foundation) registryToken(actions ...string) string {
+func (f *Foundation) signRegistryToken(actions ...string) string {
 	return registry.SignToken(f.Keys.Registry, registry.Claims{
 		Subject: "genesis", IssuedAt: time.Now(), Access: []registry.Access{{Repository: "*", Actions: actions}},
 	})

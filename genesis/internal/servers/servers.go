@@ -42,9 +42,9 @@ type Backend interface {
 	Declaration(ctx context.Context, host schema.Report) (schema.Declaration, error)
 	// waitReady blocks until the registry, PostgreSQL and the broker respond.
 	waitReady(ctx context.Context) error
-	// DatabaseRecords returns the registry address and the resources, assignments and secrets that run the
-	// foundation servers. The installer stores them in the database, so that the controller keeps the servers
-	// running.
+	// DatabaseRecords returns the records that the controller needs to keep the foundation servers running:
+	// their resources, assignments and secrets, and the registry's address. The installer stores these in the
+	// database.
 	DatabaseRecords(ctx context.Context) (Records, error)
 	registryURL() string
 	BrokerAdmin() bus.Admin

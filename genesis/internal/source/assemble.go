@@ -16,8 +16,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Assemble commits a self-contained copy of each module of a Mesh checkout, except excludedModules, to the
-// Git repository bareRepo. It returns the head commit. See docs/design/installer.md.
+// Assemble creates a Git repository from which Mesh's own modules can be built. It copies each module from
+// checkout, together with the Go source it needs, and skips excludedModules. It commits the copies to
+// bareRepo and returns the head commit. See docs/design/installer.md.
 func Assemble(ctx context.Context, checkout, bareRepo string, excludedModules ...string) (string, error) {
 	bareRepo, err := filepath.Abs(bareRepo)
 	if err != nil {
@@ -105,7 +106,7 @@ func copyMainPackageSources(ctx context.Context, checkout string, programs []mai
 	for _, program := range programs {
 		files := []string{filepath.Join(checkout, "go.mod"), filepath.Join(checkout, "go.sum"), filepath.Join(checkout, "LICENSE")}
 		for _, main := range packages {
-			if at, err := relativeToContainingRoot(main.Dir, checkout, root); err != nil || at != filepath.Clean(program.name) {
+			if at, err := pathRelativeToSourceRoot(main.Dir, checkout, root); err != nil || at != filepath.Clean(program.name) {
 				continue
 			}
 			for _, name := range append(main.Deps, main.ImportPath) {
@@ -115,7 +116,7 @@ func copyMainPackageSources(ctx context.Context, checkout string, programs []mai
 			}
 		}
 		for _, file := range files {
-			relative, err := relativeToContainingRoot(file, checkout, root)
+			relative, err := pathRelativeToSourceRoot(file, checkout, root)
 			if err != nil {
 				return err
 			}
@@ -155,7 +156,7 @@ func listDependencyPackages(ctx context.Context, checkout string, programs []mai
 	return packages, nil
 }
 
-func relativeToContainingRoot(file string, roots ...string) (string, error) {
+func pathRelativeToSourceRoot(file string, roots ...string) (string, error) {
 	for _, root := range roots {
 		if absolute, err := filepath.Abs(root); err == nil {
 			root = absolute

@@ -47,11 +47,11 @@ func Print(ctx context.Context, dir string, installPhases, restorePhases []strin
 			verb = "restore"
 		}
 	}
-	statuses := phaseStatuses(phases, entries)
+	statuses := latestPhaseStatuses(phases, entries)
 	printPhases(out, statuses)
 	report, hostErr := localnode.Report(ctx, l.Host())
 	printHostStatus(out, l, config, report, hostErr)
-	printLocations(out, l, config)
+	printURLAndPaths(out, l, config)
 	fmt.Fprintln(out, "\nnext: "+nextStepAdvice(l, verb, statuses, report, hostErr))
 	return nil
 }
@@ -70,9 +70,9 @@ const (
 	phaseDone        = "done"
 )
 
-// phaseStatuses returns the latest state of each installation phase. Every installer run repeats all phases,
+// latestPhaseStatuses returns the latest state of each installation phase. Every installer run repeats all phases,
 // so older journal entries do not matter.
-func phaseStatuses(phases []string, entries []journal.Entry) []phaseStatus {
+func latestPhaseStatuses(phases []string, entries []journal.Entry) []phaseStatus {
 	var statuses []phaseStatus
 	for _, name := range phases {
 		s := phaseStatus{name: name, state: phasePending}
@@ -133,8 +133,9 @@ func printHostStatus(out io.Writer, l layout.Layout, config host.Config, report 
 	}
 }
 
-// printLocations prints the controller's URL and those of the installation's paths that exist.
-func printLocations(out io.Writer, l layout.Layout, config host.Config) {
+// printURLAndPaths prints the controller's URL and the paths of the installation's main files, such as its
+// keys and logs. It skips paths that do not exist.
+func printURLAndPaths(out io.Writer, l layout.Layout, config host.Config) {
 	if p, err := ports.Read(l); err == nil && l.HandedOver() {
 		fmt.Fprintf(out, "\nmesh          https://%s:%s\n", config.Address, strconv.Itoa(p.Controller))
 	} else {

@@ -57,12 +57,12 @@ func (r *Relay) serveDNS(ctx context.Context) error {
 		return err
 	}
 	context.AfterFunc(ctx, func() { _ = socket.Close() })
-	go r.forwardQueries(ctx, socket)
+	go r.forwardDNSQueries(ctx, socket)
 	_, err = serveTCP(ctx, at, r.forwardDNSConnection)
 	return err
 }
 
-func (r *Relay) forwardQueries(ctx context.Context, socket *net.UDPConn) {
+func (r *Relay) forwardDNSQueries(ctx context.Context, socket *net.UDPConn) {
 	var queries errgroup.Group
 	queries.SetLimit(maxInFlight)
 	buffer := make([]byte, maxDNSMessage)
@@ -73,15 +73,15 @@ func (r *Relay) forwardQueries(ctx context.Context, socket *net.UDPConn) {
 		}
 		query := slices.Clone(buffer[:n])
 		queries.Go(func() error {
-			_, _ = socket.WriteToUDPAddrPort(r.resolve(ctx, query), client) // if the write fails, the DNS client repeats its query
+			_, _ = socket.WriteToUDPAddrPort(r.resolveDNSQuery(ctx, query), client) // if the write fails, the DNS client repeats its query
 			return nil
 		})
 	}
 }
 
-// resolve forwards a DNS query to the machine's name servers and returns the first response, or SERVFAIL if
+// resolveDNSQuery forwards a DNS query to the machine's name servers and returns the first response, or SERVFAIL if
 // none responds.
-func (r *Relay) resolve(ctx context.Context, query []byte) []byte {
+func (r *Relay) resolveDNSQuery(ctx context.Context, query []byte) []byte {
 	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	servers, _ := r.readResolvConf()

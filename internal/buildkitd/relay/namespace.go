@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Address is the IP address that each network namespace attached to the relay uses, both for itself and for
-// its DNS server. It is reserved as the "IPv4 dummy address", so it cannot conflict with a real server.
+// Address is the local IP address in every network namespace that the relay serves. The relay answers DNS
+// queries there. 192.0.0.8 is the reserved "IPv4 dummy address", so it cannot conflict with a real server.
 const Address = "192.0.0.8"
 
 // Lock the main goroutine to the main thread, so that inNamespace never runs on that thread. /proc/PID/ns
@@ -27,7 +27,7 @@ func init() { runtime.LockOSThread() }
 func inNamespace(namespace *os.File, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
+		runtime.LockOSThread() // never unlock: Go then discards this thread instead of reusing it in the wrong namespace
 		if err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err != nil {
 			done <- fmt.Errorf("enter network namespace: %w", err)
 			return
@@ -37,9 +37,9 @@ func inNamespace(namespace *os.File, f func() error) error {
 	return <-done
 }
 
-// routeToLoopback adds [Address] to the loopback interface of the current network namespace, and makes that
+// setDefaultRouteToLoopback adds [Address] to the loopback interface of the current network namespace, and makes that
 // interface the default route.
-func routeToLoopback() error {
+func setDefaultRouteToLoopback() error {
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
 		return err

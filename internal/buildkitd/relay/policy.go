@@ -26,10 +26,10 @@ type Policy struct {
 // privateNetwork is the range of the mesh's WireGuard addresses.
 var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 
-// checkDestination returns an error if the destination is refused. If allowedURLPaths is not empty, only HTTP
-// downloads below those paths are allowed.
+// checkDestination returns an error if the policy forbids builds to connect to an address. If the policy
+// allows only HTTP downloads from certain URL paths at that address, it returns those paths.
 func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowedURLPaths []string, err error) {
-	refusal := p.checkDestinationRestrictions(ctx, to)
+	refusal := p.rejectRestrictedDestination(ctx, to)
 	if refusal == nil {
 		return nil, nil
 	}
@@ -45,7 +45,7 @@ func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowe
 	return allowedURLPaths, refusal
 }
 
-func (p Policy) checkDestinationRestrictions(ctx context.Context, to netip.AddrPort) error {
+func (p Policy) rejectRestrictedDestination(ctx context.Context, to netip.AddrPort) error {
 	if !to.Addr().IsGlobalUnicast() {
 		return errors.New("destination is a loopback, link-local or multicast address")
 	}
@@ -55,7 +55,7 @@ func (p Policy) checkDestinationRestrictions(ctx context.Context, to netip.AddrP
 	if err := p.checkDenyList(ctx, to); err != nil {
 		return err
 	}
-	return checkRouteLeavesMachine(to.Addr())
+	return rejectLocalDestination(to.Addr())
 }
 
 // checkDenyList returns an error if the destination is on the deny list. It also fails if the list cannot be
@@ -71,7 +71,7 @@ func (p Policy) checkDenyList(ctx context.Context, to netip.AddrPort) error {
 	for _, rule := range rules {
 		denied, err := rule.matches(ctx, p.resolver, to)
 		if err != nil {
-			return fmt.Errorf("check the deny list: %w", err)
+			return fmt.Errorf("check destination against the deny list: %w", err)
 		}
 		if denied {
 			return errors.New("destination is a node of the mesh or on the deny list")
@@ -92,9 +92,9 @@ func (p Policy) loopbackServers() []netip.AddrPort {
 	return servers
 }
 
-// checkRouteLeavesMachine returns an error unless packets to the address leave this machine. It asks the kernel each
-// time, because addresses and container networks come and go.
-func checkRouteLeavesMachine(address netip.Addr) error {
+// rejectLocalDestination returns an error if address belongs to this machine or to one of its containers. It
+// queries the kernel's routing table on every call, because addresses and container networks change.
+func rejectLocalDestination(address netip.Addr) error {
 	routes, err := netlink.RouteGet(address.AsSlice())
 	if err != nil {
 		return fmt.Errorf("find route to destination: %w", err)

@@ -36,7 +36,7 @@ type Relay struct {
 // cancel ctx after an error too.
 func (r *Relay) Attach(ctx context.Context, namespace *os.File) error {
 	return inNamespace(namespace, func() error {
-		if err := routeToLoopback(); err != nil {
+		if err := setDefaultRouteToLoopback(); err != nil {
 			return err
 		}
 		if err := r.serveDNS(ctx); err != nil {
@@ -55,8 +55,8 @@ func (r *Relay) Attach(ctx context.Context, namespace *os.File) error {
 	})
 }
 
-// serveTCP listens in the calling thread's network namespace. Handlers run on other threads, so the
-// connections that they open use the machine's network.
+// serveTCP starts a TCP server in the calling thread's network namespace, and returns its port. Only the
+// listener is in that namespace: outgoing connections made by handle use the machine's normal network.
 func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Context, *net.TCPConn)) (port uint16, err error) {
 	listener, err := net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(at))
 	if err != nil {
@@ -83,7 +83,8 @@ func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Contex
 	return listener.Addr().(*net.TCPAddr).AddrPort().Port(), nil
 }
 
-// forwardConnection connects a client to the destination that it dialled, or resets the connection.
+// forwardConnection relays a build's TCP connection to its original destination. It resets the connection if
+// the policy forbids that destination or it cannot be reached.
 func (r *Relay) forwardConnection(ctx context.Context, client *net.TCPConn) {
 	var paths []string
 	to, err := originalDestination(client)

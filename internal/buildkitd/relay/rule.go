@@ -32,7 +32,7 @@ var (
 func ParseRules(list string) ([]Rule, error) {
 	var rules []Rule
 	for i, entry := range splitList(list) {
-		rule, ok := parseRule(entry)
+		rule, ok := parseNetworkRule(entry)
 		if !ok {
 			// Omit everything up to the "@" from the error message, because a URL may contain a password.
 			shown := entry[strings.LastIndex(entry, "@")+1:]
@@ -48,7 +48,7 @@ func ParseRules(list string) ([]Rule, error) {
 func MirrorRules(list string) []Rule {
 	var rules []Rule
 	for _, entry := range splitList(list) {
-		if rule, ok := parseRule(entry); ok && rule.port != 0 {
+		if rule, ok := parseNetworkRule(entry); ok && rule.port != 0 {
 			rules = append(rules, rule)
 		}
 	}
@@ -75,7 +75,7 @@ func splitList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == '|' || unicode.IsSpace(r) })
 }
 
-func parseRule(entry string) (rule Rule, ok bool) {
+func parseNetworkRule(entry string) (rule Rule, ok bool) {
 	if network, err := netip.ParsePrefix(entry); err == nil {
 		return Rule{network: network.Masked()}, true
 	}

@@ -25,8 +25,8 @@ type grant struct {
 	Wishes    map[string]string `json:"wishes"`
 }
 
-// roleLabel returns the prefix of the COMMENT to set on the grant's PostgreSQL role. The prefix marks the
-// role as managed by this provisioner.
+// roleLabel returns a label that marks the grant's PostgreSQL role as managed by this provisioner. The label
+// is stored at the start of the role's COMMENT.
 func (g grant) roleLabel() string { return labelPrefix + g.Consumer + " on " + g.Node }
 
 const labelPrefix = "mesh grant of "
@@ -87,9 +87,9 @@ func readGrant(path string) (grant, error) {
 	case g.Consumer == "" || g.Node == "" || g.Password == "":
 		return g, errors.New("consumer, node and password are required")
 	case strings.ContainsFunc(g.Password, func(r rune) bool { return r < ' ' || r > '~' }):
-		return g, errors.New("password must be printable ASCII")
+		return g, errors.New("the grant's password must be printable ASCII")
 	case !identifier.MatchString(g.User) || !identifier.MatchString(g.Database):
-		return g, fmt.Errorf("user %q and database %q must be names of at most 63 characters", g.User, g.Database)
+		return g, fmt.Errorf("user %q and database %q must be valid identifiers of at most 63 characters", g.User, g.Database)
 	case strings.HasPrefix(g.User, "pg_") || strings.HasPrefix(g.Database, "template") || g.Database == "postgres":
 		return g, fmt.Errorf("user %q or database %q is reserved by PostgreSQL", g.User, g.Database)
 	case filepath.Base(path) != g.Consumer+"."+g.Node+".json":

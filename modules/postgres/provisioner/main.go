@@ -53,8 +53,8 @@ func main() {
 	reconcileLoop(ctx, o, slog.New(slog.NewJSONHandler(os.Stderr, nil)))
 }
 
-// reconcileLoop reconciles at every interval and whenever the grants directory changes, until ctx is done. It
-// logs the result only when it differs from the previous one.
+// reconcileLoop applies the grants to PostgreSQL periodically and whenever the grants directory changes,
+// until ctx is done. It logs a result only if it differs from the previous one.
 func reconcileLoop(ctx context.Context, o options, log *slog.Logger) {
 	lastLogged := "nothing yet"
 	var last appliedState

@@ -23,8 +23,8 @@ type appliedState struct {
 	at       time.Time
 }
 
-// resyncIntervals is the number of reconcile intervals after which PostgreSQL is checked again, even if the
-// grants and the superuser's password are unchanged.
+// resyncIntervals limits how long reconcileGrants may skip its work because no credential has changed. After
+// this many polling intervals, it checks PostgreSQL's roles and databases anyway.
 const resyncIntervals = 30
 
 // reconcileGrants makes PostgreSQL's roles and databases match the consumer credentials in the grants
@@ -40,7 +40,7 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 		return nil
 	}
 	if grants == nil && readErr != nil && unreadable == nil {
-		return readErr // revoke nothing if the directory itself is unreadable
+		return readErr // the grants directory is unreadable; do not mistake that for all grants being revoked
 	}
 	conn, err := connectAsSuperuser(ctx, o, password, log)
 	if err != nil {
@@ -54,7 +54,7 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 		return errors.Join(readErr, err)
 	}
 	if !locked {
-		return errors.Join(readErr, errors.New("another provisioner holds the lock on this server; retrying"))
+		return errors.Join(readErr, errors.New("another provisioner holds the lock on this PostgreSQL server; retrying"))
 	}
 	roles, err := listManagedRoles(ctx, conn)
 	if err != nil {
@@ -168,8 +168,8 @@ func ensureDatabase(ctx context.Context, conn *pgx.Conn, g grant, log *slog.Logg
 		return nil
 	}
 	database, user := pgx.Identifier{g.Database}.Sanitize(), pgx.Identifier{g.User}.Sanitize()
-	// Allow connections only after revoking public access. If this is interrupted, the next reconcile pass
-	// resumes it.
+	// Revoke public access before allowing connections. If the provisioner stops in between, the database
+	// stays closed, and the next reconcile pass runs both statements again.
 	statements := []string{
 		"REVOKE ALL ON DATABASE " + database + " FROM PUBLIC",
 		"ALTER DATABASE " + database + " ALLOW_CONNECTIONS true",

@@ -40,7 +40,7 @@ func connectAsSuperuser(ctx context.Context, o options, password string, log *sl
 }
 
 func setSuperuserPassword(ctx context.Context, o options, password string) error {
-	// The socket's name ends in the server's internal port, as in .s.PGSQL.5432.
+	// Take the port number from the Unix socket's file name, which looks like .s.PGSQL.5432.
 	conn, err := dial(ctx, o, filepath.Dir(o.socket), strings.TrimPrefix(filepath.Ext(o.socket), "."), "")
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func replaceNodeEntries(text string, nodes map[string]net.IP) string {
 		case inBlock && strings.TrimSpace(line)+"\n" == lastLine:
 			inBlock = false
 		case inBlock && len(words) == 2 && strings.HasSuffix(words[1], ".mesh"):
-		default: // keep every line that Mesh did not write, even inside Mesh's block, whose end marker may be missing
+		default: // Mesh did not write this line, so keep it. Check even inside Mesh's block, in case the end marker is missing.
 			out.WriteString(line)
 		}
 	}

@@ -28,9 +28,9 @@ type zone struct {
 	nodes map[string]net.IP
 }
 
-// loadNodes parses the node list, which is the value of ${module.nodes}. A node resolves to its private
-// address only if the local node has a private address too. A node without a valid IP address is skipped and
-// reported in the error; the others are still loaded.
+// loadNodes replaces the DNS records with those from the JSON node list (${module.nodes}). It prefers the
+// nodes' private addresses if the local node is on the private network. Nodes with invalid addresses are
+// reported in the error, and the others are still loaded.
 func (z *zone) loadNodes(text []byte, localNode string) error {
 	var list []struct{ Node, Address, Private string }
 	if err := json.Unmarshal(text, &list); err != nil {

@@ -65,7 +65,8 @@ func (l *link) close() {
 	}
 }
 
-// isIntact returns false if another program has removed the interface. It returns true for a nil link.
+// isIntact reports whether the network interface still exists; another program may have removed it. A nil
+// link has no interface to lose, so it counts as intact.
 func (l *link) isIntact() bool {
 	if l == nil {
 		return true
@@ -163,8 +164,8 @@ func (l *link) setAddressAndRoutes(wanted network) error {
 	return nil
 }
 
-// checkHealth implements --check. It returns a status line for the WireGuard interface, or an error if the
-// interface is not ready. The interface is set up by another process, the running tunnel.
+// checkHealth implements --check, which runs separately from the process that sets up the tunnel. It returns
+// a status line for the WireGuard interface, or an error if the interface is not ready.
 func checkHealth(o options) (string, error) {
 	wanted, err := readNetworkConfig(o)
 	if err != nil {

@@ -66,7 +66,7 @@ func reconcileLoop(ctx context.Context, o options, log *slog.Logger) error {
 	lastLogged := ""
 	for {
 		if !iface.isIntact() {
-			return fmt.Errorf("the interface %s was removed", o.name)
+			return fmt.Errorf("the WireGuard interface %s was removed", o.name)
 		}
 		wanted, err := readNetworkConfig(o)
 		if err == nil && !wanted.equal(before) {

@@ -29,7 +29,7 @@ type Reader struct {
 	plain        errorRecorder
 	decompressor *zstd.Decoder
 	entries      *tar.Reader
-	peeked       *tar.Header // read ahead by [Reader.Joined], for the next call to Next
+	peeked       *tar.Header // header that [Reader.Joined] has already read; the next call to Next uses it
 }
 
 // Open returns a Reader that decrypts file with key. If the file is not a usable backup, errors from Open and
@@ -162,8 +162,8 @@ func (n *errorRecorder) Read(p []byte) (int, error) {
 	return count, err
 }
 
-// encryptedFile reads the encrypted backup file and records its header and length. If decryption fails, they
-// help to tell a truncated file from a corrupt one.
+// encryptedFile reads the encrypted backup file. It records the file's header and length, so that a
+// decryption error can say whether the file is truncated or corrupt.
 type encryptedFile struct {
 	io.Reader
 	n       int64

@@ -16,8 +16,8 @@ const (
 	InstallationName = "installation.json"
 	TablesName       = "database/tables.json"
 	RowsName         = "database/rows/"    // prefix of an entry with a table's rows; followed by schema.table
-	PieceName        = "registry/pieces/"  // prefix of an entry that describes one registry object; followed by a number
-	ContentName      = "registry/content/" // prefix of an entry with a registry object's bytes; numbered like its PieceName entry
+	PieceName        = "registry/pieces/"  // name prefix of the numbered entries that each hold one registry object's metadata
+	ContentName      = "registry/content/" // prefix of an entry that holds one registry object's content; followed by the object's number
 )
 
 // Summary is a backup's metadata.
@@ -47,8 +47,8 @@ type Summary struct {
 	// Releases lists the deployed and pinned module versions whose artifacts the backup contains. It is set
 	// only if the backup was requested with images.
 	Releases []Release `json:"releases,omitempty"`
-	// Mappings lists the external image names that resolve to images imported into the mesh's registry. The
-	// images themselves are included only if the backup was requested with images.
+	// Mappings lists the original names of the external images that were imported into the mesh's registry.
+	// The backup contains the image data only if the operator asked to include images.
 	Mappings []string `json:"mappings,omitempty"`
 }
 

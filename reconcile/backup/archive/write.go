@@ -80,7 +80,8 @@ type Parts struct {
 	buffer bytes.Buffer
 }
 
-// Parts returns a writer for content of unknown size. The caller must close it.
+// Parts returns a writer that adds content of unknown size to the backup, split over several tar entries if
+// necessary. The caller must close it.
 func (a *Writer) Parts(name string) *Parts { return &Parts{to: a, name: name} }
 
 func (p *Parts) Write(text []byte) (int, error) {
@@ -113,7 +114,7 @@ func (a *Writer) Close() error {
 		return fmt.Errorf("finish compressing the backup: %w", err)
 	}
 	if err := a.padToChunk(); err != nil {
-		return fmt.Errorf("pad the backup's last chunk: %w", err)
+		return fmt.Errorf("pad the backup to a whole number of encryption chunks: %w", err)
 	}
 	if err := a.encrypted.Close(); err != nil {
 		return fmt.Errorf("finish encrypting the backup: %w", err)

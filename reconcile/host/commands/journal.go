@@ -18,14 +18,14 @@ import (
 type Entry struct {
 	Order    command.Order   `json:"order"` // the payload is dropped when the command finishes
 	Accepted time.Time       `json:"accepted"`
-	Begun    json.RawMessage `json:"begun,omitempty"` // state saved before the command restarts the host, for the next host process to resume from
+	Begun    json.RawMessage `json:"begun,omitempty"` // set by a command that restarts the host; the new host process resumes from this state
 	Ended    time.Time       `json:"ended,omitzero"`
 	Answer   *command.Answer `json:"answer,omitempty"` // final response; its result payload is dropped once the response has been sent
 	Told     bool            `json:"told,omitempty"`   // the broker has confirmed the response
 }
 
-// journalRetention is how long an entry is kept after its command expires. No redelivery arrives later than
-// that.
+// journalRetention is how long a journal entry is kept after its command expires. Until then, the entry lets
+// the host recognise a command that is delivered twice.
 const journalRetention = time.Hour
 
 // journal records accepted commands and their results on disk, in one file per command, so that they survive
@@ -40,7 +40,7 @@ type journal struct {
 // idPattern matches command ids that are safe to use as file names.
 var idPattern = regexp.MustCompile(`^[A-Za-z0-9-]{1,64}$`)
 
-func openJournal(dir string, log *slog.Logger) (*journal, error) {
+func openCommandJournal(dir string, log *slog.Logger) (*journal, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open command journal: %w", err)
 	}

@@ -91,7 +91,7 @@ func (m *Machine) readContainerLog(ctx context.Context, id string, in command.Lo
 			last, seen = at, 0
 		}
 		seen++
-		buffer.add(line)
+		buffer.appendLogLine(line)
 	})
 	return buffer.toLogResponse(fmt.Sprintf("%s/%d", last.UTC().Format(time.RFC3339Nano), seen)), err
 }
@@ -139,7 +139,7 @@ func readServiceLog(name string, in command.LogsIn, cursor string, buffer *lineB
 	}
 	data = data[:bytes.LastIndexByte(data, '\n')+1] // leave an incomplete last line for the next read
 	for line := range strings.Lines(string(data)) {
-		buffer.add(strings.TrimSuffix(line, "\n"))
+		buffer.appendLogLine(strings.TrimSuffix(line, "\n"))
 	}
 	buffer.truncated = buffer.truncated || begin > 0 && !atLineStart && (buffer.maxLines == 0 || len(buffer.entries) < buffer.maxLines)
 	log := buffer.toLogResponse(strconv.FormatInt(begin+int64(len(data)), 10))
@@ -157,7 +157,7 @@ type lineBuffer struct {
 	redact             func(string) string // removes secrets from log text; may be nil
 }
 
-func (l *lineBuffer) add(line string) {
+func (l *lineBuffer) appendLogLine(line string) {
 	if l.redact != nil { // redact first, because truncation could split a secret so that it no longer matches
 		line = l.redact(line)
 	}

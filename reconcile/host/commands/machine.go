@@ -12,10 +12,10 @@ import (
 type Machine struct {
 	Node   string
 	Engine *engine.Engine    // nil if no engine is configured
-	Labels map[string]string // identify this host's containers
+	Labels map[string]string // labels that identify the containers managed by this host
 	// ServiceLog returns the path of a service's log, or "" if there is no such service.
 	ServiceLog func(resource string) string
-	// Redact removes secrets from a resource's log. It may be nil.
+	// Redact removes secrets from the log text of a container or service. It may be nil.
 	Redact func(resource, text string) string
 }
 

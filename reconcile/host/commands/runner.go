@@ -56,7 +56,7 @@ type Runner struct {
 	config   Config
 	journal  *journal
 	handlers map[string]Handler
-	lanes    map[string]chan struct{} // one semaphore per lane (group of command kinds), which limits its concurrency
+	lanes    map[string]chan struct{} // semaphores that limit concurrent commands; related kinds of command share one "lane"
 	running  sync.WaitGroup
 }
 
@@ -70,7 +70,7 @@ func Open(config Config) (*Runner, error) {
 		r.lanes[lane] = make(chan struct{}, workers)
 	}
 	var err error
-	r.journal, err = openJournal(config.Dir, config.Log)
+	r.journal, err = openCommandJournal(config.Dir, config.Log)
 	return r, err
 }
 
@@ -265,8 +265,8 @@ func failureResponse(id string, err error) command.Answer {
 	return command.Answer{ID: id, State: command.StateFailed, Reason: command.ReasonOf(err), Message: err.Error()}
 }
 
-// deliverResult sends a command's final response, then marks it as sent and drops the result from the
-// journal.
+// deliverResult sends a command's final response to the controller. It then marks the command's journal entry
+// as sent, and removes the result payload from that entry.
 func (r *Runner) deliverResult(ctx context.Context, e Entry) {
 	if !r.sendWithRetry(ctx, *e.Answer) || e.Told {
 		return

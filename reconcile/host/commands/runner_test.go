@@ -57,13 +57,13 @@ type payload struct {
 // "refused" is disabled.
 func openRunner(dir string, do func(context.Context, command.Order) (any, error), onResponse func(command.Answer)) (*commands.Runner, error) {
 	return openRunnerWithHandlers(dir, onResponse,
-		commands.Handler{Kind: controlKind("once", nil), Do: do},
-		commands.Handler{Kind: controlKind("again", func(k *command.Kind) { k.RetrySafe = true }), Do: do},
-		commands.Handler{Kind: controlKind("refused", nil), Do: do})
+		commands.Handler{Kind: newControlCommandKind("once", nil), Do: do},
+		commands.Handler{Kind: newControlCommandKind("again", func(k *command.Kind) { k.RetrySafe = true }), Do: do},
+		commands.Handler{Kind: newControlCommandKind("refused", nil), Do: do})
 }
 
-// controlKind returns a test command kind in [command.LaneControl], customised by the modify callback.
-func controlKind(name string, modify func(*command.Kind)) command.Kind {
+// newControlCommandKind returns a test command kind in [command.LaneControl], customised by the modify callback.
+func newControlCommandKind(name string, modify func(*command.Kind)) command.Kind {
 	kind := command.Kind{Name: name, Lane: command.LaneControl, Timeout: time.Minute, Payload: payload{}}
 	if modify != nil {
 		modify(&kind)
@@ -258,10 +258,10 @@ func TestFullLaneDoesNotBlockOtherLanes(t *testing.T) {
 	unblock := make(chan struct{})
 	r, err := openRunnerWithHandlers(t.TempDir(), responses.recordResponse,
 		commands.Handler{
-			Kind: controlKind("bulk", func(k *command.Kind) { k.Lane = command.LaneBulk }),
+			Kind: newControlCommandKind("bulk", func(k *command.Kind) { k.Lane = command.LaneBulk }),
 			Do:   func(context.Context, command.Order) (any, error) { <-unblock; return nil, nil },
 		},
-		commands.Handler{Kind: controlKind("control", nil), Do: func(context.Context, command.Order) (any, error) { return nil, nil }})
+		commands.Handler{Kind: newControlCommandKind("control", nil), Do: func(context.Context, command.Order) (any, error) { return nil, nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -309,14 +309,14 @@ func TestRunnerRejectsUnsignedDestructiveCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := expectRefusal(t, controlKind("wipe", func(k *command.Kind) { k.Destructive = true }), unsigned); a.Reason != command.WrongSignature {
+	if a := expectRefusal(t, newControlCommandKind("wipe", func(k *command.Kind) { k.Destructive = true }), unsigned); a.Reason != command.WrongSignature {
 		t.Errorf("response = %+v, want reason %s", a, command.WrongSignature)
 	}
 }
 
 func TestRunnerRejectsCommandForOtherRole(t *testing.T) {
 	t.Parallel()
-	kind := controlKind("boot", func(k *command.Kind) { k.Roles = []string{"site"} })
+	kind := newControlCommandKind("boot", func(k *command.Kind) { k.Roles = []string{"site"} })
 	if a := expectRefusal(t, kind, signedCommand("c", "boot", nil)); a.Reason != command.OtherRole || !strings.Contains(a.Message, "role site") {
 		t.Errorf("response = %+v, want reason %s and the required role", a, command.OtherRole)
 	}
@@ -326,7 +326,7 @@ func TestRunnerRejectsMalformedPayload(t *testing.T) {
 	t.Parallel()
 	for _, wrong := range []string{`{"word":"w","more":1}`, `{"word":1}`, `{"Word":"w"}`, `["w"]`} {
 		body := signedCommand("c", "once", func(o *command.Order) { o.Payload = json.RawMessage(wrong) })
-		if a := expectRefusal(t, controlKind("once", nil), body); a.Reason != command.Malformed {
+		if a := expectRefusal(t, newControlCommandKind("once", nil), body); a.Reason != command.Malformed {
 			t.Errorf("payload %s: response = %+v, want reason %s", wrong, a, command.Malformed)
 		}
 	}
@@ -339,7 +339,7 @@ func TestSelfTerminatingCommandCompletesAfterRestart(t *testing.T) {
 		dir, responses := t.TempDir(), newResponseRecorder(t)
 		ctx, end := context.WithCancel(t.Context())
 		handler := commands.Handler{
-			Kind:  controlKind("upgrade", func(k *command.Kind) { k.SelfTerminating = true }),
+			Kind:  newControlCommandKind("upgrade", func(k *command.Kind) { k.SelfTerminating = true }),
 			Do:    func(context.Context, command.Order) (any, error) { return "expected", nil },
 			Leave: func(context.Context) error { end(); return nil },
 			Back: func(_ context.Context, begun json.RawMessage) (any, error) {

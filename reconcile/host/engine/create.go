@@ -24,7 +24,7 @@ type Definition struct {
 	Resource schema.Resource
 	Env      []string // environment variables: first those from the resource's env files, then those from its "env" field
 	Labels   map[string]string
-	Maker    map[string]string // the labels that identify the creating host; a subset of Labels, also put on networks it creates
+	Maker    map[string]string // subset of Labels that identifies this mesh-host; also set on any networks created for the container
 	Networks map[string]string // maps each declared network name to the network's name in the engine
 	// NoModuleAlias prevents the module's name from being added as a network alias of the container.
 	NoModuleAlias bool
@@ -39,7 +39,7 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("create container %s: %w", d.Name, err)
 	}
-	host, err := d.hostConfig()
+	host, err := d.dockerHostConfig()
 	if err != nil {
 		return "", fmt.Errorf("create container %s: %w", d.Name, err)
 	}
@@ -67,12 +67,12 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 	}
 	created, err := e.cli.ContainerCreate(ctx, options)
 	if err != nil {
-		return "", wrapError("create container", d.Name, err)
+		return "", wrapEngineError("create container", d.Name, err)
 	}
 	for _, name := range rest {
 		_, err := e.cli.NetworkConnect(ctx, name, client.NetworkConnectOptions{Container: created.ID, EndpointConfig: endpoint(name)})
 		if err != nil {
-			return "", errors.Join(wrapError("connect to network", name, err), e.Remove(ctx, created.ID))
+			return "", errors.Join(wrapEngineError("connect to network", name, err), e.Remove(ctx, created.ID))
 		}
 	}
 	return created.ID, nil
@@ -90,7 +90,7 @@ func (d Definition) containerConfig() (*container.Config, error) {
 	r := d.Resource
 	exposed := network.PortSet{}
 	for _, p := range r.Ports {
-		port, err := enginePort(p)
+		port, err := toDockerContainerPort(p)
 		if err != nil {
 			return nil, err
 		}
@@ -110,7 +110,7 @@ func (d Definition) containerConfig() (*container.Config, error) {
 	return config, nil
 }
 
-func (d Definition) hostConfig() (*container.HostConfig, error) {
+func (d Definition) dockerHostConfig() (*container.HostConfig, error) {
 	r := d.Resource
 	host := &container.HostConfig{
 		RestartPolicy:  container.RestartPolicy{Name: RestartPolicy(r.Restart)},
@@ -119,10 +119,10 @@ func (d Definition) hostConfig() (*container.HostConfig, error) {
 		LogConfig:      container.LogConfig{Type: "json-file", Config: logLimits},
 		PortBindings:   network.PortMap{},
 	}
-	setMounts(host, r)
-	setRuntimeOptions(host, r)
+	setContainerMounts(host, r)
+	copyContainerOptionsToHostConfig(host, r)
 	for _, p := range r.Ports {
-		port, err := enginePort(p)
+		port, err := toDockerContainerPort(p)
 		if err != nil {
 			return nil, err
 		}
@@ -176,7 +176,7 @@ func RestartPolicy(declared string) container.RestartPolicyMode {
 	return container.RestartPolicyAlways
 }
 
-func enginePort(p schema.Port) (network.Port, error) {
+func toDockerContainerPort(p schema.Port) (network.Port, error) {
 	protocol := network.IPProtocol(p.Protocol)
 	if protocol == "" {
 		protocol = network.TCP
@@ -221,11 +221,11 @@ func (e *Engine) ensureNetwork(ctx context.Context, name string, ownerLabels map
 	if err == nil && !matchesLabels(found.Network.Labels, ownerLabels) {
 		return fmt.Errorf("network %s exists and was not created by this mesh's host; remove it, or give the node another name", name)
 	}
-	if err = wrapError("inspect network", name, err); !errors.Is(err, ErrNotFound) {
+	if err = wrapEngineError("inspect network", name, err); !errors.Is(err, ErrNotFound) {
 		return err
 	}
 	_, err = e.cli.NetworkCreate(ctx, name, client.NetworkCreateOptions{Driver: "bridge", Labels: ownerLabels})
-	return wrapError("create network", name, err)
+	return wrapEngineError("create network", name, err)
 }
 
 // removeDuplicateNetworks removes all but one of the networks with the given name. Duplicates arise if
@@ -247,7 +247,7 @@ func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, owner
 		}
 	}
 	if left > 1 {
-		return wrapError("remove duplicate network", name, err)
+		return wrapEngineError("remove duplicate network", name, err)
 	}
 	return nil
 }
@@ -264,7 +264,7 @@ func (e *Engine) RemoveNetworks(ctx context.Context, labels map[string]string, k
 			continue
 		}
 		if _, err := e.cli.NetworkRemove(ctx, item.ID, client.NetworkRemoveOptions{}); err != nil {
-			return removed, wrapError("remove network", item.Name, err)
+			return removed, wrapEngineError("remove network", item.Name, err)
 		}
 		removed = append(removed, item.Name)
 	}

@@ -41,8 +41,8 @@ const (
 	LabelSpec       = "mesh.spec"
 	LabelEpoch      = "mesh.epoch"
 	LabelGeneration = "mesh.generation"
-	// LabelRestart is the declared restart policy. The engine's policy is cleared while a container is set
-	// aside for rollback.
+	// LabelRestart is the container label that stores the declared restart policy. The engine's own setting
+	// cannot be relied on, because the host clears it on an old container that is kept for rollback.
 	LabelRestart = "mesh.restart"
 	// LabelHealthcheck is the container label that holds the image's [Healthcheck], encoded as JSON.
 	LabelHealthcheck = "mesh.healthcheck"
@@ -107,8 +107,8 @@ func (c Container) Resource() string { return c.Labels[LabelModule] + "/" + c.La
 // Running reports whether the container's process is running. It is false during a restart backoff.
 func (c Container) Running() bool { return c.Status == "running" }
 
-// Name returns the container name for a resource. It is unambiguous because node, module and id contain no
-// dots.
+// Name returns the container name for a resource: "mesh.<node>.<module>.<id>". Names cannot collide, because
+// none of the parts may contain a dot.
 func Name(node, resource string) string {
 	return "mesh." + node + "." + strings.ReplaceAll(resource, "/", ".")
 }
@@ -186,7 +186,7 @@ func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Containe
 func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	found, err := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
-		return Container{}, wrapError("inspect container", id, err)
+		return Container{}, wrapEngineError("inspect container", id, err)
 	}
 	in := found.Container
 	c := Container{
@@ -201,8 +201,8 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	for _, m := range in.Mounts {
 		c.Mounts = append(c.Mounts, Mount{Volume: m.Name, Source: m.Source, Target: path.Clean(m.Destination), Writable: m.RW})
 	}
-	// During an update, a replacement container's name ends in ".next". So does the ordinary name of a
-	// resource called "next", so compare whole names instead of suffixes.
+	// Detect the temporary containers of an update by their full names. Checking for the suffix ".next" would
+	// also match a normal container whose resource ID happens to be "next".
 	node := c.Labels[LabelNode]
 	c.Previous, c.Next = c.Name == PreviousName(node, c.Resource()), c.Name == NextName(node, c.Resource())
 	if in.HostConfig != nil {
@@ -260,7 +260,7 @@ func (e *Engine) Start(ctx context.Context, id string) error {
 			return &PortTaken{Port: port}
 		}
 	}
-	return wrapError("start container", id, err)
+	return wrapEngineError("start container", id, err)
 }
 
 // Stop stops a container using its configured stop signal and timeout.
@@ -270,14 +270,14 @@ func (e *Engine) Stop(ctx context.Context, id string) error {
 		time.Sleep(50 * time.Millisecond)
 		_, err = e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
 	}
-	return wrapError("stop container", id, err)
+	return wrapEngineError("stop container", id, err)
 }
 
 // Restart stops and starts a container. The engine recreates the bind mounts, so the container sees files
 // that were replaced in the meantime.
 func (e *Engine) Restart(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerRestart(ctx, id, client.ContainerRestartOptions{})
-	return wrapError("restart container", id, err)
+	return wrapEngineError("restart container", id, err)
 }
 
 // Remove removes a container even if it is running, and keeps its anonymous volumes. It succeeds if the
@@ -304,11 +304,11 @@ func (e *Engine) removeContainer(ctx context.Context, id string, removeVolumes b
 			return nil
 		}
 		if !isStateConflict(err) || time.Now().After(deadline) {
-			return wrapError("remove container", id, err)
+			return wrapEngineError("remove container", id, err)
 		}
 		_ = e.Stop(ctx, id) // stop a container that keeps restarting; if this fails, the next removal attempt reports the problem
 		if !backoff.Sleep(ctx, 50*time.Millisecond) {
-			return wrapError("remove container", id, ctx.Err())
+			return wrapEngineError("remove container", id, ctx.Err())
 		}
 	}
 }
@@ -321,7 +321,7 @@ func isStateConflict(err error) bool {
 // Rename renames a container.
 func (e *Engine) Rename(ctx context.Context, id, name string) error {
 	_, err := e.cli.ContainerRename(ctx, id, client.ContainerRenameOptions{NewName: name})
-	return wrapError("rename container", id, err)
+	return wrapEngineError("rename container", id, err)
 }
 
 // SetRestart changes a container's restart policy without restarting it. On Podman 4.3, which cannot change
@@ -336,7 +336,7 @@ func (e *Engine) SetRestart(ctx context.Context, id, policy string) error {
 			return nil
 		}
 	}
-	return wrapError("update container", id, err)
+	return wrapEngineError("update container", id, err)
 }
 
 // HasImage returns an image's id and whether the engine has the image.
@@ -349,7 +349,7 @@ func (e *Engine) HasImage(ctx context.Context, reference string) (string, bool) 
 // else uses it.
 func (e *Engine) RemoveImage(ctx context.Context, reference string) error {
 	_, err := e.cli.ImageRemove(ctx, reference, client.ImageRemoveOptions{PruneChildren: true})
-	return wrapError("remove image", reference, err)
+	return wrapEngineError("remove image", reference, err)
 }
 
 // RemoveImages removes all local images that were pulled from the given registry (host:port). Images that a
@@ -362,8 +362,8 @@ func (e *Engine) RemoveImages(ctx context.Context, registry string) error {
 // PruneImages removes the local images that were pulled from the given registry, except those in
 // keepReferences. It returns the removed references and the approximate bytes freed.
 //
-// Images that a container uses are skipped. A nil keepReferences asks to remove every image, so in that case
-// skipping one is an error.
+// An image that a container uses cannot be removed. That is an error only if keepReferences is nil, which
+// means that every image must go.
 func (e *Engine) PruneImages(ctx context.Context, registry string, keepReferences map[string]bool) (removed []string, freed int64, err error) {
 	found, err := e.cli.ImageList(ctx, client.ImageListOptions{SharedSize: keepReferences != nil})
 	if err != nil {
@@ -444,7 +444,7 @@ func (e *Engine) Events(ctx context.Context, labels map[string]string, onChange 
 	}
 }
 
-func wrapError(verb, subject string, err error) error {
+func wrapEngineError(verb, subject string, err error) error {
 	switch {
 	case err == nil:
 		return nil

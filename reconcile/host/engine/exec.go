@@ -18,18 +18,19 @@ func (e *Engine) Exec(ctx context.Context, id string, command []string) (int, er
 	return e.Run(ctx, id, command, nil, io.Discard, io.Discard)
 }
 
-// Run runs a command in a container and returns its exit code. stdin may be nil. When ctx is done, Run kills
-// the process if it is visible from this machine, and returns an error that wraps ctx.Err().
+// Run runs a command in a container and returns its exit code. stdin may be nil. When ctx is done, Run tries
+// to kill the command and returns an error that wraps ctx.Err(). The kill works only if the caller can see
+// the container's processes.
 func (e *Engine) Run(ctx context.Context, id string, command []string, stdin io.Reader, stdout, stderr io.Writer) (int, error) {
 	created, err := e.cli.ExecCreate(ctx, id, client.ExecCreateOptions{
 		Cmd: command, AttachStdin: stdin != nil, AttachStdout: true, AttachStderr: true,
 	})
 	if err != nil {
-		return 0, wrapError("exec in container", id, err)
+		return 0, wrapEngineError("exec in container", id, err)
 	}
 	attached, err := e.cli.ExecAttach(ctx, created.ID, client.ExecAttachOptions{})
 	if err != nil {
-		return 0, wrapError("exec in container", id, err)
+		return 0, wrapEngineError("exec in container", id, err)
 	}
 	stop := context.AfterFunc(ctx, attached.Close)
 	stdinDone := make(chan struct{})
@@ -51,18 +52,19 @@ func (e *Engine) Run(ctx context.Context, id string, command []string, stdin io.
 		return 0, fmt.Errorf("%w; the command may still be running in the container", ctx.Err())
 	}
 	if err != nil {
-		return 0, wrapError("exec in container", id, err)
+		return 0, wrapEngineError("exec in container", id, err)
 	}
 	result, err := e.cli.ExecInspect(ctx, created.ID, client.ExecInspectOptions{})
 	if err != nil {
-		return 0, wrapError("exec in container", id, err)
+		return 0, wrapEngineError("exec in container", id, err)
 	}
 	return result.ExitCode, nil
 }
 
 // killExec kills a process that [Engine.Run] started, and reports whether it succeeded. Engines have no API
-// for this, so it sends SIGKILL directly. It first checks that the pid is in the container's cgroup, because
-// the engine may be in another pid namespace.
+// for this, so it sends SIGKILL directly. If the engine runs in another pid namespace, the pid that it
+// reports could belong to an unrelated process here. So killExec first checks that the process is in the
+// container's cgroup.
 func (e *Engine) killExec(exec, container string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

@@ -45,9 +45,9 @@ func (h *Healthcheck) Command() []string {
 func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, error) {
 	found, err := e.cli.ImageInspect(ctx, reference)
 	if err != nil || found.Config == nil {
-		return Image{ID: found.ID}, wrapError("inspect image", reference, err)
+		return Image{ID: found.ID}, wrapEngineError("inspect image", reference, err)
 	}
-	image := Image{ID: found.ID, Healthcheck: newHealthcheck(found.Config.Healthcheck)}
+	image := Image{ID: found.ID, Healthcheck: healthcheckFromDockerConfig(found.Config.Healthcheck)}
 	for target := range found.Config.Volumes {
 		image.Volumes = append(image.Volumes, path.Join("/", target))
 	}
@@ -56,7 +56,7 @@ func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, err
 	return image, nil
 }
 
-func newHealthcheck(c *container.HealthConfig) *Healthcheck {
+func healthcheckFromDockerConfig(c *container.HealthConfig) *Healthcheck {
 	if c == nil {
 		return nil
 	}
@@ -70,7 +70,7 @@ func containerHealthcheck(config *container.Config) *Healthcheck {
 	if json.Unmarshal([]byte(config.Labels[LabelHealthcheck]), &labelled) == nil {
 		return labelled
 	}
-	return newHealthcheck(config.Healthcheck)
+	return healthcheckFromDockerConfig(config.Healthcheck)
 }
 
 func exposedPorts(in container.InspectResponse) []int {

@@ -26,14 +26,14 @@ func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int,
 	}
 	logs, err := e.cli.ContainerLogs(ctx, id, options)
 	if err != nil {
-		return wrapError("read the log of container", id, err)
+		return wrapEngineError("read the log of container", id, err)
 	}
 	defer logs.Close()
 	stdout, stderr := &lineAssembler{onLine: onLine}, &lineAssembler{onLine: onLine}
 	err = copyLog(stdout, stderr, logs)
 	stdout.flushLine()
 	stderr.flushLine()
-	return wrapError("read the log of container", id, err)
+	return wrapEngineError("read the log of container", id, err)
 }
 
 // copyLog copies a container's log stream, with one Write per frame of Docker's multiplexed format. A
@@ -103,11 +103,11 @@ func (f *lineAssembler) flushLine() {
 func (e *Engine) About(ctx context.Context, labels map[string]string) (string, error) {
 	version, err := e.cli.ServerVersion(ctx, client.ServerVersionOptions{})
 	if err != nil {
-		return "", wrapError("get", "engine version", err)
+		return "", wrapEngineError("get", "engine version", err)
 	}
 	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{All: true})
 	if err != nil {
-		return "", wrapError("list", "containers", err)
+		return "", wrapEngineError("list", "containers", err)
 	}
 	text := fmt.Sprintf("version %s, API %s, %s/%s\n\n", version.Version, version.APIVersion, version.Os, version.Arch)
 	for _, c := range found.Items {

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func setMounts(host *container.HostConfig, r schema.Resource) {
+func setContainerMounts(host *container.HostConfig, r schema.Resource) {
 	for _, m := range r.Mounts {
 		kind := mount.TypeBind
 		if m.Volume != "" {
@@ -30,7 +30,7 @@ func setMounts(host *container.HostConfig, r schema.Resource) {
 	}
 }
 
-func setRuntimeOptions(host *container.HostConfig, r schema.Resource) {
+func copyContainerOptionsToHostConfig(host *container.HostConfig, r schema.Resource) {
 	host.ExtraHosts = slices.Clone(r.ExtraHosts)
 	host.ShmSize = r.ShmSize
 	host.Sysctls = r.Sysctls
@@ -82,7 +82,7 @@ func (e *Engine) adaptToPodman(ctx context.Context, config *container.Config, ho
 		if name, found := strings.CutSuffix(entry, ":host-gateway"); found {
 			gateway, err := e.gatewayAddress(ctx, cmp.Or(network, "bridge"))
 			if err != nil {
-				return fmt.Errorf("resolve extra-hosts entry %s: %w", entry, err)
+				return fmt.Errorf("look up the gateway address for extra-hosts entry %s: %w", entry, err)
 			}
 			host.ExtraHosts[i] = name + ":" + gateway
 		}
@@ -97,7 +97,7 @@ func (e *Engine) gatewayAddress(ctx context.Context, network string) (string, er
 	}
 	found, err := e.cli.NetworkInspect(ctx, network, client.NetworkInspectOptions{})
 	if err != nil {
-		return "", wrapError("inspect network", network, err)
+		return "", wrapEngineError("inspect network", network, err)
 	}
 	for _, subnet := range found.Network.IPAM.Config {
 		if subnet.Gateway.IsValid() {

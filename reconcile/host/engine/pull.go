@@ -26,7 +26,7 @@ func (e *Engine) Pull(ctx context.Context, reference string) error {
 	if err != nil && strings.Contains(err.Error(), "server gave HTTP response to HTTPS client") && isLoopbackRegistry(reference) {
 		err = e.pullWithPodmanOverHTTP(ctx, reference)
 	}
-	return wrapError("pull", reference, err)
+	return wrapEngineError("pull", reference, err)
 }
 
 func isLoopbackRegistry(reference string) bool {

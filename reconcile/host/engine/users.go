@@ -16,7 +16,7 @@ import (
 // LookupUser resolves "user" or "user:group" as the engine does, in a container's /etc/passwd and
 // /etc/group. The container need not be running. "" is root.
 func (e *Engine) LookupUser(ctx context.Context, container, user string) (uid, gid int, err error) {
-	return lookupUser(user, func(file string) (string, error) {
+	return resolveImageUIDAndGID(user, func(file string) (string, error) {
 		text, err := e.readFile(ctx, container, file)
 		if errors.Is(err, ErrNotFound) {
 			return "", nil
@@ -25,12 +25,12 @@ func (e *Engine) LookupUser(ctx context.Context, container, user string) (uid, g
 	})
 }
 
-func lookupUser(user string, read func(file string) (string, error)) (uid, gid int, err error) {
+func resolveImageUIDAndGID(user string, read func(file string) (string, error)) (uid, gid int, err error) {
 	name, group, _ := strings.Cut(user, ":")
 	if name == "" || name == "root" {
 		name, group = "0", cmp.Or(group, "0")
 	}
-	uid, numeric := parseID(name)
+	uid, numeric := parseUIDOrGID(name)
 	if !numeric || group == "" {
 		passwd, err := read("/etc/passwd")
 		if err != nil {
@@ -42,7 +42,7 @@ func lookupUser(user string, read func(file string) (string, error)) (uid, gid i
 			return 0, 0, fmt.Errorf("user %q is not in the image's /etc/passwd; use a numeric id", name)
 		}
 	}
-	if gid, numeric = parseID(cmp.Or(group, "0")); numeric {
+	if gid, numeric = parseUIDOrGID(cmp.Or(group, "0")); numeric {
 		return uid, gid, nil
 	}
 	groups, err := read("/etc/group")
@@ -62,14 +62,14 @@ func findPasswdOrGroupEntry(table, name string) (id int, fieldAfterID string, fo
 	for line := range strings.Lines(table) {
 		fields := strings.Split(strings.TrimSpace(line), ":")
 		if len(fields) >= 4 && (fields[0] == name || fields[2] == name) {
-			id, found = parseID(fields[2])
+			id, found = parseUIDOrGID(fields[2])
 			return id, fields[3], found
 		}
 	}
 	return 0, "", false
 }
 
-func parseID(text string) (int, bool) {
+func parseUIDOrGID(text string) (int, bool) {
 	id, err := strconv.ParseUint(text, 10, 31)
 	return int(id), err == nil
 }
@@ -82,13 +82,13 @@ func (e *Engine) readFile(ctx context.Context, container, file string) (string, 
 		found, err = e.cli.CopyFromContainer(ctx, container, client.CopyFromContainerOptions{SourcePath: target})
 	}
 	if err != nil {
-		return "", wrapError("read the container's", file, err)
+		return "", wrapEngineError("read the container's", file, err)
 	}
 	defer found.Content.Close()
 	archive := tar.NewReader(found.Content)
 	if _, err := archive.Next(); err != nil {
-		return "", wrapError("read the container's", file, err)
+		return "", wrapEngineError("read the container's", file, err)
 	}
 	text, err := io.ReadAll(io.LimitReader(archive, 1<<20))
-	return string(text), wrapError("read the container's", file, err)
+	return string(text), wrapEngineError("read the container's", file, err)
 }

@@ -22,7 +22,7 @@ func (v Volume) Carries(labels map[string]string) bool { return matchesLabels(v.
 func (e *Engine) Volumes(ctx context.Context) ([]Volume, error) {
 	found, err := e.cli.VolumeList(ctx, client.VolumeListOptions{})
 	if err != nil {
-		return nil, wrapError("list", "volumes", err)
+		return nil, wrapEngineError("list", "volumes", err)
 	}
 	volumes := make([]Volume, len(found.Items))
 	for i, v := range found.Items {
@@ -38,15 +38,15 @@ func (e *Engine) EnsureVolume(ctx context.Context, name string, labels map[strin
 	if err == nil && !matchesLabels(found.Volume.Labels, labels) {
 		return fmt.Errorf("volume %s exists and was not created by this mesh's host; save its data and remove it, or use another volume name", name)
 	}
-	if err = wrapError("inspect volume", name, err); !errors.Is(err, ErrNotFound) {
+	if err = wrapEngineError("inspect volume", name, err); !errors.Is(err, ErrNotFound) {
 		return err
 	}
 	_, err = e.cli.VolumeCreate(ctx, client.VolumeCreateOptions{Name: name, Labels: labels})
-	return wrapError("create volume", name, err)
+	return wrapEngineError("create volume", name, err)
 }
 
 // RemoveVolume deletes a volume and its data. The engine refuses while a container mounts it.
 func (e *Engine) RemoveVolume(ctx context.Context, name string) error {
 	_, err := e.cli.VolumeRemove(ctx, name, client.VolumeRemoveOptions{})
-	return wrapError("remove volume", name, err)
+	return wrapEngineError("remove volume", name, err)
 }

@@ -59,7 +59,7 @@ const NoEngine = "none"
 
 var engineSockets = []string{"/var/run/docker.sock", "/run/podman/podman.sock"}
 
-func (m Machine) engineAddress(existing host.Config) string {
+func (m Machine) chooseContainerEngineAddress(existing host.Config) string {
 	switch {
 	case m.Engine == NoEngine:
 		return ""
@@ -76,9 +76,9 @@ func (m Machine) engineAddress(existing host.Config) string {
 	return ""
 }
 
-// checkEngine returns an error if an explicitly specified engine does not respond. The node would otherwise
-// join without being able to run containers.
-func (m Machine) checkEngine(ctx context.Context) error {
+// checkEngineReachable returns an error if the container engine given with --engine does not respond. Without
+// this check, the node would join but be unable to run containers.
+func (m Machine) checkEngineReachable(ctx context.Context) error {
 	if m.Engine == "" || m.Engine == NoEngine {
 		return nil
 	}
@@ -104,7 +104,7 @@ type Joined struct {
 // Join enrols the machine as the token's node and writes the host's configuration. The caller must close the
 // result, which holds a lock against concurrent joins.
 func Join(ctx context.Context, token api.JoinToken, m Machine) (*Joined, error) {
-	if err := m.checkEngine(ctx); err != nil {
+	if err := m.checkEngineReachable(ctx); err != nil {
 		return nil, err
 	}
 	localAddress, err := verifyController(ctx, token)
@@ -116,7 +116,7 @@ func Join(ctx context.Context, token api.JoinToken, m Machine) (*Joined, error) 
 		return nil, err
 	}
 	j := &Joined{lock: lockFile, client: apiclient.New(apiclient.ContextFile{URL: token.URL, Fingerprint: token.Fingerprint})}
-	if err := j.registerAndSaveConfig(ctx, token, m, localAddress); err != nil {
+	if err := j.registerNodeAndSaveConfig(ctx, token, m, localAddress); err != nil {
 		j.Close()
 		return nil, err
 	}
@@ -140,7 +140,7 @@ func (j *Joined) Close() {
 	j.lock.Close()
 }
 
-func (j *Joined) registerAndSaveConfig(ctx context.Context, token api.JoinToken, m Machine, localAddress string) error {
+func (j *Joined) registerNodeAndSaveConfig(ctx context.Context, token api.JoinToken, m Machine, localAddress string) error {
 	existing, err := m.loadExistingConfig(token)
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func (j *Joined) registerAndSaveConfig(ctx context.Context, token api.JoinToken,
 	if j.Config, err = applyJoinResponse(existing, response, j.request, identity.Sealing); err != nil {
 		return err
 	}
-	j.Config.Engine = m.engineAddress(existing)
+	j.Config.Engine = m.chooseContainerEngineAddress(existing)
 	j.Heard, j.Changed = response.Heard, !reflect.DeepEqual(existing, j.Config)
 	if !j.Changed {
 		return nil
@@ -236,8 +236,8 @@ func (j *Joined) sendJoinRequest(ctx context.Context) (api.NodeJoinOut, error) {
 	return response, err
 }
 
-// applyJoinResponse returns config with the names, address, broker credential, declaration key and epoch from
-// the join. Other settings are preserved.
+// applyJoinResponse returns config updated with the result of joining: the mesh and node names, the node's
+// address, the broker credential, the public key that verifies declarations, and the epoch.
 func applyJoinResponse(config host.Config, response api.NodeJoinOut, in api.NodeJoinIn, sealingKey []byte) (host.Config, error) {
 	if len(response.DeclarationKey) != ed25519.PublicKeySize {
 		return config, errors.New("the controller's response has no valid declaration signing key")

@@ -10,26 +10,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// serviceLabel is the prefix of the environment variable that identifies a service's process if its record on
-// disk is lost. The value is "<id> <definition hash> <state directory>". Child processes inherit it.
+// serviceLabel starts an entry in every service's environment: "MESH_SERVICE=<id> <definition hash> <state
+// directory>". The host uses it to find the service's process if the service's state file is lost. Child
+// processes inherit the entry.
 const serviceLabel = "MESH_SERVICE="
 
 func formatServiceLabel(id, spec, stateDir string) string {
 	return serviceLabel + id + " " + spec + " " + stateDir
 }
 
-// findLabelledProcesses returns this host's running services, keyed by service ID. It recognises them by
+// findRunningServices returns this host's running services, keyed by service ID. It recognises them by
 // their MESH_SERVICE environment variable, which contains the ID and stateDir.
 //
 // Child processes inherit the variable, so the oldest session leader with each ID is taken as the service.
 // Processes in other PID namespaces are skipped: they may belong to a simulated machine with the same
 // stateDir.
-func findLabelledProcesses(stateDir string) map[string]serviceRecord {
+func findRunningServices(stateDir string) map[string]serviceRecord {
 	found := map[string]serviceRecord{}
 	ownNamespace, _ := os.Readlink("/proc/self/ns/pid")
 	names, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, name := range names {
-		id, spec, matches := readServiceLabel(name, stateDir)
+		id, spec, matches := readServiceIdentityFromEnviron(name, stateDir)
 		if !matches {
 			continue
 		}
@@ -48,7 +49,7 @@ func findLabelledProcesses(stateDir string) map[string]serviceRecord {
 	return found
 }
 
-func readServiceLabel(environPath, stateDir string) (id, spec string, matches bool) {
+func readServiceIdentityFromEnviron(environPath, stateDir string) (id, spec string, matches bool) {
 	text, err := os.ReadFile(environPath)
 	if err != nil {
 		return "", "", false // the process has exited, or permission is denied
@@ -69,24 +70,24 @@ func isLauncher(pid int) bool {
 	return err == nil && strings.HasPrefix(string(line), launcherName+"\x00")
 }
 
-// adoptUnrecordedServices resumes supervising running services whose record on disk is missing or unreadable.
-// The supervisor does not know their Program until the next reconcile pass calls [Supervisor.Describe].
+// adoptUnrecordedServices finds running services whose state file is missing or unreadable, and supervises
+// them again. Their command lines are unknown until the next reconcile pass calls [Supervisor.Describe].
 func (s *Supervisor) adoptUnrecordedServices() {
-	for id, r := range findLabelledProcesses(s.config.State) {
+	for id, r := range findRunningServices(s.config.State) {
 		if known := s.units[id]; known != nil && known.proc != nil {
 			continue
 		}
 		s.config.Log.Warn("adopting a running service whose record is lost", "resource", id, "pid", r.Pid)
 		s.adoptService(r)
-		if err := s.saveRecord(s.units[id]); err != nil {
+		if err := s.saveServiceRecord(s.units[id]); err != nil {
 			s.config.Log.Warn("failed to save service record", "resource", id, "error", err)
 		}
 	}
 }
 
-// Describe rebuilds the record of a service that was found running without a state file. It stores the
-// service's program and trigger, the hash of the resources whose changes restart it. It does nothing if the
-// record already has a program.
+// Describe fills in the record of a running service whose state file was lost. p is the service's program.
+// trigger is a hash of the resources that the service depends on; the service restarts when it changes.
+// Describe does nothing if the record already has a program.
 func (s *Supervisor) Describe(id, trigger string, p Program) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,5 +96,5 @@ func (s *Supervisor) Describe(id, trigger string, p Program) error {
 		return nil
 	}
 	u.record.Program, u.record.Trigger = p, trigger
-	return s.saveRecord(u)
+	return s.saveServiceRecord(u)
 }

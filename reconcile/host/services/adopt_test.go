@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// The services of machines that mesh-lab simulates are also visible on the real machine, and may be labelled
-// with the same state directory path. The real machine's host must not mistake them for its own services.
+// mesh-lab runs simulated machines in child PID namespaces, so their service processes are visible on the
+// real machine. The real machine's host must not adopt them, even if they are labelled with its own state
+// directory path.
 func TestFindLabelledProcessesSkipsOtherPIDNamespaces(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
@@ -29,7 +30,7 @@ func TestFindLabelledProcessesSkipsOtherPIDNamespaces(t *testing.T) {
 	}
 	start("web/ours", 0)
 	start("web/theirs", syscall.CLONE_NEWPID)
-	found := findLabelledProcesses(state)
+	found := findRunningServices(state)
 	if _, ours := found["web/ours"]; !ours || len(found) != 1 {
 		t.Errorf("found %v, want only web/ours", found)
 	}

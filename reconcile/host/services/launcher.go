@@ -16,9 +16,9 @@ import (
 // as a launcher: a helper that waits until the host has saved its PID, and then executes a service's program.
 const launcherName = "mesh-held"
 
-// File descriptors that the launcher inherits.
+// File descriptors inherited by the launcher, the child process that later executes a service's program.
 const (
-	gateFD  = 3 // pipe on which the host sends launchOptions after saving the launcher's PID; the launcher exits if the pipe closes first
+	gateFD  = 3 // the launcher waits on this pipe for launchOptions from the host, and exits if the pipe closes without them
 	errorFD = 4 // carries the error back to the host if exec fails
 )
 

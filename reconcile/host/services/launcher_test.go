@@ -62,8 +62,8 @@ func TestServiceRunsAsUserWithCleanEnvironment(t *testing.T) {
 		t.Errorf("want uid and gid 65534, got:\n%s", status)
 	}
 	for file, want := range map[string]string{"cmdline": "/bin/sleep\x00600\x00", "environ": "ONLY=this\x00MESH_SERVICE=m/s spec " + state + "\x00"} {
-		// The service counts as started once exec closes the launcher's pipes. The kernel updates /proc
-		// slightly later, so poll until it has.
+		// A service is reported as started while its exec is still in progress, so /proc may briefly show the
+		// old command line and environment. Poll until it shows the new ones.
 		var got []byte
 		for deadline := time.Now().Add(30 * time.Second); string(got) != want; time.Sleep(time.Millisecond) {
 			got, err = os.ReadFile(proc + file)

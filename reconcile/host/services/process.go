@@ -103,10 +103,10 @@ func startPausedProcess(p Program, labelEnv, logPath string) (*process, error) {
 // checkExecutable returns an error unless p.Exec is the absolute path of an executable file.
 func (p Program) checkExecutable() error {
 	if p.Exec == "" {
-		return errors.New("the service's program is not known yet")
+		return errors.New("the path of the service's executable is not known yet")
 	}
 	if !filepath.IsAbs(p.Exec) {
-		return fmt.Errorf("%s: the program must be an absolute path", p.Exec)
+		return fmt.Errorf("service program %q must be an absolute path", p.Exec)
 	}
 	if info, err := os.Stat(p.Exec); err != nil {
 		return fmt.Errorf("the program does not exist: %w", err)

@@ -40,7 +40,7 @@ const (
 
 // Config configures a [Supervisor].
 type Config struct {
-	State string // the host's state directory; its path is also put in each service's environment to identify the process
+	State string // the host's state directory; also set in each service's environment, so that the host can recognise its own processes
 	Root  string // the node's root directory, or ""; determines the name of the host's systemd unit
 	Log   *slog.Logger
 	// Changed is called after the status of a service changes.
@@ -84,8 +84,9 @@ type serviceRecord struct {
 type Fallback struct {
 	Spec    string  `json:"spec"`
 	Program Program `json:"program"`
-	// Archive is the path of the symlink to the unpacked archive that contains the program. Version is the
-	// target that the symlink had before the update. Both are empty unless the update changed the archive.
+	// Archive is the path of a symlink that points to the directory where the service's archive is unpacked.
+	// Version is the symlink's target before the service was updated. Both are empty if the update did not
+	// change the archive.
 	Archive string `json:"archive,omitempty"`
 	Version string `json:"version,omitempty"`
 	// ArchiveID is the archive's resource id.
@@ -188,7 +189,7 @@ func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallba
 	s.units[id] = u
 	if err := s.launchService(u); err != nil {
 		u.err = err
-		return errors.Join(err, s.saveRecord(u))
+		return errors.Join(err, s.saveServiceRecord(u))
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	u.stop, u.stopped = cancel, make(chan struct{})
@@ -203,16 +204,16 @@ func (s *Supervisor) launchService(u *supervisedService) error {
 	if err != nil {
 		return err
 	}
-	callHook(s.config.Held)
+	callHookIfSet(s.config.Held)
 	u.record.ProcessID, u.record.Boot = proc.ProcessID, bootID()
 	u.record.Since, u.record.Ended = time.Now().Unix(), false
-	if err := s.saveRecord(u); err != nil {
+	if err := s.saveServiceRecord(u); err != nil {
 		proc.launcher.close()
 		<-proc.exit
 		u.record.Pid = 0
 		return fmt.Errorf("save the service's state file: %w", err)
 	}
-	callHook(s.config.Recorded)
+	callHookIfSet(s.config.Recorded)
 	s.registerWithSystemd(u.record)
 	if err := proc.launcher.execProgram(); err != nil {
 		<-proc.exit
@@ -223,7 +224,7 @@ func (s *Supervisor) launchService(u *supervisedService) error {
 	return nil
 }
 
-func callHook(hook func()) {
+func callHookIfSet(hook func()) {
 	if hook != nil {
 		hook()
 	}
@@ -244,8 +245,8 @@ func (s *Supervisor) registerWithSystemd(r serviceRecord) {
 	}
 }
 
-// Proved records that a service has passed its health check, by discarding the earlier version saved for
-// rollback.
+// Proved must be called once a service has passed its health check. It discards the service's previous
+// version, which was kept for rollback.
 func (s *Supervisor) Proved(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -254,10 +255,10 @@ func (s *Supervisor) Proved(id string) error {
 		return nil
 	}
 	u.record.Fallback = nil
-	return s.saveRecord(u)
+	return s.saveServiceRecord(u)
 }
 
-func (s *Supervisor) saveRecord(u *supervisedService) error {
+func (s *Supervisor) saveServiceRecord(u *supervisedService) error {
 	return files.WriteJSON(filepath.Join(s.records, serviceFileName(u.record.ID)+".json"), u.record)
 }
 
@@ -319,14 +320,14 @@ func (s *Supervisor) recordExitAndDecideRestart(u *supervisedService, code int) 
 	}
 	policy, known := u.record.Program.Restart, u.record.Program.Exec != ""
 	u.record.Ended = policy == "no" || policy == "on-failure" && code == 0
-	if err := s.saveRecord(u); err != nil {
+	if err := s.saveServiceRecord(u); err != nil {
 		s.config.Log.Warn("failed to record service exit", "resource", u.record.ID, "error", err)
 	}
 	return !u.record.Ended && known
 }
 
-// Stop terminates a service's process group and waits for the service to exit. The record is kept until
-// [Supervisor.Remove].
+// Stop terminates a service's process group and waits for the service to exit. The supervisor keeps the
+// service's saved state until [Supervisor.Remove] is called.
 func (s *Supervisor) Stop(id string) {
 	s.mu.Lock()
 	u := s.units[id]

@@ -11,18 +11,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// electedEnv is the environment variable that tells a host binary, across exec, that [Elect] selected it. The
-// value includes the pid, so that child processes that inherit the variable ignore it.
+// electedEnv is an environment variable that [Elect] sets when it execs the host binary it has chosen, so
+// that the new binary does not repeat the choice. The value includes the pid, which lets child processes
+// ignore an inherited value.
 const electedEnv = "MESH_HOST_ELECTED"
 
-// maxStarts is how many times an upgraded host binary may start without sending a report. After that, the
-// host falls back to the binary installed on the machine.
+// maxStarts limits crash loops after an upgrade. If the upgraded mesh-host binary starts this many times
+// without reporting to the controller, the originally installed binary runs instead.
 const maxStarts = 5
 
 // Elect decides which version of the host binary should run. If it is the running binary, Elect returns its
 // Program. Otherwise Elect execs the chosen binary, and returns only if that fails.
 func Elect(state string) (Program, error) {
-	if program, ok := electedProgramFromEnv(); ok {
+	if program, ok := selectedHostBinaryFromEnv(); ok {
 		return program, nil
 	}
 	self, err := os.Executable()
@@ -33,7 +34,7 @@ func Elect(state string) (Program, error) {
 	if r.Trial == nil && r.Current.Path == "" {
 		return Program{}, nil
 	}
-	program, err := r.chooseBinary(self)
+	program, err := r.chooseHostBinary(self)
 	if err != nil || program.Path == "" {
 		return program, err
 	}
@@ -43,8 +44,9 @@ func Elect(state string) (Program, error) {
 	return Program{}, fmt.Errorf("execute host binary %s: %w", program.Path, err)
 }
 
-// chooseBinary returns the host binary to run, and saves the start attempt in the upgrade record.
-func (r *Record) chooseBinary(self string) (Program, error) {
+// chooseHostBinary returns the mesh-host binary to run. It records the attempt to start it, so that a binary
+// that fails to start can be rolled back.
+func (r *Record) chooseHostBinary(self string) (Program, error) {
 	r.Installed = self
 	process, err := services.Identify(os.Getpid())
 	if err != nil {
@@ -55,7 +57,7 @@ func (r *Record) chooseBinary(self string) (Program, error) {
 		r.Trial.Process = process
 		return r.Trial.Program, r.save()
 	case r.Trial != nil && r.Trial.Process.Alive() && r.Trial.Process != process:
-		return Program{}, nil // another process is already running the upgraded binary; this one will exit when it cannot lock the state directory
+		return Program{}, nil // another process is running the new version; this process will fail to lock the state directory and exit
 	case r.Trial != nil:
 		if err := r.markUpgradeFailed("it exited before sending its first report"); err != nil {
 			return Program{}, err
@@ -81,7 +83,7 @@ func execBinary(program Program) error {
 	return syscall.Exec(program.Path, append([]string{program.Path}, os.Args[1:]...), environment)
 }
 
-func electedProgramFromEnv() (Program, bool) {
+func selectedHostBinaryFromEnv() (Program, bool) {
 	pid, text, _ := strings.Cut(os.Getenv(electedEnv), " ")
 	if pid != fmt.Sprint(os.Getpid()) {
 		return Program{}, false

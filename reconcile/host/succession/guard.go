@@ -24,7 +24,8 @@ type Watch struct {
 	Log    *slog.Logger
 }
 
-// restartGrace is how long the guard waits for a service manager to restart the host.
+// restartGrace is how long [Watch.Guard] waits for a service manager to restart mesh-host, before starting it
+// directly.
 const restartGrace = 5 * time.Second
 
 // Guard supervises an upgrade: it restarts the host as needed until the new binary has sent its first report
@@ -47,8 +48,8 @@ func (w Watch) Guard(ctx context.Context) error {
 				return nil
 			}
 		case time.Since(lastAlive) > restartGrace:
-			// The upgraded mesh-host may have crashed. If so, the process started here records the upgrade as
-			// failed when it calls Elect.
+			// No host is running, perhaps because the upgraded mesh-host crashed. Start one. If there was
+			// such a crash, the new process records the upgrade as failed during startup; see Elect.
 			w.Log.Info("no host is running; starting one")
 			if err := w.Start(); err != nil {
 				w.Log.Error("failed to start the host", "error", err)

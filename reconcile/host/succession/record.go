@@ -41,7 +41,7 @@ type Failure struct {
 // Record is a node's persistent upgrade state. Different host versions read and write it, so its fields must
 // stay compatible.
 type Record struct {
-	Installed string   `json:"installed,omitempty"` // path of the installed host binary, which starts first and then executes the selected version
+	Installed string   `json:"installed,omitempty"` // path of the originally installed mesh-host, which acts as the launcher for upgraded versions
 	Current   Program  `json:"current"`
 	Trial     *Trial   `json:"trial,omitempty"`
 	Failed    *Failure `json:"failed,omitempty"`
@@ -73,8 +73,9 @@ func (r *Record) save() error { return files.WriteJSON(filepath.Join(r.stateDir,
 // versionTimeout is how long a binary may take to print its version.
 const versionTimeout = 20 * time.Second
 
-// Prepare copies the host binary at t.Path into the state directory and records the copy as the one to try at
-// the next start. If the binary cannot print its version, Prepare fails and leaves the record unchanged.
+// Prepare stages an upgrade. It copies the new mesh-host binary from t.Path into the state directory, and
+// records that the next start should try it. It fails without changing the record if the binary cannot print
+// its version.
 func (r *Record) Prepare(ctx context.Context, t Trial) error {
 	if t.Path != "" {
 		path := filepath.Join(r.stateDir, programsDir, strings.TrimPrefix(t.Digest, "sha256:"), "mesh-host")
@@ -107,8 +108,8 @@ func Version(ctx context.Context, path string) (string, error) {
 	return output[strings.LastIndexByte(output, ' ')+1:], nil // the version is the last word of output such as "mesh-host version 1"
 }
 
-// PrepareRestart records a restart as if it were an upgrade to the same binary, so that the upgrade watchdog
-// supervises the restart. installedPath is the binary to start.
+// PrepareRestart records that the host is about to restart the binary at installedPath. The restart is
+// recorded as an upgrade to the current version, so that the upgrade watchdog supervises it.
 func (r *Record) PrepareRestart(installedPath string) error {
 	r.Installed, r.Trial, r.Failed = installedPath, &Trial{Program: r.Current}, nil
 	return r.save()
@@ -125,8 +126,8 @@ func copyBinary(from, to string) error {
 	return files.Write(to, text, 0o755, files.KeepOwner)
 }
 
-// Report records that a host binary works. If it is the target of the upgrade in progress, it becomes the
-// current binary. The previous binary is kept and older ones are removed.
+// Report records that the given mesh-host binary is healthy. If an upgrade to that binary is in progress,
+// Report completes the upgrade. It keeps the binary that was replaced and deletes older ones.
 func (r *Record) Report(healthy Program) error {
 	if r.Trial == nil && r.Starts == 0 || r.Trial != nil && r.Trial.Digest != healthy.Digest {
 		return nil

@@ -34,7 +34,7 @@ func prepareUpgrade(t *testing.T, state, digest string) {
 func mustChooseBinary(t *testing.T, state string) Program {
 	t.Helper()
 	r := Read(state)
-	program, err := r.chooseBinary("/installed")
+	program, err := r.chooseHostBinary("/installed")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestCrashLoopFallsBackToInstalledBinary(t *testing.T) {
 		}
 	}
 	r = Read(state)
-	if next, err := r.chooseBinary("/installed"); err == nil || next != (Program{}) {
+	if next, err := r.chooseHostBinary("/installed"); err == nil || next != (Program{}) {
 		t.Errorf("chooseBinary = %+v, %v; want the installed binary and an error", next, err)
 	}
 }

@@ -18,8 +18,8 @@ import (
 
 const unitDirectory = "/etc/systemd/system"
 
-// packagedUnit is the unit file from the Debian package. It runs only if an operator starts it manually,
-// because [Service.Start] writes its own unit file, which takes precedence.
+// packagedUnit is the path of the systemd unit file in the Debian package. [Service.Start] writes another
+// unit file that overrides it. The packaged unit is therefore used only if an operator starts it manually.
 const packagedUnit = "/usr/lib/systemd/system/mesh-host.service"
 
 // Packaged returns the content of the Debian package's unit file. It matches the unit that [Service.Start]
@@ -51,12 +51,13 @@ func Unit(root string) string {
 
 func (s Service) unitFilePath() string { return filepath.Join(unitDirectory, Unit(s.Root)) }
 
-// renderUnit returns the content of the host's unit file.
+// renderUnit returns the systemd unit file for mesh-host.
 //
-// systemd restarts the host without limit, so that the host recovers once a full disk has space again.
-// Stopping the unit kills only the host process. A service stays in the host's cgroup if its own scope unit
-// cannot be created, so the host's unit has no task limit and survives OOM kills. The open files limit is
-// raised because services inherit it, and the default of 1024 is too low for a server.
+// Restarts are unlimited, so that mesh-host recovers once a full disk has space again.
+//
+// The other settings protect the services that mesh-host starts. They share its cgroup if they cannot get
+// their own systemd scope. The unit therefore has no task limit, survives OOM kills, and kills only mesh-host
+// when stopped. Services also inherit the open files limit, whose default of 1024 is too low for a server.
 func (s Service) renderUnit() string {
 	words := make([]string, len(s.Command))
 	for i, word := range s.Command {

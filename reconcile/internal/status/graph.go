@@ -48,7 +48,7 @@ func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer
 		}
 		out.Modules = append(out.Modules, module)
 		for _, requirement := range part.Requires {
-			out.Edges = append(out.Edges, requirementEdge(deps, part.Name, requirement, activeRegistry))
+			out.Edges = append(out.Edges, graphEdgeForRequirement(deps, part.Name, requirement, activeRegistry))
 		}
 	}
 	for _, cycle := range deps.Cycles() {
@@ -77,7 +77,7 @@ func relatedModules(deps *graph.Graph, in api.GraphIn) []string {
 	return slices.Compact(shown)
 }
 
-func requirementEdge(deps *graph.Graph, module string, requirement schema.Requirement, activeRegistry *inventory.Registry) api.GraphEdge {
+func graphEdgeForRequirement(deps *graph.Graph, module string, requirement schema.Requirement, activeRegistry *inventory.Registry) api.GraphEdge {
 	e := api.GraphEdge{Module: module, Provision: requirement.Name, Optional: requirement.Optional, Providers: deps.Providers(requirement.Name)}
 	if len(e.Providers) == 0 && activeRegistry != nil && requirement.Name == schema.ConfigArtifactStore {
 		e.Providers = []string{compose.FoundationModule}

@@ -49,7 +49,7 @@ func (s *statusService) verifyProvenance(ctx context.Context, q inventory.Querye
 			return errors.Join(err, group.Wait())
 		}
 		group.Go(func() error {
-			check := c.fetchAndVerify(chain.Module, chain.Provenance, record, recorded)
+			check := c.fetchAndVerifyProvenance(chain.Module, chain.Provenance, record, recorded)
 			chain.Check = &check
 			return nil
 		})
@@ -76,9 +76,9 @@ type provenanceVerifier struct {
 	registryErr error // set if no registry client could be created
 }
 
-// fetchAndVerify fetches the provenance with the given digest, checks its signature and compares it with the build
+// fetchAndVerifyProvenance fetches the provenance with the given digest, checks its signature and compares it with the build
 // record.
-func (c *provenanceVerifier) fetchAndVerify(module, digest string, record provenance.Build, recorded time.Time) api.ProvenanceCheck {
+func (c *provenanceVerifier) fetchAndVerifyProvenance(module, digest string, record provenance.Build, recorded time.Time) api.ProvenanceCheck {
 	out := api.ProvenanceCheck{State: api.ProvenanceVerified, Digest: digest}
 	fail := func(state, format string, args ...any) api.ProvenanceCheck {
 		out.State, out.Message = state, fmt.Sprintf(format, args...)
@@ -114,7 +114,7 @@ func (c *provenanceVerifier) fetchAndVerify(module, digest string, record proven
 	case err != nil:
 		return fail(api.ProvenanceAltered, "%s", err)
 	}
-	copyProvenanceDetails(&out, statement)
+	fillBuildDetailsFromProvenance(&out, statement)
 	differences := provenance.Differences(statement, key.Builder, record)
 	if subject != record.Digest {
 		differences = append(differences, "it is attached to "+subject)
@@ -128,7 +128,7 @@ func (c *provenanceVerifier) fetchAndVerify(module, digest string, record proven
 	return out
 }
 
-func copyProvenanceDetails(out *api.ProvenanceCheck, s provenance.Statement) {
+func fillBuildDetailsFromProvenance(out *api.ProvenanceCheck, s provenance.Statement) {
 	run := s.Predicate.RunDetails
 	out.Build, out.Commit = run.Metadata.InvocationID, s.Predicate.BuildDefinition.ExternalParameters.Commit
 	out.Started, out.Finished = run.Metadata.StartedOn, run.Metadata.FinishedOn
@@ -147,7 +147,8 @@ func encodePublicKeyPEM(key provenance.Key) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// fetchSBOMs downloads the SBOMs that each chain's provenance statement lists.
+// fetchSBOMs downloads the SBOMs of the builds in a `mesh trace` result. Each build's provenance statement
+// lists its SBOMs.
 func (s *statusService) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
 	found := []api.SBOM{}
 	for _, chain := range chains {

@@ -29,20 +29,20 @@ func (s *statusService) traceDeployment(ctx context.Context, c *extension.Contex
 		return out, err
 	}
 	t := &deploymentTracer{api: s, c: c}
-	if err := t.loadStatuses(ctx); err != nil {
+	if err := t.loadModuleAndNodeStatuses(ctx); err != nil {
 		return out, err
 	}
 	var err error
 	switch {
 	case t.hasNode(in.Subject):
 		out.Kind = "node"
-		err = t.traceNode(ctx, &out)
+		err = t.traceModulesOnNode(ctx, &out)
 	case t.moduleStatus(in.Subject) != nil:
 		out.Kind = "module"
 		status := t.moduleStatus(in.Subject)
 		err = t.appendManifestTrace(ctx, &out, *status, status.BuiltFrom, status.Digest, nil)
 	case hexPrefixPattern.MatchString(in.Subject):
-		err = t.traceHexPrefix(ctx, &out)
+		err = t.addTracesForAbbreviatedID(ctx, &out)
 	default:
 		err = &api.Error{
 			Code: api.CodeNotFound, Message: fmt.Sprintf("%q is not a known module, node, commit or digest", in.Subject),
@@ -66,7 +66,7 @@ type deploymentTracer struct {
 	nodes   []api.Node
 }
 
-func (t *deploymentTracer) loadStatuses(ctx context.Context) (err error) {
+func (t *deploymentTracer) loadModuleAndNodeStatuses(ctx context.Context) (err error) {
 	if t.modules, err = t.api.Builds.Statuses(ctx, t.c.Store); err != nil {
 		return err
 	}
@@ -86,9 +86,10 @@ func (t *deploymentTracer) moduleStatus(module string) *api.ModuleStatus {
 	return &t.modules[at]
 }
 
-// traceNode appends to out.Chains the commit, build and deployment state of each module on the node
-// out.Subject. It traces the running manifest, or the declared manifest if the module is not running.
-func (t *deploymentTracer) traceNode(ctx context.Context, out *api.TraceOut) error {
+// traceModulesOnNode adds one entry to out.Chains for each module on the node named by out.Subject. Each
+// entry gives the commit, build and deployment state of the module's running version, or of its declared
+// version if none is running.
+func (t *deploymentTracer) traceModulesOnNode(ctx context.Context, out *api.TraceOut) error {
 	at := slices.IndexFunc(t.nodes, func(n api.Node) bool { return n.Name == out.Subject })
 	for _, on := range t.nodes[at].Modules {
 		status := t.moduleStatus(on.Module)
@@ -118,9 +119,9 @@ func (t *deploymentTracer) traceNode(ctx context.Context, out *api.TraceOut) err
 
 func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
 
-// traceHexPrefix treats out.Subject as an abbreviated commit, digest or build ID. It adds a trace for each
+// addTracesForAbbreviatedID treats out.Subject as an abbreviated commit, digest or build ID. It adds a trace for each
 // module with a matching build or source commit.
-func (t *deploymentTracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
+func (t *deploymentTracer) addTracesForAbbreviatedID(ctx context.Context, out *api.TraceOut) error {
 	prefix := digestHex(out.Subject)
 	matches, err := t.api.Builds.FindByPrefix(ctx, t.c.Store, prefix)
 	if err != nil {
@@ -133,7 +134,7 @@ func (t *deploymentTracer) traceHexPrefix(ctx context.Context, out *api.TraceOut
 			continue
 		}
 		groups[key{build.Module, build.Commit}] = append(groups[key{build.Module, build.Commit}], build)
-		out.Kind = classifyHexPrefix(build, prefix)
+		out.Kind = buildFieldMatchingPrefix(build, prefix)
 	}
 	for _, module := range t.modules {
 		if strings.HasPrefix(module.Commit, prefix) && groups[key{module.Module, module.Commit}] == nil {
@@ -162,12 +163,12 @@ func (t *deploymentTracer) traceHexPrefix(ctx context.Context, out *api.TraceOut
 		}
 	}
 	if len(out.Chains) == 0 {
-		return t.traceRepositoryHead(ctx, out, prefix)
+		return t.explainCommitWithoutModuleChanges(ctx, out, prefix)
 	}
 	return nil
 }
 
-func classifyHexPrefix(build api.Build, prefix string) string {
+func buildFieldMatchingPrefix(build api.Build, prefix string) string {
 	switch {
 	case strings.HasPrefix(build.Commit, prefix):
 		return "commit"
@@ -177,10 +178,10 @@ func classifyHexPrefix(build api.Build, prefix string) string {
 	return "build"
 }
 
-// traceRepositoryHead is the fallback when the abbreviated hash given to `mesh trace` matches no module's
-// commit or build. If the hash is the latest commit of a watched repository, out reports that this commit
+// explainCommitWithoutModuleChanges handles `mesh trace` for a hash prefix that matches no module source or
+// build. If the prefix matches the head commit of a watched repository, it notes in out that the commit
 // changed no module. Otherwise it returns a not-found error.
-func (t *deploymentTracer) traceRepositoryHead(ctx context.Context, out *api.TraceOut, prefix string) error {
+func (t *deploymentTracer) explainCommitWithoutModuleChanges(ctx context.Context, out *api.TraceOut, prefix string) error {
 	repositories, err := builds.Repositories(ctx, t.c.Store)
 	if err != nil {
 		return err
@@ -233,7 +234,7 @@ func (t *deploymentTracer) appendManifestTrace(
 	}
 	for _, build := range chain.Builds {
 		if chain.Provenance == "" && build.Digest == digest {
-			chain.Provenance = build.Provenance // builds are sorted newest first
+			chain.Provenance = build.Provenance // the first match is the newest build of this manifest
 		}
 	}
 	if digest != "" {
@@ -285,8 +286,9 @@ WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, diges
 	return first, nil
 }
 
-// manifestStateOnNode returns a manifest's deployment state on a node. If pushed is true, entry describes the
-// first push that included the manifest.
+// manifestStateOnNode fills in entry with a manifest's deployment state on a node, and returns it. If the
+// manifest was ever pushed to the node, the caller sets pushed and passes the details of the first such push
+// in entry.
 func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNode, pushed bool) api.TraceNode {
 	entry.Node, entry.State = node.Name, stateAbsent
 	deployed := node.On(module)

@@ -101,11 +101,11 @@ func (e *explanation) suggestNextCommand(command string) { e.Next = cmp.Or(e.Nex
 
 func (d moduleDetails) explainModuleState() api.WhyOut {
 	var e explanation
-	d.explainSource(&e)
+	d.addModuleSourceFacts(&e)
 	d.explainBuild(&e)
-	d.explainOutOfDate(&e)
+	d.explainWhyBuildIsNeeded(&e)
 	for _, node := range d.nodes {
-		d.explainNode(&e, node)
+		d.explainDeploymentOnNode(&e, node)
 	}
 	if d.unplacedReason != "" {
 		e.addFact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: d.unplacedReason}, "mesh place "+d.module.Module+" --explain")
@@ -119,8 +119,9 @@ func (d moduleDetails) explainModuleState() api.WhyOut {
 	return e.WhyOut
 }
 
-// explainSource adds to e the state of the module's source, and any problem with polling its repository.
-func (d moduleDetails) explainSource(e *explanation) {
+// addModuleSourceFacts adds facts about the module's source code to the explanation: the last commit seen or
+// the source error, and any problem with polling the Git repository.
+func (d moduleDetails) addModuleSourceFacts(e *explanation) {
 	m := d.module
 	if m.Commit != "" || m.Error != "" {
 		fact := api.Fact{Fact: "seen", At: m.Seen, Message: strings.TrimSpace(m.Repository+" "+m.Path) + " at commit " + m.Commit}
@@ -185,7 +186,7 @@ func (d moduleDetails) explainBuild(e *explanation) {
 	}
 }
 
-func (d moduleDetails) explainOutOfDate(e *explanation) {
+func (d moduleDetails) explainWhyBuildIsNeeded(e *explanation) {
 	for _, reason := range d.module.Reasons {
 		next := "mesh build --behind"
 		switch {
@@ -200,8 +201,9 @@ func (d moduleDetails) explainOutOfDate(e *explanation) {
 	}
 }
 
-// explainNode adds to the output of `mesh why` whether the module is declared, pushed and applied on a node.
-func (d moduleDetails) explainNode(e *explanation, node api.Node) {
+// explainDeploymentOnNode adds the module's deployment progress on one node to the `mesh why` output: whether
+// the module is in the node's declaration, has been pushed, and has been applied.
+func (d moduleDetails) explainDeploymentOnNode(e *explanation, node api.Node) {
 	name := d.module.Module
 	deployed := node.On(name)
 	if deployed == nil {
@@ -278,8 +280,8 @@ func describeAppliedState(node api.Node, deployed api.NodeModule) api.Fact {
 	return fact
 }
 
-// onlyConfigChanged reports whether a node needs a push although its manifests are unchanged, because a
-// setting, a secret or another node changed.
+// onlyConfigChanged reports whether a node needs a push even though no module has a new version. This happens
+// when a setting, a secret or another node changes.
 func onlyConfigChanged(node api.Node) bool {
 	changed := func(m api.NodeModule) bool { return m.Told != m.Declared }
 	return !isCurrentDeclarationPushed(node) && !slices.ContainsFunc(node.Modules, changed)
