@@ -7,8 +7,7 @@ export CGO_ENABLED ?= 0
 BIN      := bin
 PROGRAMS := mesh mesh-controller mesh-catalogue mesh-builder mesh-host mesh-registry mesh-genesis mesh-lab
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-# A larger heap saves the compiler and the linker time in garbage collection.
-GOBUILD  := GOGC=400 go build -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
+GOBUILD  := go build -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.15.0
 NFPM     := v2.48.0
 
