@@ -158,7 +158,7 @@ func TestFetchRetriesWhenRefMoves(t *testing.T) {
 		t.Errorf("commit = %s, want the one that replaced %s", got.Commit, old)
 	}
 	moves.Store(100)
-	if _, err := c.Fetch(t.Context(), url, "main", nil); git.ReasonOf(err) != git.RefNotFound || !strings.Contains(err.Error(), "moves faster") {
+	if _, err := c.Fetch(t.Context(), url, "main", nil); git.ReasonOf(err) != git.RefNotFound || !strings.Contains(err.Error(), "changed on the server during every attempt") {
 		t.Errorf("constantly moving ref: error = %v, want RefNotFound", err)
 	}
 }

@@ -67,7 +67,9 @@ func TestNewAfterRestoreHookSkipsEarlierRestores(t *testing.T) {
 	if err := pool.Tx(t.Context(), func(tx pgx.Tx) error { return installer.RecordRestore(t.Context(), tx, Restore{Epoch: 2}) }); err != nil {
 		t.Fatal(err)
 	}
-	hook := func(context.Context, *Context, pgx.Tx, Restore) error { return errors.New("called for an earlier restore") }
+	hook := func(context.Context, *Context, pgx.Tx, Restore) error {
+		return errors.New("called for an earlier restore")
+	}
 	for _, release := range []Extension{{}, {AfterRestore: hook}} {
 		h, err := New(Config{Store: pool, Manual: true, Plugins: []Extension{Plugin("acme", release)}})
 		if err == nil {
