@@ -137,7 +137,7 @@ func checkModule(path string) moduleCheckResult {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked
 	}
-	checked.Warnings = planned.Warnings()
+	checked.Warnings = append(planned.Warnings(), healthPortWarnings(module.Resources)...)
 	for _, fault := range planned.Check() {
 		problem(fault.Reason, path+": "+fault.Error(), fault.Remedy)
 	}
