@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -15,7 +16,7 @@ func withLogTail(err error, tail string) error {
 	if tail == "" {
 		return err
 	}
-	if fatal := findPanicLine(tail); fatal != "" {
+	if fatal := findCrashLine(tail); fatal != "" {
 		return fmt.Errorf("%w; output: %s\n%s", err, fatal, tail)
 	}
 	before, last, multiline := cutLastLine(tail)
@@ -25,12 +26,17 @@ func withLogTail(err error, tail string) error {
 	return fmt.Errorf("%w; last output: %s\n%s\n%s", err, last, before, last)
 }
 
-// findPanicLine returns the first line of the last Go panic or fatal error in text, or "". It is more useful
-// than the end of the stack trace.
-func findPanicLine(text string) string {
+// nodeErrorLine matches the line on which Node.js names an uncaught error, such as "TypeError: ...".
+var nodeErrorLine = regexp.MustCompile(`^\w*Error( \[\w+\])?: `)
+
+// findCrashLine returns the first line of the last Go panic or uncaught Node.js error in text, or "". It is
+// more useful than the end of the stack trace.
+func findCrashLine(text string) string {
+	_, last, _ := cutLastLine(text)
+	nodeCrashed := strings.HasPrefix(last, "Node.js v") // Node.js ends a crash report with its version
 	found := ""
 	for line := range strings.Lines(text) {
-		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") {
+		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || nodeCrashed && nodeErrorLine.MatchString(line) {
 			found = strings.TrimSpace(line)
 		}
 	}
