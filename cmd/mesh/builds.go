@@ -171,7 +171,7 @@ func (a *app) printBuild(out api.BuildShowOut) {
 		fmt.Fprintf(a.stdout, "artifact  %-10s %-14s %s\n", artifact.Kind, name, artifact.Digest)
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.Reproducible)) {
-		fmt.Fprintf(a.stdout, "twice     %-10s %s\n", name, describeReproducibility(b.Reproducible[name]))
+		fmt.Fprintf(a.stdout, "verify    %-10s %s\n", name, describeReproducibility(b.Reproducible[name]))
 	}
 	if b.Provenance != "" {
 		fmt.Fprintf(a.stdout, "signed    %s\n", b.Provenance)

@@ -108,5 +108,5 @@ func TestBuildVerifyReportsDifferences(t *testing.T) {
 	m.run("build", repository, "modules/web", "--verify").wantExit(exitDone).
 		wantStdout("page           the same both times", "server         differs: layer 2, /var/cache/apt/pkgcache.bin: content differs at byte 120")
 	id := decodeOutput[api.BuildListOut](m.run("builds", "-o", "json")).Builds[0].ID
-	m.run("builds", "show", id).wantExit(exitDone).wantStdout("twice     server     differs: layer 2")
+	m.run("builds", "show", id).wantExit(exitDone).wantStdout("verify    server     differs: layer 2")
 }

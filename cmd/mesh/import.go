@@ -122,7 +122,7 @@ func (a *app) printImportResult(output importOutput, text []byte) {
 	if output.File == "" {
 		_, _ = a.stdout.Write(text)
 	} else {
-		fmt.Fprintf(a.stdout, "%s is written: module %s, %s; review it, then commit it\n",
+		fmt.Fprintf(a.stdout, "wrote %s: module %s, %s; review and commit the file\n",
 			output.File, output.Module.Name, pluralize(len(output.Module.Resources), "resource"))
 	}
 	for _, note := range output.Notes {

@@ -88,7 +88,7 @@ func (a *app) writeAndCheckDraftModule(dir string, draft *scaffold.Draft) error 
 	}
 	if checked := checkModule(path); checked.Error != "" {
 		return &exitError{
-			code: exitFailed, message: path + " is written, but does not build yet:\n" + checked.Error,
+			code: exitFailed, message: "wrote " + path + ", but the module does not build yet:\n" + checked.Error,
 			hints: []string{strings.TrimPrefix(checked.hints[0]+"; then run mesh module check "+dir, "; then ")},
 		}
 	}
@@ -96,7 +96,7 @@ func (a *app) writeAndCheckDraftModule(dir string, draft *scaffold.Draft) error 
 	for _, port := range draft.Module.Resources[0].Ports {
 		ports += fmt.Sprintf(", port %d", port.Container)
 	}
-	return a.printDone("%s is written: a container runs what %s builds%s; review it, then commit it", path, draft.From, ports)
+	return a.printDone("wrote %s: one container, built from %s%s; review and commit the file", path, draft.From, ports)
 }
 
 func writeModuleFile(dir string, module *schema.Module) (path string, err error) {
@@ -129,5 +129,5 @@ func (a *app) initStaticFilesModule(dir, name string) error {
 	if err != nil {
 		return err
 	}
-	return a.printDone("%s is written: no program was found, so it delivers the directory files/; to run a program, add a Dockerfile", path)
+	return a.printDone("wrote %s: no program was found, so the module only deploys the directory files/; to run a program, add a Dockerfile", path)
 }
