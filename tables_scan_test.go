@@ -134,8 +134,8 @@ func stringExpressionsInGoFile(tree fs.FS, name string) (found []string, err err
 	return found, nil
 }
 
-// evalStringExpression evaluates a concatenation of literals or a pgx.Identifier. Anything else is replaced
-// by the placeholder "__computed__".
+// evalStringExpression returns the string value of expr. It understands string literals, the + operator and
+// pgx.Identifier. Any other subexpression becomes "__computed__".
 func evalStringExpression(expr ast.Expr) string {
 	switch expr := ast.Unparen(expr).(type) {
 	case *ast.BasicLit:

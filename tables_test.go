@@ -9,8 +9,8 @@ import (
 	"testing/fstest"
 )
 
-// tableLayer specifies which database tables of other packages the Go package pkg may read. reads is a
-// space-separated list of table names.
+// tableLayer lists the database tables that the Go package pkg may read but does not own. reads holds the
+// table names, separated by spaces.
 type tableLayer struct{ pkg, reads string }
 
 // tableLayers restricts access to database tables. Each entry names a package and the tables that it may read

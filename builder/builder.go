@@ -64,8 +64,8 @@ type Builder struct {
 	Toolchains map[string]toolchain.Toolchain
 	// AllowLocal permits local directories as repositories. It is for builders run from the command line.
 	AllowLocal bool
-	// CloneFrom maps a repository URL to a local directory to clone instead. The manifest still records the
-	// URL. It requires AllowLocal.
+	// CloneFrom maps a repository URL to a local directory to clone instead, and requires AllowLocal. The
+	// module manifest still records the original URL.
 	CloneFrom map[string]string
 	// Open decrypts the sealed credential of the repository at url. If it is nil, jobs with a credential are
 	// refused.

@@ -84,8 +84,8 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 	return r.compileInBuildKit(ctx, s, c, image)
 }
 
-// shouldCompileInBuildKit reports whether to run a bundle's compile steps in BuildKit. Ordinary Go projects
-// without cgo do not use it, because Mesh's own components must be built before BuildKit is running.
+// shouldCompileInBuildKit reports whether to run a bundle's compile steps in BuildKit. Pure Go projects
+// normally compile without BuildKit. This lets Mesh build its own Go components before BuildKit is running.
 func (r *buildRun) shouldCompileInBuildKit(ctx context.Context, s plan.Step, j *compile.Job) (bool, error) {
 	need := j.NeedsSandbox
 	if need == nil {
@@ -155,8 +155,8 @@ func classifyCompileError(err error) error {
 	return fault.Failed(ReasonCompile, "see the compiler's output in the build log", "compile: %w", err)
 }
 
-// bundleLanguages returns the language of each bundle, by artifact name. The build needs them before it
-// computes the recipe hash, which includes the versions of only those toolchains that the module uses.
+// bundleLanguages returns the language of each bundle, by artifact name. The languages determine which
+// toolchain versions go into the recipe hash, so call it before computing that hash.
 func (r *buildRun) bundleLanguages() (map[string]string, error) {
 	found, err := r.moduleWithClonedFiles().Languages()
 	for _, language := range found {

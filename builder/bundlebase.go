@@ -63,8 +63,8 @@ func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *re
 	return err
 }
 
-// copyBaseImageToRegistry copies the base image that module.json sets for a bundle into the mesh's registry,
-// and returns the copy's reference. It uses the image digest that was resolved earlier in this build.
+// copyBaseImageToRegistry copies a bundle's base image into the mesh's registry, and returns the copy's
+// reference. The base image is named in module.json, and was resolved to a digest earlier in this build.
 func (r *buildRun) copyBaseImageToRegistry(ctx context.Context, s plan.Step) (string, error) {
 	stored, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
 	if err != nil {

@@ -49,9 +49,11 @@ func (w *Worker) watchCancellation(ctx context.Context, id string) (context.Cont
 	}
 }
 
-// isCancelled reports whether a user has cancelled the build. To signal a cancellation, the controller binds
-// a build-specific routing key to a broker queue. isCancelled publishes a probe with that key, which succeeds
-// only if the binding exists. Any error counts as not cancelled, since the caller polls again.
+// isCancelled reports whether a user has cancelled the build.
+//
+// The controller marks a build as cancelled by creating a RabbitMQ binding for that build's routing key.
+// Publishing with that key therefore succeeds only for a cancelled build. Any error counts as not cancelled,
+// which is safe because the caller polls again.
 func (w *Worker) isCancelled(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, cancelPollTimeout)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 // diskPollInterval is how often free disk space is checked during a build.
 const diskPollInterval = 200 * time.Millisecond
 
-// cancelOnLowDiskSpace returns a context that is cancelled, with a [fault.Error] as its cause, when a disk that builds
-// write to runs low on space. This protects the machine's other workloads.
+// cancelOnLowDiskSpace returns a context that is cancelled when a disk used by builds runs low on space. This
+// protects the machine's other workloads. The cancellation cause is a [fault.Error].
 func (b *Builder) cancelOnLowDiskSpace(parent context.Context) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	disks := []string{b.Work}

@@ -27,8 +27,8 @@ func newCanaryModule(r *testRig) *canaryModule {
 	return n
 }
 
-// assertUnaffected checks that the hostile build left nothing behind and that the canary module still builds
-// to the same digest.
+// assertUnaffected checks that a hostile build did no damage to the builder. The working directory must have
+// no leftovers, and the harmless canary module must still build to the same digest.
 func (n *canaryModule) assertUnaffected(t *testing.T) {
 	t.Helper()
 	if left := listBuildDirs(t, n.testRig); len(left) > 0 {

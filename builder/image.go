@@ -34,10 +34,9 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	}
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
-		// File modification times are normally reset, to make the image reproducible. That breaks web servers
-		// that derive ETags from them. So keep the times if the build uses the network, since it may not be
-		// reproducible anyway. Never keep them in a reproducibility check, where they would make the two
-		// builds differ.
+		// Resetting file modification times makes an image reproducible, but breaks web servers that derive
+		// ETags from those times. A build that uses the network may not be reproducible anyway, so it keeps
+		// its times. A reproducibility check (Verify) always resets them, so that its two builds can match.
 		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
 		image, err = build.Image(ctx, daemon, out)
 		return err
@@ -55,8 +54,8 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	return artifact, nil
 }
 
-// canSkipLayerExport reports whether the registry already has a layer, so that it need not be exported from
-// BuildKit. It is always false in a reproducibility check, which compares all layers on disk.
+// canSkipLayerExport reports whether the registry already has a layer, so that BuildKit need not export it.
+// It returns false for a build that verifies reproducibility, which needs every layer on disk for comparison.
 func (r *buildRun) canSkipLayerExport(ctx context.Context, s plan.Step, digest string) bool {
 	if r.builder.Registry == nil || r.job.Verify {
 		return false
@@ -80,9 +79,9 @@ func (r *buildRun) buildDockerfileIntoDir(
 	return bases.listImagesForProvenance(), nil
 }
 
-// runBuildKit builds a Dockerfile with BuildKit and returns the base images used. It applies the configured
-// limits, secrets and network access, connects to the daemon, and then calls export, which must run the build
-// and collect its output.
+// runBuildKit prepares a Dockerfile build with the configured limits, secrets and network access, and
+// connects to BuildKit. The export callback must then run the build and collect its output. runBuildKit
+// returns the base images that the build used.
 func (r *buildRun) runBuildKit(
 	ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error,
 ) (*baseImages, error) {

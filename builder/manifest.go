@@ -101,7 +101,7 @@ func verifyFileDigest(ctx context.Context, name, digest string) error {
 		return err
 	}
 	if got := "sha256:" + hex.EncodeToString(w.hash.Sum(nil)); got != digest {
-		return fmt.Errorf("digest on disk is %s, expected %s", got, digest)
+		return fmt.Errorf("verify file: digest on disk is %s, expected %s", got, digest)
 	}
 	return nil
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// checkImageCycle refuses a base or toolchain image that derives from the module being built, because such a
-// cycle could never be rebuilt from scratch. usage describes the image's role in error messages.
+// checkImageCycle rejects a base or toolchain image that depends on the module being built. The module would
+// need its own output, so it could never be rebuilt from scratch. usage describes the image's role in error
+// messages.
 func (r *buildRun) checkImageCycle(ctx context.Context, usage, reference string) error {
 	image, err := registry.ParseReference(reference)
 	if err != nil || r.builder.Registry == nil {
@@ -35,8 +36,9 @@ func (r *buildRun) checkImageCycle(ctx context.Context, usage, reference string)
 		usage, reference, r.module.Name, strings.Join(append([]string{r.module.Name}, chain...), " from "))
 }
 
-// findBaseImageCycle follows the base images in each module's newest manifest, starting at module. It returns
-// the chain of modules that leads back to the module being built, or nil if there is none.
+// findBaseImageCycle checks whether module depends, through its base images, on the module being built. It
+// returns the chain of module names, or nil if there is no cycle. Base images are read from each module's
+// newest manifest.
 func (r *buildRun) findBaseImageCycle(ctx context.Context, module string, seen map[string]bool) ([]string, error) {
 	if module == r.module.Name {
 		return []string{module}, nil

@@ -69,8 +69,8 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 		t.Errorf("base = %s, want the newer SDK %s", got, newer.Manifest.Artifacts["image"].Digest)
 	}
 
-	// Revert the SDK's source, and request a build that names the first manifest as the current one. The
-	// outcome is "unchanged", but the "newest" tag must still move back to that first build.
+	// Revert the SDK's source and rebuild. The job passes the first build's manifest as the current one, so
+	// the outcome is "unchanged". The "newest" tag must still move back to the first build's image.
 	repo.Write("sdk/sdk", "of sdk")
 	repo.Commit("the SDK as it was")
 	if result := r.build(newRebuildJob(repo, sdk)); result.Outcome != schema.OutcomeUnchanged {

@@ -44,8 +44,7 @@ type buildRun struct {
 	networked map[string]bool // whether each artifact, by name, was built with network access
 	plan      []plan.Step
 	staged    map[string]*stagedArtifact
-	// unchanged is the module's already published manifest, if the build inputs have not changed since it was
-	// built. Otherwise it is nil.
+	// unchanged is the published manifest of an earlier build with the same inputs, or nil if there is none.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases
 }
@@ -175,8 +174,9 @@ func (r *buildRun) unsealGitCredential(req *clone.Request) error {
 	return nil
 }
 
-// readModule parses module.json and hashes the source tree and the recipe. It ends the build early if both
-// hashes match the module's current manifest.
+// readModule parses module.json, then hashes the source tree and the recipe (build rules and toolchain
+// versions). If the module's current manifest has the same two hashes, nothing has changed and the build ends
+// early.
 func (r *buildRun) readModule(ctx context.Context) error {
 	file := path.Join(r.path, moduleFile)
 	data, err := r.clone.Read(file)
@@ -251,8 +251,9 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		r.logf("", "base image %s has changed since the last build: building it again", changedBase)
 		return nil
 	}
-	// The module is unchanged, but its "newest" tag in the registry may be wrong, so set it again. Older Mesh
-	// versions did not set the tag, and a build whose result the controller never accepted may have moved it.
+	// Set the module's "newest" registry tag even though the module is unchanged. The tag may be missing,
+	// because older Mesh versions did not set it. It may also point to a build that the controller never
+	// accepted.
 	if err := r.builder.Registry.SetNewest(ctx, r.module.Name, current.Digest); err != nil {
 		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
@@ -264,9 +265,9 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	return nil
 }
 
-// finishWithExistingManifest ends the build with the outcome "unchanged", reusing the module's current
-// manifest. Newly built artifacts are discarded. Otherwise a module that does not build reproducibly would
-// get a new version on every build.
+// finishWithExistingManifest ends the build with the outcome "unchanged". It reuses the module's current
+// manifest and discards the new artifacts. Keeping those artifacts would give a non-reproducible module a new
+// version on every build.
 func (r *buildRun) finishWithExistingManifest() {
 	r.result.Outcome, r.result.Digest, r.result.Manifest = schema.OutcomeUnchanged, r.job.Current.Digest, r.unchanged
 	r.done = true

@@ -21,9 +21,10 @@ import (
 const progressBuffer = 512
 
 // Worker consumes build jobs from the queue, one at a time. It acknowledges a job only after the broker has
-// confirmed its result, so the broker redelivers the job if the builder crashes. The broker also redelivers a
-// job that runs past the acknowledgement timeout. In that case the worker continues the running build instead
-// of starting again.
+// confirmed receipt of the build result. If the builder crashes earlier, the broker redelivers the job.
+//
+// The broker also redelivers a job whose build outlasts the acknowledgement timeout. The worker then
+// continues the running build instead of starting again.
 type Worker struct {
 	Builder *Builder
 	Bus     *bus.Conn
@@ -51,9 +52,11 @@ func (w *Worker) Run(ctx context.Context) error {
 	return w.Bus.Consume(ctx, bus.Builds, 1, w.handleDelivery)
 }
 
-// handleDelivery builds one job and publishes the result. If the AMQP channel closes, ctx is cancelled and
-// the broker redelivers the job, possibly to another worker. The build keeps running for a grace period. Its
-// result is published only if the job returns to this worker in that time.
+// handleDelivery builds one job and publishes the result.
+//
+// If the AMQP channel closes, ctx is cancelled and the broker redelivers the job, possibly to another worker.
+// The build continues for a grace period, in case this worker receives the job again. If that does not
+// happen, the result is never published.
 func (w *Worker) handleDelivery(ctx context.Context, d bus.Delivery) error {
 	active := w.startOrResumeBuild(ctx, d)
 	if active.wait(ctx) != nil {

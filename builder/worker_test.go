@@ -237,8 +237,8 @@ func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {
 		}
 	}
 	conn := mesh.Dial(strings.Replace(mesh.BuilderURL("one"), mesh.Host, relay.Address, 1))
-	// Publish enough messages to open every pooled AMQP channel now. Once the relay drops the broker's
-	// responses, no channel can be opened.
+	// Open every pooled AMQP channel now, by publishing many messages. Later the test drops the broker's
+	// responses, which makes opening a channel impossible.
 	for range 64 {
 		err := conn.Publish(t.Context(), bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("warm"), Body: []byte("{}")})
 		if !errors.Is(err, bus.ErrUnrouted) {

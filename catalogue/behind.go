@@ -37,8 +37,8 @@ type SourceFacts struct {
 	State  string
 	Commit string // the commit at which the module's git tree hash (Tree) was first seen
 	Tree   string
-	// Suspended is the message that explains why the module is not being built, if an operator has suspended
-	// it or its repository. Otherwise it is empty.
+	// Suspended is empty unless an operator has suspended the module or its repository. It then explains why
+	// the module is not being built.
 	Suspended string
 }
 
@@ -123,9 +123,9 @@ func buildFailedOnSameSourceAndRecipe(build *BuildFacts, source SourceFacts, rec
 	return build.Commit != "" && build.Commit == source.Commit
 }
 
-// State returns the state to display for a module. A problem with the module's source (source.State) takes
-// priority, followed by suspension. Otherwise the state depends on the reasons from [Behind]: [StateOK] if
-// there are none, [StateFailed] if the last build failed, and [StateBehind] for any other reason.
+// State returns the state to display for a module, given the reasons from [Behind]. In order of priority, the
+// states are: a problem in source.State, [StateSuspended], [StateFailed] if the last build failed, and
+// [StateBehind] for any other reason. If none applies, it returns [StateOK].
 func State(source SourceFacts, reasons []Reason) string {
 	switch {
 	case source.State != StateOK:

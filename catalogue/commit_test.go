@@ -212,8 +212,8 @@ func (r *catalogueFixture) lastChangeEvent(kind string) map[string]json.RawMessa
 	return data
 }
 
-// If the event cannot be inserted into catalogue.changes, the transaction that records the git commit and its
-// modules is rolled back, and the poll is retried.
+// A git commit, its modules and its change event are stored in one transaction. If inserting the event fails,
+// nothing is stored and the poll is retried.
 func TestCommitAndChangeEventAreAtomic(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)

@@ -16,8 +16,9 @@ import (
 // HooksPath is the path at which [Service.Hooks] receives webhooks for all forges and repositories.
 const HooksPath = "/hooks"
 
-// Limits on incoming webhooks. A body over maxWebhookBytes is rejected; the next regular poll still finds the
-// new commit. At most maxLargeWebhooks bodies over smallWebhookBytes are read concurrently.
+// Limits on incoming webhooks. A body over smallWebhookBytes counts as large, and only maxLargeWebhooks large
+// bodies are read at once. A body over maxWebhookBytes is rejected, which leaves the commit for the next
+// regular poll to find.
 const (
 	maxWebhookBytes   = 4 << 20
 	smallWebhookBytes = 64 << 10
@@ -119,8 +120,8 @@ func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byt
 	return nil, &webhookResult{http.StatusBadRequest, outcomeMalformed, "", "incomplete webhook body"}
 }
 
-// authenticateWebhookAndSchedulePolls finds the watched repositories that match the URLs in the webhook, and schedules a
-// poll of each one whose secret authenticates the webhook.
+// authenticateWebhookAndSchedulePolls finds the watched repositories that the webhook names. It verifies the
+// webhook against each repository's secret and, on success, schedules a poll of that repository.
 func (s *Service) authenticateWebhookAndSchedulePolls(ctx context.Context, n *notice.Notice) webhookResult {
 	matched, err := s.hooks.findWebhookSecrets(ctx, s, n.Repositories)
 	if err != nil {

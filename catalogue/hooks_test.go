@@ -218,8 +218,8 @@ func TestWebhookSizeAndTimeLimits(t *testing.T) {
 	large := func(bytes int) noticetest.Delivery {
 		return noticetest.Generic(watched+strings.Repeat("/", bytes), secret)
 	}
-	// The payload is padded with an overlong, invalid repository URL. A 400 therefore shows that the body
-	// passed the size limit and was parsed.
+	// The large payload contains an invalid repository URL. Status 400, rather than 413, shows that the body
+	// was within the size limit and was parsed.
 	if status, _ := h.sendWebhook(large(3 << 20)); status != http.StatusBadRequest {
 		t.Errorf("3 MiB: status = %d, want 400", status)
 	}

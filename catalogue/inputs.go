@@ -10,9 +10,9 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// loadDirsWithExternalInputs returns the directories of modules whose module.json lists "inputs" (paths
-// elsewhere in the repository), and their parent directories. They must be read at every commit, because such
-// a module can change while its own directory does not.
+// loadDirsWithExternalInputs returns the directories to read at every commit, even if they are unchanged. A
+// module that lists "inputs" in its module.json depends on files elsewhere in the repository. The result
+// holds each such module's directory and its parent directories.
 func (s *Service) loadDirsWithExternalInputs(ctx context.Context, repositoryID int64) (map[string]bool, error) {
 	rows, err := s.pool.Query(ctx, `
 SELECT path FROM catalogue.sources

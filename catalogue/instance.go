@@ -27,9 +27,9 @@ ON CONFLICT (fingerprint) DO UPDATE SET hooks_url = excluded.hooks_url, poll = e
 	return nil
 }
 
-// acquireLeadership blocks until it holds the leader lock on conn. A standby instance may wait here
-// indefinitely while it serves webhooks. It therefore renews its registration in the database at every
-// interval, because expired registrations are deleted.
+// acquireLeadership blocks until conn holds the leader lock. While waiting, it renews this instance's
+// registration once per interval. A standby instance may wait indefinitely, still serving webhooks, and its
+// registration would otherwise expire.
 func (s *Service) acquireLeadership(ctx context.Context, conn *pgx.Conn, interval time.Duration) error {
 	if _, err := conn.Exec(ctx, `SELECT set_config('lock_timeout', $1, false)`, strconv.FormatInt(interval.Milliseconds(), 10)); err != nil {
 		return fmt.Errorf("set timeout for acquiring the catalogue leader lock: %w", err)
@@ -56,7 +56,7 @@ func (s *Service) recordHeartbeat(ctx context.Context) error {
 	_, err := s.pool.Exec(ctx, `
 UPDATE catalogue.instances SET led_at = catalogue.mesh_now(), seen_at = catalogue.mesh_now() WHERE fingerprint = $1`, s.config.Key.Fingerprint)
 	if err != nil {
-		return fmt.Errorf("record leader heartbeat: %w", err)
+		return fmt.Errorf("record the heartbeat of the leading catalogue instance: %w", err)
 	}
 	return nil
 }

@@ -72,9 +72,11 @@ func generateModuleFiles(t *rapid.T) []moduleFile {
 	return files
 }
 
-// After any sequence of commits to two repositories, catalogue.sources must satisfy these rules: at most one
-// row owns each module name; each path has at most one row; some row owns the name of every valid
-// module.json; a row keeps its name while its file exists; and applying a commit twice changes nothing.
+// The test applies random commits from two repositories and checks the catalogue.sources table.
+//
+// Each path has at most one row. Each module name is owned by at most one row, and the name in a valid
+// module.json always has an owner. A row keeps its name while its file exists. Applying the same commit again
+// changes nothing.
 func TestPlanSourcesInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := &fakeSourcesTable{}

@@ -78,9 +78,9 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 	if err != nil {
 		return s.recordPollFailure(ctx, repo, err)
 	}
-	// Skip the fetch if this commit and ref were already recorded by the current parser version. Do not
-	// compare ref names if head.Ref is empty, which happens when the repository is pinned to a commit that no
-	// ref points to.
+	// Skip the fetch if the commit, ref and parser version are all unchanged since the last poll. An empty
+	// head.Ref counts as unchanged; it means that the repository is pinned to a commit without a branch or
+	// tag.
 	if head.Commit == repo.Commit && (head.Ref == repo.HeadRef || head.Ref == "") && repo.Reader == readerVersion {
 		return s.recordUnchangedPoll(ctx, repo)
 	}
@@ -103,9 +103,9 @@ func (s *Service) lookUpRemoteHead(ctx context.Context, repo repository, auth *g
 	return s.git.LsRemote(ctx, repo.URL, repo.Ref, auth)
 }
 
-// shouldUpdateLastChecked reports whether to write a repository's last_checked column after a poll that found
-// no change. Normally it is written only once every ten poll intervals. After a refresh request it is written
-// at once, because the requester is waiting for it to advance.
+// shouldUpdateLastChecked reports whether a poll that found no change should update the repository's
+// last_checked column. Updates are normally ten poll intervals apart. A refresh request forces an update,
+// because the requester waits for last_checked to advance.
 func (s *Service) shouldUpdateLastChecked(repo repository) bool {
 	return time.Since(repo.LastChecked) > 10*s.config.Poll || repo.Refresh.After(repo.LastChecked)
 }
@@ -176,9 +176,11 @@ type commitDiff struct {
 	meshFile     meshFile
 }
 
-// diffCommit compares a new commit with the modules stored in the catalogue.sources table, and parses the
-// module.json of each changed module. The result becomes stale if another commit is recorded in the meantime;
-// lockRepository checks for that before the result is stored.
+// diffCommit finds the modules that a new commit changes, and parses their module.json files. It compares the
+// commit with the catalogue.sources table.
+//
+// The diff becomes stale if another commit is recorded first. lockRepository detects this before the diff is
+// stored.
 func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *source.Snapshot) (commitDiff, error) {
 	trees, err := s.loadModuleTreeHashes(ctx, repo.ID)
 	if err != nil {
@@ -248,8 +250,8 @@ func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
 		return r
 	}
 	if r.Tree, err = git.SourceHash(snapshot.Objects, snapshot.Tree, f.Tree, module.Inputs); err != nil {
-		// The module's source hash is unknown. Store the repository's root tree hash in its place, so that
-		// the module counts as changed and is checked again at the next commit.
+		// The module's source hash could not be computed, so store the whole repository's tree hash instead.
+		// The module then looks changed at the next commit and is checked again.
 		r.Tree, r.Module, r.Error = snapshot.Tree.String(), module.Name, sanitizeForTextColumn(name+": "+err.Error())
 		return r
 	}

@@ -99,8 +99,8 @@ func (s *Service) loadModuleTreeHashes(ctx context.Context, repositoryID int64) 
 // errRepositoryChanged means that the repository's row changed during a poll, which must be retried.
 var errRepositoryChanged = errors.New("the repository's database row changed during the poll")
 
-// lockRepository locks the repository's row and then the global lock for module names, until the transaction
-// ends. It returns errRepositoryChanged if the row no longer matches repo.
+// lockRepository takes two locks until tx ends: first the repository's row, then the global lock for module
+// names. It returns errRepositoryChanged if the row has changed since repo was read.
 func lockRepository(ctx context.Context, tx pgx.Tx, repo repository) error {
 	current, err := scanRepository(tx.QueryRow(ctx, `SELECT `+repositoryColumns+` FROM catalogue.repositories WHERE id = $1 FOR NO KEY UPDATE`, repo.ID))
 	if err != nil {
@@ -114,8 +114,8 @@ func lockRepository(ctx context.Context, tx pgx.Tx, repo repository) error {
 	return err
 }
 
-// recordCommit stores a git commit's modules, their name conflicts, the commit hash and the change event in
-// one transaction, so that the recorded commit hash always matches the recorded modules.
+// recordCommit stores a git commit's hash, modules, module name conflicts and change event. It uses one
+// transaction, so the stored hash always matches the stored modules.
 func (s *Service) recordCommit(ctx context.Context, repo repository, head git.Head, committedAt time.Time, diff commitDiff) (changeSummary, error) {
 	var changes changeSummary
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error {
@@ -252,9 +252,10 @@ ORDER BY s.id`, repositoryID, diff.changedPaths, names)
 	})
 }
 
-// writeSourceChanges updates catalogue.sources to match a git commit. Updated rows are deleted and reinserted
-// with the same ID, because updating in place could violate a unique index when two directories swap module
-// names.
+// writeSourceChanges updates catalogue.sources to match a git commit.
+//
+// It deletes and reinserts changed rows, keeping their IDs. An UPDATE could violate a unique index when two
+// directories swap module names.
 func writeSourceChanges(ctx context.Context, tx pgx.Tx, c commit, diff commitDiff) (changeSummary, error) {
 	rows, err := loadAffectedSources(ctx, tx, c.Repository, diff)
 	if err != nil {
@@ -302,7 +303,7 @@ func (s *Service) pruneEventsAndWebhookCounts(ctx context.Context) error {
 		return fmt.Errorf("delete expired rows of catalogue.changes: %w", err)
 	}
 	if _, err = s.pool.Exec(ctx, `DELETE FROM catalogue.hooks WHERE last_at < catalogue.mesh_now() - $1::interval`, webhookCountRetention); err != nil {
-		return fmt.Errorf("prune webhook counts: %w", err)
+		return fmt.Errorf("delete expired counters of incoming webhooks: %w", err)
 	}
 	return nil
 }

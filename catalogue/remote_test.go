@@ -192,9 +192,9 @@ func (r *catalogueFixture) assertNotStored(text string) {
 	}
 }
 
-// The test changes a repository's branches, tags and history while watching it over every git transport. Each
-// transport has its own URL, so the catalogue finds the same module several times: the first URL owns the
-// module name, and the others report a name conflict.
+// The catalogue watches one repository over every git transport, while the test changes its branches, tags
+// and history. Each transport has its own URL, so the catalogue sees several repositories with the same
+// module. All but the first report a module name conflict.
 func TestRepositoryChangesOverEveryTransport(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)

@@ -40,9 +40,9 @@ WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredentia
 	return &c, nil
 }
 
-// pendingSeal is a repository secret that has not yet been encrypted for one recipient, such as a new
-// builder. The catalogue decrypts its own copy (Mine) and encrypts the result to the recipient's key
-// (Public).
+// pendingSeal is a repository secret that still has to be encrypted for a recipient, such as a new builder.
+// The Mine field is the secret as encrypted for the catalogue itself. The Public field is the recipient's
+// public key.
 type pendingSeal struct {
 	Repository int64
 	URL        string
@@ -67,7 +67,7 @@ WHERE (t.every OR c.purpose = $2) AND NOT EXISTS (SELECT FROM catalogue.sealed s
   WHERE s.repository_id = c.repository_id AND s.purpose = c.purpose AND s.recipient = t.fingerprint)
 ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 	if err != nil {
-		return fmt.Errorf("list repository secrets to encrypt for new recipients: %w", err)
+		return fmt.Errorf("list repository secrets to share with new builders and catalogue instances: %w", err)
 	}
 	list, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (pendingSeal, error) {
 		var m pendingSeal
@@ -75,7 +75,7 @@ ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 		return m, err
 	})
 	if err != nil {
-		return fmt.Errorf("list repository secrets to encrypt for new recipients: %w", err)
+		return fmt.Errorf("list repository secrets to share with new builders and catalogue instances: %w", err)
 	}
 	for _, m := range list {
 		if err := s.reencryptRepositorySecret(ctx, m); err != nil {

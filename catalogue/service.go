@@ -32,8 +32,9 @@ type Config struct {
 	Source source.Config
 	// Key decrypts repository secrets; see [LoadKey]. If it is unset, a temporary key is generated in memory.
 	Key Key
-	// HooksURL is the URL at which forges reach [Service.Hooks], or just the path [HooksPath] if the external
-	// hostname is unknown. It is empty if this instance does not serve webhooks.
+	// HooksURL is the URL to which forges such as GitHub send webhooks; see [Service.Hooks]. If the external
+	// hostname is unknown, HooksURL is just [HooksPath]. Empty means that this instance does not serve
+	// webhooks.
 	HooksURL string
 	Registry prometheus.Registerer
 	Log      *slog.Logger
@@ -163,8 +164,10 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 // runAsLeader acquires the leader lock and polls repositories until the database connection fails or ctx is
-// cancelled. It holds the lock on the connection that receives PostgreSQL notifications, so an instance that
-// loses notifications also loses leadership.
+// cancelled.
+//
+// One connection both holds the lock and receives PostgreSQL notifications. An instance therefore cannot stay
+// leader after it stops receiving notifications.
 func (s *Service) runAsLeader(ctx context.Context) error {
 	pooled, err := s.pool.Acquire(ctx)
 	if err != nil {

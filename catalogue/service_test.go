@@ -218,8 +218,8 @@ func TestReplacedDirectoryIsWatchedAgain(t *testing.T) {
 		if err := os.Rename(replacement, repo.Bare); err != nil {
 			t.Fatal(err)
 		}
-		// Check that the catalogue watches the replacement directory. One commit would not prove that,
-		// because the rename itself triggers a poll that may find the commit. So commit twice.
+		// Commit twice to check that the catalogue watches the replacement directory. The first commit may be
+		// found without a watch, because renaming the directory triggers a poll.
 		for range 2 {
 			repo.Write("modules/m0/file", fmt.Sprint(i, time.Now().UnixNano()))
 			r.waitForCommit(local, repo.Commit("into the replacement"))

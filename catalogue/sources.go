@@ -80,12 +80,13 @@ type sourceChangePlanner struct {
 	report  changeSummary
 }
 
-// planSources computes the changes that a git commit makes to catalogue.sources. It does no I/O but may
-// modify rows.
+// planSources computes the changes that a git commit makes to the catalogue.sources table. It does no I/O,
+// but may modify the rows argument.
 //
-// The caller must pass every module.json of the commit, changed or not, and the repository's rows for all
-// changed paths. So that name conflicts are detected, it must also pass all rows, from any repository, that
-// share a module name with those files or rows.
+// files must hold every module.json in the commit, changed or not.
+//
+// rows must include this repository's row for each changed path. To detect name conflicts, rows must also
+// include every row, from any repository, whose module name appears in files or in a changed path's row.
 func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChanges {
 	p := &sourceChangePlanner{commit: c, rows: map[*sourceRow]bool{}, names: map[string]bool{}}
 	byPath := map[string]*sourceRow{}
@@ -115,9 +116,11 @@ func planSources(c commit, rows []*sourceRow, files []moduleFile) sourceRowChang
 	return p.sortedRowChanges()
 }
 
-// removedModuleDirs returns the directories in recorded that no longer have a module.json. files holds the
-// module.json files found in the new commit. That search skips unchanged directories, so a module below one
-// still exists even though it is not in files.
+// removedModuleDirs returns the recorded module directories that have no module.json in the new commit. files
+// is the result of scanning that commit.
+//
+// The scan does not descend into unchanged directories. A module nested in such a directory is therefore
+// absent from files, but does not count as removed.
 func removedModuleDirs(recorded []string, files []moduleFile) []string {
 	found, unchanged := map[string]bool{}, map[string]bool{}
 	for _, r := range files {
@@ -180,9 +183,9 @@ func (p *sourceChangePlanner) moduleFilePath(moduleDir string) string {
 	return path.Join(moduleDir, source.FileName)
 }
 
-// removeSourceRow updates the row of a directory whose module.json no longer exists. Several directories can
-// declare the same module name, but only one owns it. The owner's row is kept and marked as removed; any
-// other row is deleted.
+// removeSourceRow handles a directory whose module.json no longer exists. If the directory owns its module
+// name, its row is kept and marked as removed. Otherwise the row is deleted. (When several directories
+// declare the same name, only one owns it.)
 func (p *sourceChangePlanner) removeSourceRow(r *sourceRow) {
 	if r.Module != "" {
 		p.names[r.Module] = true
@@ -217,9 +220,11 @@ func (p *sourceChangePlanner) deleteRow(r *sourceRow) {
 	delete(p.rows, r)
 }
 
-// resolveNameOwner decides which module.json gets a module name when several declare it. Each element of rows
-// describes one such file. The current owner keeps the name until its file is removed. The oldest remaining
-// row then takes over, with preference for rows in the previous owner's repository.
+// resolveNameOwner decides which module.json owns a module name when several declare it. rows has one element
+// per file.
+//
+// The current owner keeps the name until its file is removed. The name then goes to the oldest row in the
+// same repository or, if there is none, to the oldest row overall.
 func (p *sourceChangePlanner) resolveNameOwner(name string, rows []*sourceRow) {
 	var holder *sourceRow
 	var claims []*sourceRow

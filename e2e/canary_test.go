@@ -172,8 +172,8 @@ func (l testMesh) dumpDatabase() string {
 	return string(out)
 }
 
-// The test runs every operation that handles a secret, and then searches API responses, CLI output, logs and
-// the database for each secret on the machine.
+// The test runs every operation that handles a secret. It then checks that none of the machine's secrets
+// appears in API responses, CLI output, logs or the database.
 func TestSecretsDoNotLeak(t *testing.T) {
 	l := meshWithPostgres(t)
 	const licence, token, password = "canary-of-a-licence/+ 1", "canary-of-a-repository-2", "canary-in-an-address-3"

@@ -90,8 +90,8 @@ func sharedMesh(t testing.TB) testMesh {
 // test runs do not uninstall the mesh as abandoned.
 const runLockFile = "under-test"
 
-// uninstallAbandonedMeshes removes the meshes of killed test runs. Their hosts keep running, and would
-// recreate their containers in any new engine at the same address.
+// uninstallAbandonedMeshes removes meshes left behind by killed test runs. Their mesh-host processes are
+// still running, and would recreate old containers as soon as a container engine starts at the same address.
 func uninstallAbandonedMeshes() {
 	marks, _ := filepath.Glob("/var/tmp/e2e*/" + runLockFile)
 	for _, mark := range marks {

@@ -57,9 +57,10 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 	return "registry, PostgreSQL and broker are running, supervised by the host", nil
 }
 
-// activeRegistry returns a client for the registry that the mesh currently uses, and the name of the node
-// that runs it. The registry may have moved since installation. The node name is "" if the installer has not
-// yet handed over to the controller, or if the registry is not deployed as a module.
+// activeRegistry returns a client for the mesh's current registry, which may have moved since installation.
+//
+// If the registry is deployed as a module, node is where it runs. Otherwise node is "", as it always is
+// before the installer hands over to the controller.
 func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *registry.Client, _ error) {
 	if !in.layout().HandedOver() {
 		store, err := in.servers.RegistryClient()
@@ -99,9 +100,8 @@ func (in *Installer) localNodeHost() localnode.Host {
 	return localnode.Host{Layout: in.layout(), Env: in.environment}
 }
 
-// ensureRegistry makes a registry available to the later installation phases. If an earlier installer run
-// already had mesh-host start the permanent registry, that registry is used. Otherwise a temporary bootstrap
-// registry is started.
+// ensureRegistry makes a registry available to the later installation phases. It uses the permanent registry
+// if an earlier installer run set that up. Otherwise it starts a temporary bootstrap registry.
 func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
 	if fsutil.Exists(in.layout().Host().ConfigFile()) {
 		hasDeclaration, err := in.startHost(ctx)

@@ -50,9 +50,9 @@ func (in *Installer) loadSavedOptions() error {
 	return nil
 }
 
-// chooseFoundation sets in.Foundation to "processes" or "containers". An existing installation keeps its
-// recorded choice. A new installation defaults to containers if images were shipped with the installer, and
-// to processes otherwise.
+// chooseFoundation decides whether PostgreSQL, the broker and the registry run as "processes" or
+// "containers", and sets in.Foundation. An existing installation keeps its earlier choice. A new one defaults
+// to containers only if images were shipped with the installer.
 func (in *Installer) chooseFoundation() error {
 	text, err := os.ReadFile(in.layout().FoundationFile())
 	switch {

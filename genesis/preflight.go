@@ -65,8 +65,8 @@ func (in *Installer) preflightTarget() preflight.Target {
 	}
 }
 
-// runPreflight is the first installation phase. It checks the machine, then saves the chosen ports and
-// whether PostgreSQL, the broker and the registry will run as processes or containers.
+// runPreflight is the first installation phase. It checks the machine and saves the settings for PostgreSQL,
+// the broker and the registry: their ports, and whether they run as processes or containers.
 func (in *Installer) runPreflight(ctx context.Context) (string, error) {
 	if err := in.requirePreflightSuccess(ctx, in.Out); err != nil {
 		return "", err

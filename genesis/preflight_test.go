@@ -48,8 +48,8 @@ func TestCheckPortsNamesConflictingProcess(t *testing.T) {
 	}
 }
 
-// Another program may bind a port after the installer chose it. Until the host is configured, the installer
-// must choose a replacement.
+// Another program may bind a port after the installer has chosen it. If the host's configuration has not been
+// written yet, the installer must choose a different port.
 func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	t.Parallel()
 	in, port := installationWithBusyPort(t)

@@ -134,9 +134,9 @@ func (r *Restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser
 	return func() (io.ReadCloser, error) { return os.Open(name) }, errors.Join(err, file.Close())
 }
 
-// resumeControlPlane starts the controller on the restored database. It records a new epoch, which makes
-// hosts reject the old controller. It then has the local host apply the first declaration after the restore,
-// and waits for the controller to respond.
+// resumeControlPlane starts the controller on the restored database and waits for it to respond. It first
+// records a new epoch, so that hosts reject the old controller. It then has the local mesh-host apply the
+// first declaration of that epoch.
 func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
 	if !r.layout().HandedOver() {
 		input, err := r.collectRestoredControllerInput(ctx)

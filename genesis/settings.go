@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 )
 
-// initialSettings returns a module's settings in a new mesh: this machine's proxies and mirrors, plus
-// [Installer.machineSpecificModuleSettings]. A restore does not call it, so as not to overwrite settings that
-// the operator has changed.
+// initialSettings returns a module's settings for a new mesh: this machine's proxies and mirrors, plus
+// [Installer.machineSpecificModuleSettings]. Do not use it for a restore, where it would overwrite the
+// operator's changes.
 func (in *Installer) initialSettings(ctx context.Context, module string) map[string]string {
 	settings := map[string]string{
 		"http-proxy": environment.Proxy(),
@@ -40,8 +40,8 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 	return settings
 }
 
-// machineSpecificModuleSettings returns, by module, the control plane settings that depend on this machine's addresses and
-// paths.
+// machineSpecificModuleSettings returns the settings that depend on this machine's addresses and paths. The
+// result is keyed by control-plane module, then by setting name.
 func (in *Installer) machineSpecificModuleSettings() map[string]map[string]string {
 	return map[string]map[string]string{
 		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.servers.BrokerAddress()},
@@ -53,12 +53,13 @@ func (in *Installer) machineSpecificModuleSettings() map[string]map[string]strin
 	}
 }
 
-// urlCredentials matches the user:password@ part of a URL, also in a GOPROXY list. It matches a user name
-// without a password too, because that is often a token.
+// urlCredentials matches the "user:password@" part of a URL. The URL may be one of a list, as in GOPROXY. A
+// bare "user@" matches too, because the user name is often a token.
 var urlCredentials = regexp.MustCompile(`(^|://|[,|])[^/]*@`)
 
-// omitURLWithCredentials returns url unchanged unless it contains credentials, which a module setting would
-// expose. In that case it returns "" and prints how the operator can set the value manually.
+// omitURLWithCredentials keeps credentials out of module settings, which plans and exports display. If url
+// contains credentials, it returns "" and tells the operator how to set the value manually. Otherwise it
+// returns url.
 func (in *Installer) omitURLWithCredentials(module, setting, url string) string {
 	if !urlCredentials.MatchString(url) {
 		return url

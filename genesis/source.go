@@ -10,16 +10,16 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/source"
 )
 
-// AssembleSource commits a self-contained copy of each module of a Mesh checkout to the Git repository
-// bareRepo, under modules/<name>, and returns the head commit.
+// AssembleSource copies each Mesh module from a checkout to modules/<name> in the Git repository bareRepo. It
+// commits the copies and returns the head commit.
 //
-// A module is built only from files under its own path, but the controller, catalogue and builder share one
-// Go module. So each Go bundle without a go.mod gets a copy of go.mod, go.sum and exactly the packages that
-// it imports. A module then needs a rebuild only when code that it uses has changed. See
-// docs/design/installer.md.
+// Each copy must be self-contained, because a build reads only its own directory. In the checkout, however,
+// the controller, catalogue and builder share one go.mod. A Go program without its own go.mod therefore gets
+// copies of go.mod, go.sum and the packages that it imports. Other packages are left out, so changing them
+// causes no rebuild. See docs/design/installer.md.
 //
-// The modules in excludedModules are omitted. For example, a foundation that runs as processes does not need
-// the broker module, whose base image may be unavailable.
+// excludedModules lists modules to omit. For example, the broker module is not needed if the broker runs as a
+// plain process, and its base image may be unavailable.
 //
 // An unchanged checkout adds no commit. The first commit is reproducible, because it uses the checkout's
 // commit time.

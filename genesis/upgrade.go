@@ -94,8 +94,8 @@ func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string
 		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image)
 }
 
-// InstallationOf returns the installation directory that contains repoPath. It returns false unless repoPath
-// is the git repository in which an installed mesh keeps Mesh's own source code.
+// InstallationOf reports whether repoPath is an installation's git repository of Mesh's own source code. If
+// so, it also returns the installation directory.
 func InstallationOf(repoPath string) (dir string, ok bool) {
 	repoPath, err := filepath.Abs(repoPath)
 	if err != nil {

@@ -51,13 +51,12 @@ func Verify(ctx context.Context, dir string, out io.Writer) error {
 	return err
 }
 
-// reportTimeout limits the wait for a node's next status report. The wait is needed after the node starts,
-// because the controller may still hold an outdated report.
+// reportTimeout limits how long the installer waits for a fresh status report from a node. Just after a node
+// starts, the controller may have only an outdated report.
 const reportTimeout = 30 * time.Second
 
-// verifyImages checks that the image digest of each running control plane container exists in the mesh's
-// registry. Checking the digest's format would not be enough, because the ID of a local-only image also looks
-// like a digest.
+// verifyImages checks that every running control plane container uses an image from the mesh's registry. It
+// looks up each digest there, because the ID of a local-only image has the same format as a digest.
 func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()

@@ -130,8 +130,8 @@ func TestUpstreamImagesAreBundled(t *testing.T) {
 	}
 }
 
-// Core modules must not use new module.json fields: during an upgrade, the previous Mesh release builds and
-// deploys them, and it rejects unknown fields.
+// Core modules must not use newly added module.json fields. During an upgrade, the previous Mesh release
+// builds and deploys these modules, and that release would reject the fields as unknown.
 func TestCoreModulesUseNoNewFields(t *testing.T) {
 	t.Parallel()
 	for name, module := range parseModules(t, ".") {

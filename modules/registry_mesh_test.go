@@ -129,8 +129,8 @@ type upstreamRegistry struct {
 	log       []string
 }
 
-// newUpstreamRegistry returns a fake external registry that serves the upstream image named in the registry
-// module's module.json.
+// newUpstreamRegistry returns a fake ghcr.io. It serves the container image that Mesh's "registry" module
+// names in its module.json.
 func newUpstreamRegistry(t *testing.T) *upstreamRegistry {
 	t.Helper()
 	o := &upstreamRegistry{Registry: registrytest.Start(t)}
@@ -177,9 +177,8 @@ func (o *upstreamRegistry) binaryLayerDigest(t *testing.T) string {
 	return slices.MaxFunc(contents[0].Blobs, func(a, b registry.Blob) int { return cmp.Compare(a.Size, b.Size) }).Digest
 }
 
-// The registry module's first build downloads its image from the upstream registry. No later step may contact
-// the upstream registry: running the module on two nodes, copying the mesh's artifacts into it, or rebuilding
-// it.
+// Only the first build of the registry module may contact the upstream registry, to download the module's
+// image. The test then runs the module on two nodes, copies the mesh's artifacts into it and rebuilds it.
 func TestRegistryImageIsFetchedFromUpstreamOnce(t *testing.T) {
 	t.Parallel()
 	public, store := newUpstreamRegistry(t), registrytest.Start(t)

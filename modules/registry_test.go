@@ -114,7 +114,7 @@ type registryNode struct {
 }
 
 // registryNodes is a counter that gives each test node a unique name and address. Names must differ because
-// the nodes share a container engine, and addresses because the registry module's port is fixed.
+// the nodes share a container engine. Addresses must differ because every registry listens on the same port.
 var registryNodes atomic.Int32
 
 func startRegistry(t *testing.T) *registryNode {

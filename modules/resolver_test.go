@@ -104,9 +104,9 @@ func startResolver(t *testing.T, node string, lastOctet int) resolver {
 	return r
 }
 
-// A node's name and its subdomains resolve to that node's private address, provided that the resolver's own
-// node has a private address too. Other names are forwarded to the upstream DNS servers, but never back to
-// the resolver itself.
+// The resolver answers queries for a node's name, including subdomains, with that node's address. It returns
+// the private address only if both that node and the resolver's node have one. It forwards all other queries
+// to the upstream DNS servers, and never to itself.
 func TestResolverResolvesNodesAndForwardsOtherNames(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Adopt must put the address of the installed registry in the first declaration. Older meshes stored that
-// address nowhere else, so a database migration must be able to recover it from a declaration.
+// Adopt must put the registry's address in the first declaration. A database migration must also be able to
+// read the address from there, because older meshes stored it only in declarations.
 func TestAdoptRecordsRegistry(t *testing.T) {
 	t.Parallel()
 	pool, err := store.Open(t.Context(), testenv.Database(t))

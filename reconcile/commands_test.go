@@ -100,8 +100,8 @@ func TestExpiredCommandIsNotDelivered(t *testing.T) {
 	}
 	waitUntil(t, "the command expires", func() bool { return commandState(m, late) == command.StateExpired })
 
-	// The host connects only now. It must receive just the command that has not expired, and the controller
-	// must ignore all but its first response.
+	// The host connects only now, so it must receive only the unexpired command. The controller must accept
+	// the host's first response and ignore later ones.
 	conn := m.Dial("n1", bus.NodeAccount)
 	var seen atomic.Pointer[command.Order]
 	ctx, stop := context.WithCancel(t.Context())
@@ -127,8 +127,10 @@ func TestExpiredCommandIsNotDelivered(t *testing.T) {
 	}
 }
 
-// The controller ignores a host's response to another node's command. It must also be able to store a
-// response that contains NUL bytes, or the broker would redeliver that response forever.
+// A host must not be able to respond to a command that was sent to another node.
+//
+// The test also sends a response that contains NUL bytes. If the controller failed to store it, the broker
+// would redeliver it forever.
 func TestHostCanOnlyUpdateOwnCommands(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")

@@ -118,8 +118,9 @@ const defaultUpstreamInterval = time.Hour
 
 // Load reads a configuration and the files it references. The argument is a file path or inline JSON.
 //
-// Inline JSON makes the configuration part of the container's definition: a change recreates the container,
-// and a rollback restores a configuration that the older release understands.
+// With inline JSON, the configuration is part of the controller's container definition. Changing the
+// configuration therefore recreates the container. Rolling the container back also restores the configuration
+// that the older release understands.
 func Load(pathOrJSON string) (Config, error) {
 	var file File
 	read := readJSONConfigFile

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reportGPUs sends a node report with a device /dev/gpuN for each N in numbers. It then waits until the
-// stored device count matches, so consecutive calls must differ in how many GPUs they report.
+// reportGPUs sends a node report with a device /dev/gpuN for each N in numbers, and waits until the report is
+// stored. The wait checks only the device count, so consecutive calls must report different counts.
 func (n *fakeHost) reportGPUs(numbers ...int) {
 	n.m.t.Helper()
 	var devices []string

@@ -92,8 +92,8 @@ func (f *fleet) waitComposed(start time.Time) time.Duration {
 	return time.Since(start)
 }
 
-// BenchmarkThousandNodes rebuilds every module of 1,000 nodes with 50 modules each, then pushes. It reports
-// nodes composed per second, and nodes pushed and applied per second.
+// BenchmarkThousandNodes simulates 1,000 nodes with 50 modules each. It rebuilds every module, then pushes.
+// It reports two rates in nodes per second: computing declarations, and pushing and applying them.
 func BenchmarkThousandNodes(b *testing.B) {
 	const size, modulesPerNode = 1000, 50
 	f := newFleet(b, size, modulesPerNode)

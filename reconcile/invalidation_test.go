@@ -24,8 +24,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A node is recomposed only after changes that affect it. These tests compare that incremental result with
-// recomposing every node after every change.
+// After a change, the controller recomputes the declarations of only the affected nodes. These tests check
+// that recomputing every node's declaration gives the same result.
 
 var (
 	drawnNodes      = []string{"n1", "n2", "n3"}
@@ -211,9 +211,9 @@ func diffLines(oldText, newText string) string {
 	return strings.Join(lines, "\n")
 }
 
-// checkPartialLoadGivesSameDeclarations checks that each node's declaration is the same whether it is
-// computed from the whole mesh (inventory.Mesh) or only from the part that affects the node
-// (inventory.MeshOf).
+// checkPartialLoadGivesSameDeclarations computes each node's declaration twice and checks that the results
+// match. One uses inventory.Mesh, which loads the whole mesh. The other uses inventory.MeshOf, which loads
+// only the data that affects the node.
 func (c *meshMutator) checkPartialLoadGivesSameDeclarations(t rapid.TB, changeDescription string) {
 	whole, err := inventory.Mesh(c.t.Context(), c.Pool)
 	if err != nil {

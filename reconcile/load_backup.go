@@ -42,8 +42,9 @@ func Migrate(ctx context.Context, pool *store.Pool) error {
 	return store.Migrate(ctx, pool, extension.Schema, known[extension.Schema])
 }
 
-// CheckMigrations returns an error if this release cannot recreate a backup's tables: the backup comes from a
-// newer release, or lacks the SQL of a plugin's migration. [PluginOptions] can supply that SQL.
+// CheckMigrations returns an error if this Mesh release cannot recreate a backup's tables. That happens if a
+// newer release wrote the backup, or if the SQL of a plugin migration is missing. [PluginOptions] can supply
+// the missing SQL.
 func CheckMigrations(summary archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
@@ -53,9 +54,9 @@ func CheckMigrations(summary archive.Summary) error {
 	return err
 }
 
-// migrationsAtBackup returns the migrations that had been applied when the backup was written, keyed by
-// database schema. Built-in migrations come before those of plugins, the order in which a new controller
-// applies them.
+// migrationsAtBackup returns the migrations that the backed-up database had applied, keyed by database
+// schema. They are in the order that a new controller would apply them: built-in migrations first, then
+// plugin migrations.
 func migrationsAtBackup(known map[string][]store.Migration, summary archive.Summary) (map[string][]store.Migration, error) {
 	atBackup := map[string][]store.Migration{}
 	var pluginMigrations []string
@@ -133,9 +134,9 @@ func LoadBackup(ctx context.Context, databases Databases, summary archive.Summar
 	return withPool(ctx, databases.Catalogue, catalogue.Migrate) // also grants the controller read access
 }
 
-// dropSchemas drops the database schemas left by an interrupted restore. That restore may already have run
-// migrations that are newer than the backup. If they stayed marked as applied, they would not run again on
-// the rows loaded this time.
+// dropSchemas drops the database schemas left by an interrupted restore, which also clears the record of
+// applied migrations. Otherwise, migrations newer than the backup could stay marked as applied, and the
+// reloaded rows would never be migrated.
 func dropSchemas(ctx context.Context, pool *store.Pool) error {
 	for _, name := range []string{extension.Schema, catalogue.Schema} {
 		if _, err := pool.Exec(ctx, `DROP SCHEMA IF EXISTS `+pgx.Identifier{name}.Sanitize()+` CASCADE`); err != nil {

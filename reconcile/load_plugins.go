@@ -23,18 +23,20 @@ import (
 // PluginOptions controls how plugin tables are restored. It is needed when a backup lists a plugin's
 // migrations without including their SQL.
 type PluginOptions struct {
-	// Migrations maps a plugin's name to the directory that holds its migration files, named
-	// <nnnn>_<slug>.sql. A migration written as a Go function needs a file named <nnnn>_<slug>.func.sql
-	// instead. That file contains the function's schema changes as SQL, or is empty if there are none.
+	// Migrations maps a plugin's name to the directory of its migration files. An SQL migration is named
+	// <nnnn>_<slug>.sql.
+	//
+	// A migration written in Go needs a stand-in file, <nnnn>_<slug>.func.sql, that makes the same schema
+	// changes in SQL. Leave the file empty if the migration does not change the schema.
 	Migrations map[string]string
 	// Discard lists plugins whose tables are not restored. If it is set, load the backup with
 	// [backup.LoadExisting], which skips missing tables.
 	Discard []string
 }
 
-// Apply returns a copy of a backup's summary with its plugin migrations adjusted. Migrations of the plugins
-// in o.Discard are removed. For plugins in o.Migrations, the SQL is read from the given directory. Pass the
-// result to [CheckMigrations] and [LoadBackup].
+// Apply applies the plugin options to a copy of a backup's summary. For each plugin in o.Discard, it removes
+// the plugin's migrations. For each plugin in o.Migrations, it loads the migration SQL from the directory
+// listed there. Pass the result to [CheckMigrations] and [LoadBackup].
 func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
 	if err := o.checkPluginNames(summary); err != nil {
 		return summary, err
@@ -68,9 +70,9 @@ func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
 	return out, nil
 }
 
-// checkPluginNames checks that every plugin name in the options refers to a plugin in the backup. It rejects
-// the names of built-in extensions. Otherwise a user could treat one as a plugin, and so restore a backup
-// that is too new for this release.
+// checkPluginNames checks that the options name only plugins that are in the backup. Built-in extensions do
+// not count as plugins. If they did, naming one would bypass the check that rejects backups from a newer Mesh
+// release.
 func (o PluginOptions) checkPluginNames(summary archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
@@ -137,9 +139,9 @@ func recordPluginSQL(ctx context.Context, tx pgx.Tx, summary archive.Summary) er
 	return nil
 }
 
-// dropPluginObjects cleans up after an interrupted restore. It drops the schemas that plugin migrations
-// created, and their tables in the public schema. pool must connect as the controller's database role, which
-// owns these objects.
+// dropPluginObjects cleans up after an interrupted restore. It drops the schemas that plugins created, and
+// the tables that plugins added to the public schema. pool must connect as the controller's database role,
+// which owns these objects.
 func dropPluginObjects(ctx context.Context, pool *store.Pool) error {
 	var script string
 	err := pool.QueryRow(ctx, `

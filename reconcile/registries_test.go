@@ -240,8 +240,8 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 		t.Fatalf("registry = %+v, want active with everything copied", moved)
 	}
 
-	// The builder keeps publishing to the old registry until its node receives a push. Planning a push must
-	// therefore wait until the build's artifacts have been copied to the new registry.
+	// The builder keeps publishing to the old registry until its node receives a new declaration. Its
+	// artifacts must then be copied to the new registry, and planNode must wait for that copy.
 	shop := m.publishArchive(old, "shop", "1")
 	m.runFakeBuild("n2", shop)
 	m.assign("shop", "n2")
@@ -336,8 +336,9 @@ func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
 	}
 }
 
-// The mesh switches registries twice without pushing to the builder's node, so the builder still publishes to
-// the original registry. Its artifacts must be copied from there to the active registry.
+// The mesh switches registries twice, but the builder's node gets no new declaration. The builder therefore
+// still publishes to the original registry. The built artifacts must be copied from the original registry to
+// the active one.
 func TestBuildIsCopiedAfterTwoRegistryMoves(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")

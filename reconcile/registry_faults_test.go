@@ -258,8 +258,9 @@ func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
 	}
 }
 
-// A module is built while a registry move verifies the target registry's content. The old registry then fails
-// right after the target becomes active.
+// A build that finishes during a registry move must be copied before the mesh switches registries. The test
+// builds a module while the new registry is being verified, and makes the old registry fail right after the
+// switch.
 func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
@@ -299,8 +300,8 @@ func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
 	}
 	m.expectPullable("after the switch", other.Registry, web, late)
 
-	// The stalled registry move can be retried. Setting Lost declares the old registry permanently gone, so
-	// the move finishes without copying the remaining content.
+	// Retry the stalled move to the new registry, then force it to finish with Lost. Lost declares the old
+	// registry unrecoverable, so the remaining content is not copied.
 	expectAPIError(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "foundation", Use: true}, api.CodeConflict, "registry@n1", "--lost")
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})

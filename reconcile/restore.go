@@ -35,9 +35,11 @@ type ResumeInput struct {
 	Given    []GivenSecret
 }
 
-// Resume puts a restored database into service. It starts a new epoch, updates the control-plane node to
-// match the machine being restored to, and returns that node's declaration. The declaration has only the
-// control-plane modules, because the registry contains nothing else yet. Resume is idempotent.
+// Resume puts a restored database into service. It starts a new epoch and updates the control-plane node's
+// record to describe the new machine. It is idempotent.
+//
+// Resume returns that node's declaration. The declaration has only the control-plane modules, because no
+// other modules are in the registry yet.
 func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 	err = withPool(ctx, in.Config.Database, func(ctx context.Context, pool *store.Pool) error {
 		return runInstallerTransaction(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
@@ -72,8 +74,8 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	return out, inventory.InvalidateAll(ctx, c, tx)
 }
 
-// Resumed reports whether [Resume] has finished for a restore. epoch is the new epoch that the restore
-// assigns; Resumed compares it with the current epoch in the database at url.
+// Resumed reports whether [Resume] has finished on the restored database at url. Each restore assigns a new
+// epoch number, so Resume has finished once the database's epoch equals the given one.
 func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err error) {
 	err = withPool(ctx, url, func(ctx context.Context, pool *store.Pool) error {
 		current, err := backup.Epoch(ctx, pool)
@@ -84,8 +86,8 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 }
 
 // recordRestoreAndRunHooks records the restore in the database and runs the built-in extensions' AfterRestore
-// hooks. Plugin hooks run later, when the controller starts, because the installer calls this function and
-// contains no plugins.
+// hooks. It runs in the installer, which contains no plugins. The plugins' hooks therefore run later, when
+// the controller starts.
 func (in ResumeInput) recordRestoreAndRunHooks(ctx context.Context, tx pgx.Tx) error {
 	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
 	for _, m := range in.Backup.Held {
@@ -103,8 +105,8 @@ func (in ResumeInput) recordRestoreAndRunHooks(ctx context.Context, tx pgx.Tx) e
 	})
 }
 
-// recordRestoreTarget stores the address, foundation resources, registry, settings and secrets of the machine
-// being restored to.
+// recordRestoreTarget updates the database to describe the machine that the backup is being restored onto. It
+// stores that machine's address, foundation resources, registry, settings and secrets.
 func (in ResumeInput) recordRestoreTarget(ctx context.Context, tx pgx.Tx) error {
 	node := in.Backup.Node
 	if err := inventory.SetAddress(ctx, tx, node, in.Address); err != nil {
@@ -184,6 +186,6 @@ func filterModules(declaration schema.Declaration, keep func(module string) bool
 	return declaration, err
 }
 
-// NextEpoch returns the epoch for a restore. It is based on the clock, so it also exceeds the epochs of
-// earlier restores from the same backup.
+// NextEpoch returns the epoch for a restored mesh, which must exceed all earlier epochs. Adding 1 to the
+// backup's epoch is not enough if the same backup is restored twice, so NextEpoch also uses the Unix time.
 func NextEpoch(from archive.Summary, now time.Time) int64 { return max(from.Epoch+1, now.Unix()) }

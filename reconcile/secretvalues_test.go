@@ -42,8 +42,8 @@ func TestDatabaseURLReachesTheEnvironmentSealed(t *testing.T) {
 		t.Errorf("changes after rotation = %+v, want %+v", got, want)
 	}
 
-	// Unassigning web deletes its credential, so a rollback must generate a new one. The plan and the actual
-	// rollback generate different credentials. The rollback must still accept the plan's hash.
+	// Unassigning web deletes its credential. Planning the rollback then generates a new credential, and
+	// running the rollback generates another. That difference must not invalidate the plan's hash.
 	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "web", Node: "n1"})
 	m.planAndPush("n1")
 	back := api.RollbackIn{Node: "n1", To: d.Generation}

@@ -12,8 +12,8 @@ import (
 
 const licence = "line one\nline two\n\x00canary-licence\n"
 
-// newMeshWithLicenceSecret returns a mesh whose node n1 runs the modules web and shop. shop has a given
-// secret named "licence".
+// newMeshWithLicenceSecret returns a mesh in which node n1 runs the modules "web" and "shop". The "shop"
+// module declares a secret named "licence", whose value an operator must supply.
 func newMeshWithLicenceSecret(t *testing.T) (m *mesh, n *fakeHost, declaration schema.Declaration) {
 	t.Helper()
 	m = newMesh(t)

@@ -67,8 +67,8 @@ ALTER TABLE mesh.declarations ADD COLUMN later int`}}
 var breakingDDL = regexp.MustCompile(`(?i)\b(DROP (TABLE|COLUMN|FUNCTION|VIEW)|RENAME (TO|COLUMN)|ALTER (COLUMN )?\w+ (SET DATA )?TYPE|SET NOT NULL|` +
 	`ADD COLUMN (IF NOT EXISTS )?\w+ [^,;]*NOT NULL(?:[^,;]*(?:DEFAULT|GENERATED))?)`)
 
-// contractNote matches the "-- contracts:" comment of a migration that removes part of the database schema.
-// The comment names the migration since which that part has been unused.
+// contractNote matches the SQL comment that justifies removing a table or column in a migration: "--
+// contracts: <object>, unused since <earlier migration>".
 var contractNote = regexp.MustCompile(`(?m)^-- contracts: .+, unused since [a-z-]+/\d{4}_`)
 
 // Migrations must stay compatible with the previous release, which may run during an upgrade or after a

@@ -45,7 +45,7 @@ type Referrer struct {
 
 // ErrNotAttached means that an OCI manifest has no "subject" field, so it is not an attachment of another
 // manifest.
-var ErrNotAttached = errors.New("manifest has no subject")
+var ErrNotAttached = errors.New("not an attachment: the OCI manifest has no subject field")
 
 // titleAnnotation is the annotation that holds a layer's file name.
 const titleAnnotation = "org.opencontainers.image.title"
@@ -54,9 +54,9 @@ const titleAnnotation = "org.opencontainers.image.title"
 // be lost when another client writes the index at the same time.
 const referrersAttempts = 5
 
-// Attach uploads an attachment, such as an SBOM, and registers it as an OCI referrer of the manifest given by
-// to. That manifest need not exist yet. Attach returns the attachment's digest. It is idempotent: the same
-// arguments always give the same digest.
+// Attach uploads an attachment, such as an SBOM, and returns its digest. The attachment becomes an OCI
+// referrer of the subject manifest, which need not exist yet. Attach is idempotent: the same arguments always
+// give the same digest.
 func (c *Client) Attach(ctx context.Context, to Subject, a Attachment) (string, error) {
 	digest, err := c.uploadAttachment(ctx, to, a)
 	if err != nil {
@@ -97,10 +97,11 @@ func (c *Client) uploadAttachment(ctx context.Context, to Subject, a Attachment)
 	})
 }
 
-// addReferrer adds entry to the OCI referrers index that lists the attachments of the subject manifest.
-// Registries have no compare-and-swap, so a concurrent writer may overwrite the update. addReferrer therefore
-// re-reads the index and retries if entry is missing. A later overwrite goes unnoticed, but the attachment
-// can still be read by its digest.
+// addReferrer adds entry to an OCI manifest's referrers index, which lists the manifest's attachments.
+//
+// Registries have no compare-and-swap, so a concurrent writer may overwrite the index. addReferrer therefore
+// reads the index back and retries if entry is missing. An overwrite after that check can still lose the
+// entry, but the attachment remains readable by its digest.
 func (c *Client) addReferrer(ctx context.Context, to Subject, entry ociDescriptor) error {
 	for range referrersAttempts {
 		index, err := c.readReferrers(ctx, to.Repository, to.Digest)
@@ -119,7 +120,7 @@ func (c *Client) addReferrer(ctx context.Context, to Subject, entry ociDescripto
 			return err
 		}
 	}
-	return errors.New("update referrers index: too many concurrent writes")
+	return errors.New("update the OCI referrers index that lists a manifest's attachments: too many concurrent writes")
 }
 
 // ociIndex is an OCI image index (image-spec 1.1).
@@ -170,7 +171,7 @@ func (c *Client) readReferrers(ctx context.Context, repository, digest string) (
 		return index, err
 	}
 	if d.mediaType != mediaTypeIndex {
-		return index, fmt.Errorf("tag %s points to media type %s, not an index", ReferrersTag(digest), d.mediaType)
+		return index, fmt.Errorf("referrers tag %s points to media type %s, not an index", ReferrersTag(digest), d.mediaType)
 	}
 	return index, json.Unmarshal(d.data, &index)
 }

@@ -86,8 +86,8 @@ func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.next.RoundTrip(r)
 }
 
-// Attach must add its entry again if another builder overwrites the referrers index with a stale copy just
-// after Attach has updated it.
+// Attach adds an entry to the referrers index, and another builder then overwrites the index with a stale
+// copy. Attach must notice and add the entry again.
 func TestAttachRetriesAfterLostUpdate(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)

@@ -35,8 +35,9 @@ func checkRepoAndDigest(repository, digest string) error {
 	return nil
 }
 
-// PushBlob uploads a blob unless the repository already has it. If the token lacks pull permission, it always
-// uploads. open is called for each attempt and must return the same bytes each time.
+// PushBlob uploads a blob unless the repository already has it. Checking for the blob requires pull
+// permission; without that permission, PushBlob always uploads. The open callback is called for each attempt
+// and must return the same bytes each time.
 func (c *Client) PushBlob(ctx context.Context, repository, digest string, size int64, open func() (io.ReadCloser, error)) error {
 	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return fmt.Errorf("push blob: %w", err)
@@ -102,10 +103,12 @@ func (c *Client) uploadLocation(header http.Header) (*url.URL, error) {
 // abortTimeout limits the cleanup after a failed or cancelled upload.
 const abortTimeout = 2 * time.Second
 
-// abortUpload tries to delete an upload session, even if ctx is cancelled. The session's URL changes as data
-// is uploaded, so location may be stale. Before each retry, abortUpload therefore requests the current URL,
-// which Distribution 2.8 does not provide. Errors are ignored, because abandoned uploads expire: after a week
-// in Distribution, and after a day in Mesh's embedded registry.
+// abortUpload tries to delete an upload session, even if ctx is cancelled. It ignores errors, because
+// abandoned uploads expire: after a day in Mesh's embedded registry, and after a week in the Distribution
+// registry.
+//
+// The session's URL changes during an upload, so each retry first asks the registry for the current URL.
+// Distribution 2.8 does not support that.
 func (c *Client) abortUpload(ctx context.Context, location *url.URL) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
@@ -186,8 +189,9 @@ func (c *Client) blobExists(ctx context.Context, repository string, blob Blob) (
 	return true, response.Body.Close()
 }
 
-// withDamagedBlobHint adds repair instructions to an HTTP 500 error, whose likely cause is a damaged blob: if
-// the disk fills up during a write, the Distribution 2.8 registry keeps the empty file and never replaces it.
+// withDamagedBlobHint adds instructions for repairing a blob to an HTTP 500 error. The likely cause of that
+// error is an empty blob file. The Distribution 2.8 registry leaves one behind if its disk fills up during a
+// write, and never replaces it.
 func withDamagedBlobHint(err error, digest string) error {
 	var status *StatusError
 	if errors.As(err, &status) && status.Status == http.StatusInternalServerError {

@@ -19,8 +19,9 @@ const buildahLabel = "io.buildah.version"
 // the step itself may have created it.
 type podmanCleaner struct {
 	isRunLayer []bool // whether each layer comes from a RUN step; nil if Podman did not build the image
-	// lowerRunDir is the tar header of /run from the layers processed so far. Podman adds /run to the layer
-	// of every RUN step. cleanLayer drops that entry if it is empty and its mode and owner match this header.
+	// lowerRunDir is the tar header of /run in the earlier layers. Podman adds /run to the layer of every RUN
+	// step. cleanLayer uses this header to drop the added directory when it is empty and its mode and owner
+	// are unchanged.
 	lowerRunDir *tar.Header
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BundleImage describes an image that consists of a base and a bundle's tar as the top layer. That layer is
-// not compressed, so its digest equals the bundle's.
+// BundleImage describes a container image made by adding a bundle's tar file as a layer on top of a base
+// image. The added layer is not compressed, so it has the same digest as the bundle.
 type BundleImage struct {
 	Layer      string // path of the bundle's tar file
 	Digest     string // digest of the tar file at Layer
@@ -182,9 +182,10 @@ func (b *baseImage) copyLayer(ctx context.Context, dir string, layer v1.Descript
 	return copyToFileAndClose(blobPath(dir, layer.Digest.String()), body)
 }
 
-// copyLayersToLayout copies the base image's layers into the OCI layout in dir. To avoid copying an image
-// that is already in the mesh's registry, pass onOmittedLayer, which then receives each layer's location
-// instead.
+// copyLayersToLayout copies the base image's layers into the OCI layout in dir.
+//
+// If onOmittedLayer is not nil, layers that are already in the mesh's registry are not copied. Instead,
+// onOmittedLayer is called with the location of each.
 func (b *baseImage) copyLayersToLayout(ctx context.Context, dir string, onOmittedLayer func(StoredBlob)) ([]imageLayer, error) {
 	var layers []imageLayer
 	for i, l := range b.manifest.Layers {
@@ -195,7 +196,7 @@ func (b *baseImage) copyLayersToLayout(ctx context.Context, dir string, onOmitte
 		if local, ok := b.source.(meshSource); ok && onOmittedLayer != nil {
 			onOmittedLayer(StoredBlob{Repository: local.repository, Digest: l.Digest.String(), Size: l.Size})
 		} else if err := b.copyLayer(ctx, dir, l); err != nil {
-			return nil, fmt.Errorf("read layer %s: %w", l.Digest, err)
+			return nil, fmt.Errorf("read layer %s of the base image: %w", l.Digest, err)
 		}
 		layers = append(layers, imageLayer{
 			ociDescriptor: ociDescriptor{MediaType: mediaType, Digest: l.Digest.String(), Size: l.Size},

@@ -47,8 +47,8 @@ type Config struct {
 // DefaultAttempts is enough to outlast a registry outage of about a minute.
 const DefaultAttempts = 10
 
-// Retry delays double from DefaultDelay up to maxDelay. A longer Retry-After is honoured up to maxRetryAfter,
-// so that a misconfigured server cannot stall a build for an hour.
+// Retry delays double from DefaultDelay up to maxDelay. A server can request a longer delay with Retry-After.
+// That delay is capped at maxRetryAfter, so that a misconfigured server cannot stall a build.
 const (
 	DefaultDelay  = 200 * time.Millisecond
 	maxDelay      = 15 * time.Second
@@ -298,8 +298,8 @@ func parseRetryAfter(header string, now time.Time) time.Duration {
 	return 0
 }
 
-// retry calls f with exponential backoff until it succeeds, fails permanently, runs out of attempts or ctx is
-// done. It returns the last error, joined with the context's if a wait was interrupted.
+// retry calls f with exponential backoff until f succeeds or fails permanently, the attempts run out, or ctx
+// is done. It returns f's last error. If ctx ends between attempts, the result also wraps ctx's error.
 func (c *Client) retry(ctx context.Context, f func() error) error {
 	delay := c.delay
 	for attempt := 1; ; attempt++ {

@@ -33,13 +33,15 @@ type Content struct {
 	Children     []string // for an index, the digests of its manifests in the same repository
 	Subject      string   // for an attachment or referrers index, the digest of the manifest that it describes
 	Blobs        []Blob   // config and layers
-	// Earlier is set for an OCI referrers index, the list of a manifest's attachments. It holds the digests
-	// of the index's previous versions, which have no tag and so appear in no registry listing.
+	// Earlier is set only for an OCI referrers index, which lists a manifest's attachments. It holds the
+	// digests of older versions of that index. Those versions are untagged, so listing the registry does not
+	// find them.
 	Earlier []string
 }
 
-// ReferrersTag returns the tag of a digest's referrers index (distribution-spec 1.1, "Referrers Tag Schema").
-// Mesh uses this fallback because no release of Distribution has the referrers API.
+// ReferrersTag returns the tag of the OCI index that lists a manifest's attachments: "sha256:<hex>" becomes
+// "sha256-<hex>". Mesh needs these tags because the Distribution registry lacks the referrers API. See
+// "Referrers Tag Schema" in distribution-spec 1.1.
 func ReferrersTag(digest string) string { return strings.Replace(digest, ":", "-", 1) }
 
 // digestFromReferrersTag converts an OCI referrers tag, "sha256-<hex>", to the digest of the manifest whose
@@ -116,7 +118,7 @@ func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, 
 			continue
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("read manifest %s:%s: %w", repository, tag, err)
+			return nil, nil, fmt.Errorf("read OCI manifest %s:%s: %w", repository, tag, err)
 		}
 		if content := found[d.digest()]; content != nil {
 			content.Tags = append(content.Tags, tag)
@@ -148,8 +150,8 @@ func (c *Client) Content(ctx context.Context, repository, digest string) (Conten
 	return content, nil
 }
 
-// addUntaggedChildren adds the manifests that an index references but the tag list omits, and returns all
-// contents sorted by digest.
+// addUntaggedChildren adds untagged OCI manifests to found, by following the references in its image indexes.
+// It returns all entries of found, sorted by digest.
 func (c *Client) addUntaggedChildren(
 	ctx context.Context, repository string, found map[string]*Content, dangling []Tag,
 ) ([]Content, []Tag, error) {
@@ -187,9 +189,8 @@ func (c *Client) addUntaggedChildren(
 	return contents, dangling, nil
 }
 
-// digestFromContentTag converts a tag of the form m-<hex> to the digest sha256:<hex>. It returns "" for any
-// other tag. Tags are mutable, so the caller must not trust the result until it has read a manifest with that
-// digest.
+// digestFromContentTag converts the tag m-<hex> to the digest sha256:<hex>. It returns "" for any other tag.
+// A tag can be moved to other content, so the caller must confirm the digest by reading the OCI manifest.
 func digestFromContentTag(tag string) string {
 	if digest := "sha256:" + strings.TrimPrefix(tag, "m-"); ContentTag(digest) == tag && IsDigest(digest) {
 		return digest
@@ -279,7 +280,7 @@ func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 		}
 		for _, name := range page.Repositories {
 			if !IsRepository(name) {
-				return fmt.Errorf("invalid repository name %q", name)
+				return fmt.Errorf("the registry listed an invalid repository name %q", name)
 			}
 		}
 		names = append(names, page.Repositories...)
@@ -403,12 +404,14 @@ func (c *Client) deleteReference(ctx context.Context, repository, reference stri
 	return true, response.Body.Close()
 }
 
-// Collect runs garbage collection in Mesh's embedded registry. It removes unreferenced blobs that no client
-// with push permission has used within the grace period, which must be at least [MinGrace]. If dryRun is set
-// it only counts them. The token needs [ActionCollect].
+// Collect runs garbage collection in Mesh's embedded registry. Other registries return [ErrUnsupported] and
+// need their own tools. The token needs [ActionCollect].
+//
+// Collect removes unreferenced blobs, or only counts them if dryRun is set. It keeps any blob that a client
+// with push permission used within the grace period. grace must be at least [MinGrace].
 //
 // Pass a runID of 0 to start a collection. While the result is Running, call Collect again with the result's
-// ID. Other registries return [ErrUnsupported]; use their own garbage collection tools.
+// ID.
 func (c *Client) Collect(ctx context.Context, grace time.Duration, dryRun bool, runID int64) (Collection, error) {
 	query := url.Values{"grace": {grace.String()}, "run": {strconv.FormatInt(runID, 10)}}
 	if dryRun {

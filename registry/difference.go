@@ -15,8 +15,10 @@ import (
 )
 
 // LayoutDifference describes the first difference between the images in two OCI layouts, or returns "" if
-// they are equal. The description names the platform, and either a config field or a layer number (from 1).
-// For a layer, it includes the result of calling compare on the two tar streams.
+// they are equal. It names the platform and the config field or layer that differs. Layers are numbered from
+// 1.
+//
+// If a layer differs, compare is called with both tar streams to describe how.
 func LayoutDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {
 	a, errA := layoutSource{first}.rootDigest()
 	b, errB := layoutSource{second}.rootDigest()

@@ -34,12 +34,10 @@ func fillDisk(t *testing.T, dir string) {
 	}
 }
 
-// The test publishes a module repeatedly. Each time, the registry's disk becomes full at a different HTTP
-// request. No manifest may reference missing or truncated content, and a retry must succeed once there is
-// space.
+// For each N, the test publishes a module and fills the registry's disk at the Nth HTTP request. No manifest
+// may reference missing or truncated content, and a retry must succeed once there is space.
 //
-// `make soak` tries every request. A normal run does so only for archives, and tries every fifth request for
-// other artifacts.
+// Outside `make soak`, artifacts other than archives are tested only at every fifth N.
 func TestSoakPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
 	for kind, start := range map[string]func(t testing.TB, dir string) *registrytest.Registry{
@@ -75,8 +73,9 @@ func TestSoakPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 	}
 }
 
-// publishOnFullDisk publishes a module, filling the registry's disk just before HTTP request number failing.
-// It checks that a retry succeeds once there is space, and reports whether the first attempt failed.
+// publishOnFullDisk publishes a module while the registry's disk fills up, and reports whether publishing
+// failed. The failing argument is the number of the first HTTP request that finds the disk full. It also
+// checks that a retry succeeds once space is freed.
 func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publishScenario, failing int) bool {
 	front := registrytest.NewFront(t, store)
 	defer front.Close()
@@ -123,8 +122,8 @@ func removeEmptyBlobs(t *testing.T, dir string) {
 	}
 }
 
-// Each iteration fills the destination registry's disk at a later HTTP request of the copy. Every manifest
-// that the destination serves must be complete, and a retry must finish the copy once there is space.
+// The destination registry's disk fills up during a copy, at a later point in each iteration. The destination
+// must never serve an incomplete manifest. Once there is space again, a retry must finish the copy.
 func TestSoakReplicateResumesAfterFullDisk(t *testing.T) {
 	t.Parallel()
 	from := registrytest.Start(t)

@@ -15,9 +15,8 @@ const DefaultIdle = time.Minute
 // ErrStalled means that a transfer made no progress within the idle timeout.
 var ErrStalled = errors.New("transfer stalled")
 
-// IdleTimeout returns a transport that cancels an upload or download once it has made no progress for the
-// given duration. It limits neither the total time nor the wait for response headers; the wrapped transport
-// must limit the latter.
+// IdleTimeout returns a transport that cancels an upload or download after it stalls for the given duration.
+// There is no limit on the total time. The wrapped transport must set its own timeout for response headers.
 func IdleTimeout(next http.RoundTripper, idle time.Duration) http.RoundTripper {
 	return &idleTransport{next: next, idle: idle}
 }

@@ -225,7 +225,7 @@ func (c *Client) copyIndexChildren(ctx context.Context, from imageReader, d rawM
 func (c *Client) copyBlobs(ctx context.Context, from imageReader, d rawManifest, to copyTarget) ([]string, error) {
 	manifest, err := v1.ParseManifest(bytes.NewReader(d.data))
 	if err != nil {
-		return nil, fmt.Errorf("read manifest %s: %w", d.digest(), err)
+		return nil, fmt.Errorf("parse OCI manifest %s: %w", d.digest(), err)
 	}
 	for _, layer := range append(manifest.Layers, manifest.Config) {
 		digest := layer.Digest.String()

@@ -10,9 +10,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// MissingContent returns the missing parts of a manifest or index, each as "repository@digest". It checks the
-// manifest, everything it references and, for a module manifest, the module's images. Blobs are checked by
-// size, not read.
+// MissingContent checks that the registry has an OCI manifest or index and everything it references. For a
+// module manifest, that includes the module's images. It returns each missing item as "repository@digest".
+// Blobs are not downloaded; only their sizes are checked.
 func (c *Client) MissingContent(ctx context.Context, repository, digest string) ([]string, error) {
 	content, err := c.Content(ctx, repository, digest)
 	if NotFound(err) {

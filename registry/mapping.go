@@ -97,8 +97,10 @@ func (c *Client) Alias(ctx context.Context, existingName, newName string) (bool,
 }
 
 // Map finishes importing an image, so that builds can refer to it by name. The caller must first upload the
-// image's blobs to [Reference.CarriedRepository]. Map then uploads the OCI manifests and indexes in
-// documents, in order, and tags the last one. Each index must come after the manifests that it lists.
+// image's blobs to [Reference.CarriedRepository].
+//
+// documents holds the image's OCI manifests and indexes. Map uploads them in order, so an index must follow
+// the manifests that it lists. The last document gets the image's tag.
 func (c *Client) Map(ctx context.Context, name Reference, documents [][]byte) (Mapping, error) {
 	var root rawManifest
 	var err error

@@ -23,8 +23,8 @@ type Reference struct {
 	Digest string // takes precedence over Tag
 }
 
-// ParseReference parses an image reference. It requires a tag or digest, because an implicit latest changes
-// without notice. Images that the mesh built are an exception and default to [NewestTag].
+// ParseReference parses an image reference. An external image must have a tag or digest, because the implicit
+// "latest" tag can change unnoticed. For an image built by the mesh, the tag defaults to [NewestTag].
 func ParseReference(text string) (Reference, error) {
 	parsed, err := name.ParseReference(text)
 	if err != nil {
@@ -74,9 +74,11 @@ type Mirrored struct {
 	Carried  bool   // true if the image was copied from within the mesh's registry, for example after an import
 }
 
-// Mirror copies an external image into a repository of the mesh's registry. If an image was imported under
-// the same name, Mirror copies that one instead. The platforms to copy default to those in [UpstreamOptions];
-// if both lists are empty, all platforms are copied.
+// Mirror copies an external image, such as postgres:15, into a repository of the mesh's registry. An image
+// that was imported under that name takes precedence over the external one.
+//
+// If platforms is empty, the platforms in [UpstreamOptions] are copied. If that list is empty too, all
+// platforms are copied.
 func (c *Client) Mirror(ctx context.Context, reference string, platforms []string, repository string) (Mirrored, error) {
 	r, err := ParseReference(reference)
 	if err != nil {

@@ -229,7 +229,7 @@ func writeSortedLayerTar(w io.Writer, layer *io.SectionReader, entries []layerEn
 			return fmt.Errorf("write tar header for file %s: %w", e.header.Name, err)
 		}
 		if _, err := io.CopyBuffer(tw, io.NewSectionReader(layer, e.content.offset, e.content.size), buffer); err != nil {
-			return fmt.Errorf("copy layer file %s: %w", e.header.Name, err)
+			return fmt.Errorf("copy file %s from the image layer: %w", e.header.Name, err)
 		}
 	}
 	return tw.Close()

@@ -19,15 +19,15 @@ type Piece struct {
 	From       string   `json:"from,omitempty"`      // if the blob was already exported from another repository, Unpack mounts it from there
 }
 
-// Pack exports a published module, including its images and attachments. It calls the callback once per
-// manifest or blob, dependencies first, which is the order that [Client.Unpack] needs. The callback's reader
-// is nil for a blob that was already exported.
+// Pack exports a published module, including its images and attachments. It calls the callback for every OCI
+// manifest and blob. Referenced content comes before the manifest that refers to it, as [Client.Unpack]
+// requires. The callback's reader is nil for a blob that was already exported.
 func (c *Client) Pack(ctx context.Context, module, digest string, each func(Piece, io.Reader) error) error {
 	return c.NewPacker(each).Module(ctx, module, digest)
 }
 
-// NewPacker returns a Packer that exports content from this registry. Like [Client.Pack], it calls the
-// callback for every manifest and blob.
+// NewPacker returns a Packer that exports content from this registry. The Packer passes every exported
+// manifest and blob to the callback, as [Client.Pack] does.
 func (c *Client) NewPacker(each func(Piece, io.Reader) error) *Packer {
 	return &Packer{from: c, each: each, blobRepos: map[string]string{}, done: map[string]bool{}}
 }

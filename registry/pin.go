@@ -40,8 +40,9 @@ func (c *Client) copyPlatformImage(ctx context.Context, reference, platform stri
 	if local, carried := from.(meshSource); carried {
 		to.mountFrom = local.repository
 	}
-	// For a multi-platform image, pin only the requested platform's manifest. Its digest also exists in the
-	// upstream registry, whereas an index reduced to one platform would have a new digest.
+	// For a multi-platform image, pin the OCI manifest of the requested platform, because the upstream
+	// registry knows that digest. Trimming the image index to one platform would create a digest that
+	// upstream does not have.
 	if types.MediaType(root.mediaType).IsIndex() {
 		wanted, err := splitPlatform(platform)
 		if err != nil {

@@ -62,8 +62,8 @@ func (d *discardWriter) WriteHeader(int)             {}
 func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int)) {
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		for name, prepare := range publications {
-			// Run the "bundle", "mirror" and "signed" scenarios only against the embedded registry. To a
-			// registry, they look the same as publishing an archive or image.
+			// The "bundle", "mirror" and "signed" scenarios send the same kinds of request as publishing an
+			// archive or image. Running them against the embedded registry alone is therefore enough.
 			if testing.Short() && name != "archive" || store.Process != nil && (name == "bundle" || name == "mirror" || name == "signed") {
 				continue
 			}
@@ -151,8 +151,8 @@ func TestSoakPublishRecoversFromSingleFault(t *testing.T) {
 	})
 }
 
-// The test takes the registry down at each request of a publication in turn. Publishing must fail without
-// leaving a manifest that refers to missing content, and a retry must succeed.
+// Publishing takes several requests. For each N, the test makes the registry fail from the Nth request on.
+// Publishing must then fail without leaving a manifest that refers to missing content. A retry must succeed.
 func TestSoakPublishOutageLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
 	forEachFault(t, []fault{faults[0], faults[len(faults)-1]}, func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int) {

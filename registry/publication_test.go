@@ -103,8 +103,8 @@ func newBundleScenario(t *testing.T) publishScenario {
 	}}
 }
 
-// newMirrorScenario returns a scenario that mirrors an image index, with one platform and an attestation,
-// from the registry at address.
+// newMirrorScenario returns a scenario that copies an OCI image index from the upstream registry at address.
+// The index contains one platform's image and an attestation.
 func newMirrorScenario(t *testing.T, upstream *externalRegistry, address string) publishScenario {
 	index := randomIndex("linux/amd64")
 	upstream.pushIndex(t, "library/postgres", "16", index)

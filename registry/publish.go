@@ -54,12 +54,14 @@ const (
 
 var emptyDescriptor = ociDescriptor{MediaType: emptyType, Digest: schema.Digest([]byte(emptyBody)), Size: int64(len(emptyBody))}
 
-// PublishManifest publishes a built module and returns its digest, which depends only on manifest and layers.
-// It pushes the blobs, checks that the referenced images exist, pushes and verifies the manifest, and finally
-// tags it as the module's newest.
+// PublishManifest publishes a built module and returns its digest. The same manifest and layers always give
+// the same digest.
 //
-// If attach is not nil, it is called just before the manifest is pushed, and an error aborts the publication.
-// A published manifest therefore always has its attachments.
+// It first uploads the blobs and checks that the referenced images exist. It then pushes the manifest,
+// verifies it, and tags it as the module's newest.
+//
+// The optional attach callback must succeed before the manifest is pushed, so a published manifest always has
+// its attachments.
 func (c *Client) PublishManifest(
 	ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error,
 ) (string, error) {

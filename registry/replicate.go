@@ -23,8 +23,8 @@ type Replication struct {
 // ReplicationOptions configures [Client.Replicate].
 type ReplicationOptions struct {
 	Repositories []string // repositories to copy; nil means all, which requires [ActionList] on the source
-	// KeepTags leaves a destination tag unchanged if it points to different content than in the source. Set
-	// it if the destination has newer data. Lists of attachments (OCI referrers indexes) are always merged.
+	// KeepTags prevents overwriting tags that already exist in the destination. Set it if the destination has
+	// newer data. It does not affect lists of attachments (OCI referrers indexes), which are always merged.
 	KeepTags bool
 	Progress func(Replication) // called from one goroutine at a time; may be nil
 }
@@ -32,13 +32,17 @@ type ReplicationOptions struct {
 // replicationWorkers is the number of repositories copied concurrently.
 const replicationWorkers = 4
 
-// Replicate copies all manifests, indexes, blobs, attachments and tags to the same repositories of another
-// registry. It skips content that the destination has, so calling it again resumes an interrupted copy and
-// restores lost content. Each manifest is pushed after everything it references, including a module's images,
-// and is read back. Nothing is deleted.
+// Replicate copies this registry's content to another registry, keeping the repository names. It copies
+// manifests, indexes, blobs, attachments and tags, and deletes nothing.
 //
-// Content missing from the source is listed in the result and is not an error. The source token needs
-// [ActionPull]; the destination token needs [ActionPull] and [ActionPush].
+// Content that the destination already has is skipped. Calling Replicate again therefore resumes an
+// interrupted copy or restores lost content. Content missing from the source is listed in the result and is
+// not an error.
+//
+// Referenced content is pushed first: a module's images, for example, precede its manifest. Each manifest is
+// read back after it is pushed.
+//
+// The source token needs [ActionPull]. The destination token needs [ActionPull] and [ActionPush].
 func (c *Client) Replicate(ctx context.Context, to *Client, options ReplicationOptions) (Replication, error) {
 	repositories := options.Repositories
 	if repositories == nil {
@@ -120,8 +124,8 @@ func (r *replicator) updateProgress(change func(*Replication)) {
 // sourceDamagedError reports referenced content that is missing or damaged in the source registry.
 type sourceDamagedError struct{ error }
 
-// copyRepository copies a repository's manifests, each before any image index that lists it. If the source
-// registry lacks a manifest, the indexes that list it are reported as missing too.
+// copyRepository copies a repository's OCI manifests. An image index is copied after the manifests that it
+// lists. If the source registry lacks one of them, the index is reported as missing too.
 func (r *replicator) copyRepository(ctx context.Context, repository string, contents []Content) error {
 	tags, err := r.to.Tags(ctx, repository)
 	if err != nil {
@@ -169,9 +173,8 @@ func (r *replicator) copyRepository(ctx context.Context, repository string, cont
 	return nil
 }
 
-// copyManifestAndBlobs copies a manifest or index and its blobs, and sets the tags that the destination
-// lacks. It checks the blobs even if the destination already has the manifest, so that lost blobs are
-// restored.
+// copyManifestAndBlobs copies an OCI manifest or index, with its blobs and any missing tags. It checks the
+// blobs even if the destination already has the manifest, because the destination may have lost some.
 func (r *replicator) copyManifestAndBlobs(ctx context.Context, content Content, destTags []string) error {
 	tags, err := r.missingTags(ctx, content, destTags)
 	if err != nil {
@@ -203,9 +206,9 @@ func (r *replicator) copyManifestAndBlobs(ctx context.Context, content Content, 
 	return nil
 }
 
-// classifySourceReadError handles a manifest whose content could not be read from the source registry. If
-// the manifest has been deleted in the meantime, that is expected and it returns nil. Otherwise it wraps
-// cause in a sourceDamagedError.
+// classifySourceReadError handles a failed read from the source registry. It returns nil if the OCI manifest
+// was deleted during the copy. If the manifest still exists, its content is damaged, and the result is a
+// sourceDamagedError that wraps cause.
 func (r *replicator) classifySourceReadError(ctx context.Context, content Content, cause error) error {
 	err := r.from.Resolve(ctx, content.Repository, content.Digest)
 	if NotFound(err) {
@@ -217,16 +220,18 @@ func (r *replicator) classifySourceReadError(ctx context.Context, content Conten
 	return sourceDamagedError{cause}
 }
 
-// missingTags returns the tags that must still be pushed to the destination registry for a manifest. It
-// checks the manifest's own tags and its [ContentTag], which prevents garbage collection. A tag that the
-// destination already lists in destTags counts as missing if it is corrupt, as can happen after a crash.
+// missingTags returns the tags of an OCI manifest that the destination registry still needs. These may
+// include the [ContentTag], which protects the manifest from garbage collection.
+//
+// destTags lists the destination's existing tags. A crash can corrupt a tag, so corrupt tags count as
+// missing.
 func (r *replicator) missingTags(ctx context.Context, content Content, destTags []string) ([]string, error) {
 	var missing []string
 	contentTag := ContentTag(content.Digest)
 	if err := r.to.checkManifestExists(ctx, content.Repository, contentTag); isMissingOrBrokenTag(err) {
 		missing = append(missing, contentTag)
 	} else if err != nil {
-		return nil, fmt.Errorf("check tag %s:%s: %w", content.Repository, contentTag, err)
+		return nil, fmt.Errorf("check whether the destination registry has tag %s:%s: %w", content.Repository, contentTag, err)
 	}
 	for _, tag := range content.Tags {
 		if tag == contentTag {
@@ -243,18 +248,20 @@ func (r *replicator) missingTags(ctx context.Context, content Content, destTags 
 	return missing, nil
 }
 
-// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. A full disk can leave a
-// tag's file empty, and the registry then returns HTTP 500, so that status counts too. If the 500 has another
-// cause, the push fails and reports it.
+// isMissingOrBrokenTag reports whether err means that a tag must be pushed again: the tag was not found, or
+// the registry returned HTTP 500.
+//
+// The registry returns 500 when a full disk has left the tag's file empty. If the 500 has another cause, the
+// push will fail and report that cause.
 func isMissingOrBrokenTag(err error) bool {
 	var status *StatusError
 	return NotFound(err) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
 }
 
-// shouldPushTag reports whether a mutable tag must be pushed to the destination registry. A tag that names an
-// OCI referrers index (the list of a manifest's attachments) must not be overwritten. If that index differs
-// between the registries, shouldPushTag adds the source registry's entries to the destination's index and
-// returns false.
+// shouldPushTag reports whether a mutable tag must be pushed to the destination registry.
+//
+// A tag may name an OCI referrers index, which lists a manifest's attachments. Such an index must be merged
+// rather than overwritten, so shouldPushTag does the merge itself and returns false.
 func (r *replicator) shouldPushTag(ctx context.Context, content Content, tag string, destTags []string) (bool, error) {
 	if _, found := slices.BinarySearch(destTags, tag); !found {
 		return true, nil

@@ -74,8 +74,8 @@ func TestReplicateCopiesEverything(t *testing.T) {
 // N grows.
 var replicationStride = testenv.Scale(17, 1)
 
-// Each round takes the destination registry down at a different point in the copy. Every manifest that it
-// already has must be complete, and a retry must finish the copy.
+// Each round takes the destination registry down at a different point in the copy. Every OCI manifest copied
+// before the outage must be complete, and a retry must finish the copy.
 func TestSoakReplicateResumesAfterOutage(t *testing.T) {
 	t.Parallel()
 	from := registrytest.Start(t)

@@ -21,9 +21,11 @@ type Saved struct {
 	OnBuild []string // the image's ONBUILD instructions
 }
 
-// SaveImage writes an imported or external image to w as a tar for `docker load`, with the given tag. Layers
-// are verified as they are streamed. The tar's manifest comes last, so an engine cannot load an image with a
-// damaged layer. The parameter after tag, formerly a temporary directory, is ignored.
+// SaveImage writes an imported or external image to w as a tar for `docker load`, with the given tag. The
+// unnamed parameter is no longer used.
+//
+// Each layer is verified as it is written, and the tar's manifest is written last. A damaged layer therefore
+// leaves a tar without a manifest, which no engine can load.
 func (c *Client) SaveImage(ctx context.Context, reference, platform, tag, _ string, w io.Writer) (Saved, error) {
 	p, err := splitPlatform(platform)
 	if err != nil {

@@ -21,8 +21,8 @@ type UpstreamOptions struct {
 	Note func(line string)
 }
 
-// WithUpstream returns a context that makes [Client] calls use the options. They are passed in the context
-// because they belong to one build job, while all jobs and toolchains share a client.
+// WithUpstream returns a context that makes [Client] calls use the given options. The options differ for each
+// build job, so they cannot be stored in the Client, which all jobs share.
 func WithUpstream(ctx context.Context, options UpstreamOptions) context.Context {
 	return context.WithValue(ctx, upstreamKey{}, &upstreamSession{UpstreamOptions: options})
 }

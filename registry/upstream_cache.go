@@ -96,10 +96,11 @@ func wantedPlatformsInIndex(root rawManifest, wanted []string) []string {
 
 // cacheUpstreamImage copies an external image into [UpstreamRepository] and returns the copy's digest.
 //
-// Registries reject an index that lists missing images. So if only some platforms are copied, the function
-// stores a reduced index for those platforms, and saves the original index as a plain blob. The reduced index
-// and the blob are attached to the original digest through an OCI subject field. This protects them from
-// deletion while a module manifest references that digest.
+// If only some platforms are copied, the registry would reject the original OCI index, because it lists
+// missing images. So a reduced index is pushed instead, and the original is saved as a plain blob.
+//
+// An OCI subject field links both to the original digest. Registry cleanup then keeps both for as long as a
+// module manifest references that digest.
 func (c *Client) cacheUpstreamImage(ctx context.Context, from imageReader, root rawManifest, platforms []string) (_ string, err error) {
 	cached := root
 	if len(platforms) > 0 && types.MediaType(root.mediaType).IsIndex() {
@@ -138,8 +139,8 @@ func withOCISubject(index, subject rawManifest) (rawManifest, error) {
 	return rawManifest{mediaType: mediaTypeIndex, data: data}, err
 }
 
-// storeIndexAsBlob stores an upstream image index in the registry as a plain blob. It also pushes a manifest
-// that refers to the blob, so that garbage collection does not delete the blob.
+// storeIndexAsBlob stores an upstream image index in the registry as a plain blob. To protect the blob from
+// garbage collection, it also pushes an OCI manifest that refers to the blob.
 func (c *Client) storeIndexAsBlob(ctx context.Context, index rawManifest) error {
 	config := rawManifest{mediaType: emptyType, data: []byte("{}")}
 	layer := rawManifest{mediaType: mediaTypeUpstreamIndex, data: index.data}

@@ -13,8 +13,9 @@ type Job struct {
 	Path       string `json:"path"`
 	Ref        string `json:"ref,omitempty"` // git ref, resolved at build time; "" means the remote's HEAD
 	Module     string `json:"module,omitempty"`
-	// Credentials maps the name of each builder that may receive the job to a [RepositoryCredential] sealed
-	// to that builder. It is set for private repositories.
+	// Credentials gives builders access to a private repository. It is keyed by builder name, with one entry
+	// for each builder that may receive the job. Each value is a [RepositoryCredential] encrypted for that
+	// builder.
 	Credentials map[string]Sealed `json:"credentials,omitempty"`
 	Recipe      string            `json:"recipe,omitempty"` // required recipe version; a builder with a different one refuses the job
 	Deadline    time.Time         `json:"deadline,omitzero"`
@@ -187,9 +188,9 @@ type Machine struct {
 	Address  string `json:"address,omitempty"` // source address of the broker connection
 }
 
-// InventoryBroker is the key in [Report.Inventory] for a [BrokerStatus]. The key is present only in status
-// queries made locally on the node. Reports to the controller omit it, because their arrival proves that the
-// broker is connected.
+// InventoryBroker is the key in [Report.Inventory] for a [BrokerStatus]. The host includes it only when
+// answering a local status query. The controller does not need it: receiving a report already proves that the
+// host is connected to the broker.
 const InventoryBroker = "broker"
 
 // BrokerStatus is the state of a host's broker connection. Fix suggests a remedy for Problem, if one is
@@ -232,9 +233,9 @@ type Capacity struct {
 	Disk int64 `json:"disk,omitempty"`
 }
 
-// InventoryImages is the key in [Report.Inventory] that lists which of the declaration's images the node has
-// already pulled. It covers container images and site.cacheImages. The value is a sorted []string of
-// references, spelled as in the declaration. The key is absent while the container engine is unreachable.
+// InventoryImages is a key in [Report.Inventory]. Its value is a sorted []string of the declared images that
+// the node has already pulled, including those in site.cacheImages. Each image reference is spelled as in the
+// declaration. The key is absent while the container engine is unreachable.
 const InventoryImages = "images"
 
 // CapabilityContainers is reported by a host while its container engine is reachable.

@@ -1,7 +1,8 @@
 package schema
 
-// CapabilityApplications is reported by a host that supports the resource fields added after Mesh's first
-// release, such as "files" and "run-once". [Resource.NewFields] lists those that a resource uses.
+// CapabilityApplications means that a host supports the newer resource fields, such as "files" and
+// "run-once". These were added after Mesh's first release. [Resource.NewFields] lists the ones that a
+// resource uses.
 const CapabilityApplications = "applications"
 
 // EnvFileCompose is the "env-file-format" value that parses env files as Docker Compose does, with quotes,
@@ -11,9 +12,10 @@ const EnvFileCompose = "compose"
 // MaxContainerFile is the size limit, in bytes, of the file that [ContainerFile.Source] names.
 const MaxContainerFile = 512 << 10
 
-// ContainerFile is a file that the host puts in a container. Changing the file recreates the container. In
-// module.json, set either Source (a file in the repository) or Content (inline text). The builder copies a
-// Source file's bytes into Data. If neither Content nor Data is set, the file is empty.
+// ContainerFile is a file that the host puts in a container. Changing the file recreates the container.
+//
+// A module.json sets either Source or Content. The builder reads the Source file into Data. The host then
+// writes Content or Data, or an empty file if both are unset.
 type ContainerFile struct {
 	Target  string  `json:"target"`
 	Source  string  `json:"source,omitempty"`  // path of the file to copy, relative to the module's directory

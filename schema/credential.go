@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// ConnectionURL returns the credential's URL. If it has none, the URL is built from the other fields, with the
-// provision's name as the scheme.
+// ConnectionURL returns c.URL if it is set. Otherwise it builds a URL from c's other fields, using provision
+// (a service name, such as "postgres") as the scheme.
 func (c Credential) ConnectionURL(provision string) string {
 	if c.URL != "" || c.Host == "" {
 		return c.URL

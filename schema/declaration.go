@@ -31,8 +31,8 @@ type HostSection struct {
 // ConfigArtifactStore is the key in [HostSection.Config] whose value is an [ArtifactStore].
 const ConfigArtifactStore = "artifact-store"
 
-// ArtifactStore gives a host the real address and credentials of the mesh's registry, which image references
-// name with the placeholder [RegistryName].
+// ArtifactStore holds the address and credentials of the mesh's registry. The host needs the address because
+// image references contain only the placeholder [RegistryName].
 type ArtifactStore struct {
 	URL         string  `json:"url"` // https://host:port
 	CA          string  `json:"ca"`  // the registry's CA certificate, in PEM format
@@ -72,8 +72,8 @@ type Credential struct {
 	Fingerprint string `json:"fingerprint,omitempty"` // sha256:<hex> of the server's public key
 }
 
-// ModuleNode is an element of ${module.nodes}, which lists all nodes that a module is assigned to, including
-// the local node, sorted by name.
+// ModuleNode describes one node that a module is assigned to. The ${module.nodes} reference expands to a list
+// of these, sorted by name. The list includes the local node.
 type ModuleNode struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`

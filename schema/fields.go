@@ -136,12 +136,11 @@ func (c *checker) readTypeOrKindField(n *jsonNode, path, field, description stri
 	return d.text
 }
 
-// unknownFieldMessage explains why the named field is not allowed and, if possible, proposes a replacement
-// field.
+// unknownFieldMessage explains why a field is not allowed and, if possible, names the field to use instead.
 //
-// The suggest callback supplies an example value for the replacement: the user's value rewritten in the right
-// syntax, or "" for no example. When asked about "artifacts", it must return one artifact instead of the
-// whole map.
+// suggest takes the name of that replacement field and returns an example value, or "" for none. The example
+// is the user's value, rewritten in the right syntax. suggest("artifacts") must return a single artifact, not
+// a map of artifacts.
 func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string) string) string {
 	if renamed := renamedFields[f.goType][name]; renamed != "" {
 		return fmt.Sprintf("is called %q now; rename it", renamed)
@@ -202,8 +201,8 @@ func unresolvedArtifactMessage(doc documentKind) string {
 	return fmt.Sprintf("%s must not contain \"artifact\": every artifact is replaced by its digest when it is built", nouns[documentTypes[doc]])
 }
 
-// typesWithField lists the resource types or artifact kinds, other than f.kind, that accept the named field.
-// The results are plural, such as "containers", for use in an error message.
+// typesWithField lists the other resource types or artifact kinds that have a field with the given name. It
+// returns plural nouns, such as "containers", for use in an error message.
 func (f fieldSet) typesWithField(name string) []string {
 	var table map[string][]string
 	var order []string
@@ -247,8 +246,9 @@ func hintWhichTypesHaveField(pluralTypeNames []string) string {
 	return strings.Join(pluralTypeNames[:len(pluralTypeNames)-1], ", ") + " and " + pluralTypeNames[len(pluralTypeNames)-1] + " have it"
 }
 
-// closestName returns the candidate with the smallest edit distance to name, up to a third of name's length.
-// Failing that, it returns a candidate that starts with name or is a prefix of name, or "".
+// closestName returns the candidate most similar to name, or "" if none is close. It picks the smallest edit
+// distance, allowing at most one edit per three characters of name. As a fallback, it accepts a candidate if
+// either string is a prefix of the other.
 func closestName(name string, candidates []string) string {
 	if len(name) > 64 {
 		return ""

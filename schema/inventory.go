@@ -20,6 +20,6 @@ type Volume struct {
 	InUse bool `json:"inUse,omitempty"`
 }
 
-// InventoryReleases is the key in a report's inventory that maps each module to the digest of the manifest
-// that the host last applied completely. After a rollback, that is the manifest that was restored.
+// InventoryReleases is a key in a report's inventory. Its value maps each module name to the digest of the
+// last manifest that the host fully applied. After a rollback, the digest is that of the restored manifest.
 const InventoryReleases = "releases"

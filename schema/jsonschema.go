@@ -16,9 +16,9 @@ var jsonSchemas embed.FS
 // jsonSchemaNames lists the document types that [JSONSchema] accepts.
 var jsonSchemaNames = []string{"module", "manifest", "declaration", "job", "result", "report", "mesh"}
 
-// JSONSchema returns the JSON Schema (draft 2020-12) for module, manifest, declaration, job, result, report
-// or mesh, for use in editors. The parsers are stricter: they also reject duplicate keys and inconsistencies
-// between fields.
+// JSONSchema returns a JSON Schema (draft 2020-12) for use in editors. doc is one of "module", "manifest",
+// "declaration", "job", "result", "report" or "mesh". This package's parsers are stricter than the schemas:
+// they also reject duplicate keys and inconsistent fields.
 func JSONSchema(doc string) ([]byte, error) {
 	if !slices.Contains(jsonSchemaNames, doc) {
 		return nil, fmt.Errorf("unknown document type %s: expected one of %s", quote(doc), strings.Join(jsonSchemaNames, ", "))

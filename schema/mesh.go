@@ -36,9 +36,10 @@ type MeshNode struct {
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
-// MeshAssignment assigns a module to a node. Bindings maps each required provision to its provider, written
-// "module@node". The At field pins the module to a manifest digest; if it is empty, the module follows the
-// newest manifest.
+// MeshAssignment assigns a module to a node.
+//
+// Bindings maps each service that the module requires to a provider, written "module@node". The At field is
+// the digest of the module manifest to run; empty means always the newest.
 type MeshAssignment struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`

@@ -116,8 +116,8 @@ const (
 	NetworkNone    = "none"
 )
 
-// BaseScratch is the [Artifact.Base] value that selects an empty base image, unless the module has an
-// artifact named "scratch".
+// BaseScratch is the [Artifact.Base] value that selects an empty base image. If the module has its own
+// artifact named "scratch", that artifact is used instead.
 const BaseScratch = "scratch"
 
 // OwnSecret declares a secret that belongs to the module. In module.json a bare string is short for {"path":

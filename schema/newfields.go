@@ -14,8 +14,8 @@ func (f *fieldNames) addFieldIfUsed(name string, used bool) {
 	}
 }
 
-// NewFields returns the module.json fields that m uses and that were added after Mesh's first release. A
-// builder from that release would reject them.
+// NewFields lists the module.json fields set in m that Mesh's first release did not have. A builder from that
+// release would reject these fields.
 func (m *Module) NewFields() []string {
 	var names fieldNames
 	names.addFieldIfUsed("inputs", len(m.Inputs) > 0)
@@ -47,8 +47,8 @@ func (m *Module) NewFields() []string {
 	return names
 }
 
-// NewFields returns the fields that r uses and that were added after Mesh's first release. A host without
-// [CapabilityApplications] would reject them.
+// NewFields lists the fields set in r that Mesh's first release did not have. A host rejects these fields
+// unless it has [CapabilityApplications].
 func (r Resource) NewFields() []string {
 	var names fieldNames
 	names.addFieldIfUsed("mounts.volume", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Volume != "" }))

@@ -30,9 +30,12 @@ type PathConflict struct {
 	Message       string
 }
 
-// PathConflicts finds duplicate paths, paths inside an unpacked archive (which is replaced as a whole) and
-// paths that have a file as an ancestor. As an exception, a provision's grants directory may also be declared
-// as a directory resource, to set its mode and owner. Paths with unexpanded ${…} references are skipped.
+// PathConflicts finds paths that are declared twice, are below a file, or are inside an unpacked archive. An
+// archive cannot contain other resources, because it is replaced as a whole. Paths with unexpanded ${…}
+// references are not checked.
+//
+// One duplicate is allowed: a provider may also declare its grants directory as a directory resource, to set
+// the mode and owner.
 func PathConflicts(paths []OwnedPath) []PathConflict {
 	order := make([]int, 0, len(paths))
 	for i, p := range paths {

@@ -56,9 +56,9 @@ func (r Reference) String() string {
 // encrypted [Credential].
 var credentialFields = []string{"url", "user", "password", "database"}
 
-// SecretKey returns the key under which [Resource.Secrets] holds the referenced secret: "secret.NAME" for a
-// module's own secret, or "provision.NAME" for a JSON-encoded [Credential]. It returns "" if the reference is
-// not to a secret value.
+// SecretKey returns the reference's key in the [Resource.Secrets] map, or "" if the reference is not to a
+// secret value. A module's own secret has the key "secret.NAME". A provider's [Credential] is stored as JSON
+// under "provision.NAME".
 func (r Reference) SecretKey() string {
 	if r.Kind == RefSecret && r.Field == "" || r.Kind == RefProvision && slices.Contains(credentialFields, r.Field) {
 		return string(r.Kind) + "." + r.Name

@@ -77,9 +77,9 @@ type Resource struct {
 	Privileged       bool              `json:"privileged,omitempty"`
 	StdinOpen        bool              `json:"stdin-open,omitempty"`
 	TTY              bool              `json:"tty,omitempty"`
-	// Secrets holds the sealed values that Env and Files refer to, keyed by [Reference.SecretKey]. The field
-	// appears only in declarations. If it is not empty, the host expands ${…} references in environment
-	// values and file contents; otherwise the host uses them literally.
+	// Secrets holds the encrypted values that Env and Files refer to, keyed by [Reference.SecretKey]. It is
+	// set only in declarations. The host expands ${…} references in Env and Files only if Secrets has
+	// entries.
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
 
 	Exec      string   `json:"exec,omitempty"` // for services: absolute path of the program
@@ -137,9 +137,10 @@ type Health struct {
 	Disable  bool     `json:"disable,omitempty"` // for containers: ignore the image's HEALTHCHECK
 }
 
-// Sealed is data encrypted to a single recipient (HPKE, X25519, base mode). Info names the mesh, node, key
-// fingerprint, module, secret and version. Decryption fails with any other Info, so the ciphertext cannot be
-// passed off as a different secret.
+// Sealed is data encrypted to a single recipient (HPKE, X25519, base mode).
+//
+// The Info field identifies the secret by mesh, node, key fingerprint, module, name and version. Changing
+// Info makes decryption fail, so one secret cannot be substituted for another.
 type Sealed struct {
 	Recipient string `json:"recipient"` // fingerprint of the sealing key, sha256:<hex>
 	Info      string `json:"info"`

@@ -162,8 +162,8 @@ type checker struct {
 	fallbackError string     // raw CUE or decoding error, reported only if no other error was recorded
 }
 
-// checkShape recursively checks JSON kinds and field names. It marks rejected values, so that later
-// validation steps skip them.
+// checkShape recursively checks that n has the JSON types and field names that s expects. It marks invalid
+// values as rejected, so that later validation skips them.
 func (c *checker) checkShape(n *jsonNode, s *jsonShape, path string, doc documentKind) {
 	if n.rejected || s.kind == shapeAny {
 		return

@@ -40,8 +40,8 @@ var fallbackExamples = map[reflect.Type]string{
 	reflect.TypeFor[Mount](): `for example {"source": "/srv/web", "target": "/data"}`,
 }
 
-// identifierFields lists the JSON fields that hold identifiers. If one of them is given a number, the error
-// does not suggest quoting it, because "123" is not a valid identifier either.
+// identifierFields lists the JSON fields that hold identifiers. For a number in a string field, the error
+// normally suggests adding quotes. These fields get no such hint, because "123" is not a valid identifier.
 var identifierFields = []string{"name", "kind", "type", "id"}
 
 func formatSuggestedValueAsJSON(value any) string {
@@ -77,8 +77,8 @@ func matchesShape(n *jsonNode, s *jsonShape) bool {
 		(s.elem == nil || !slices.ContainsFunc(n.children, func(child *jsonNode) bool { return !matchesShape(child, s.elem) }))
 }
 
-// convertComposeValue converts n, a value written in Docker Compose syntax, to its module.json equivalent. s
-// describes the expected type. It returns nil if no conversion is known.
+// convertComposeValue converts a value from Docker Compose syntax to the module.json type that s describes.
+// It returns nil if no conversion is known.
 func (c *checker) convertComposeValue(n *jsonNode, s *jsonShape) any {
 	scalar := n.kind == '"' || n.kind == '0'
 	switch {

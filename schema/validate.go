@@ -108,9 +108,9 @@ func (c *checker) checkManifestAtJSONPath(at jsonPath, m *Manifest) {
 	mc.checkAllModuleFields()
 }
 
-// checkSourcePaths rejects source paths outside the module's directory. If module.json lists "inputs" (paths
-// elsewhere in the repository), the builder does this check instead, because only the builder knows where the
-// module is in its repository.
+// checkSourcePaths rejects source paths outside the module's directory. It skips modules that list "inputs",
+// since they may read other parts of the repository. The builder checks those modules, because only the
+// builder knows a module's location in its repository.
 func (c *checker) checkSourcePaths(m *Module) {
 	if len(m.Inputs) > 0 {
 		return

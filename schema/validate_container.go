@@ -39,8 +39,8 @@ func (c *checker) validateHealthCheck(at jsonPath, r Resource) {
 			checks++
 		}
 	}
-	// At most one type of health check may be set. Setting an interval, window or timeout with no type is
-	// valid only for containers, where these timings apply to the image's HEALTHCHECK.
+	// A health check has at most one type. Only a container may set timings (interval, window, timeout)
+	// without a type: the timings then apply to the image's HEALTHCHECK.
 	if checks > 1 || checks == 0 && r.Type != TypeContainer && (h.Interval != 0 || h.Window != 0 || h.Timeout != 0) {
 		c.addError(at, `a health check needs exactly one of "path", "http", "tcp", "exec" and "disable"; this has %d of them`, checks)
 	}

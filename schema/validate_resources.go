@@ -95,8 +95,8 @@ func (c *checker) checkPorts(at jsonPath, resources []Resource) {
 	}
 }
 
-// checkPaths checks for conflicts among the paths that the module uses on the node: those of its resources,
-// its secret files and its directories for grants. It also checks that no container mounts a single file.
+// checkPaths checks that the module's paths on the node do not conflict. It covers resources, secret files
+// and grant directories. It also rejects container mounts whose source is a file rather than a directory.
 func (mc moduleChecker) checkPaths() {
 	var owned []OwnedPath
 	var locations []jsonPath

@@ -40,8 +40,8 @@ func TestModuleThatOnlyRequiresIsValid(t *testing.T) {
 	}
 }
 
-// Every field of Module must also be a field of Manifest, except for the artifact definitions, "$schema", and
-// "name", which a manifest stores as "module".
+// Manifest must have every field that Module has. The exceptions are "$schema", the artifact definitions, and
+// "name" (called "module" in a manifest).
 func TestManifestHoldsEveryFieldOfModuleJSON(t *testing.T) {
 	t.Parallel()
 	manifest := make(map[string]reflect.Type)

@@ -124,9 +124,10 @@ var checkedSeparately = map[reflect.Type]bool{
 	reflect.TypeFor[MeshPlacement](): true,
 }
 
-// definitionNameFor returns the name of the CUE definition that validates the JSON object n. It returns "" if
-// a resource's "type" or an artifact's "kind" is missing or unrecognised, or if a claim names no role, port
-// or device.
+// definitionNameFor returns the name of the CUE definition that validates the JSON object n.
+//
+// It returns "" if n lacks the field that selects a definition. A resource needs a known "type", an artifact
+// needs a known "kind", and a claim needs a role, port or device.
 func definitionNameFor(n *jsonNode, s *jsonShape, doc documentKind) string {
 	switch s.goType {
 	case reflect.TypeFor[Resource]():
@@ -232,10 +233,10 @@ func (c *checker) checkRequiredFields(n *jsonNode, s *jsonShape, path string, de
 	}
 }
 
-// isIntendedAsField reports whether child looks like the user's attempt to write the field called name. It
-// may have that exact name, a misspelling of it, or the name that another document type uses ("image" instead
-// of "artifact"). A wrong name is already reported as an error, so the field need not also be reported as
-// missing.
+// isIntendedAsField reports whether the user probably meant child to be the named field. It accepts the exact
+// name, a misspelling, or the equivalent from another document type ("image" for "artifact").
+//
+// This avoids reporting one mistake twice, as both a wrong name and a missing field.
 func isIntendedAsField(child *jsonNode, name string) bool {
 	if child.key == name {
 		return true
@@ -245,9 +246,11 @@ func isIntendedAsField(child *jsonNode, name string) bool {
 		slices.Contains(payload, child.key) && slices.Contains(payload, name))
 }
 
-// toCUEExpr converts the JSON value n to a CUE expression, omitting values that have already failed
-// validation. A nested object that has its own CUE definition is also omitted; a function that validates it
-// separately is appended to nestedChecks.
+// toCUEExpr converts the JSON value n to a CUE expression. It omits values that have already failed
+// validation.
+//
+// It also omits nested objects that have their own CUE definition. For each such object, it appends a
+// validation function to nestedChecks.
 func (c *checker) toCUEExpr(n *jsonNode, s *jsonShape, path string, doc documentKind, nestedChecks *[]func(), isRoot bool) ast.Expr {
 	if !isRoot && checkedSeparately[s.goType] {
 		*nestedChecks = append(*nestedChecks, func() { c.checkAgainstDefinition(n, s, path, doc) })
@@ -369,8 +372,8 @@ func childConstraint(v cue.Value, step any) (next cue.Value, badKey bool) {
 	return v, true
 }
 
-// expectedValueText returns the description of valid values from the @expect attribute of a CUE field, or of
-// the definition that the field refers to.
+// expectedValueText returns a CUE field's @expect attribute, which describes the field's valid values. If the
+// field has none, it uses the attribute of the definition that the field refers to.
 func expectedValueText(v cue.Value) string {
 	if text := attributeText(v, "expect"); text != "" {
 		return text

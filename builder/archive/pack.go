@@ -164,7 +164,7 @@ func writeTar(w io.Writer, entries []Entry) error {
 	tw, buffer := tar.NewWriter(w), make([]byte, copyBufferSize)
 	for _, e := range entries {
 		if err := writeEntry(tw, e, buffer); err != nil {
-			return fmt.Errorf("pack %s: %w", e.Name, err)
+			return fmt.Errorf("pack %s into the tar archive: %w", e.Name, err)
 		}
 	}
 	return tw.Close()
@@ -198,7 +198,7 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 	// Wrap r to hide its WriteTo method. Otherwise an *os.File would ignore our buffer and allocate its own.
 	n, err := io.CopyBuffer(tw, struct{ io.Reader }{r}, buffer)
 	if err == nil && n != e.Size {
-		err = fmt.Errorf("read %d bytes, expected %d", n, e.Size)
+		err = fmt.Errorf("file size mismatch: read %d bytes, expected %d", n, e.Size)
 	}
 	return err
 }

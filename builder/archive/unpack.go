@@ -13,12 +13,13 @@ import (
 // ErrTooLarge is returned when an archive exceeds its declared size.
 var ErrTooLarge = errors.New("archive is larger than its declared size")
 
-// Unpack extracts the tar in r into dir, which is created if missing and must be empty. The limit argument is
-// the archive's declared size, and caps the bytes read and written. The strip argument works like tar
-// --strip-components, except that a file whose whole name would be stripped is an error.
+// Unpack extracts the tar in r into dir, which must be empty or not exist yet. An invalid entry causes a
+// [*Refused] error.
 //
-// An invalid entry causes a [*Refused] error. Unpack does not sync to disk, so the caller must do that before
-// switching to the new tree.
+// limit is the archive's declared size; it caps the bytes read and written. strip removes leading path
+// components, like tar --strip-components. Stripping a file's whole name is an error.
+//
+// Unpack does not sync to disk. The caller must sync before switching to the extracted files.
 func Unpack(r io.Reader, dir string, limit int64, strip int) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -193,7 +194,7 @@ func (u *unpacker) writeFile(name string, kind Kind, size int64, r io.Reader) er
 	}
 	if _, err = io.Copy(f, r); err != nil {
 		f.Close()
-		return fmt.Errorf("unpack %s: %w", name, err)
+		return fmt.Errorf("unpack archive entry %s: %w", name, err)
 	}
 	if err := f.Chmod(mode); err != nil {
 		f.Close()

@@ -27,9 +27,9 @@ func Careless(t testing.TB, engine string) string {
 	})
 }
 
-// Tell lets a test observe container engine requests. It runs a proxy to the engine until the test ends, and
-// returns the proxy's address. When the response to a POST arrives, it calls onResponse with the end of the
-// URL path, such as "containers/create".
+// Tell starts a proxy to the container engine and returns its address. The proxy runs until the test ends.
+// Each time the engine responds to a POST, the proxy calls onResponse with the last two path segments, such
+// as "containers/create".
 func Tell(t testing.TB, engine string, onResponse func(request string)) string {
 	t.Helper()
 	return testenv.StartEngineProxy(t, engine, func(engine *httputil.ReverseProxy) http.Handler {

@@ -89,8 +89,8 @@ func benchmarkCloneGoSource(b *testing.B, maxSize int64) {
 	benchmarkClone(b, repo)
 }
 
-// commitSourceTree fills repo with the given numbers of files and commits. The first commit adds the files,
-// taken from those in dir that are smaller than maxSize bytes. Each later commit appends a line to one file.
+// commitSourceTree fills repo with the given numbers of files and commits. The first commit copies the files
+// from dir, using only those smaller than maxSize bytes. Each later commit appends a line to one file.
 func commitSourceTree(repo *testenv.Repo, dir string, maxSize int64, files, commits int) error {
 	var names []string
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {

@@ -184,8 +184,9 @@ func TestUnusualFileNamesArePreserved(t *testing.T) {
 	}
 }
 
-// Names that differ only in case collide on some file systems, so an archive rejects them and reports both.
-// An image's build context is used only on Linux, so it keeps both.
+// File names that differ only in case collide on some file systems. Building an archive must therefore fail
+// with an error that names both files. An image's build context may contain both, because it is used only on
+// Linux.
 func TestNamesDifferingOnlyInCase(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)

@@ -24,8 +24,8 @@ const (
 	ReasonUnreadable     = "RepositoryUnreadable"
 )
 
-// buildReasons translates package git's reason codes for use in a build result, where a code such as TooLarge
-// would not make clear that it refers to the repository.
+// buildReasons maps package git's reason codes to those used in build results. The git codes would be
+// ambiguous there: TooLarge, for example, does not say what is too large.
 var buildReasons = map[git.Reason]string{
 	git.Unreachable: ReasonUnreachable, git.Invalid: ReasonAddress, git.TooLarge: ReasonTooLarge, git.Unreadable: ReasonUnreadable,
 }

@@ -11,9 +11,8 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// Request specifies the commit to fetch. If the From field is set, the commit is read from that local
-// directory instead of from Repository; this requires AllowLocal. The Directory field names an existing
-// working directory for the build.
+// Request specifies the commit to fetch. Directory is the build's working directory, and must exist. To read
+// from a local directory instead of Repository, set both From and AllowLocal.
 type Request struct {
 	Repository string
 	From       string
@@ -72,8 +71,8 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 // read it. Larger repositories stay on disk.
 const memoryLimit = 96 << 20
 
-// fetchWithinLimit calls fetch with a git client that may download at most [Request.Limit] bytes, minus the
-// bytes that earlier fetches downloaded.
+// fetchWithinLimit calls fetch with a git client whose download size is limited. All fetches for this clone
+// share one budget of [Request.Limit] bytes.
 func (c *Clone) fetchWithinLimit(fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
 		Dir: c.request.Directory, SkipCleanup: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,

@@ -25,12 +25,12 @@ func rejectLFSPointer(name string, file archive.Entry) error {
 	}
 	reader, err := file.Open()
 	if err != nil {
-		return fmt.Errorf("read %s: %w", name, err)
+		return fmt.Errorf("read %s to check for a Git LFS pointer: %w", name, err)
 	}
 	defer reader.Close()
 	start, err := io.ReadAll(io.LimitReader(reader, int64(len(lfsPrefixes[0]))))
 	if err != nil {
-		return fmt.Errorf("read %s: %w", name, err)
+		return fmt.Errorf("read file %s to check for a Git LFS pointer: %w", name, err)
 	}
 	for _, pointer := range lfsPrefixes {
 		if bytes.HasPrefix(start, pointer) {

@@ -127,7 +127,7 @@ func readGitBlob(r *repository, hash plumbing.Hash, name string) ([]byte, error)
 	file := treeNode{repository: r, hash: hash}
 	size, err := file.size()
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return nil, fmt.Errorf("read repository file %s: %w", name, err)
 	}
 	if size > maxRead {
 		return nil, fault.Failed(ReasonTooLarge, "", "read %s: file has %d bytes; the limit is %d", name, size, maxRead)
@@ -139,13 +139,13 @@ func readGitBlob(r *repository, hash plumbing.Hash, name string) ([]byte, error)
 	defer reader.Close()
 	data, err := io.ReadAll(reader)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return nil, fmt.Errorf("read repository file %s: %w", name, err)
 	}
 	return data, nil
 }
 
-// Entries recursively lists the files under dir, including submodules, with names relative to dir. A Git LFS
-// pointer is an error, because it would be deployed in place of the real file.
+// Entries recursively lists the files under dir, including those in submodules. Names are relative to dir.
+// Entries fails on a Git LFS pointer file, which would otherwise be deployed in place of the real content.
 func (c *Clone) Entries(dir string) ([]archive.Entry, error) {
 	found, err := c.findDirectory(dir)
 	if err != nil {
@@ -207,7 +207,7 @@ func (l *fileLister) addEntry(r *repository, name string, entry object.TreeEntry
 func (n treeNode) archiveEntry(name string) (archive.Entry, error) {
 	size, err := n.size()
 	if err != nil {
-		return archive.Entry{}, fmt.Errorf("read %s: %w", name, err)
+		return archive.Entry{}, fmt.Errorf("read repository file %s: %w", name, err)
 	}
 	e := archive.Entry{Name: name, Size: size, Open: n.open}
 	switch n.mode {
@@ -216,7 +216,7 @@ func (n treeNode) archiveEntry(name string) (archive.Entry, error) {
 	case filemode.Symlink:
 		e.Kind = archive.Link
 		if e.Target, err = readLinkTarget(e); err != nil {
-			return e, fmt.Errorf("read %s: %w", name, err)
+			return e, fmt.Errorf("read the target of symbolic link %s: %w", name, err)
 		}
 		return e, nil
 	}
@@ -261,7 +261,7 @@ func (c blobReader) Read(b []byte) (int, error) {
 // readLinkTarget returns the target of a symbolic link.
 func readLinkTarget(link archive.Entry) (string, error) {
 	if link.Size > archive.MaxPath {
-		return "", errors.New("link target exceeds the maximum path length")
+		return "", errors.New("symbolic link target exceeds the maximum path length")
 	}
 	reader, err := link.Open()
 	if err != nil {

@@ -1,10 +1,12 @@
-// Package compile plans how a bundle's source is built: the commands, their network access, and
-// the resulting files and start command. It only reads the source, so `mesh module check` and
-// the builder reach the same verdict. Package toolchain or BuildKit runs the commands.
+// Package compile plans how a bundle is built: the commands, their network access, the output files and the
+// start command. It only reads the source, so `mesh module check` and the builder get the same result. The
+// commands are run by package toolchain or by BuildKit.
 //
-// A job planned without [Options.Sandbox] downloads dependencies in steps that run no project
-// or dependency code, and compiles in steps that have no network. If the project cannot be built
-// that way, [Job.NeedsSandbox] gives the reason, and the job must be planned again for BuildKit.
+// Without [Options.Sandbox], a job has two kinds of step. Download steps run no code from the project or its
+// dependencies. Compile steps have no network.
+//
+// If a project cannot be built that way, [Job.NeedsSandbox] gives the reason. The caller must then plan the
+// job again for BuildKit.
 package compile
 
 import (
@@ -18,9 +20,12 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// Product is the output of compiling a bundle. Entrypoint is the default start command of its containers. If
-// none can be determined, Entrypoint is nil and Unclear gives the reason. Image and ImageDigest identify the
-// toolchain image, and are empty for a locally installed toolchain.
+// Product is the output of compiling a bundle.
+//
+// Entrypoint is the default command for starting the bundle in a container. If no command could be detected,
+// Entrypoint is nil and the Unclear field explains why.
+//
+// Image and ImageDigest identify the toolchain image. They are empty for a locally installed toolchain.
 type Product struct {
 	Entries     []archive.Entry
 	Entrypoint  []string
@@ -80,9 +85,9 @@ func Files() map[string]string {
 	return files
 }
 
-// Detect finds a directory's project files and maps each to its language, such as go.mod to Go. It reports
-// go.work or requirements.txt only if it finds no other project file: non-Python projects often have a
-// requirements.txt just for their tooling.
+// Detect maps each project file in a directory to its language, such as go.mod to Go. go.work and
+// requirements.txt count only if there is no other project file. For example, a Node project may have a
+// requirements.txt just for its tooling.
 func Detect(exists func(name string) bool) map[string]string {
 	found := Files()
 	maps.DeleteFunc(found, func(file, _ string) bool { return !exists(file) })
@@ -118,8 +123,8 @@ func Asks(name string) (commands [][]string, env []string) {
 	return languages[name].versionCommands, env
 }
 
-// Version returns the toolchain version for the named language. The caller runs the version commands listed
-// by [Asks] and passes their outputs.
+// Version parses the version of the named language's toolchain. outputs holds the output of each version
+// command that [Asks] lists.
 func Version(name string, outputs []string) (string, error) {
 	return languages[name].parseVersion(outputs)
 }
@@ -145,8 +150,8 @@ type Job struct {
 	Source []archive.Entry
 	// NeedsSandbox, if not nil, explains why the job can run only in BuildKit with network access enabled.
 	NeedsSandbox *fault.Error
-	// Unclear explains why no default start command can be chosen for the bundle. It is set only if that is
-	// already known before compiling.
+	// Unclear explains why Mesh cannot choose a default start command for the bundle. It covers only the
+	// problems that are detected before compilation.
 	Unclear  string
 	Warnings []string
 	// MinSeries is the oldest Node or Python version that the project supports, such as "22" or "3.13".
@@ -173,9 +178,9 @@ func (j *Job) markNeedsBuildKit(reason, remedy, format string, args ...any) {
 	}
 }
 
-// allowUnlockedDependencies turns a [ReasonNotLocked] error into a warning, and returns any other error. It
-// also marks the job as needing BuildKit, because resolving dependencies without a lock file can run their
-// code.
+// allowUnlockedDependencies lets a build continue without a lock file. If err has [ReasonNotLocked], it
+// records a warning and returns nil. The job must then run in BuildKit, because resolving unlocked
+// dependencies can execute their code. Any other error is returned unchanged.
 func (j *Job) allowUnlockedDependencies(err error) error {
 	var unlocked *fault.Error
 	if !errors.As(err, &unlocked) || unlocked.Reason != ReasonNotLocked {

@@ -31,8 +31,8 @@ type Component struct {
 	BuildOnly bool   // used while building, and not in the bundle
 }
 
-// Components returns a bundle's dependencies, sorted and deduplicated. They come from the binaries' build
-// information for Go, and from lock files or installed packages for other languages.
+// Components returns a bundle's dependencies, sorted and deduplicated. For Go, it reads the build information
+// in the binaries. For other languages, it reads lock files or installed packages.
 func Components(language string, files []archive.Entry, p Product) ([]Component, error) {
 	found := slices.Clone(p.Components)
 	if found == nil {

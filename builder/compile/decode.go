@@ -40,10 +40,10 @@ func decodeTOML(src sourceFiles, name string, into any) error {
 	var syntax *toml.DecodeError
 	if errors.As(err, &syntax) {
 		line, _ := syntax.Position()
-		return fault.Failed(ReasonSource, "", "read %s: line %d: %w", name, line, err)
+		return fault.Failed(ReasonSource, "", "read TOML file %s: line %d: %w", name, line, err)
 	}
 	if err != nil {
-		return fault.Failed(ReasonSource, "", "read %s: %w", name, err)
+		return fault.Failed(ReasonSource, "", "read TOML file %s: %w", name, err)
 	}
 	return nil
 }

@@ -22,8 +22,9 @@ func SandboxPlace() Place {
 	}
 }
 
-// Dockerfile returns a Dockerfile that runs the job's steps, which must use the paths of [SandboxPlace]. Its
-// build context is [Job.Source], and its final stage holds the output files to pass to [Job.Finish].
+// Dockerfile returns a Dockerfile that runs the job's steps. The steps must use the directories that
+// [SandboxPlace] returns. Build the Dockerfile with [Job.Source] as the context, then pass the files of the
+// final stage to [Job.Finish].
 func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, error) {
 	at := SandboxPlace()
 	lines := []string{

@@ -21,8 +21,10 @@ var golang = language{
 	components: listGoDependencies,
 }
 
-// goEnvironment returns the fixed environment for go commands. Go telemetry cannot be disabled by an
-// environment variable, but it writes to a temporary home directory that is deleted after the build.
+// goEnvironment returns the fixed environment for go commands.
+//
+// Go telemetry stays on, because no environment variable disables it. Its files go to a temporary home
+// directory, which is deleted after the build.
 func goEnvironment(network bool, proxy, mode string) []string {
 	if proxy == "" {
 		proxy = "https://proxy.golang.org,direct"
@@ -72,8 +74,8 @@ func planGoBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	}
 	ldflags, tags := "-ldflags=-s -w -buildid=", []string(nil)
 	if o.CGO {
-		// Link statically, so that the program runs on any base image. glibc's DNS and user lookups need
-		// dynamic linking, so use Go's own.
+		// Link statically, so that the program runs on any base image. The build tags select pure Go DNS and
+		// user lookups, because the glibc versions need dynamic linking.
 		ldflags, tags = ldflags+" -linkmode=external -extldflags=-static", []string{"-tags=netgo,osusergo"}
 		env = append(env, "CGO_ENABLED=1")
 		j.RunsCode = "cgo, whose C sources can include any file of the machine"

@@ -187,8 +187,8 @@ func (p *goProject) checkCompilesWithoutCGO(pkg goPackage) error {
 	return nil
 }
 
-// findDeclaredAndCalledNames returns the names of the functions and variables declared in the given files,
-// and of the functions called there.
+// findDeclaredAndCalledNames parses the given Go files. declared holds the names of the functions and
+// variables that the files declare. called holds the names of the functions that the files call.
 func findDeclaredAndCalledNames(tree sourceFiles, files []string) (declared, called map[string]bool) {
 	declared, called = map[string]bool{}, map[string]bool{}
 	for _, name := range files {

@@ -25,9 +25,11 @@ type goProject struct {
 	warnings []string
 }
 
-// loadGoProject reads the Go module in dir and checks the imports and cgo use of the packages that match
-// pattern. It uses the nearest go.work, if any. If dir is the root of tree, it uses go.work only if the
-// module fails to load on its own.
+// loadGoProject reads the Go module in dir. It checks the imports and cgo use of the packages that match
+// pattern.
+//
+// A module in a subdirectory of tree is loaded with the nearest go.work, if any. A module at the root is
+// first loaded on its own, and with go.work only if that fails.
 func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject, error) {
 	workDir, workspace := tree.nearestDirWith(dir, "go.work")
 	load := func(read func(*goProject) error) (*goProject, error) {
@@ -57,9 +59,9 @@ func (p *goProject) loadNearestGoModule(dir string) error {
 	return p.loadGoMod(root)
 }
 
-// loadWorkspace reads go.work and the Go modules that it lists. If one of those modules is not among the
-// build's source files, it is dropped from go.work. That lets module.json leave unused Go modules out of its
-// "inputs".
+// loadWorkspace reads go.work and the Go modules that it lists. A listed module whose files are missing from
+// the build is dropped from the workspace. Users therefore need not list unused Go modules under "inputs" in
+// module.json.
 func (p *goProject) loadWorkspace(root, dir string) error {
 	name := path.Join(root, "go.work")
 	data, err := p.tree.read(name)

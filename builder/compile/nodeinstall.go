@@ -45,8 +45,8 @@ func (n *nodeProject) needsDependencyInstall() bool {
 
 var gitHooks = regexp.MustCompile(`husky|lefthook|git-hooks|\bgit\s`)
 
-// shouldRunPrepareScript reports whether package.json has a "prepare" script that the build should run.
-// Most "prepare" scripts install git hooks, and those are skipped.
+// shouldRunPrepareScript reports whether the build should run the "prepare" script in package.json. A script
+// that installs git hooks, as most do, is not run.
 func (n *nodeProject) shouldRunPrepareScript() bool {
 	script := n.pkg.Scripts["prepare"]
 	return script != "" && !gitHooks.MatchString(script)

@@ -14,12 +14,14 @@ import (
 // any preceding shell separator and variable assignments; group 2 captures the script name.
 var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
 
-// startCommand returns the command that starts the application: the one in the Procfile, or else
-// scripts.start in package.json.
+// startCommand returns the application's start command from the Procfile, or else from scripts.start in
+// package.json.
 //
-// If the command merely runs a script, as "npm run NAME" does, the script's text is returned instead. The
-// stop signal then reaches the application rather than npm. Any remaining pnpm or Yarn script calls are
-// rewritten to use npm, because base images lack pnpm and current Yarn.
+// A command such as "npm run NAME" is replaced by the text of script NAME, so that the stop signal reaches
+// the application rather than npm.
+//
+// Calls that run a script with pnpm or Yarn are rewritten to use npm, because base images have neither pnpm
+// nor a current Yarn.
 func (n *nodeProject) startCommand() string {
 	command := cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start")
 	scripts := n.pkg.Scripts
@@ -130,8 +132,8 @@ func (n *nodeProject) entryFileExists(app sourceFiles, file string) bool {
 	return slices.ContainsFunc(append(pathAndAncestors(file), file+".js", path.Join(file, "index.js"), path.Join(file, "package.json")), app.hasFile)
 }
 
-// mainFile returns the sole "bin" entry of package.json, or else "main", or else index.js. If "bin" has
-// several entries, it returns only an error message.
+// mainFile returns the package's entry point. It tries "bin" in package.json, then "main", then index.js. A
+// "bin" with several entries is ambiguous and produces an error message instead.
 func (p packageJSON) mainFile() (file, errorMessage string) {
 	var single string
 	var several map[string]string

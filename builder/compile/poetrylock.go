@@ -144,9 +144,9 @@ func environmentMarkerFromPoetry(table map[string]any) string {
 	return strings.Join(parts, " and ")
 }
 
-// evaluateExtraMarker replaces each comparison such as extra == "x" in a PEP 508 environment marker with its
-// result. Markers have no boolean literals, so the result is written as a comparison that is always true or
-// false on Linux.
+// evaluateExtraMarker evaluates each test such as extra == "x" in a PEP 508 environment marker, and
+// substitutes the result. Markers have no boolean literals, so true is written as os_name == "posix", which
+// always holds on Linux. False is written as its negation.
 func evaluateExtraMarker(marker, extra string) string {
 	return extraMarker.ReplaceAllStringFunc(marker, func(test string) string {
 		m := extraMarker.FindStringSubmatch(test)

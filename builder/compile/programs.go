@@ -11,8 +11,8 @@ import (
 
 const severalPrograms = "the bundle has several programs"
 
-// productFromBinaries creates a bundle from a compiler's executables. Its entrypoint is the sole executable
-// or, if there are several, the one that the Procfile names.
+// productFromBinaries creates a bundle from compiled executables. If there is only one executable, it becomes
+// the entrypoint. Otherwise the Procfile selects the entrypoint.
 func productFromBinaries(collected []archive.Entry, src sourceFiles, remedy, emptyMessage string) (Product, error) {
 	var p Product
 	for _, e := range collected {

@@ -186,8 +186,8 @@ func (p *pythonProject) useUnlockedRequirements(j *Job, cause error) error {
 	return nil
 }
 
-// needsBuildBackend reports whether only the project's build backend, such as setuptools or Poetry, can list
-// its dependencies.
+// needsBuildBackend reports whether listing the project's dependencies requires running its build backend,
+// such as setuptools or Poetry.
 func (p *pythonProject) needsBuildBackend() bool {
 	for _, name := range []string{"setup.py", "setup.cfg"} {
 		if data, _ := p.src.read(name); strings.Contains(string(data), "install_requires") {

@@ -36,8 +36,8 @@ type dependencyEdge struct {
 // list are joined with "and", and the lists are joined with "or".
 type installCondition [][]string
 
-// addAlternative widens the condition so that it also holds when all the Python environment markers in term
-// are true. It returns false if the condition already covers that case.
+// addAlternative changes the condition c to "c or term", where term is a list of PEP 508 environment markers
+// that must all be true. It reports whether c changed.
 func (c *installCondition) addAlternative(term []string) bool {
 	implies := func(a, b []string) bool {
 		return !slices.ContainsFunc(b, func(marker string) bool { return !slices.Contains(a, marker) })
@@ -63,13 +63,13 @@ func (c installCondition) markerSuffix() string {
 	return " ; " + strings.Join(terms, " or ")
 }
 
-// maxTerms limits the size of the condition under which a Python package is installed. That condition is a
-// list of alternatives joined by "or", and the list can grow exponentially with the depth of the dependency
-// graph.
+// maxTerms limits the number of terms in a Python package's install condition, which has the form "A or B or
+// C". Without a limit, the number could grow exponentially with the depth of the dependency graph.
 const maxTerms = 256
 
-// reachableDistributions returns the project's direct and transitive dependencies, each with the condition
-// under which it is needed. It returns false if a condition exceeds maxTerms.
+// reachableDistributions returns the project's direct and transitive Python dependencies, each with the
+// condition for installing it. It returns false if any condition is too complex, meaning that it has more
+// than maxTerms terms.
 func reachableDistributions(roots []dependencyEdge) (map[*lockedDistribution]*installCondition, bool) {
 	type visit struct {
 		edges []dependencyEdge

@@ -50,8 +50,8 @@ func notPinnedError(number int, line string) error {
 	return fault.Failed(ReasonNotLocked, remedyPython, "%s:%d: %q is not an exact version with a hash", requirements, number+1, line)
 }
 
-// isPossibleLineBreak reports whether pip might treat r as a line break. The text after r would then be a
-// separate requirement, which checkRequirementsPinned has not checked.
+// isPossibleLineBreak reports whether pip might treat r as a line break. Such a character could hide a second
+// requirement from checkRequirementsPinned.
 func isPossibleLineBreak(r rune) bool {
 	return r != '\t' && unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
 }
@@ -88,9 +88,9 @@ func requirementPackageName(requirement string) string {
 	return ""
 }
 
-// readRequirements returns the lines of a pip requirements file, including those of the files that it
-// includes with -r. It fails if a line refers to a local path that does not exist. Local package paths are
-// relative to dir, pip's working directory.
+// readRequirements returns the lines of a pip requirements file, following -r includes. It fails if a line
+// refers to a local path that does not exist. dir is pip's working directory, against which local package
+// paths are resolved.
 func readRequirements(tree sourceFiles, dir, file string, seen map[string]bool) ([]string, error) {
 	if seen[file] {
 		return nil, nil

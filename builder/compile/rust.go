@@ -21,8 +21,9 @@ var rust = language{
 	components: listRustDependencies,
 }
 
-// rustTargetTriple returns this machine's target triple. Cargo needs an explicit target, or it would also
-// apply RUSTFLAGS, including static linking, to procedural macros.
+// rustTargetTriple returns this machine's target triple, to pass to Cargo. Without an explicit target, Cargo
+// applies RUSTFLAGS to procedural macros too. Those flags enable static linking, which is meant only for the
+// program.
 func rustTargetTriple() string {
 	if runtime.GOARCH == "arm64" {
 		return "aarch64-unknown-linux-gnu"

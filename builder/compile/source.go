@@ -53,7 +53,7 @@ func (s sourceFiles) read(name string) ([]byte, error) {
 	}
 	r, err := e.Open()
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
+		return nil, fmt.Errorf("read source file %s: %w", name, err)
 	}
 	defer r.Close()
 	data, err := io.ReadAll(io.LimitReader(r, maxRead))

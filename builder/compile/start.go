@@ -9,9 +9,9 @@ const procfile = "Procfile"
 
 var procfileLine = regexp.MustCompile(`^([\w-]+)\s*:\s*(\S.*)$`)
 
-// ParseProcfile returns a Procfile's commands, keyed by process type. main is the process type that a
-// container should start: "web" if present. Otherwise, if there is exactly one type besides "release", main
-// is that type.
+// ParseProcfile returns a Procfile's commands, keyed by process type. main is the type that a container
+// should start: "web" if present, or else the only type other than "release". If neither applies, main is
+// empty.
 func ParseProcfile(text string) (commands map[string]string, main string) {
 	commands = map[string]string{}
 	var types []string

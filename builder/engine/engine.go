@@ -101,9 +101,11 @@ func (e *Engine) Save(ctx context.Context, image string, w io.Writer) error {
 	return nil
 }
 
-// Load imports a tar in the format of `docker save`. Cancelling ctx aborts the upload. If the upload was
-// already complete, the engine still creates the image, so Load waits briefly for it to finish. Otherwise the
-// image could appear after the caller's cleanup.
+// Load imports a tar in the format of `docker save`.
+//
+// Cancelling ctx aborts the upload, but cannot stop the engine from importing a fully uploaded tar. Load
+// therefore waits briefly for the engine's response, so that the image does not appear after the caller has
+// cleaned up.
 func (e *Engine) Load(ctx context.Context, r io.Reader) error {
 	loadCtx, cancel := withDelayedCancel(ctx)
 	defer cancel()
@@ -145,8 +147,8 @@ func (e *Engine) Has(ctx context.Context, image string) (bool, error) {
 	return true, nil
 }
 
-// Label returns the key="value" argument for a Dockerfile LABEL instruction that marks intermediate images
-// for removal by [Engine.Clear].
+// Label returns a key="value" argument for a Dockerfile LABEL instruction. [Engine.Clear] removes the
+// intermediate images that have this label.
 func (e *Engine) Label() string { return fmt.Sprintf("%s=%q", Label, e.owner) }
 
 func (e *Engine) ownerLabelFilter() client.Filters {
@@ -166,9 +168,10 @@ func waitForRetry(ctx context.Context) bool {
 	}
 }
 
-// Clear removes this builder's containers and untagged intermediate images, repeating until none remain. The
-// engine may still be processing a cancelled request and create a container or image after Clear returns. The
-// next call removes it.
+// Clear removes this builder's containers and untagged intermediate images, repeating until none remain.
+//
+// A cancelled engine request can still create a container or image after Clear returns. The next call to
+// Clear removes such leftovers.
 func (e *Engine) Clear(ctx context.Context) error {
 	for {
 		containers, err := e.removeContainers(ctx)
@@ -188,9 +191,9 @@ func (e *Engine) Clear(ctx context.Context) error {
 	}
 }
 
-// removeDanglingImages removes this builder's untagged images and returns how many it found. It ignores
-// "image is in use" errors. A running build step can hold an image even when the engine lists no container
-// for it.
+// removeDanglingImages removes this builder's untagged images and returns how many it found. Images that are
+// in use are skipped without an error. A running build step can be using an image even though the engine
+// lists no container for that step.
 func (e *Engine) removeDanglingImages(ctx context.Context) (int, error) {
 	images, err := e.listImages(ctx, e.ownerLabelFilter().Add("dangling", "true"))
 	if err != nil {
@@ -255,8 +258,8 @@ func tagsWithPrefix(image image.Summary, prefix string) []string {
 	return slices.DeleteFunc(slices.Clone(image.RepoTags), func(tag string) bool { return !strings.HasPrefix(trimDefaultRegistry(tag), prefix) })
 }
 
-// RemoveTags removes the named repository's tags that start with prefix. It skips exceptReference and tags
-// that a container uses. Images left without a tag are removed too.
+// RemoveTags removes the local image tags that match name:prefix*. It keeps exceptReference and any tag that
+// a container uses. Removing an image's last tag also removes the image.
 func (e *Engine) RemoveTags(ctx context.Context, name, prefix, exceptReference string) error {
 	found, err := e.listImages(ctx, client.Filters{}.Add("reference", name))
 	if err != nil {
@@ -301,9 +304,9 @@ func (e *Engine) Sweep(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Forget removes this builder's containers, images and temporary volumes from the engine when the builder is
-// uninstalled. It also removes the probe images that older Mesh releases created to test the engine's
-// isolation.
+// Forget removes this builder's containers, images and temporary volumes from the container engine. It is
+// called when the builder is uninstalled. It also removes leftover probe images, which older Mesh releases
+// used to test the engine's isolation.
 func (e *Engine) Forget(ctx context.Context) error {
 	return errors.Join(e.Sweep(ctx), (&Engine{api: e.api, owner: e.owner + ".probe"}).Sweep(ctx))
 }

@@ -126,7 +126,7 @@ func (e *Engine) startAndWait(ctx context.Context, id string, log func(string)) 
 	case <-ctx.Done():
 		return ctx.Err()
 	case err := <-wait.Error:
-		return fmt.Errorf("wait for container: %w", err)
+		return fmt.Errorf("wait for container to exit: %w", err)
 	case res := <-wait.Result:
 		if res.Error != nil {
 			return errors.New(res.Error.Message)

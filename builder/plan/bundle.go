@@ -117,8 +117,8 @@ func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, e
 	return b, err
 }
 
-// NeedsEntrypoint reports whether the bundle's start command must be detected from its source, because a
-// container runs it and module.json sets no entrypoint.
+// NeedsEntrypoint reports whether the builder must detect the bundle's start command from the source code.
+// That is the case when a container runs the bundle and module.json sets no entrypoint.
 func (m Module) NeedsEntrypoint(s Step) bool {
 	return len(s.Artifact.Entrypoint) == 0 && slices.ContainsFunc(m.Resources, func(r schema.Resource) bool {
 		return r.Type == schema.TypeContainer && r.Artifact == s.Name && len(r.Entrypoint) == 0

@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Check returns the build errors that can be found from the files alone. Unlike a build, which stops at the
-// first error, it reports one for each artifact.
+// Check looks for build errors in the module's files, without running a build. It continues after an artifact
+// fails, and returns one error per failing artifact.
 func (m Module) Check() []*fault.Error {
 	if err := m.CheckInputs(); err != nil {
 		return []*fault.Error{classifyError(err)}

@@ -132,8 +132,8 @@ func (d *directory) Read(name string) ([]byte, error) {
 	return ReadFile(filepath.Join(d.root, name))
 }
 
-// ReadFile reads a regular file. It rejects symbolic links, as a build does, and pipes and devices, which
-// could block forever.
+// ReadFile reads a regular file. It rejects symbolic links because builds reject them too. It rejects pipes
+// and devices because reading them could block forever.
 func ReadFile(name string) ([]byte, error) {
 	info, err := os.Lstat(name)
 	if err != nil {

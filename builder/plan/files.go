@@ -29,8 +29,8 @@ func (m Module) InlineFiles() ([]schema.Resource, error) {
 	return resources, nil
 }
 
-// maxInlined limits the bytes of container files embedded in a manifest. It leaves room for base64 encoding
-// and other fields within the registry's limit of 4 MiB.
+// maxInlined limits the total size of the files embedded in a module manifest. The registry's limit is 4 MiB;
+// the rest is left for base64 overhead and the manifest's other fields.
 const maxInlined = 2 << 20
 
 const remedyLargeFile = "deliver it as an archive artifact and mount that, or copy it into the image"

@@ -87,9 +87,10 @@ func (m Module) CheckInputs() error {
 // repository's root.
 func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 
-// Entries lists the files under dir, with names relative to dir. It includes only files that the build may
-// read: those in the module's directory or its "inputs". A symbolic link that leaves dir is replaced by its
-// target, if the build may read that target.
+// Entries lists the files under dir that the build may read, with names relative to dir. A build may read the
+// module's directory and the paths in the module's "inputs".
+//
+// A symbolic link to a readable path outside dir is replaced by its target.
 func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.listUnignoredEntries(dir, nil) }
 
 func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {

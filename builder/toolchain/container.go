@@ -60,16 +60,16 @@ func (c *Container) imageTag() string {
 	return localImageName(c.Owner) + ":" + c.Language + "-" + strings.TrimPrefix(c.digest, "sha256:")[:12]
 }
 
-// CacheAge is the lifetime of a toolchain's download and build caches. They do not record which entries are
-// still needed, so the builder deletes a whole cache when it reaches this age.
+// CacheAge is the age at which the builder deletes a toolchain's download or build cache. The whole cache is
+// deleted, because nothing records which entries are still needed.
 const CacheAge = 30 * 24 * time.Hour
 
 func cacheVolumeName(owner, language, name string) string {
 	return "mesh-" + owner + "-" + language + "-" + name
 }
 
-// Forget cleans up after languages that are no longer configured to compile in a [Container]. It removes the
-// builder's toolchain images and cache volumes for those languages.
+// Forget removes the toolchain images and cache volumes that the builder no longer needs. It keeps only those
+// of languages that are configured to compile in a [Container].
 func Forget(ctx context.Context, e *engine.Engine, configured map[string]Toolchain) error {
 	var errs []error
 	for _, language := range compile.Languages() {
@@ -89,8 +89,10 @@ func (c *Container) pathVariable() string {
 }
 
 // Version returns the toolchain's version. The first call loads the toolchain image from the mesh's registry,
-// so that all builders use the same image. If the image is built from one of the mesh's modules, every call
-// also checks for a newer build and selects it for later Compile calls.
+// so that all builders use the same image.
+//
+// A toolchain image can itself be built from a Mesh module. In that case, each call switches to the image's
+// newest build, which Compile then uses.
 func (c *Container) Version(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -4,9 +4,11 @@
 // Host and Container run the same commands, so they produce identical output for the same toolchain version.
 // Neither gives the project's code network access.
 //
-// Both share their caches between all repositories. To protect the caches, the build tools verify cached
-// content by hash, and Container denies write access to steps that run the project's code. With Host, that
-// code has the builder's permissions, so it runs only if [Host.Trusted] is set.
+// Host and Container share their caches between all repositories, so one project must not be able to corrupt
+// them. The build tools verify cached content by hash. Container also makes the caches read-only to the
+// project's code. Host runs that code with the builder's permissions, and therefore only if [Host.Trusted] is
+// set.
 //
-// Only Sandbox receives build secrets, or lets code from the project or its dependencies use the network.
+// Only Sandbox receives build secrets. It is also the only one that lets code from the project or its
+// dependencies use the network.
 package toolchain

@@ -15,9 +15,10 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// Host is a [Toolchain] installed directly on the builder's machine; it is unrelated to mesh-host. It
-// compiles with fixed environment variables. Offline steps run in an empty network namespace if the process
-// can create one, which root always can.
+// Host is a [Toolchain] installed directly on the builder's machine. It is unrelated to mesh-host.
+//
+// It compiles with fixed environment variables. Steps that must be offline run in an empty network namespace.
+// A builder that is not root may be unable to create one, and then runs them without it.
 type Host struct {
 	Language string
 	// Program is the path of go, node, cargo or python3, as returned by [Find]. The toolchain's other

@@ -63,8 +63,8 @@ type Need struct {
 	Module    string
 	Provision string
 	Optional  bool
-	// Providers lists the modules that offer the provision. It is empty if the requirement is unresolved, and
-	// has several entries if it is ambiguous.
+	// Providers lists the modules that offer the required service. An empty list means that the requirement
+	// is unresolved. Several entries mean that the requirement is ambiguous.
 	Providers []string
 }
 
@@ -86,9 +86,10 @@ type Closure struct {
 // Edge identifies a requirement by the module that has it and the name of the required provision.
 type Edge struct{ Module, Provision string }
 
-// Closure returns the given modules with their transitive dependencies. It picks a provider for each
-// requirement in this order of preference: the one named in bindings, one of the given modules, or the
-// graph's only provider. The last choice is not used for optional requirements.
+// Closure returns the given modules with their transitive dependencies.
+//
+// For each requirement, it prefers the provider named in bindings, then a provider among the given modules.
+// Failing that, a mandatory requirement uses the graph's provider if there is exactly one.
 func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
 	w := &dependencyWalker{graph: g, bindings: bindings, requested: map[string]bool{}, visited: map[string]bool{}}
 	w.closure.Bound = map[Edge]string{}
@@ -165,8 +166,8 @@ func (w *dependencyWalker) chooseProvider(module string, r schema.Requirement) (
 	return "", need
 }
 
-// Dependents returns the sorted names of the modules that directly or transitively require one of module's
-// provisions. It includes module itself only if it is part of a cycle.
+// Dependents returns the sorted names of the modules that depend, directly or transitively, on a service that
+// module provides. A module in a dependency cycle counts as its own dependent.
 func (g *Graph) Dependents(module string) []string {
 	dependents := map[string]bool{}
 	queue := []string{module}

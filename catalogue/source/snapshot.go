@@ -47,9 +47,10 @@ type File struct {
 	Known bool
 }
 
-// Walk returns every module.json in the commit, sorted by path. The optional isUnchanged reports whether the
-// caller has already recorded a module directory with the given git tree hash. Walk does not descend into
-// those directories, and returns them with [File.Known] set.
+// Walk returns every module.json in the commit, sorted by path.
+//
+// The optional isUnchanged callback receives a directory's path and git tree hash. If it returns true, Walk
+// skips the directory's contents and returns the module with [File.Known] set.
 func (s *Snapshot) Walk(ctx context.Context, isUnchanged func(path, tree string) bool) ([]File, error) {
 	w := &walker{ctx: ctx, objects: s.Objects, known: isUnchanged}
 	if err := w.walkDirectory("", s.Tree, 0); err != nil {

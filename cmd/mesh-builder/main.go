@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// gcPercent is the garbage collection target when GOGC is not set. It keeps memory use low by collecting
-// three times as often as usual, which is cheap because the heap is mostly file contents without pointers.
+// gcPercent is the default for GOGC. Collecting garbage three times as often as usual keeps memory use low.
+// The extra collections are cheap, because the heap is mostly file contents, which have no pointers to scan.
 const gcPercent = 33
 
 func main() {

@@ -193,8 +193,9 @@ func (o *options) applyDefaults() error {
 	return nil
 }
 
-// acquireWorkDir sets o.work to a directory in the user's cache that no other `mesh-builder build` is using,
-// and locks it. Directories are reused, so the next build removes the files that a killed build left behind.
+// acquireWorkDir locks a free working directory in the user's cache and stores its path in o.work. The lock
+// keeps other `mesh-builder build` processes out. Directories are reused, so the next build cleans up after
+// one that was killed.
 func (o *options) acquireWorkDir() error {
 	root, err := os.UserCacheDir()
 	if err != nil {
@@ -218,11 +219,11 @@ func (o *options) acquireWorkDir() error {
 	}
 }
 
-// containerOwnerName returns the name with which this builder marks its containers and images, so that it
-// cleans up only its own. This is normally the builder's name.
+// containerOwnerName returns the owner label for this builder's containers and images. The builder cleans up
+// only objects with that label.
 //
-// When `mesh-builder build` is run by hand, the name defaults to the hostname and may not be unique. In that
-// case ".hand-" and a hash of the working directory are appended.
+// The label is normally the builder's name. A manual `mesh-builder build` uses "<name>.hand-<hash of working
+// directory>", because its name defaults to the hostname and may not be unique.
 func (o *options) containerOwnerName() string {
 	if !o.manual {
 		return o.name

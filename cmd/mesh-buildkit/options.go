@@ -88,9 +88,9 @@ func (o options) networkPolicy() (relay.Policy, error) {
 	}, nil
 }
 
-// readMeshAddressRules returns a network rule for the address of each machine in the mesh. The addresses come
-// from o.nodesFile, which the builder updates before each build. Older controllers supply no node addresses,
-// so the servers named in the credential files are included too.
+// readMeshAddressRules returns one network rule per machine address in the mesh. It reads the addresses from
+// o.nodesFile, which the builder updates before each build. It also reads the server addresses in the
+// credential files, because older controllers send the builder no node addresses.
 func (o options) readMeshAddressRules() ([]relay.Rule, error) {
 	nodes, err := os.ReadFile(o.nodesFile)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

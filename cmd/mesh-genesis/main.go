@@ -43,9 +43,8 @@ func rootCommand() *cobra.Command {
 	return root
 }
 
-// checkRequiredFlags returns an error if a required flag is missing or a positional argument is given. An
-// empty value, as from an unset shell variable, counts as missing: an empty --dir would mean the current
-// directory.
+// checkRequiredFlags rejects positional arguments, and required flags that are missing or empty. Empty values
+// are rejected because --dir "$UNSET" would otherwise select the current directory.
 func checkRequiredFlags(cmd *cobra.Command, args []string) error {
 	missing := ""
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
@@ -151,8 +150,8 @@ func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 	_ = cmd.MarkFlagRequired("dir")
 }
 
-// defaultReleasePaths returns the directories of the binaries, bundled images and source, relative to this
-// executable, in the layout that `make carried` produces.
+// defaultReleasePaths returns the directories that hold Mesh's binaries, bundled images and source. It
+// locates them from this executable's path, assuming the layout that `make carried` produces.
 func defaultReleasePaths() (programs, carried, source string) {
 	source = "."
 	self, err := os.Executable()

@@ -81,8 +81,8 @@ func (o *options) newDetachedHostCommand(program, command string, log *os.File) 
 	return child
 }
 
-// markFilesCloseOnExec stops the host from inheriting the caller's file descriptors, such as a lock or an SSH
-// session's pipe, which it would hold open for as long as it runs.
+// markFilesCloseOnExec stops the detached host process from inheriting this process's file descriptors.
+// Otherwise the host would keep a lock or an SSH session's pipe open for as long as it runs.
 func markFilesCloseOnExec() error {
 	open, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

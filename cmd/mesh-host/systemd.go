@@ -27,8 +27,8 @@ func (o *options) systemdService() (systemd.Service, error) {
 	return systemd.Service{Root: o.layout().Root, Config: o.configFile(), Command: command}, err
 }
 
-// shouldUseSystemd reports whether to run the host as a systemd unit. It is false without systemd, and for a
-// --root in the temporary directory, because a reboot would delete the files that the unit needs.
+// shouldUseSystemd reports whether to run the host as a systemd unit. systemd must be running, and --root
+// must be outside the temporary directory. A unit with a temporary root would lose its files on reboot.
 func (o *options) shouldUseSystemd() bool {
 	return systemd.Runs() && !strings.HasPrefix(o.root, os.TempDir()+"/")
 }

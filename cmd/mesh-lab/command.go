@@ -183,9 +183,8 @@ func describeMachineStatus(s lab.Status) string {
 	return strings.Join(words, ", ")
 }
 
-// acceptOutsideAsMachineName extends a command that takes a machine name to also accept "outside", meaning
-// the network beyond the lab. For that argument, the command calls the outside callback instead of its usual
-// action.
+// acceptOutsideAsMachineName lets cmd accept "outside", the network beyond the lab, in place of a machine
+// name. cmd then runs the given callback instead of its usual action.
 func acceptOutsideAsMachineName(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.Context) error) *cobra.Command {
 	machine := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

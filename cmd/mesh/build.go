@@ -123,8 +123,8 @@ func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api
 	return errors.Join(err, silentExit(buildExitCode(last.Builds)))
 }
 
-// explainNothingToBuild reports why no build started: either no module is behind, or the current source of
-// each has already failed to build.
+// explainNothingToBuild reports why no build started. Either all modules are up to date, or the outdated ones
+// have already failed to build from their current source.
 func (a *app) explainNothingToBuild(ctx context.Context, client *apiclient.Client) error {
 	behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 	if err != nil {

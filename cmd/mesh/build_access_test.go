@@ -34,9 +34,9 @@ func (m *mesh) builderSecret(n *reconciletest.Machine, name string) []byte {
 	return value
 }
 
-// connectUpToDateBuilder connects a fake builder that, unlike older builders, advertises
-// bus.FeatureApplications. It returns a function that requests a build. That function returns the job that
-// the builder received, and the job's decrypted registry logins and build secrets.
+// connectUpToDateBuilder connects a fake builder that advertises bus.FeatureApplications, which older
+// builders lack. Call the returned function to request a build and see what the builder receives: the job,
+// plus its decrypted registry logins and build secrets.
 func (m *mesh) connectUpToDateBuilder(node string) func(api.BuildRequestIn) (schema.Job, schema.BuildAccess) {
 	t, n := m.t, m.Join(node)
 	m.run("builder", "issue", "--node", node).wantExit(exitDone)

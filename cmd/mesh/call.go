@@ -65,8 +65,8 @@ func requestBodyFromArgs(args []string) ([]byte, error) {
 // that list to print help or to resolve a command that is not built in.
 const extensionLookupTimeout = 2 * time.Second
 
-// addExtensionCommands adds the commands of the controller's extensions, unless args select a built-in
-// command. It silently does nothing if the controller is unreachable.
+// addExtensionCommands adds the CLI commands that the controller's extensions provide. It silently does
+// nothing if args name a built-in command or the controller is unreachable.
 func (a *app) addExtensionCommands(ctx context.Context, root *cobra.Command, args []string) {
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
 		return // tab completion must not wait for the network

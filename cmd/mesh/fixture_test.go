@@ -219,8 +219,8 @@ func decodeOutput[T any](r result) T {
 	return value
 }
 
-// startFakeHost reports an outcome for each declaration that the node receives. apply returns the cause of a
-// failure, or "" for success.
+// startFakeHost simulates mesh-host on node n. It passes each received declaration to the apply callback and
+// reports the outcome. The callback returns "" for success, or the cause of the failure.
 func startFakeHost(n *reconciletest.Machine, apply func(schema.Declaration) string) {
 	var applied int64
 	n.Listen(func(d schema.Declaration) {

@@ -50,8 +50,8 @@ func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
 	}
 	draft, err := scaffold.New(dir, name)
 	if compose := composefile.Find(dir); compose != "" {
-		// Prefer the Docker Compose file only if it builds an image or no project was detected. A Compose
-		// file that builds no image usually runs only the project's databases, not the project itself.
+		// Import the Compose file if it builds an image, or if project detection failed. Otherwise use the
+		// detected project: a Compose file that builds nothing usually runs only the project's databases.
 		if err != nil || composeFileMayHaveBuildSection(compose) {
 			return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name})
 		}

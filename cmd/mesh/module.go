@@ -82,9 +82,10 @@ func (a *app) checkModules(args []string) error {
 	return nil
 }
 
-// defaultModuleDir returns the module directory to use when none is given, normally ".". For a Docker Compose
-// project, `mesh module import` may have written module.json to a parent directory. So if "." has a Compose
-// file, the parents are searched too, up to the repository root.
+// defaultModuleDir returns the module directory to use when none is given, normally ".".
+//
+// If "." has a Docker Compose file, it searches upwards for module.json as far as the repository root,
+// because `mesh module import` may have written that file to a parent directory.
 func defaultModuleDir() string {
 	here, err := os.Getwd()
 	if err != nil || composefile.Find(".") == "" {

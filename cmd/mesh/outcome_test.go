@@ -28,8 +28,8 @@ func siteModule(version string) schema.Result {
 	})
 }
 
-// newMeshWithFailingSiteModule deploys the modules site and web to a fake host that fails every later update
-// of site. fail writes the failure into the host's report.
+// newMeshWithFailingSiteModule deploys the modules "site" and "web" to a fake host. Every later update of
+// "site" fails. The fail callback writes that failure into the host's report.
 func newMeshWithFailingSiteModule(t *testing.T, fail func(r *schema.Report, now schema.Declaration)) *mesh {
 	m := newMesh(t)
 	n := m.Join("n1")

@@ -93,9 +93,9 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	return a.pushWaves(ctx, client, plan, size)
 }
 
-// excludeUnpushableNodes handles nodes that cannot be pushed to because they are suspended or part of an
-// unfinished rollout. With --behind, it drops them from the plan and prints a warning for each. If the user
-// named such a node explicitly, it returns an error.
+// excludeUnpushableNodes checks the plan for nodes that are suspended or part of an unfinished rollout. If
+// the user selected the nodes by name, such a node is an error. If the user passed --behind (all out-of-date
+// nodes), the node is dropped with a warning.
 func (a *app) excludeUnpushableNodes(plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
 	var rest api.PlanOut
 	for _, node := range plan.Nodes {

@@ -62,9 +62,10 @@ func (a *app) registryListCommand() *cobra.Command {
 	}
 }
 
-// describeCopyStatus summarizes the progress of copying artifacts into registry r. If r.Copy.From names r
-// itself, nothing was copied: the old registry was gone, and the operator switched to r with `mesh registry
-// move --lost`.
+// describeCopyStatus summarizes the progress of copying artifacts from the previous registry into r.
+//
+// After `mesh registry move --lost`, there is no previous registry to copy from. That case is recorded as
+// r.Copy.From == r.Name.
 func describeCopyStatus(r api.Registry) string {
 	c := r.Copy
 	switch {

@@ -149,9 +149,9 @@ func (a *app) printRetentionPlan(plan api.Retention) {
 	}
 }
 
-// manualGCInstructions explains how to free disk space in a registry without online garbage collection. It
-// warns against `registry garbage-collect -m`, which in Docker Distribution 2.8 deletes the per-platform
-// manifests of images that are in use.
+// manualGCInstructions explains how to free disk space in a registry that cannot collect garbage while
+// running. The -m flag must be avoided: in Docker Distribution 2.8, it deletes the per-platform OCI manifests
+// of images that are still in use.
 const manualGCInstructions = `this registry can free disk space only while it is stopped; on its machine:
   stop it, run "registry garbage-collect /etc/docker/registry/config.yml" without -m, and start it`
 

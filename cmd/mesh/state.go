@@ -230,8 +230,8 @@ func (a *app) repoStateCommand() *cobra.Command {
 	return command
 }
 
-// reportMissingReferences prints the names in a mesh.json that refer to nothing in the mesh, and returns an
-// error if there are any.
+// reportMissingReferences prints each unknown node, module or manifest that a mesh.json refers to. It returns
+// an error if there are any.
 func (a *app) reportMissingReferences(plan api.StateOut) error {
 	if len(plan.Missing) == 0 {
 		return nil

@@ -47,8 +47,8 @@ func (a *app) printStatus(status api.Status) {
 	a.printBuilders(status.Builders)
 }
 
-// moduleState returns a module's overall state and an explanatory note. An up-to-date module is ok only if
-// all its nodes report that they run it.
+// moduleState returns a module's overall state and an explanatory note. The state is "ok" only if the
+// module's build is up to date and all its nodes report the module as running.
 func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 	switch {
 	case m.Error != "":
@@ -213,8 +213,8 @@ func (a *app) warnIfCatalogueDown(c api.Catalogue) {
 	}
 }
 
-// printBrokenModules prints the modules that cannot be built, with their errors. They do not count as behind,
-// so the list of modules that need a build omits them.
+// printBrokenModules prints the modules that cannot be built, with their errors. They are printed separately
+// because the list of modules that need a build omits them.
 func (a *app) printBrokenModules(broken []api.ModuleStatus) {
 	for _, m := range broken {
 		fmt.Fprintf(a.stderr, "%s is %s: %s\n", m.Module, m.State, firstLine(m.Error))

@@ -37,8 +37,8 @@ func (m machine) installedDigestsAndDeclaration() (manifests map[string]string, 
 	return manifests, string(text)
 }
 
-// An installation from the images shipped with the installer must match one whose images are built locally
-// from system packages and a source checkout.
+// The installer can use the images shipped with it, or build them from system packages and a source checkout.
+// Both methods must produce the same installation.
 func TestSoakCarriedAndLocalInstallsAreIdentical(t *testing.T) {
 	m := sharedMachine(t)
 	manifests, fields := m.installedDigestsAndDeclaration()

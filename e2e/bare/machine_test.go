@@ -30,8 +30,8 @@ const (
 	installation = "/srv/mesh"
 )
 
-// hiddenPaths lists the programs that the simulated air-gapped machine must not have. They are hidden under
-// bind mounts, so that a test can restore them.
+// hiddenPaths lists the programs that the simulated air-gapped machine must not have. They are covered with
+// bind mounts instead of deleted, so that a test can make them available again.
 var hiddenPaths = []string{
 	"/usr/lib/postgresql", "/usr/lib/rabbitmq", "/usr/lib/erlang", "/usr/lib/git-core", "/usr/bin/git", "/usr/bin/busybox",
 }

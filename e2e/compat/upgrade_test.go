@@ -44,8 +44,8 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	in.runGenesis("restore", "--engine", in.engine, "--file", backup, "--key-file", key)
 	assertEqual(t, "state after the restore", keepOnlyApplicationAssignments(t, in.runMesh("export")), keepOnlyApplicationAssignments(t, state))
 	in.shareGoCache()
-	// The restored control plane runs the previous Mesh release. Revert the application modules to the commit
-	// that they had before the upgrade, to match.
+	// The restore returned the control plane to the previous Mesh release. Return the application modules to
+	// their pre-upgrade commit too.
 	mustRun(t, in.apps, "git", "reset", "--quiet", "--hard", "HEAD~")
 	in.serveAppsRepository()
 	in.runMesh("repo", "refresh")

@@ -131,8 +131,8 @@ func (f fleet) waitFor(description string, condition func() bool) {
 	testenv.Eventually(f, waitTimeout, description, condition, func() string { return fmt.Sprint(f.tryRun(f.m1, "mesh", "node", "ls")) })
 }
 
-// waitAllApplied waits until every node is reporting and has applied its last push. A node may still be
-// behind because of another test's build.
+// waitAllApplied waits until every node is reporting and has applied its last push. It also accepts the state
+// "behind", because another test may have built a newer version without pushing it.
 func (f fleet) waitAllApplied() {
 	f.Helper()
 	f.waitFor("every node has applied its last push", func() bool {

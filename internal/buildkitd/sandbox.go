@@ -117,9 +117,10 @@ func (m mount) createMountPoint() error {
 	return errors.Join(os.MkdirAll(filepath.Dir(m.target), 0o700), os.WriteFile(m.target, nil, 0o600))
 }
 
-// populateEtcWithSymlinks fills buildkitd's private /etc with links to the machine's /etc files. The
-// exception is resolv.conf, which must direct DNS queries to the network relay. A bind mount over just that
-// file would not work: the mount disappears when a DHCP client replaces the file.
+// populateEtcWithSymlinks fills buildkitd's private /etc with links to the machine's /etc files, except
+// resolv.conf. buildkitd needs its own resolv.conf, which sends DNS queries to the network relay.
+// Bind-mounting only resolv.conf would not work, because the mount disappears when a DHCP client replaces the
+// machine's file.
 func populateEtcWithSymlinks() error {
 	entries, err := os.ReadDir(machineEtc)
 	if err != nil {

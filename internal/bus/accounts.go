@@ -118,8 +118,8 @@ func (d Delivery) isBuildResultOrProgress() bool {
 	return d.Exchange == Answers && (d.Key == KeyBuildResult || d.Key == KeyBuildProgress(d.CorrelationID))
 }
 
-// Reporter parses the routing key of a host's message, which is report.<node> or report.<node>.<topic>. The
-// topic is "" for the first form. It returns a *ForgedError if the sender is not that node.
+// Reporter returns the node and optional topic from a message's routing key, report.<node>[.<topic>]. It
+// returns a *ForgedError if the message was not sent by that node.
 func (d Delivery) Reporter() (node, topic string, err error) {
 	rest, ok := strings.CutPrefix(d.Key, "report.")
 	node, topic, _ = strings.Cut(rest, ".")

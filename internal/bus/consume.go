@@ -153,8 +153,8 @@ func (c *Conn) runSubscription(ctx context.Context, s *session, sub *subscriptio
 	}
 }
 
-// ackOrReject acknowledges or rejects d according to the handler's error. If it returns true it did neither,
-// and the caller must requeue d.
+// ackOrReject acknowledges or rejects d according to err, the handler's result. If d should be requeued
+// instead, ackOrReject returns true and leaves that to the caller.
 func (c *Conn) ackOrReject(d amqp.Delivery, err error) (requeue bool, _ error) {
 	if err == nil {
 		return false, d.Ack(false)
@@ -178,8 +178,8 @@ func (c *Conn) requeueDelay(attempts int64) time.Duration {
 	return backoff.Exponential(firstBackoff, c.config.MaxBackoff, int(attempts))
 }
 
-// delayedRequeues holds messages until their backoff expires. If the channel closes first, the broker
-// requeues them itself. It is not safe for concurrent use.
+// delayedRequeues holds messages that will be requeued after a backoff delay. It is not safe for concurrent
+// use. If the AMQP channel closes during the delay, the broker requeues the messages itself.
 type delayedRequeues struct {
 	messages []delayedMessage
 	timer    *time.Timer

@@ -9,11 +9,12 @@ import (
 // requests and to module.json, and builders without this feature reject those fields.
 const FeatureApplications = "applications"
 
-// WithFeatures appends the features that a client supports to its broker connection name, for use as
-// [Config.Name].
+// WithFeatures appends a client's supported features to its broker connection name, as in "builder
+// +applications". Use the result as [Config.Name].
 //
-// Setting a connection name needs no broker permission, and older controllers ignore the suffix. The name
-// also lasts only as long as the connection, so no stale feature list remains if the client is downgraded.
+// The connection name is a good place to advertise features. Setting it needs no broker permission, and older
+// controllers ignore the suffix. It also disappears with the connection, so a downgraded client leaves no
+// stale feature list.
 func WithFeatures(name string, features ...string) string {
 	return strings.Join(append([]string{name}, features...), " +")
 }

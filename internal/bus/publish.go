@@ -26,9 +26,11 @@ type Message struct {
 	Headers       map[string]any
 }
 
-// Publish sends a message and returns once the broker has confirmed it and routed it to a queue. It retries
-// after a lost connection until ctx is done; in that case the message may or may not have been delivered. It
-// does not retry ErrUnrouted, ErrRefused, ErrNotFound, ErrNacked, ErrTooLarge or ErrClosed.
+// Publish sends a message and waits until the broker has confirmed it and routed it to a queue.
+//
+// After a lost connection, Publish retries until ctx is done. If ctx ends first, the message may or may not
+// have been delivered. ErrUnrouted, ErrRefused, ErrNotFound, ErrNacked, ErrTooLarge and ErrClosed are not
+// retried.
 func (c *Conn) Publish(ctx context.Context, m Message) error {
 	if len(m.Body) > MaxBody {
 		return fmt.Errorf("publish to exchange %s with routing key %s: %w: %d bytes, %d allowed", m.Exchange, m.Key, ErrTooLarge, len(m.Body), MaxBody)
@@ -50,8 +52,8 @@ func (c *Conn) Publish(ctx context.Context, m Message) error {
 	return nil
 }
 
-// publisher is an AMQP channel with at most one message in flight. If the broker returns a message as
-// unroutable, it must therefore be the one just sent.
+// publisher is an AMQP channel that sends one message at a time. That way, when the broker reports an
+// unroutable message, the report always refers to the message just sent.
 type publisher struct {
 	channel  *amqp.Channel
 	returned chan amqp.Return
@@ -120,7 +122,7 @@ func (p *publisher) send(exchange, key string, message amqp.Publishing) error {
 			if reason := <-p.closed; reason != nil {
 				return reason
 			}
-			return errors.New("the connection was lost before the message was confirmed")
+			return errors.New("the connection was lost before the message was confirmed by the broker")
 		}
 		return ErrNacked
 	}

@@ -8,9 +8,8 @@ import (
 // replyBuffer is the number of messages buffered for each build's listener.
 const replyBuffer = 1024
 
-// Replies consumes one client's reply queue. The queue receives the results of all builds, including other
-// clients'. Replies passes each message to the listener for its correlation ID, and drops it if there is
-// none.
+// Replies consumes a client's reply queue and routes each message to a listener by correlation ID. Messages
+// with no listener are dropped, because the queue also receives the results of other clients' builds.
 type Replies struct {
 	conn     *Conn
 	client   string

@@ -40,11 +40,12 @@ const ReplyExpiry = 10 * time.Minute
 // KeyBuildProgress returns the routing key for a build's progress messages on the [Answers] exchange.
 func KeyBuildProgress(id string) string { return "build.progress." + id }
 
-// KeyBuildCancelled returns the routing key with which a builder checks whether a build is cancelled.
+// KeyBuildCancelled returns the routing key that signals the cancellation of a build.
 //
-// Builders may read only the build queue, so the controller cannot send them a message. Instead, it cancels a
-// build by binding the [BuildsCancelled] queue to this key on the [Answers] exchange. The builder publishes
-// to the key: success means that the build is cancelled, and [ErrUnrouted] that it is not.
+// The signal is a binding, not a message, because builders may read only the build queue. To cancel a build,
+// the controller binds the [BuildsCancelled] queue to this key on the [Answers] exchange. To check for that
+// binding, the builder publishes to the key. If publishing succeeds, the build is cancelled. If it returns
+// [ErrUnrouted], the build is not cancelled.
 func KeyBuildCancelled(id string) string { return KeyBuildProgress(id) + ".cancelled" }
 
 // KeyReport returns the routing key for a node's reports on the [Answers] exchange.
@@ -92,10 +93,10 @@ func MeshTopology() Topology {
 				"x-dead-letter-strategy": "at-least-once",
 				"x-overflow":             "reject-publish",
 			}},
-			// This queue's bindings record which builds are cancelled: cancelling a build adds a binding with
-			// that build's routing key. To check for cancellation, a builder publishes a message with that
-			// key and sees whether the broker can route it. Nothing reads these messages, so the queue
-			// discards them.
+			// This queue's bindings act as the set of cancelled builds. Cancelling a build binds its routing
+			// key to the queue. A builder checks a build by publishing a test message with that key: if the
+			// broker can route the message, the build is cancelled. Nobody reads the test messages, so the
+			// queue discards them.
 			{Name: BuildsCancelled, Args: map[string]any{"x-max-length": int64(1), "x-overflow": "drop-head"}},
 			{Name: BuildResults, Bindings: []Binding{{Answers, KeyBuildResult}}},
 			{Name: Reports, Bindings: []Binding{{Answers, "report.#"}}},
@@ -183,8 +184,9 @@ func (c *Conn) redeclareTopologies(ctx context.Context, s *session) error {
 	c.mu.Lock()
 	topologies := slices.Clone(c.topologies)
 	c.mu.Unlock()
-	// An exchange must exist before a queue is bound to it, so declare the topologies with exchanges first.
-	// c.topologies may be in any order, because a repeated Declare call moves its topology to the end.
+	// Declare the topologies that contain exchanges first, because a queue can be bound only to an existing
+	// exchange. The order of c.topologies does not guarantee this: declaring a topology again moves it to the
+	// end.
 	slices.SortStableFunc(topologies, func(a, b Topology) int { return len(b.Exchanges) - len(a.Exchanges) })
 	for _, t := range topologies {
 		if err := s.withChannel(ctx, t.declareExchangesAndQueues); err != nil {
@@ -260,8 +262,9 @@ func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	return state, nil
 }
 
-// retryOnChannel calls work with an AMQP channel and retries it, so work must be idempotent. The channel
-// belongs to the consuming connection, because the broker blocks the publishing connection during a memory or
+// retryOnChannel calls work with an AMQP channel, retrying on failure. work must be idempotent.
+//
+// It uses the consuming connection, because the broker blocks the publishing connection during a memory or
 // disk alarm.
 func (c *Conn) retryOnChannel(ctx context.Context, work func(*amqp.Channel) error) error {
 	return c.consuming.withRetry(ctx, false, func(s *session) error { return s.withChannel(ctx, work) })

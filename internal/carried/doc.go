@@ -1,11 +1,12 @@
-// Package carried assembles images from what a machine has installed, so that a mesh needs no public
-// registry: busybox, PostgreSQL, RabbitMQ and Python from Debian's packages, the Go, Node and Rust on PATH,
-// BuildKit, and the mesh's own registry.
+// Package carried assembles container images from software installed on this machine, so that a mesh needs no
+// public registry. The busybox, PostgreSQL, RabbitMQ and Python images come from Debian packages. The Go,
+// Node and Rust images come from the toolchains on PATH. There are also images for BuildKit and Mesh's own
+// registry.
 //
-// Each is written as an OCI image layout into a cache directory, once for each state of the machine's
-// packages. The same files give the same image: entries are sorted, times and owners are zero, and layers
-// are plain tar, so no compressor affects a digest.
+// Each image is cached as an OCI image layout, and reassembled when the machine's packages change. The images
+// are reproducible: entries are sorted, times and owners are zero, and layers are uncompressed.
 //
-// The images get names under local.mesh. Only an offline mesh uses them in place of public images, because
-// they differ: the PostgreSQL one, for example, runs no scripts from /docker-entrypoint-initdb.d.
+// The images are named under local.mesh. They are not exact copies of the public images. For example, the
+// PostgreSQL image runs no scripts from /docker-entrypoint-initdb.d. Only an offline mesh therefore uses them
+// in place of public images.
 package carried

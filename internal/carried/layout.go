@@ -78,8 +78,8 @@ func normalizedFileMode(info os.FileInfo) int64 {
 	return 0o644
 }
 
-// newBaseImageFiles returns the files that assembled images share: symlinks such as /bin -> usr/bin, and
-// /etc/passwd and /etc/group entries for root and the given accounts.
+// newBaseImageFiles returns the initial files for a new image. These are /etc/passwd, /etc/group and symlinks
+// such as /bin -> usr/bin. The image's users are root and the given accounts.
 func newBaseImageFiles(accounts ...string) imageFiles {
 	t := imageFiles{}
 	for _, dir := range []string{"bin", "lib", "lib64", "sbin"} {

@@ -19,7 +19,7 @@ const NodeReference = "docker.io/library/node"
 func Node(ctx context.Context, cache string) (Image, error) {
 	out, err := commandOutput(ctx, "node", "-p", "process.execPath + ' ' + process.versions.node")
 	if err != nil {
-		return Image{}, fmt.Errorf("assemble image for Node: %w; apt-get install nodejs npm", err)
+		return Image{}, fmt.Errorf("assemble image for Node.js: %w; install it with: apt-get install nodejs npm", err)
 	}
 	program, version, _ := strings.Cut(strings.TrimSpace(out), " ")
 	major, _, _ := strings.Cut(version, ".")

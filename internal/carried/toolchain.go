@@ -22,8 +22,9 @@ const ToolchainReference = "docker.io/library/golang"
 // buildCache is the path of GOCACHE in a builder's toolchain containers.
 const buildCache = "/cache/build"
 
-// Toolchain assembles an image from the `go` in PATH, with the machine's CA certificates and a precompiled
-// standard library. It includes a shell, and gcc and git if they are installed.
+// Toolchain assembles a container image from the Go installation in PATH. The image also contains a shell,
+// this machine's CA certificates and a precompiled standard library. If gcc and git are installed, they are
+// included too.
 func Toolchain(ctx context.Context, cache string) (Image, error) {
 	out, err := commandOutput(ctx, "go", "env", "GOROOT", "GOVERSION")
 	if err != nil {

@@ -55,9 +55,9 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 	c.resource.Mounts = append(c.resource.Mounts, m)
 }
 
-// shouldCreateBindSource reports whether the node should create a directory at a bind mount's source path if
-// nothing exists there. It returns false if the path ends in .sock or is a file on this machine, because a
-// directory would block the real socket or file from being created later.
+// shouldCreateBindSource reports whether the node should create a bind mount's missing source as a directory.
+// It returns false if the source ends in .sock or is a file on this machine. A directory at that path would
+// prevent the real socket or file from being created.
 func shouldCreateBindSource(v types.ServiceVolumeConfig) bool {
 	return v.Bind != nil && bool(v.Bind.CreateHostPath) && filepath.Ext(v.Source) != ".sock" && (!pathExists(v.Source) || isDirectory(v.Source))
 }
@@ -110,9 +110,11 @@ func (c *converter) isWritableDataFile(file string) bool {
 	return false
 }
 
-// addArchiveResource packages the local directory dir as an archive, which the node unpacks before the
-// container starts. It returns the path on the node. directoryID is optional: it is the ID of a persistent
-// directory resource into which the node also syncs the unpacked files.
+// addArchiveResource adds an archive of the local directory dir to the module. It returns the path where the
+// node unpacks the archive before starting the container.
+//
+// If directoryID is set, the node also syncs the unpacked files into the persistent directory with that
+// resource ID.
 func (c *containerConverter) addArchiveResource(dir, directoryID string) string {
 	relative, _ := c.moduleRelativePath(dir)
 	id := c.ids.uniqueName("archive "+relative, slugify("files-"+relative))

@@ -1,9 +1,11 @@
-// Package composefile converts a Compose project into a module, for `mesh module import`.
+// Package composefile converts a Docker Compose project into a module, for `mesh module import`.
 //
-// Each key is either imported with Compose's meaning or named in a [Note]; keys.go lists the
-// imported ones. [Import] fails instead of losing a service or persistent data.
+// Supported Compose keys, listed in keys.go, keep their meaning. Every other key is reported in a [Note].
+// [Import] fails if the conversion would lose a service or persistent data.
 //
-// Files are loaded by compose-go, the library that Docker Compose uses. Because module.json
-// is committed, the caller's environment is never read, and secrets and env files become
-// secrets that an operator gives to the mesh.
+// Files are loaded by compose-go, the library that Docker Compose uses.
+//
+// The resulting module.json is committed to Git, so it must contain no secret values. The caller's
+// environment is therefore never read. Compose secrets and env files become Mesh secrets, whose values an
+// operator supplies.
 package composefile

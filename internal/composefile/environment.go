@@ -37,8 +37,9 @@ func (c *converter) replaceMarkersWithSecretReferences(marked string) string {
 	return strings.Join(parts, "")
 }
 
-// warnOfExposedSecrets warns if a password or token from a git-ignored .env appears in the module as plain
-// text. That happens in fields that do not support ${secret.NAME}.
+// warnOfExposedSecrets warns if the generated module contains a plain-text password or token from a
+// git-ignored .env file. This happens when the value is used in a field that does not support ${secret.NAME}
+// references.
 func (c *converter) warnOfExposedSecrets() {
 	text, _ := json.Marshal([]any{c.module, c.generated})
 	for name, private := range sortedByKey(c.variables.private) {

@@ -29,9 +29,9 @@ func (c *converter) importImage(s types.ServiceConfig) string {
 	return name
 }
 
-// serviceThatBuildsImage handles Compose files in which one service builds an image and another uses it by
-// name. Such an image cannot be pulled from a registry. If s uses one, it returns the service that builds it;
-// otherwise it returns s.
+// serviceThatBuildsImage returns the Compose service that builds the image of s, or s itself if no other
+// service does. A service may use another service's image by name, and such an image cannot be pulled from a
+// registry.
 func (c *converter) serviceThatBuildsImage(s types.ServiceConfig) types.ServiceConfig {
 	if s.Build != nil {
 		return s

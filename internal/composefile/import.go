@@ -23,8 +23,9 @@ type Options struct {
 // Result is a Compose project converted to a module. The caller writes it to disk.
 type Result struct {
 	Module *schema.Module
-	// Dir is the directory in which module.json belongs: the Compose file's, or the
-	// nearest parent that contains every build context and mounted project file.
+	// Dir is the directory in which to write module.json. It is normally the Compose file's directory. If
+	// build contexts or mounted project files are outside it, Dir is the nearest parent that contains them
+	// all.
 	Dir string
 	// Files holds the Dockerfiles that the Compose file defines inline, keyed by file name. The caller writes
 	// them into Dir.

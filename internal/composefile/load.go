@@ -22,9 +22,9 @@ type project struct {
 	repository repository
 	variables  variables
 	scanned    map[string]bool
-	// parentPaths lists the paths that the Compose files wrote in the form "../x". The Compose loader makes
-	// every path absolute. Without this list, these paths would look like ones that the user wrote as
-	// absolute, which refer to files on the node.
+	// parentPaths lists the paths that were written as "../x" in the Compose files. The import must tell them
+	// apart from absolute paths, which refer to files on the node. The loaded project no longer shows the
+	// difference, because the loader makes every path absolute.
 	parentPaths []string
 }
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// moduleRoot returns the deepest directory that contains both the Compose file and the build contexts,
-// Dockerfiles, configs and mounted project files that it uses. Paths outside the repository are ignored here;
-// the code that converts builds and mounts reports them.
+// moduleRoot returns the closest common directory of the Compose file and the local paths that it references.
+// Those paths are build contexts, Dockerfiles, configs and mounted project files. Paths outside the
+// repository are skipped; they are reported when builds and mounts are converted.
 func (c *converter) moduleRoot() string {
 	root := c.dir
 	for _, name := range c.referencedLocalPaths() {

@@ -24,9 +24,9 @@ func (c *converter) persistentNodePath(name string) string {
 	return schema.Escape(path.Join("/var/lib/mesh", c.Name, "project", relative))
 }
 
-// collectPersistentDirectories finds the bind-mounted project directories that need persistent storage on the
-// node, and lists them in c.persistent. They cannot be deployed as read-only archives, because containers
-// write to them or their content is not committed to git.
+// collectPersistentDirectories fills c.persistent with the bind-mounted project directories that need
+// persistent storage on the node. A directory qualifies if a container writes to it, or if its content is not
+// committed to git. In both cases, deploying it as a read-only archive would not work.
 func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	var readOnly []string
 	for _, s := range c.services {
@@ -52,10 +52,11 @@ func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	slices.Sort(c.persistent)
 }
 
-// missingMountPoints returns the directories that the module must add to the read-only bind mount outer. A
-// volume can be mounted inside outer, such as /app/node_modules inside /app. The engine cannot create a mount
-// point in a read-only mount, so the directory must already exist. It counts as missing if it has no files
-// that Git would commit.
+// missingMountPoints returns the directories that must be created inside the read-only bind mount outer.
+//
+// Mounts can be nested, such as /app/node_modules inside /app. If /app is read-only, the engine cannot create
+// node_modules, so that directory must already be in the source. A directory with no files for Git to commit
+// counts as missing.
 func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfig, outer types.ServiceVolumeConfig) []string {
 	var missing []string
 	for _, inner := range s.Volumes {

@@ -59,8 +59,10 @@ func (p *project) readCompose(file string) ([]byte, error) {
 }
 
 // checkDocumentAndIncludes checks a Compose YAML document and the files that it includes or extends. Relative
-// paths start at dir. It runs before the compose-go library loads these files, because that library has no
-// size limit and gives less helpful errors.
+// paths are resolved against dir.
+//
+// The check runs before the compose-go library loads the files, because compose-go has no size limit and its
+// errors are less helpful.
 func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string) error {
 	p.warnOfValuesChangedByYAML(document, file)
 	var referenced, envFiles []string

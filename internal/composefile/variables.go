@@ -23,13 +23,13 @@ type variables struct {
 	// private is the set of variables to treat as secrets: those that look like a password or token and come
 	// from a .env file that Git ignores.
 	private map[string]bool
-	// tagged is used to find where secrets were interpolated. Searching for a secret's value is not enough,
-	// because the Compose file may contain the same text literally. So the project is loaded again with a
-	// random suffix on each secret value, and tagged holds the result.
+	// tagged is a second copy of the project, loaded with a random suffix on each secret value. The suffix
+	// shows where a secret was interpolated. Searching for the value alone could also match literal text in
+	// the Compose file.
 	tagged *types.Project
-	// mark replaces each interpolated secret with the placeholder "\x00NAME\x00", where NAME is the
-	// variable's name. It works only on strings from the tagged field above, because it recognises secrets by
-	// their random suffix.
+	// mark replaces each secret value in a string with "\x00NAME\x00", where NAME is the secret's variable.
+	// Use it only on strings from the tagged project, because it recognises a secret by the random suffix
+	// added there.
 	mark *strings.Replacer
 }
 

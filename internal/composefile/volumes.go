@@ -83,9 +83,10 @@ func (c *containerConverter) importVolume(m mount) {
 	c.resource.Mounts = append(c.resource.Mounts, schema.Mount{Volume: name, Target: m.Target, ReadOnly: m.ReadOnly, Disposable: disposable})
 }
 
-// checkVolume records an import error if a named volume is external or uses a custom driver or driver
-// options. Mesh would replace such a volume with an empty one. A tmpfs volume is the exception: it is
-// accepted and reported as disposable.
+// checkVolume records an import error if importing a named volume would replace its data with an empty
+// volume. That applies to external volumes, and to those with a custom driver or driver options.
+//
+// A tmpfs volume has no data to lose, so it is accepted and reported as disposable.
 func (c *converter) checkVolume(key string) (disposable bool) {
 	const remedy = "an empty volume would replace its data; mount the data on the node and use that path, or remove this key to start empty"
 	switch v, where := c.Volumes[key], "volumes."+key; {

@@ -1,6 +1,5 @@
-// Package dirsync copies a new version of a module's files into a directory that a container also writes to,
-// as `git pull` updates a working copy. It adds, replaces and removes the module's files, and never
-// overwrites or deletes content that it did not write.
+// Package dirsync updates a module's files in a directory that a container also writes to, much as `git pull`
+// updates a working copy. It never overwrites or deletes what the container wrote.
 package dirsync
 
 import (
@@ -16,10 +15,10 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// syncedFingerprints maps each path to a fingerprint of the content that the last Sync wrote there. While a
-// Sync is changing a path, the map lists both the old and the new fingerprint, so that an interrupted Sync
-// can be resumed or reversed. The map is saved outside the synced directory, because a container may have
-// write access to that directory.
+// syncedFingerprints maps each path to a fingerprint of the content that Sync last wrote there. During an
+// update, a path has both its old and new fingerprints, so an interrupted Sync can be resumed or reversed.
+//
+// The map is saved outside the synced directory, because containers may write inside it.
 type syncedFingerprints map[string][]string
 
 // Sync updates toDir with the changes made in fromDir since the last call. New files get the owner of toDir.
@@ -59,8 +58,8 @@ func syncDirectory(from, to string) error {
 		return err
 	}
 	for name, sum := range sourceSums {
-		// Mark the paths that need no change as synced before copying starts. If this sync were interrupted
-		// without those marks, the retry could mistake the skipped files for conflicts.
+		// Before copying anything, record the unchanged paths as synced. Otherwise, a retry after an
+		// interrupted sync could mistake those paths for conflicts.
 		if _, changing := slices.BinarySearch(changed, name); !changing {
 			synced[name] = []string{sum}
 		}

@@ -50,9 +50,8 @@ func Link(name, target string) error {
 	return SyncDirectory(filepath.Dir(name))
 }
 
-// prepareTempPath returns the temporary path at which a file's replacement is written, and removes any
-// leftover at that path. The path is always the same, so that interrupted writes do not accumulate temporary
-// files.
+// prepareTempPath returns a temporary path for writing the named file's new content, and deletes any leftover
+// file there. Each name always maps to the same path, so interrupted writes do not pile up temporary files.
 func prepareTempPath(name string) (string, error) {
 	temp := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
 	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -221,7 +221,7 @@ func (b Broker) checkManagementLogin(ctx context.Context) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("management API returned %s", response.Status)
+		return fmt.Errorf("RabbitMQ management API returned %s", response.Status)
 	}
 	return nil
 }

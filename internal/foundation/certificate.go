@@ -53,8 +53,9 @@ func (p Postgres) ReplaceCertificate(certPEM []byte) error {
 	return nil
 }
 
-// runningPid reads a PID file and reports whether that process is running. Its command line must contain
-// commandSubstring, because the PID may have been reused after a crash.
+// runningPid reads a PID file and reports whether that process is running. After a crash, an unrelated
+// process may have the same PID. A process therefore counts only if its command line contains
+// commandSubstring.
 func runningPid(pidFile, commandSubstring string) (pid int, running bool, err error) {
 	text, err := os.ReadFile(pidFile)
 	if errors.Is(err, fs.ErrNotExist) {

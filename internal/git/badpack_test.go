@@ -285,8 +285,8 @@ func TestDeltaChainsUseBoundedMemory(t *testing.T) {
 	baseOffset := f.addObject(t, plumbing.BlobObject, 0, size, io.LimitReader(zeros{}, size))
 	length := size
 	for range depth {
-		// Build a chain of deltas with a dead-end branch at each link. An unpacker that left the branches
-		// until last would have to keep the whole chain in memory.
+		// Give each base object two git deltas: "this" is a leaf, and "that" is the next base in the chain.
+		// An unpacker that applied the leaves last would have to keep every base in memory.
 		for _, text := range []string{"this", "that"} {
 			delta := newAppendDelta(length, text)
 			next := f.addObject(t, plumbing.OFSDeltaObject, baseOffset, int64(len(delta)), bytes.NewReader(delta))

@@ -95,8 +95,8 @@ func removeStalePacks(dir string) error {
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Head is a resolved git ref: its full name and 40-digit commit hash. If the caller requested a commit by
-// hash and no ref points to it, Ref stays empty until the commit is fetched.
+// Head is a resolved git ref: its full name and 40-digit commit hash. For a commit that no branch or tag
+// points to, Ref is empty at first. Fetching the commit sets Ref to a branch or tag that contains it.
 type Head struct {
 	Ref    string
 	Commit string

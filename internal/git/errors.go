@@ -77,8 +77,8 @@ func Errorf(reason Reason, format string, args ...any) *Error {
 	return &Error{Reason: reason, Message: sanitizeMessage(giturl.Redact(fmt.Sprintf(format, args...))), Remedy: remedies[reason]}
 }
 
-// Classify converts an error from accessing address into an [*Error] and redacts the credential. Cancellation
-// of ctx is returned as is, because it is not the repository's fault.
+// Classify converts an error from the repository at address into an [*Error], with the credential redacted. A
+// context cancellation error is not converted, because the repository did not cause it.
 func Classify(ctx context.Context, address string, credential *Credential, err error) error {
 	if err == nil {
 		return nil

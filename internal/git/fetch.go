@@ -33,8 +33,9 @@ func (c *Commit) Close() error { return c.close() }
 // maxFetchAttempts limits retries when a ref moves between being resolved and being fetched.
 const maxFetchAttempts = 3
 
-// Fetch fetches the commit that ref currently points to, which may be newer than the result of an earlier
-// [Client.LsRemote]; see [Commit.Head]. The caller must close the commit.
+// Fetch fetches the commit that ref currently points to. The ref may have moved since an earlier
+// [Client.LsRemote], so check [Commit.Head] to see which commit was fetched. The caller must close the
+// commit.
 func (c *Client) Fetch(ctx context.Context, address, ref string, credential *Credential) (*Commit, error) {
 	var got *Commit
 	var err error
@@ -65,9 +66,10 @@ func isWantRejected(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "not our ref")
 }
 
-// fetchOneCommit fetches the commit that ref names. byHash matters only if no branch or tag points to that
-// commit. If it is true, the commit is requested directly by hash. If it is false, the whole history is
-// downloaded and searched.
+// fetchOneCommit fetches the commit that ref names.
+//
+// byHash selects how to fetch a commit that no branch or tag points to. If true, the commit is requested by
+// its hash. If false, the whole history is downloaded and searched.
 func (c *Client) fetchOneCommit(ctx context.Context, address, ref string, credential *Credential, byHash bool) (*Commit, error) {
 	u, err := parseURL(address)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/format/packfile"
 )
 
-// maxDelta limits the size of a git delta's base object and of its result, because both are held in memory.
-// Git's own default limit for delta compression is higher, at 512 MiB.
+// maxDelta is the maximum size of an object that a git delta reads or produces. Applying a delta holds both
+// objects in memory. For comparison, Git by default creates deltas for objects of up to 512 MiB.
 const maxDelta = 128 << 20
 
 // maxBaseBytes limits the total size of the base objects held in memory for git deltas that have not been
@@ -29,15 +29,16 @@ const maxBaseBytes = 4 * maxDelta
 // only hashed, not stored.
 const maxInflation = 16
 
-// spillFactor times Config.MemoryBytes is the maximum total size of the blobs unpacked to temporary files.
-// Without a limit, a small pack could expand to fill the disk. A pack that exceeds it is kept packed and read
-// through an index.
+// spillFactor limits the blobs unpacked to temporary files to spillFactor * Config.MemoryBytes in total.
+// Otherwise a small packfile could expand to fill the disk. A packfile that exceeds the limit stays packed
+// and is read through an index.
 const spillFactor = 16
 
-// unpacker decodes a git packfile in two passes. The first pass hashes each complete object as it arrives,
-// and the second reconstructs the objects that are stored as deltas. An unpacker has two modes. It can hold
-// the objects in memory, with large blobs in separate files. Or it can leave them in the packfile and build
-// an index for it.
+// unpacker decodes a git packfile in two passes. The first pass hashes the non-delta objects as they arrive.
+// The second pass reconstructs the objects stored as deltas.
+//
+// If the memory field is set, objects are kept in memory, except that large blobs go to separate files.
+// Otherwise the objects stay in the packfile, and the unpacker only builds an index.
 type unpacker struct {
 	ctx       context.Context //nolint:containedctx // an unpacker is used for only one pack
 	address   string
@@ -60,8 +61,9 @@ type packedObject struct {
 	deltas  []*packedObject // deltas that use this object as their base
 }
 
-// unpackToStore unpacks a streamed git pack into an in-memory store, which keeps large objects in temporary
-// files. It returns errStoreFull if the store's memory limit is reached or those files would exceed maxBytes.
+// unpackToStore unpacks a streamed git pack into an object store. The store keeps small objects in memory and
+// large ones in temporary files. The error is errStoreFull if the memory limit is reached or the files would
+// exceed maxBytes.
 func unpackToStore(ctx context.Context, address string, maxBytes int64, source io.Reader, memory *objectStore) error {
 	u := &unpacker{
 		ctx: ctx, address: address, pack: newPackReader(source), memory: memory,
@@ -161,9 +163,9 @@ type hashJob struct {
 	resolved *resolvedObject
 }
 
-// startHasher starts a goroutine that hashes git objects, because hashing takes about a quarter of the
-// unpacking time. The returned function waits for the queued objects; after that, objects are hashed
-// synchronously.
+// startHasher moves the hashing of git objects to a background goroutine, because hashing takes about a
+// quarter of the unpacking time. Calling finish waits until all queued objects are hashed. Any later objects
+// are hashed synchronously.
 func (u *unpacker) startHasher() (finish func() error) {
 	if u.memory == nil {
 		return func() error { return nil }
@@ -342,10 +344,10 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 			return nil
 		}
 		if u.baseBytes += int64(len(base)); u.baseBytes > maxBaseBytes {
-			return Errorf(TooLarge, "%s: resolving deltas exceeds the memory limit", u.address)
+			return Errorf(TooLarge, "fetch %s: resolving deltas in the git pack exceeds the memory limit", u.address)
 		}
-		// Order the stack so that the deltas with the fewest dependent deltas are applied first. This lets
-		// their base object be freed from memory sooner.
+		// A delta can itself be the base of other deltas. Push the deltas with the fewest dependents last, so
+		// that they are applied first. This frees the parent object's memory sooner.
 		slices.SortStableFunc(parent.deltas, func(a, b *packedObject) int { return cmp.Compare(len(b.deltas), len(a.deltas)) })
 		for i, delta := range parent.deltas {
 			stack = append(stack, pendingDelta{delta, root.kind, base, i == 0})
@@ -389,8 +391,10 @@ func (u *unpacker) storeDeltaResult(object *packedObject, resolved *resolvedObje
 	})
 }
 
-// takeRefDeltas removes and returns the pending git deltas that name object's hash as their base. If
-// u.refDeltas is empty, it must not read object.hash, because another goroutine may still be computing it.
+// takeRefDeltas returns the git deltas whose base is object, and removes them from u.refDeltas.
+//
+// The early return avoids a data race: when u.refDeltas is empty, another goroutine may still be computing
+// object.hash.
 func (u *unpacker) takeRefDeltas(object *packedObject) []*packedObject {
 	if len(u.refDeltas) == 0 {
 		return nil

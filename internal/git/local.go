@@ -15,8 +15,8 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem/dotgit"
 )
 
-// Directory returns the git directory of the repository at dir: dir itself if it is bare, otherwise dir/.git
-// or, in a linked work tree, the directory that the .git file points to.
+// Directory returns the git directory of the repository at dir, normally dir/.git. For a bare repository, it
+// returns dir itself. For a linked work tree, it returns the directory named in the .git file.
 func Directory(dir string) (string, error) {
 	for _, candidate := range []string{dir, filepath.Join(dir, ".git"), linkedGitDirectory(dir)} {
 		if candidate == "" {
@@ -137,8 +137,8 @@ func peelTags(repository storer.EncodedObjectStorer, at plumbing.Hash) plumbing.
 	}
 }
 
-// resolveLocalCommit finds a branch or tag that points directly to commit, using [compareRefNames] to choose
-// among several. If there is none, it leaves Ref empty for [findContainingRef] to fill in.
+// resolveLocalCommit finds a branch or tag that points directly to commit. If several do, [compareRefNames]
+// picks one. If none does, the result's Ref is empty, and [findContainingRef] can fill it in later.
 func resolveLocalCommit(repository *filesystem.Storage, address, commit string) (resolvedRef, error) {
 	tips, err := localBranchAndTagCommits(repository, address)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/go-git/go-git/v5/storage/memory"
 )
 
-var errStoreFull = errors.New("pack objects exceed the memory limit")
+var errStoreFull = errors.New("git pack objects exceed the memory limit")
 
 // objectStore holds unpacked git objects in memory, except for large blobs, which go to files. A small
 // malicious pack can expand to gigabytes, so each object's declared size is checked against the memory limit

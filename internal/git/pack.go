@@ -13,8 +13,8 @@ import (
 
 var errDamagedPack = errors.New("damaged pack")
 
-// packReader reads the objects of a pack sequentially. It does not verify the pack or zlib checksums, because
-// objects are looked up by a hash computed from the received bytes.
+// packReader reads the objects of a git pack sequentially. It skips the pack and zlib checksums. This is safe
+// because each object's hash is computed from the received bytes, so a lookup never finds a corrupt object.
 type packReader struct {
 	source    io.Reader
 	in        *bufio.Reader // an io.ByteReader, so that flate does not read past an object

@@ -70,9 +70,9 @@ func (c *Client) classifyDiskError(address string, err error) error {
 	case !errors.As(err, &file):
 		return err
 	case errors.Is(file, syscall.ENOSPC), errors.Is(file, syscall.EDQUOT):
-		return Errorf(DiskShort, "%s: the disk that holds directory %s is full", address, c.config.Dir)
+		return Errorf(DiskShort, "fetch %s: the local disk that holds directory %s is full", address, c.config.Dir)
 	}
-	return Errorf(WorkingDirectory, "%s: cannot store fetched data: %v", address, file)
+	return Errorf(WorkingDirectory, "fetch %s: cannot store fetched data on the local disk: %v", address, file)
 }
 
 // limitedPackReader fails once the size limit is exceeded or ctx is done.

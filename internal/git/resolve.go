@@ -11,9 +11,10 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/transport"
 )
 
-// resolvedRef pairs a commit with the hash to request when fetching it (the git protocol's "want"). For an
-// annotated tag this is the tag object's hash, because a server may refuse a request for the commit itself.
-// It is zero if no ref points to the commit.
+// resolvedRef holds a commit and want, the hash to request from the server when fetching that commit.
+//
+// For an annotated tag, want is the hash of the tag object, because a server may refuse the commit's own
+// hash. If no ref points to the commit, want is zero.
 type resolvedRef struct {
 	Head
 	want plumbing.Hash

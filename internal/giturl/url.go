@@ -105,9 +105,10 @@ func (u URL) String() string {
 	return out.String()
 }
 
-// Key returns a string shared by all addresses of a repository: the host, any non-default port, and the path
-// without ".git". The path is case-sensitive; use strings.EqualFold for forges that ignore case. The key of a
-// local repository is its URL.
+// Key identifies a repository regardless of which URL form is used to reach it. The key consists of the host,
+// any non-default port, and the path without ".git". A local repository's key is its URL.
+//
+// The path keeps its case, so compare keys with strings.EqualFold if the git server ignores case.
 func (u URL) Key() string {
 	if u.Scheme == File {
 		return u.String()

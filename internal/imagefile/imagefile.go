@@ -1,5 +1,5 @@
-// Package imagefile reads a container image from an OCI layout, as a directory or a tar, or from
-// the output of docker save. It reads blobs in place and extracts nothing.
+// Package imagefile reads a container image from disk without extracting it. It accepts an OCI layout
+// directory, a tar of such a directory, or the output of `docker save`.
 package imagefile
 
 import (
@@ -66,10 +66,11 @@ func Open(name string) (*Image, error) {
 // Close closes the files that the blobs are read from.
 func (i *Image) Close() error { return i.files.Close() }
 
-// loadManifestsAndBlobs fills in i.Documents and i.Blobs. It prefers the OCI layout, which preserves the
-// image's digest, and falls back to the manifest.json from `docker save`. The fallback is needed because old
-// Docker versions write no layout, and new versions write an incomplete layout if some platforms were not
-// pulled.
+// loadManifestsAndBlobs fills in i.Documents and i.Blobs. It tries the OCI layout first, because that
+// preserves the image's digest.
+//
+// If that fails, it reads the manifest.json written by `docker save`. Old Docker versions write no OCI
+// layout, and new ones write an incomplete layout unless all platforms were pulled.
 func (i *Image) loadManifestsAndBlobs() error {
 	_, noLayout := i.files.open(oci.ImageIndexFile)
 	_, noList := i.files.open("manifest.json")

@@ -25,8 +25,8 @@ func descriptorJSON(content string) string {
 
 var manifest = `{"config": ` + descriptorJSON("{}") + `, "layers": [` + descriptorJSON("layer") + `]}`
 
-// sampleLayout returns a small OCI layout. changes are pairs of file name and content that override its
-// files; empty content removes the file.
+// sampleLayout returns a small OCI image layout. To override a file, pass its name followed by the new
+// content. Empty content removes the file.
 func sampleLayout(changes ...string) fstest.MapFS {
 	all := append([]string{"index.json", `{"manifests": [` + descriptorJSON(manifest) + `]}`, blobPathFor(manifest), manifest, blobPathFor("{}"), "{}",
 		blobPathFor("layer"), "layer"}, changes...)

@@ -75,9 +75,9 @@ func (m *Machine) Signal(ctx context.Context, signal, program string) error {
 	return nil
 }
 
-// resumeNsenterProcesses sends SIGCONT to the nsenter processes that run commands in this machine. When a
-// command is paused, its nsenter parent pauses too. nsenter runs outside the machine, so resuming the
-// machine's processes does not resume it.
+// resumeNsenterProcesses sends SIGCONT to the nsenter processes that run commands in this machine. Pausing a
+// command also pauses its parent nsenter. That parent runs outside the machine, so it must be resumed
+// separately.
 func (m *Machine) resumeNsenterProcesses() {
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, name := range names {

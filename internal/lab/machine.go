@@ -96,8 +96,10 @@ func (m *Machine) Start(ctx context.Context) error {
 	return m.startLocked(ctx)
 }
 
-// startLocked implements Start; the caller must hold the lab's lock. If an earlier Start was interrupted, the
-// machine may be stuck waiting for its network, so a partly booted machine is killed and booted again.
+// startLocked implements Start. The caller must hold the lab's lock.
+//
+// It kills and reboots a partly booted machine, because an interrupted Start can leave the machine stuck
+// waiting for its network.
 func (m *Machine) startLocked(ctx context.Context) error {
 	if exists(m.Path("/run/booted")) {
 		return nil

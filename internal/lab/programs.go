@@ -22,9 +22,9 @@ const programsOnMachine = "/usr/local/bin"
 
 func (l *Lab) programDir() string { return filepath.Join(l.dir, "usr/local/bin") }
 
-// installPrograms makes the checkout and the Mesh binaries available to the machines. It never updates an
-// existing lab's binaries: they are in the lower layer of an overlay mount, so running machines would see
-// only some of the changes.
+// installPrograms makes the source checkout and the Mesh binaries available to the lab's machines. It does so
+// only once per lab. The binaries are in the lower layer of an overlay mount, so running machines would see
+// only part of a later update.
 func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	complete := filepath.Join(l.dir, "installed")
 	if exists(complete) {
@@ -52,8 +52,8 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	// Compile buildkitd once, into the real machine's cache. The simulated machines see that cache through
-	// their overlay mounts, so they need not compile it themselves.
+	// Compile buildkitd once, on the machine that runs the lab. The simulated machines reuse the cached
+	// binary through their overlay mounts.
 	if _, err := pinned.Program(ctx, "buildkitd", os.Stderr); err != nil {
 		return err
 	}

@@ -12,9 +12,8 @@ import (
 // ErrHeld means that another process holds the lock.
 var ErrHeld = errors.New("another process holds it")
 
-// retryTimeout is how long Exclusive waits for a lock that is already held. The wait is needed because a lock
-// can briefly outlive a killed owner: a child process that the owner has just forked keeps the lock file open
-// until the child calls exec.
+// retryTimeout is how long Exclusive waits for a held lock. A lock can stay held briefly after its owner is
+// killed, because a newly forked child keeps the lock file open until exec.
 const retryTimeout = 2 * time.Second
 
 // Exclusive locks the file at path, creating it if necessary. The lock lasts until the returned file is

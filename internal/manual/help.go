@@ -19,8 +19,9 @@ var verbs = strings.Fields(`
 	Restore Resume Retry Revoke Roll Run Save Schedule Serve Set Show Simulate Start Stop Store Suggest Suspend
 	Trace Use Verify Watch Write`)
 
-// CheckHelp fails the test if a command's summary does not start with a verb, a runnable command has no
-// example, or an example has an unknown command, an invalid flag or invalid arguments. It runs no command.
+// CheckHelp checks the help text of a command tree, without running any command. Every summary must start
+// with a verb. Every runnable command must have an example. Examples must use valid commands, flags and
+// arguments.
 //
 // newRoot must return a new command tree on each call, because parsing an example sets flags.
 func CheckHelp(t *testing.T, newRoot func() *cobra.Command) {

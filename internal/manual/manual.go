@@ -86,8 +86,9 @@ func isDocumented(command *cobra.Command) bool {
 	return !command.Hidden && command.Name() != "help" && command.Name() != "completion"
 }
 
-// isRunnable reports whether a command does more than list its subcommands. A parent command counts only if it
-// has its own flags: cobra's Runnable is also true for parents that just print their help.
+// isRunnable reports whether a command does more than list its subcommands. It assumes so if the command has
+// no subcommands, or has flags of its own. Cobra's Runnable is unsuitable, because it is also true for
+// commands that only print their help.
 func isRunnable(command *cobra.Command) bool {
 	return !command.HasSubCommands() || command.LocalNonPersistentFlags().HasAvailableFlags()
 }

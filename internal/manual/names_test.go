@@ -32,8 +32,8 @@ func TestEveryEventIsDocumented(t *testing.T) {
 			events = append(events, name)
 			continue
 		}
-		// name is only a prefix, such as "batch.". The code appends a state constant such as
-		// api.BatchApproved at run time, so add one event name per state.
+		// Here name is only a prefix, such as "batch.", to which the controller appends a state, as in
+		// "batch.approved". Expect one event for each state constant.
 		for _, state := range findDistinctSubmatches(`\t`+strings.ToUpper(subject[:1])+subject[1:]+`\w+ += "([a-z]+)"`, lines) {
 			events = append(events, name+state)
 		}

@@ -6,9 +6,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// accountSealInfo returns the HPKE info string for encrypting a node's broker account. The string ties the
-// ciphertext to one mesh, node and recipient key. Unlike other secrets, the account needs no version: each
-// join creates a new one and delivers it immediately.
+// accountSealInfo returns the context string (HPKE "info") for encrypting a node's broker credentials. It
+// ties the ciphertext to one mesh, node and recipient key.
+//
+// The secret version is left empty, because each join creates new credentials and delivers them immediately.
 func accountSealInfo(mesh, node, recipient string) string {
 	return SealInfo(mesh, node, recipient, "node", "broker", "")
 }

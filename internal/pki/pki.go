@@ -213,12 +213,13 @@ func ServerConfig(certPEM, keyPEM []byte) (*tls.Config, error) {
 // ErrPin is wrapped by handshake errors when the server's certificate matches no pinned fingerprint.
 var ErrPin = errors.New("the server's certificate does not match the fingerprint in the credential")
 
-// ClientConfig returns a TLS configuration that accepts a server only if its certificate is pinned, or is
-// issued by a pinned CA for the ServerName that the caller sets. It ignores the system trust store. Without
-// pins, every handshake fails.
+// ClientConfig returns a TLS configuration that trusts only the given fingerprints, and ignores the system
+// trust store. A fingerprint identifies either the server's certificate or the CA that issued it. With no
+// fingerprints, every handshake fails.
 //
-// A CA pin requires a ServerName. TLS sends no name for an IP address, so any certificate from that CA could
-// otherwise impersonate the server.
+// To trust a CA, the caller must set ServerName to a name that the server's certificate covers. An IP address
+// does not work, because TLS sends no name for it. Without a name to check, any certificate from that CA
+// could impersonate the server.
 //
 // The check runs in VerifyConnection, because VerifyPeerCertificate is skipped for resumed sessions.
 func ClientConfig(fingerprints ...string) *tls.Config {
@@ -267,7 +268,7 @@ func verifyServerCertFingerprint(state tls.ConnectionState, pins []string) error
 			continue
 		}
 		if state.ServerName == "" {
-			return errors.New("verifying against a pinned CA requires a server name")
+			return errors.New("verifying a TLS certificate against a pinned CA requires a server name")
 		}
 		roots := x509.NewCertPool()
 		roots.AddCert(authority)

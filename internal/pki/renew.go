@@ -32,8 +32,8 @@ func isNearExpiry(cert *x509.Certificate, now time.Time, denominator time.Durati
 	return cert.NotAfter.Sub(now) <= cert.NotAfter.Sub(cert.NotBefore)/denominator
 }
 
-// Renew reissues cert with the same key and lifetime, valid from now. It returns the new certificate followed
-// by the CA's certificate. If the CA's certificate is also due for renewal, the chain contains a renewed one.
+// Renew reissues cert with the same key and lifetime, valid from now. It also renews the CA certificate if
+// that is due. The returned chain holds the new certificate, then the CA certificate.
 func (ca *CA) Renew(cert *x509.Certificate, now time.Time) (chainPEM []byte, err error) {
 	if ca, err = ca.Renewed(now); err != nil {
 		return nil, err

@@ -15,8 +15,8 @@ const (
 	year = 365 * day
 )
 
-// issueBackdatedCertificate returns a server certificate chain that is backdated by ago, and the private keys
-// of the server and the CA.
+// issueBackdatedCertificate returns a server certificate chain whose dates are shifted into the past by the
+// given duration. It also returns the server's and the CA's private keys.
 func issueBackdatedCertificate(t *testing.T, ca *pki.CA, ago time.Duration) (chain, keys []byte) {
 	t.Helper()
 	chain, key, err := ca.Issue("server", []string{"127.0.0.1", pki.ControllerName})

@@ -45,9 +45,10 @@ func Sign(key ed25519.PrivateKey, statement Statement) ([]byte, error) {
 	})
 }
 
-// Open verifies an envelope and returns its statement and signing key. The key must be in keys and must have
-// been in use when the build was recorded; withdrawing it later does not invalidate the signature. Signature
-// errors wrap [ErrAltered], [ErrUnknownKey] or [ErrWithdrawn].
+// Open verifies an envelope and returns its statement and signing key. The signing key must be one of keys,
+// and must have been in use when the build was recorded. A key withdrawn after that time is still accepted.
+//
+// Signature errors wrap [ErrAltered], [ErrUnknownKey] or [ErrWithdrawn].
 func Open(envelope []byte, keys []Key, recorded time.Time) (Statement, Key, error) {
 	var e dsse.Envelope
 	if err := json.Unmarshal(envelope, &e); err != nil {
@@ -75,8 +76,8 @@ func Open(envelope []byte, keys []Key, recorded time.Time) (Statement, Key, erro
 	return s, key, nil
 }
 
-// verifySignatures returns the first trusted key that has validly signed message. The key IDs in the envelope
-// could be forged, so they are used only to choose which of keys to verify with.
+// verifySignatures returns the first trusted key that has validly signed message. A signature's key ID could
+// be forged, so it only selects which trusted key to try.
 func verifySignatures(e dsse.Envelope, message []byte, keys []Key) (Key, error) {
 	claimedBuilder := ""
 	for _, signature := range e.Signatures {

@@ -1,9 +1,9 @@
-// Package recipe hashes the inputs of a build other than its source: the version of the build rules and the
-// toolchain versions. It uses versions instead of image digests, so a toolchain has the same hash in a
-// container as on the machine.
+// Package recipe hashes the versions of the build rules and toolchains that a build uses. Hashing versions
+// instead of image digests gives the same result whether or not a toolchain runs in a container.
 //
-// Only the languages of a module's bundles count, so upgrading Node does not make a Go module out of date
-// ("behind"). The builder detects the languages from the source; other callers read them from the manifest.
+// A module's hash covers only the languages that its bundles use. For example, upgrading Node does not make a
+// Go module need a rebuild. The builder detects the languages from the source. Other callers read them from
+// the module manifest.
 //
 // The package is separate from the builder so that the controller can compute the hash without linking the
 // builder's dependencies.
@@ -25,9 +25,8 @@ import (
 // covers only one kind of artifact, such as [ImageFormat].
 const Version = "2"
 
-// Go is the key of the Go toolchain in the map passed to [For]. Its value is the toolchain's version as
-// printed by `go env GOVERSION`. Programs built with that toolchain return the same string from
-// runtime.Version.
+// Go is the key for the Go toolchain's version in the map passed to [For]. The version must have the format
+// of `go env GOVERSION`, which is also that of runtime.Version.
 const Go = "go"
 
 // Images is the pseudo-language name for Dockerfile builds. They use [ImageFormat] as their toolchain
@@ -35,8 +34,10 @@ const Go = "go"
 const Images = "dockerfile"
 
 // ImageFormat is the version of Mesh's Dockerfile build process. Change it when the same Dockerfile would
-// produce a different image. Module manifests record it as the toolchain version of images built with
-// BuildKit. [For] leaves it out of the recipe hash, so that older controllers compute the same hash.
+// produce a different image.
+//
+// Module manifests record this value as the toolchain version of BuildKit images. Unlike other toolchain
+// versions, it is not hashed by [For], so that old and new controllers agree on the recipe hash.
 const ImageFormat = "buildkit-1"
 
 // For returns the recipe hash, "sha256:<hex>", for the given toolchain versions by language.

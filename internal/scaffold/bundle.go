@@ -156,9 +156,8 @@ func (p *project) pythonServerCommand() string {
 	return ""
 }
 
-// addMissingBuildSettings validates the drafted module and fixes two kinds of error: it enables cgo if
-// needed, and adds missing paths to "inputs". It repeats until the module is valid or has an error that it
-// cannot fix.
+// addMissingBuildSettings repeatedly validates the generated module and fixes its errors. The possible fixes
+// are enabling cgo and adding paths to "inputs". It stops when the module is valid or neither fix applies.
 func (p *project) addMissingBuildSettings() error {
 	for {
 		p.setModuleArtifactAndContainer()
@@ -203,8 +202,8 @@ func (p *project) addBuildInputs(missingPath string) bool {
 	return len(p.Module.Inputs) > before
 }
 
-// workspaceFiles returns the paths of the nearest go.work at or above dir, its go.work.sum, and the
-// directories in its use directives.
+// workspaceFiles finds the nearest go.work in dir or its parents. It returns the paths of go.work,
+// go.work.sum and the workspace's module directories.
 func workspaceFiles(dir string) []string {
 	root := findUpwards(dir, "go.work")
 	name := filepath.Join(root, "go.work")

@@ -33,9 +33,11 @@ func firstMatchingPort(text string, patterns ...*regexp.Regexp) int {
 	return 0
 }
 
-// publishDetectedPort makes the generated module publish the port that the program listens on, as found in
-// its start command or source code. If no port is found, it publishes the default port and adds no health
-// check. A check on the wrong port would make the host roll back a working program.
+// publishDetectedPort looks for the program's listening port in its start command and source code, and
+// publishes that port in the generated module.
+//
+// If no port is found, it publishes the default port without a health check. The default may be wrong, and a
+// failing check would make the host roll back a working program.
 func (p *project) publishDetectedPort(command, source string) {
 	port := firstMatchingPort(command, commandPort)
 	fromCommand := port != 0 || readsPort.MatchString(command)

@@ -74,16 +74,16 @@ func (p *project) setModuleArtifactAndContainer() {
 	p.Module.Artifacts, p.Module.Resources = map[string]schema.Artifact{server: p.artifact}, []schema.Resource{p.container}
 }
 
-// otherProjects detects projects that cannot be built as bundles. It maps a file name pattern to the
-// project's language. These files are checked before package.json, because a Ruby or PHP project, for
-// example, often has a package.json only for its front-end assets.
+// otherProjects maps project file patterns to languages that Mesh cannot build as bundles. These patterns are
+// checked before package.json. Otherwise a Ruby or PHP project that has a package.json for its front-end
+// assets would be mistaken for a Node project.
 var otherProjects = map[string]string{
 	"Gemfile": "Ruby", "composer.json": "PHP", "pom.xml": "Java", "build.gradle*": "Java", "build.sbt": "Scala", "mix.exs": "Elixir",
 	"*.csproj": ".NET", "*.fsproj": ".NET", "*.sln": ".NET", "project.clj": "Clojure", "deps.edn": "Clojure",
 }
 
-// otherSources maps source file patterns to languages. When no buildable project is found, it supplies the
-// language for the UnsupportedError.
+// otherSources maps source file patterns to languages. It lets an UnsupportedError name the language of a
+// directory that Mesh cannot build.
 var otherSources = map[string]string{
 	"*.rb": "Ruby", "config.ru": "Ruby", "*.php": "PHP", "*.java": "Java", "*.c": "C", "*.cpp": "C++", "CMakeLists.txt": "C++", "*.cabal": "Haskell",
 	"*.swift": "Swift", "pubspec.yaml": "Dart", "deno.json*": "Deno", "*.zig": "Zig", "*.pl": "Perl", "*.go": "Go", "*.rs": "Rust", "Procfile": "buildpack",

@@ -81,9 +81,8 @@ func (m Migration) Checksum() string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Migrate creates the schema if needed, and applies the migrations that are not recorded in
-// <schema>.mesh_migrations, in order and each in its own transaction. An advisory lock makes concurrent calls
-// safe.
+// Migrate applies pending migrations in order, each in its own transaction. Applied migrations are recorded
+// in <schema>.mesh_migrations. The schema is created if needed. An advisory lock makes concurrent calls safe.
 func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migration) error {
 	if err := CheckMigrations(migrations); err != nil {
 		return err

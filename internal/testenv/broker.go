@@ -25,9 +25,9 @@ type BrokerInfo struct {
 	CA          string // PEM certificate of the CA that issued the broker's certificate
 }
 
-// Broker returns the RabbitMQ server that the tests of this binary share, so use unique node and client
-// names. Use [CleanBroker] to test queues with fixed names, and [NewPrivateBroker] for a server that the test
-// can stop.
+// Broker returns a RabbitMQ server shared by all tests in this binary. Tests must therefore use unique node
+// and client names. To test queues with fixed names, use [CleanBroker]. To stop the server during a test, use
+// [NewPrivateBroker].
 func Broker(t testing.TB) BrokerInfo {
 	t.Helper()
 	shared := servers.broker.getOrStart(t, startBroker)
@@ -84,7 +84,8 @@ func (b *PrivateBroker) Kill() {
 }
 
 // SyncToDisk flushes the broker's metadata to disk; call it before Kill. RabbitMQ 3.10 takes several seconds
-// to persist a new quorum queue, and a queue that was not persisted never confirms messages after a restart.
+// to persist a new quorum queue. If the broker is killed sooner, that queue never confirms messages after the
+// restart.
 func (b *PrivateBroker) SyncToDisk(t testing.TB) {
 	t.Helper()
 	b.Control(t, "eval", "[ok = dets:sync(Table) || Table <- dets:all()].")

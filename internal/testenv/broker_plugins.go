@@ -8,12 +8,12 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// fastStartEnvironment returns environment variables that speed up the start of a test broker whose files are
-// in dir.
+// fastStartEnvironment returns environment variables that make a test broker start faster. dir holds the
+// broker's files.
 //
-// One variable selects a plugin directory without the unused plugins, because RabbitMQ loads even disabled
-// plugins to look for feature flags. The other stops Erlang from binding its schedulers to cores, which
-// stalls them on a busy machine.
+// One variable hides unused plugins, because RabbitMQ scans even disabled plugins for feature flags. The
+// other stops Erlang from pinning its scheduler threads to CPU cores, because pinned threads stall on a busy
+// machine.
 func fastStartEnvironment(dir string) ([]string, error) {
 	bin, err := foundation.BrokerBin()
 	if err != nil {

@@ -56,8 +56,9 @@ func (c *Costs) Measure(t testing.TB, cmd *exec.Cmd) {
 	*c = append(*c, Measure(t, cmd))
 }
 
-// Report emits benchmark metrics: the median wall time, the highest peak memory, and the ratios of median
-// wall and CPU time to those of a baseline program. baselineName labels that program in the metric names.
+// Report emits the median wall time and the highest peak memory as benchmark metrics. It also emits the
+// median wall and CPU times relative to a baseline program. baselineName identifies that program in the
+// metric names.
 func (c Costs) Report(b *testing.B, baselineName string, baseline Costs) {
 	b.ReportMetric(c.median(Cost.wallSeconds), "s")
 	b.ReportMetric(baseline.median(Cost.wallSeconds), "s-"+baselineName)

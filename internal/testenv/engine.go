@@ -27,8 +27,9 @@ const EngineVariable = "MESH_TEST_DOCKER"
 // defaultEngine is the address of the machine's Docker daemon.
 const defaultEngine = "unix:///var/run/docker.sock"
 
-// Engine returns the address of a Docker-compatible engine: the one in EngineVariable, the machine's, or else
-// a dockerd started for this test binary. The engine is shared, so tests must use unique names and clean up.
+// Engine returns the address of a Docker-compatible engine. It tries the environment variable
+// [EngineVariable] first, then the machine's engine, and finally starts a dockerd. Tests share the engine, so
+// they must use unique names and clean up.
 func Engine(t testing.TB) string {
 	t.Helper()
 	return servers.engine.getOrStart(t, func(ctx context.Context) (string, error) {
@@ -97,8 +98,8 @@ func ShareLoopback(t testing.TB, engine string, port int) {
 	startRelayOnListener(t, listener, address)
 }
 
-// PrivateEngine is a dockerd that belongs to one test, which may kill it. Like [Podman], it runs in its own
-// namespaces; otherwise it would take over the bridge of the machine's dockerd.
+// PrivateEngine is a dockerd for a single test, which is free to kill it. It runs in separate Linux
+// namespaces, so that it does not take over the network bridge of the machine's own dockerd.
 type PrivateEngine struct{ Address, dockerd string }
 
 // privateScript runs as PID 1 in a PrivateEngine's namespaces, and restarts dockerd when it exits. Download

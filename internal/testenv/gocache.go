@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// ShareGoCache binds the Go build cache volume of a node's builder to this machine's GOCACHE, so that the
-// mesh does not spend minutes compiling its own components again. Call it before the node's first Go build.
-// Uninstalling removes the volume and leaves GOCACHE intact.
+// ShareGoCache makes a node's builder use this machine's GOCACHE, which saves minutes of recompiling Mesh.
+// Call it before the node's first Go build. The cache is shared through a Docker volume; uninstalling removes
+// the volume but leaves GOCACHE intact.
 //
 // dockerCommand must return a `docker` command that targets the node's engine.
 func ShareGoCache(ctx context.Context, node string, dockerCommand func(args ...string) *exec.Cmd) error {

@@ -82,9 +82,9 @@ func (n *Neighbour) Dial(ctx context.Context, network, address string) (net.Conn
 	return openInNamespace(n.namespaceFile(), func() (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, network, address) })
 }
 
-// Keep other goroutines off the main thread. openInNamespace moves its thread to another network namespace
-// and then lets the thread exit. The main thread cannot exit, so it would stay in that namespace, and
-// /proc/net and /proc/self/ns/net would show the wrong network.
+// Reserve the main thread, so that openInNamespace never runs on it. openInNamespace moves a thread into
+// another network namespace and relies on that thread exiting afterwards. The main thread cannot exit, so
+// /proc/net and /proc/self/ns/net would keep showing the wrong network.
 func init() { runtime.LockOSThread() }
 
 // openInNamespace calls openSocket on a thread in the given network namespace. The socket stays in that

@@ -13,8 +13,8 @@ const (
 	seedVariable = "MESH_SOAK_SEED"
 )
 
-// Soaking returns the loop condition of a TestSoak test. The loop runs minRounds times, and under `make soak`
-// continues for the duration in MESH_SOAK.
+// Soaking returns a function that reports whether a soak test should run another round. The test always runs
+// at least minRounds rounds. Under `make soak`, it keeps running for the duration in MESH_SOAK.
 func Soaking(t testing.TB, minRounds int) func(round int) bool {
 	t.Helper()
 	text := os.Getenv(soakVariable)

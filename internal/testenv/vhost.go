@@ -12,11 +12,11 @@ import (
 	"testing"
 )
 
-// CleanBroker returns a RabbitMQ server with a new, empty virtual host and only the administrator's account.
-// No other test uses the server until this one ends; then it is reused.
+// CleanBroker gives the test exclusive use of a RabbitMQ server. The server has a new, empty virtual host and
+// only the administrator's account. Other tests reuse the server after this test ends.
 //
-// Tests cannot share a server through separate virtual hosts, because a mesh's accounts have fixed names and
-// are server-wide.
+// Separate virtual hosts would not isolate concurrent tests: accounts are server-wide, and every mesh uses
+// the same account names.
 func CleanBroker(t testing.TB) BrokerInfo {
 	t.Helper()
 	skipShort(t)

@@ -14,8 +14,8 @@ type RegistryHostRef struct {
 	Host string `json:"host"`
 }
 
-// RegistryMirrorIn sets a mirror, written HOST[:PORT][/PREFIX], that image pulls try before the external
-// registry named by Host. An empty Mirror removes the mirror.
+// RegistryMirrorIn sets the mirror for the external registry Host. Image pulls try the mirror first. Mirror
+// has the form HOST[:PORT][/PREFIX], or is empty to remove the mirror.
 type RegistryMirrorIn struct {
 	Host   string `json:"host"`
 	Mirror string `json:"mirror"`

@@ -2,9 +2,10 @@ package api
 
 import "strings"
 
-// AssignIn assigns a module to a node. Settings are given as strings and converted to their declared type.
-// Bindings map a provision to its provider, as "module@node". Unset lists the settings and bindings to reset
-// to their defaults; other existing ones are kept.
+// AssignIn is a request to assign a module to a node. Each value in Settings is converted to the type that
+// the module declares for it. Bindings maps each required service to its provider, written "module@node".
+// Unset names the settings and bindings to reset to their defaults. Anything that the request omits keeps its
+// current value.
 type AssignIn struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
@@ -16,8 +17,8 @@ type AssignIn struct {
 	Cordoned bool              `json:"cordoned,omitempty"` // assign even if the node is cordoned
 }
 
-// AssignOut is the response to assigning a module to a node. It holds the stored assignment, and notes about
-// added dependencies and about problems that block the module's deployment.
+// AssignOut is the response to assigning a module to a node. Notes lists any dependencies that were added and
+// any problems that block deployment.
 type AssignOut struct {
 	Assignment Assignment `json:"assignment"`
 	Notes      []string   `json:"notes,omitempty"`
@@ -43,8 +44,8 @@ type Assignment struct {
 	Bindings map[string]string `json:"bindings,omitempty"`
 	Origin   string            `json:"origin"`       // creator: "hand" (operator), "placer" (scheduler), "genesis" (installer) or "brought" (dependency)
 	At       string            `json:"at,omitempty"` // digest of the pinned manifest; empty follows the newest
-	// RolledBack is the digest of the manifest that a rollback replaced. If it is set, the assignment is
-	// pinned only until a newer manifest is built.
+	// RolledBack is the digest of the manifest that the module was rolled back from. If set, the assignment's
+	// pin is temporary: it ends when a newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
 }
 
@@ -57,8 +58,8 @@ type AssignmentListOut struct {
 type Pin struct {
 	At     string `json:"at"`               // the manifest's digest
 	Newest string `json:"newest,omitempty"` // digest of the module's newest manifest
-	// RolledBack is set if a rollback created this pin. It holds the digest of the manifest that the rollback
-	// replaced. Such a pin is removed when a newer manifest is built.
+	// RolledBack is the digest of the manifest that was in use before a rollback. It is empty unless a
+	// rollback created this pin. A rollback's pin is removed when a newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
 }
 

@@ -14,8 +14,8 @@ type Builder struct {
 	Account   string    `json:"account"`
 	Connected bool      `json:"connected"`
 	LastBuild time.Time `json:"lastBuild,omitzero"`
-	// Key is the fingerprint of the builder's public key, to which secrets such as repository credentials are
-	// sealed. It is empty if the builder's account was created by a Mesh version that had no builder keys.
+	// Key is the fingerprint of the builder's public key. Secrets such as repository credentials are
+	// encrypted to that key. Key is empty for accounts created before Mesh had builder keys.
 	Key string `json:"key,omitempty"`
 	// Outdated is set if the builder is connected but its version is too old to run some build jobs.
 	Outdated bool `json:"outdated,omitempty"`

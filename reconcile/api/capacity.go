@@ -159,8 +159,8 @@ type Pool struct {
 	Nodes    []string                   `json:"nodes,omitempty"`   // member nodes; set in responses, ignored in requests
 }
 
-// PolicyPrewarmImages is the pool policy key that lists the modules and image references that the pool's
-// nodes pull in advance.
+// PolicyPrewarmImages is a key in a pool's policy. Its value lists modules and image references. The pool's
+// nodes pull those images in advance.
 const PolicyPrewarmImages = "prewarmImages"
 
 // PoolRef names a pool.

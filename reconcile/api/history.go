@@ -51,8 +51,8 @@ func (c ModuleChange) String() string {
 }
 
 // RollbackIn is a request to restore a node's assignments from an earlier push. The To field is that push's
-// generation number. If it is zero, the controller picks the most recent applied push that had different
-// assignments. Hash identifies the rollback plan that the operator reviewed.
+// generation number. Zero selects the last applied push whose assignments differ from the current ones. Hash
+// identifies the rollback plan that the operator reviewed.
 type RollbackIn struct {
 	Node string `json:"node"`
 	To   int64  `json:"to,omitempty"`

@@ -2,8 +2,8 @@ package api
 
 import "time"
 
-// Operator is a person or program that may call the controller. Its permissions come from the roles in Grants
-// and from the permission patterns in Actions, which apply to all resources.
+// Operator is a person or program that may call the controller. Grants lists the operator's roles. Actions
+// lists additional permission patterns that apply to all resources.
 type Operator struct {
 	Name    string    `json:"name"`
 	Actions []string  `json:"actions"`

@@ -41,7 +41,7 @@ type ImageChunkOut struct {
 // uploaded.
 type ImageMapIn struct {
 	Name string `json:"name"`
-	// Documents are the image's OCI manifests and indexes, each listed before any index that refers to it.
-	// The image name will resolve to the last document.
+	// Documents are the image's OCI manifests and indexes. An index must come after the documents that it
+	// refers to. The last document is the root, which the image name will point to.
 	Documents [][]byte `json:"documents"`
 }

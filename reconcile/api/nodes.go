@@ -16,8 +16,7 @@ type NodeAddIn struct {
 }
 
 // Node is a machine in the mesh. State is one of the node state constants, such as [NodeApplied]. While
-// pushes to the node are suspended, State is "suspended" if it would otherwise be "applied", "behind" or
-// "pushed".
+// pushes to the node are suspended, "suspended" replaces the states "applied", "behind" and "pushed".
 type Node struct {
 	Name         string            `json:"name"`
 	Address      string            `json:"address"`
@@ -94,9 +93,9 @@ type NodeModule struct {
 	// Blocked explains why the newest manifest cannot be pushed.
 	Blocked []Blocked `json:"blocked,omitempty"`
 	Pin     *Pin      `json:"pin,omitempty"` // nil if the module follows the newest manifest
-	// Outcome says why the last push of the module, including its settings and secrets, is not in effect:
-	// "pushed" (no result yet), "failed", "refused" or "rolled-back". It is empty once the node has applied
-	// the push.
+	// Outcome is the status of the module's last push, including its settings and secrets. It is empty if the
+	// node has applied the push. Otherwise it is "pushed" (no result yet), "failed", "refused" or
+	// "rolled-back".
 	Outcome string `json:"outcome,omitempty"`
 	// Partial lists the resources that a failed update of the module left in place on the node.
 	Partial []string `json:"partial,omitempty"`

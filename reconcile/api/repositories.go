@@ -95,9 +95,9 @@ type RepositoryHookIn struct {
 	Rotate bool   `json:"rotate,omitempty"`
 }
 
-// RepositoryHookOut lists the webhook URLs to configure on the Git server, one per running catalogue. If no
-// catalogue has a public URL, Addresses holds only the URL path. If no catalogue accepts webhooks, it is
-// empty.
+// RepositoryHookOut lists the webhook URLs to configure on the Git server. Addresses has one URL per running
+// catalogue, and is empty if none accepts webhooks. If no catalogue has a public URL, Addresses holds only
+// the URL path.
 type RepositoryHookOut struct {
 	URL       string   `json:"url"`
 	Addresses []string `json:"addresses"`
@@ -138,8 +138,8 @@ const (
 	CatalogueAbsent = "absent" // has never polled
 )
 
-// Catalogue is the status of the catalogue service, which polls Git repositories. Its last heartbeat time is
-// in the Spoke field. If State is not "ok", the mesh may have missed commits since that heartbeat.
+// Catalogue is the status of the catalogue service, which polls Git repositories. Spoke is the time of the
+// service's last heartbeat. If State is not "ok", the mesh may have missed commits since then.
 type Catalogue struct {
 	State   string    `json:"state"`
 	Message string    `json:"message,omitempty"`

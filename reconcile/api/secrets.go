@@ -25,9 +25,10 @@ type SecretRotateOut struct {
 	Nodes []string `json:"nodes"`
 }
 
-// SecretInfo describes a secret without its value. Origin is "generated" or "given" (set by an operator). If
-// the secret is a credential for another module's service, Name is that service and Provider is the module
-// and node that offer it, such as postgres@n1. Otherwise Provider is empty.
+// SecretInfo describes a secret without its value. Origin is "generated" or "given" (set by an operator).
+//
+// Provider is set only for a credential to another module's service. It has the form module@node, such as
+// postgres@n1. Name is then the name of the service.
 type SecretInfo struct {
 	Node     string    `json:"node"`
 	Module   string    `json:"module"`

@@ -16,10 +16,11 @@ type StateIn struct {
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
-// StateWatched is the status of the mesh.json selected with `mesh repo state`. Commit is the commit in which
-// the file's current content was first seen. Differences is the number of changes that applying the file
-// would make. Error is set if the file cannot be applied. Unused lists the other repositories that contain a
-// mesh.json; Mesh ignores those files.
+// StateWatched is the status of the mesh.json file that the operator selected with `mesh repo state`.
+//
+// Commit is where the file's current content was first seen. Differences counts the changes that applying the
+// file would make. Error explains why the file cannot be applied, if so. Unused lists other repositories
+// whose mesh.json is ignored.
 type StateWatched struct {
 	Repository  string   `json:"repository"`
 	Commit      string   `json:"commit,omitempty"`
@@ -50,9 +51,9 @@ const (
 	StateRemove = "remove"
 )
 
-// StateChange is one difference between a mesh.json and the running mesh. Kind is the kind of object, and
-// Name identifies the object: a repository by its URL, a node by its name, an assignment as module@node, and
-// a suspension by the module's name.
+// StateChange is one difference between a mesh.json and the running mesh. Kind and Name identify the object
+// that differs. Depending on Kind, Name is a repository URL, a node name, "module@node" for an assignment, or
+// a module name for a suspension.
 type StateChange struct {
 	Action string `json:"action"`
 	Kind   string `json:"kind"`

@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// releasesSQL lists the module versions that nodes run, can roll back to, or are pinned to. Its columns are
-// the module, the manifest digest, whether that is the module's current manifest, and whether the version is
-// required. A version that is needed only for a rollback is not required.
+// releasesSQL lists the module versions that nodes run, are pinned to, or can roll back to. Each row has a
+// module name, a manifest digest and two flags. The first flag marks the module's current manifest. The
+// second, "required", is false if the version is needed only for a rollback.
 const releasesSQL = `
 WITH used (module, digest, required) AS (
   SELECT key, value, NOT EXISTS (SELECT FROM mesh.declarations l WHERE l.node = d.node AND (l.epoch, l.generation) > (d.epoch, d.generation))
@@ -31,9 +31,10 @@ WITH used (module, digest, required) AS (
 SELECT module, digest, (module, digest) IN (SELECT module, digest FROM mesh.manifests), bool_or(required)
 FROM used JOIN mesh.manifest_documents USING (module, digest) GROUP BY module, digest ORDER BY module, digest`
 
-// moduleVersionsToBackUp returns the module versions whose images a backup should include: those that are
-// deployed, pinned or kept for rollback. A rollback version that is missing from the registry is skipped; any
-// other missing version is an error.
+// moduleVersionsToBackUp returns the module versions that are deployed, pinned or kept for rollback. A backup
+// should include their images.
+//
+// It fails if the registry lacks a deployed or pinned version. A missing rollback version is skipped.
 func moduleVersionsToBackUp(ctx context.Context, q inventory.Queryer, client *registry.Client) ([]archive.Release, error) {
 	rows, err := q.Query(ctx, releasesSQL)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Installation holds the installer's keys and configuration files that otherwise exist only on the node where
-// the mesh was installed.
+// Installation holds the installer's keys and configuration files. Outside a backup, they exist only on the
+// node where the mesh was installed.
 type Installation struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`

@@ -13,9 +13,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-// Load replaces the rows of the database's tables with those in the backup. The database schema must be at
-// the same version as the backup, and r must not have read any database entries yet. tx needs write access to
-// every table, and superuser rights if a plugin has triggers or cyclic foreign keys.
+// Load replaces the rows of the database's tables with those in the backup.
+//
+// The database must be at the backup's migration version. The reader r must be positioned before the
+// archive's database entries. tx needs write access to every table. If a plugin's tables have triggers or
+// cyclic foreign keys, tx must belong to a superuser.
 func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
 	missing, err := LoadExisting(ctx, tx, r)
 	if err == nil && len(missing) > 0 {
@@ -77,7 +79,7 @@ func missingRelations(ctx context.Context, tx pgx.Tx, all databaseLayout) (missi
 func setReplicationRole(ctx context.Context, tx pgx.Tx, role string) error {
 	_, err := tx.Exec(ctx, `SELECT set_config('session_replication_role', $1, true) WHERE current_setting('is_superuser')::boolean`, role)
 	if err != nil {
-		return fmt.Errorf("set session_replication_role: %w", err)
+		return fmt.Errorf("set PostgreSQL's session_replication_role for the restore: %w", err)
 	}
 	return nil
 }

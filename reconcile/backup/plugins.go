@@ -25,9 +25,8 @@ INSERT INTO mesh.plugin_migrations (name, script) VALUES ($1, $2) ON CONFLICT (n
 	return nil
 }
 
-// RecordPlugins copies the SQL of every applied plugin migration into the database, so that backups can
-// include it. Older Mesh releases did not store the SQL, so this also fills it in for the migrations they
-// applied.
+// RecordPlugins stores the SQL of every applied plugin migration in the database, for use in backups. This
+// includes migrations applied by older Mesh releases, which did not store the SQL.
 func RecordPlugins(ctx context.Context, pool *store.Pool, plugins []extension.Extension) error {
 	for _, plugin := range plugins {
 		for _, m := range plugin.Migrations {
@@ -45,9 +44,8 @@ ON CONFLICT (name) DO UPDATE SET script = excluded.script`, m.Name, m.Checksum()
 	return nil
 }
 
-// RecordingFuncs returns copies of the plugins that record their schema changes. Each migration that is
-// written as a Go function is wrapped to save the DDL that it executes, so that a restore can replay that
-// DDL.
+// RecordingFuncs returns a copy of plugins with a wrapper around each migration that is a Go function. The
+// wrapper saves the DDL statements that the migration executes, so that a restore can replay them.
 func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 	plugins = slices.Clone(plugins)
 	for i := range plugins {
@@ -68,13 +66,13 @@ func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
 	return plugins
 }
 
-// ddlKeyword matches SQL statements that may change the schema. It includes search_path, which determines the
-// schema that later statements change.
+// ddlKeyword matches SQL statements that may create or change database objects. It also matches search_path,
+// because that setting selects the PostgreSQL schema for later statements.
 var ddlKeyword = regexp.MustCompile(`(?i)\b(create|alter|drop|grant|revoke|search_path)\b`)
 
-// ddlRecorder wraps a transaction and records the DDL statements passed to Exec, so that a restore can replay
-// them. Only the SQL text is needed, because PostgreSQL allows no query parameters in DDL. Statements that
-// only change rows are not recorded, because the backup already contains the rows.
+// ddlRecorder wraps a transaction and records its schema changes (DDL), so that a restore can replay them. It
+// records only the SQL text, because DDL cannot have query parameters. It skips row changes, because the
+// backup already contains the rows.
 type ddlRecorder struct {
 	pgx.Tx
 	script strings.Builder

@@ -51,14 +51,16 @@ type databaseLayout struct {
 	Sequences []sequence `json:"sequences"`
 }
 
-// backedUpSQL is a SQL condition on pg_class c and pg_namespace n that selects the tables and sequences to
-// back up. It matches everything in Mesh's schemas ($1). In other schemas it matches only objects that the
-// controller's database role owns, which plugins create.
+// backedUpSQL is a SQL condition that selects the tables and sequences to back up. It matches everything in
+// Mesh's schemas ($1). To cover plugins, it also matches objects in other schemas if the controller's
+// database role owns them. The query must alias pg_class as c and pg_namespace as n.
 const backedUpSQL = `(n.nspname = ANY($1) OR pg_get_userbyid(c.relowner) = current_user AND n.nspname !~ '^(pg_|information_schema$)')`
 
-// tablesSQL lists the tables to back up, each with its columns and the tables that its foreign keys refer to.
-// It omits transaction ID (xid8) columns, whose values are meaningless on another server; a restore fills
-// them with their defaults. If an xid8 column is NOT NULL and has no default, the whole table is omitted.
+// tablesSQL lists the tables to back up, with their columns and foreign key targets.
+//
+// Transaction ID (xid8) columns are omitted, because their values are meaningless on another server. A
+// restore fills them with their defaults. That is impossible for a NOT NULL column without a default, so a
+// table with such an xid8 column is omitted entirely.
 const tablesSQL = `
 SELECT n.nspname, c.relname,
   array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE a.atttypid <> 'xid8'::regtype AND a.attgenerated = ''),

@@ -19,10 +19,12 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// modulesSQL selects each module's name, manifest digest, repository and a control-plane flag. The flag is
-// set for two kinds of module on the mesh's first node: the builder, and those assigned by the installer. The
-// digest is the newest one, unless a control-plane module is pinned to another. $1 is the first node's name,
-// $2 is builderModule and $3 is inventory.OriginGenesis.
+// modulesSQL selects each module's name, manifest digest and repository, and whether it is a control-plane
+// module.
+//
+// The control-plane modules are on the mesh's first node ($1). They are the builder ($2) and the modules that
+// the installer assigned (origin $3). A pinned control-plane module yields its pinned digest. Every other
+// module yields its newest digest.
 const modulesSQL = `
 SELECT m.module, coalesce(a.pinned, m.digest), coalesce(m.document->'source'->>'repository', ''), a.module IS NOT NULL
 FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module AND a.node = $1 AND (a.origin = $3 OR a.module = $2)
@@ -202,8 +204,9 @@ func writeArtifacts(ctx context.Context, client *registry.Client, file *archive.
 	return nil
 }
 
-// Artifacts uploads the backup's blobs and manifests to a registry. An upload may need to read a blob more
-// than once, so spool must buffer the blob and return a function that opens the buffered copy.
+// Artifacts uploads the backup's blobs and OCI manifests to a registry. An upload may need to read a blob
+// more than once. The spool callback must therefore save a copy of the blob and return a function that opens
+// the copy.
 func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spool func(io.Reader) (func() (io.ReadCloser, error), error)) error {
 	name, _, err := r.Next()
 	for err == nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sealBuildAccess collects the registry logins, mirrors, build secrets and node addresses that a repository's
-// builds need. It returns one encrypted copy per builder, or nil if there is nothing to send. It is called
-// for every build job, so builders that are added later get a copy too.
+// sealBuildAccess encrypts the access data for a repository's builds: registry logins, mirrors, build secrets
+// and node addresses. It returns one encrypted copy per builder, or nil if there is no such data. The copies
+// are recreated for every build job, so newly added builders are included.
 func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, url string) (map[string]schema.Sealed, error) {
 	access, err := b.loadRegistryLoginsAndMirrors(ctx, q)
 	if err != nil {
@@ -23,13 +23,13 @@ func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, url s
 	if access.Secrets, err = b.decryptBuildSecrets(ctx, q, url); err != nil {
 		return nil, err
 	}
-	// Builds must not connect to the mesh's nodes, so list their addresses. Each builder already blocks its
-	// own machine. If there is only one builder, its node is therefore left out.
+	// List the nodes' addresses, so that builders can stop builds from connecting to them. A builder always
+	// blocks its own machine, so a node is listed only if a builder is assigned to some other node.
 	err = q.QueryRow(ctx, `
 SELECT array_agg(DISTINCT n.address) FROM mesh.nodes n
 WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = $1 AND a.node <> n.name)`, builderModule).Scan(&access.Nodes)
 	if err != nil {
-		return nil, fmt.Errorf("list node addresses: %w", err)
+		return nil, fmt.Errorf("list node addresses that builds must not connect to: %w", err)
 	}
 	if len(access.Registries)+len(access.Mirrors)+len(access.Secrets)+len(access.Nodes) == 0 {
 		return nil, nil
@@ -40,7 +40,7 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 	}
 	rows, err := q.Query(ctx, `SELECT node, public_key FROM mesh.builders WHERE public_key IS NOT NULL`)
 	if err != nil {
-		return nil, fmt.Errorf("list builder keys: %w", err)
+		return nil, fmt.Errorf("list the builders' public keys: %w", err)
 	}
 	sealed := map[string]schema.Sealed{}
 	var node string

@@ -141,8 +141,8 @@ FROM mesh.builders b ORDER BY b.node`)
 }
 
 // syncBuilderKeysToCatalogue registers the builders' public keys with the catalogue and unregisters the keys
-// of removed builders. It runs when a key is issued, and periodically to handle removed nodes and a catalogue
-// that starts late.
+// of removed builders. It runs whenever a key is issued. It also runs periodically, in case a node was
+// removed or the catalogue had not started yet.
 func (b *Builds) syncBuilderKeysToCatalogue(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	ready, err := hasTable(ctx, run.Store, instancesTable)
 	if err != nil || !ready {

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
-// Limits on a repository's build secrets. A build job contains one sealed copy of them per builder, and must
-// fit in one broker message.
+// Size limits for a repository's build secrets. They are needed because a build job must fit in one broker
+// message, and the job contains an encrypted copy of the secrets for every builder.
 const (
 	maxSecretBytes           = 64 << 10
 	maxRepositorySecretBytes = 128 << 10

@@ -97,9 +97,9 @@ func (b *Builds) recordCancelledResult(ctx context.Context, tx pgx.Tx, id string
 	return storeBuildResult(ctx, tx, builder, result)
 }
 
-// syncCancellationSignal creates or removes the marker that tells builders that a build is cancelled. The
-// marker is a RabbitMQ queue binding, and builders poll for it. It must exist for as long as a builder could
-// still receive the job, so it is removed only once a result arrives or the build queue is empty.
+// syncCancellationSignal creates or removes a build's cancellation marker, a RabbitMQ queue binding that
+// builders poll for. The marker must stay while a builder could still receive the cancelled job. It is
+// therefore removed only when the build's result arrives or the build queue is empty.
 func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var cancelled, answered *time.Time
 	var bound bool
@@ -128,8 +128,10 @@ func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run,
 	})
 }
 
-// recordCancelAck records that a builder has acknowledged a build's cancellation. It also schedules the
-// removal of the RabbitMQ queue binding that signalled the cancellation (see [bus.KeyBuildCancelled]).
+// recordCancelAck records that a builder has acknowledged a build's cancellation.
+//
+// A cancellation is signalled by a RabbitMQ queue binding (see [bus.KeyBuildCancelled]). That binding is no
+// longer needed, so its removal is scheduled.
 func recordCancelAck(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	tag, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled_at IS NOT NULL AND answered_at IS NULL`, id)
@@ -144,9 +146,9 @@ UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled
 
 // sweepCancelledBuilds records a build as cancelled if its builder did not confirm the cancellation in time.
 //
-// It also maintains the RabbitMQ bindings that tell builders which builds are cancelled. It recreates any
-// that the broker lost. If the build queue is empty, it removes those of finished builds, which can no longer
-// start.
+// Builders learn that a build is cancelled from a RabbitMQ binding, so the sweep also recreates bindings that
+// the broker lost. It removes a finished build's binding only if the build queue is empty, because then no
+// builder can still start that build.
 func (b *Builds) sweepCancelledBuilds(ctx context.Context, run *extension.Run, queueEmpty bool) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `

@@ -59,7 +59,8 @@ func checkCredential(address string, c schema.RepositoryCredential) error {
 	return nil
 }
 
-// sealAndStoreRepositorySecret seals a repository secret to the key of every catalogue instance and stores it in the catalogue.
+// sealAndStoreRepositorySecret stores a repository secret in the catalogue's database, with one encrypted
+// copy for each catalogue instance.
 func sealAndStoreRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaintext []byte) error {
 	ready, err := hasTable(ctx, tx, instancesTable)
 	if err != nil {
@@ -144,14 +145,14 @@ FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 	return nil
 }
 
-// sealTimeout is how long the controller delays a build job while the catalogue encrypts the repository's
-// credential for a builder. After that the job is sent anyway, and the builder reports the missing
+// sealTimeout limits how long a build job waits for its repository credential, which the catalogue must first
+// encrypt for a builder. On timeout, the controller sends the job anyway and the builder reports the missing
 // credential.
 const sealTimeout = time.Minute
 
-// repositoryCredentialsByBuilder returns one copy of a Git repository's credential for each builder,
-// encrypted to that builder's key. ready is false if the repository has a credential but the catalogue has
-// not created any of those copies yet.
+// repositoryCredentialsByBuilder returns a Git repository's credential, encrypted separately for each
+// builder. The catalogue creates these encrypted copies. ready is false if the credential exists but has no
+// copies yet.
 func repositoryCredentialsByBuilder(ctx context.Context, q inventory.Queryer, url string) (credentials map[string]schema.Sealed, ready bool, err error) {
 	has, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !has {

@@ -19,12 +19,12 @@ import (
 // module is not marked as failed, so `mesh build --behind` tries it again.
 const reasonOutdated = "BuilderOutdated"
 
-// adaptJobToBuilderVersions ensures that every connected builder can parse a build job, and reports whether
-// to publish the job now.
+// adaptJobToBuilderVersions ensures that every connected builder can parse a build job, since any of them may
+// receive it. It reports whether to publish the job now.
 //
-// Any builder may receive the job, and older builders reject unknown fields. If one is connected, the job's
-// newer optional fields are dropped. That lets an old builder build its own upgrade. If the job cannot do
-// without a newer field, the build fails and tells the user to upgrade the builder.
+// Old builders reject unknown fields. While an old builder is connected, newer optional fields are dropped
+// from the job, so that the builder can still build its own upgrade. If the job requires a newer field, the
+// build fails and tells the user to upgrade the builder.
 func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.Run, job *schema.Job) (bool, error) {
 	required, err := requiredBuilderFeatures(ctx, run.Store, *job)
 	if err != nil {
@@ -75,9 +75,9 @@ WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.d
 	return append(required, module.NewFields()...), nil
 }
 
-// nodesWithOutdatedBuilder returns the nodes whose connected builder predates BuildKit support
-// ([bus.FeatureApplications]). known is false if no builder is connected, or if a builder connected so
-// recently that the broker does not list its connection yet.
+// nodesWithOutdatedBuilder returns the nodes whose builder is too old to support BuildKit
+// ([bus.FeatureApplications]). It checks only builders that are connected to the broker. known is false if
+// there are none, or if the broker's connection list does not yet include them all.
 func (b *Builds) nodesWithOutdatedBuilder(ctx context.Context) (nodes []string, known bool, _ error) {
 	consumers := b.Consumers(ctx)
 	if consumers == 0 {

@@ -27,9 +27,9 @@ func (b *Builds) registryLoginAPIMethods() []extension.Method {
 	}
 }
 
-// registryPermissionOptions makes an API method require permission on the external registry named in its
-// request. The registry's hostname also appears in the audit log. An invalid hostname is replaced by "",
-// because it may be a URL that contains a password.
+// registryPermissionOptions returns API method options that require permission on an external registry. The
+// host callback extracts the registry's hostname from the request. An invalid hostname is replaced by "",
+// because it may be a URL with a password and would be written to the audit log.
 func registryPermissionOptions[In any](host func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("registry", func(in In) string {
 		parsed, _ := registry.ParseHost(host(in))

@@ -49,9 +49,9 @@ FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_i
 	return &f, nil
 }
 
-// setStateRepository sets or clears the repository whose mesh.json defines the desired state. Anyone who can
-// commit to that repository controls every deployment, so the setting is never replaced implicitly: it must
-// be cleared first.
+// setStateRepository sets or clears the repository whose mesh.json defines the desired state. To switch
+// repositories, the operator must clear the setting first. The extra step is deliberate: anyone who can
+// commit to the repository controls every deployment.
 func setStateRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryStateIn) error {
 	ready, err := hasTable(ctx, tx, meshFilesTable)
 	if err != nil {

@@ -227,8 +227,9 @@ func (b *Builds) Statuses(ctx context.Context, q inventory.Queryer) ([]api.Modul
 	return out, nil
 }
 
-// Parts returns each module's provisions and requirements for the dependency graph. They come from the
-// module's source, or from its manifest if no watched repository contains it.
+// Parts returns the services that each module provides and requires, for the dependency graph. It reads them
+// from the module's source. For a module that is in no watched repository, it uses the built manifest
+// instead.
 func (b *Builds) Parts(ctx context.Context, q inventory.Queryer) ([]graph.Module, error) {
 	index, err := b.loadModules(ctx, q)
 	if err != nil {

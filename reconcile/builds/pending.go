@@ -25,7 +25,7 @@ type pendingBuild struct {
 func lockPendingBuilds(ctx context.Context, tx pgx.Tx, job schema.Job) ([]pendingBuild, error) {
 	source := job.Repository + "\n" + job.Path + "\n" + job.Ref
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtextextended('build ' || $1, 0))`, source); err != nil {
-		return nil, fmt.Errorf("lock pending builds: %w", err)
+		return nil, fmt.Errorf("acquire the database lock for pending builds: %w", err)
 	}
 	rows, err := tx.Query(ctx, `
 SELECT id, job, started_at FROM mesh.builds
@@ -51,12 +51,12 @@ WHERE outcome = '' AND cancelled_at IS NULL AND repository = $1 AND path = $2 AN
 	return pending, nil
 }
 
-// queueOrReusePendingBuild queues a build, unless an unfinished build will produce the same result, in which
-// case it returns that one.
+// queueOrReusePendingBuild returns an unfinished build that will produce the same result as job. If there is
+// none, it queues a new build, which supersedes any that have not started.
 //
-// To be reused, a build must have the same options and must include the module's latest commit. Builds fetch
-// their source when they start, so this holds if the build is still queued, or if it started after that
-// commit was detected. When a new build is queued, it supersedes the ones that have not started.
+// A build is reusable if it has the same options and will include the module's latest commit. A build fetches
+// its source when it starts, so it must either still be queued or have started after that commit was
+// detected.
 func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job plannedJob) (api.Build, error) {
 	pending, err := lockPendingBuilds(ctx, tx, job.Job)
 	if err != nil {
@@ -81,8 +81,8 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 	return b.queueBuild(ctx, c, tx, caller, job)
 }
 
-// cancelOlderPendingBuilds cancels the unfinished builds that a successful build makes obsolete: those
-// requested earlier for the same repository, path and ref. Their manifests would be ignored.
+// cancelOlderPendingBuilds cancels unfinished builds once a newer build of the same repository, path and ref
+// has succeeded. The older builds' manifests would be ignored anyway.
 func (b *Builds) cancelOlderPendingBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
 	if result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil

@@ -21,9 +21,11 @@ WHERE platform ~ '^[a-z0-9]+/[a-z0-9_]+$'`).Scan(&platforms)
 	return platforms, nil
 }
 
-// defaultUpstreamPlatforms chooses which platforms of the module's upstream images to copy into the mesh's
-// registry, when module.json does not say. A nil result means all platforms. needsRebuild is true if a node
-// now needs a platform that the last build did not copy.
+// defaultUpstreamPlatforms returns the platforms, such as linux/amd64, for which the module's external images
+// are copied into the mesh's registry. Nil means all. The result applies only to images that list no
+// platforms in module.json.
+//
+// needsRebuild is true if a node now needs a platform that the last build did not copy.
 func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (platforms []string, needsRebuild bool) {
 	if m.document == nil {
 		return nil, false
@@ -50,8 +52,8 @@ func (m *moduleBuildState) defaultUpstreamPlatforms(nodePlatforms []string) (pla
 	return slices.Compact(platforms), needsRebuild
 }
 
-// lastBuildCopiedAllPlatforms reports whether the last build copied the module's upstream images with all of
-// their platforms. It ignores images for which module.json selects specific platforms.
+// lastBuildCopiedAllPlatforms reports whether the module's last build copied every platform variant, such as
+// linux/arm64, of each upstream image. An image is ignored if module.json limits it to specific platforms.
 func (m *moduleBuildState) lastBuildCopiedAllPlatforms() bool {
 	for name, built := range m.artifacts {
 		if built.Upstream != nil && built.Digest != built.Upstream.Digest && len(m.document.Artifacts[name].Platforms) == 0 {

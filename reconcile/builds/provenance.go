@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// IssueSigningKey derives a provenance signing key pair from a builder's private key, and stores the pair's
-// public key. It revokes the builder's previous signing key.
+// IssueSigningKey registers the key with which a builder signs provenance, and revokes the previous one. The
+// signing key is derived from the builder's private key. Only its public key is stored.
 func IssueSigningKey(ctx context.Context, tx pgx.Tx, builder string, private []byte) error {
 	key, err := pki.BuilderSigningKey(private)
 	if err != nil {

@@ -67,12 +67,12 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	})
 }
 
-// republishAfter is how old a build job must be before its absence from the broker's queue is taken to mean
-// that it was lost. The broker's message counts lag, so a newer job may not have been counted yet.
+// republishAfter is the minimum age at which a build job can be considered lost. The broker's message counts
+// lag, so a queue that holds a newer job may still look empty.
 const republishAfter = 30 * time.Second
 
-// republishLostJobs sends the jobs of pending builds again if the broker has lost them. It assumes so if
-// builds are pending but the build queue has no messages, either ready or unacknowledged.
+// republishLostJobs resends build jobs that the broker has lost. Jobs count as lost when builds are pending
+// but the build queue is empty, with no unacknowledged messages either.
 func (b *Builds) republishLostJobs(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	var open int
 	err := run.Store.QueryRow(ctx, `
@@ -97,8 +97,8 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval OR cancelle
 	})
 }
 
-// republishJobs schedules the jobs of pending builds to be sent to the broker again, if they were last sent
-// more than minAge ago.
+// republishJobs finds unfinished builds that were sent to the broker more than minAge ago, and queues them to
+// be sent again.
 func (b *Builds) republishJobs(ctx context.Context, c *extension.Context, tx pgx.Tx, minAge time.Duration) error {
 	rows, err := tx.Query(ctx, `
 UPDATE mesh.builds SET published_at = NULL

@@ -145,8 +145,9 @@ func (b *Builds) FindByPrefix(ctx context.Context, q inventory.Queryer, prefix s
 WHERE starts_with(commit, $1) OR starts_with(digest, 'sha256:' || $1) OR starts_with(id, $1) ORDER BY requested_at DESC LIMIT 100`, prefix)
 }
 
-// SourceOf returns the repository, path and commit of the module's newest build whose manifest digest starts
-// with prefix, or nil if there is no such build. It implements [extension.Builds].
+// SourceOf returns the repository, path and commit that a module manifest was built from. prefix is the start
+// of the manifest's digest. SourceOf uses the newest matching build, and returns nil if there is none. It
+// implements [extension.Builds].
 func (*Builds) SourceOf(ctx context.Context, q extension.Queryer, module, prefix string) (*schema.Source, error) {
 	var source schema.Source
 	err := q.QueryRow(ctx, `

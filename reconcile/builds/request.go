@@ -158,9 +158,9 @@ func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJo
 	}
 	var rebuild bool
 	job.Platforms, rebuild = m.defaultUpstreamPlatforms(platforms)
-	// Let the builder reuse the current manifest, unless an upstream image must be copied again. That is
-	// needed if the image's tag has moved to another digest, or if the mesh's copy lacks a platform that a
-	// node uses.
+	// Let the builder reuse the current module manifest only if the mesh's copies of its upstream images are
+	// up to date. A copy is out of date if the upstream tag has moved, or if the copy lacks a node's
+	// platform.
 	if m.manifest != nil && len(m.manifest.Moved) == 0 && !rebuild {
 		job.Current = &schema.CurrentManifest{Digest: m.manifest.Digest, Tree: m.manifest.Tree, Recipe: m.manifest.Recipe}
 	}
@@ -176,9 +176,9 @@ func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, pla
 		}
 		job := b.jobForModule(module, platforms)
 		if in.Ref != "" && in.Ref != module.ref {
-			// The job's commit and tree belong to the ref that the catalogue watches. The caller wants a
-			// different ref, so clear them. Keep the module's current manifest (job.Current), which the
-			// builder can reuse if the files are identical.
+			// The caller wants a different ref from the one that the catalogue watches. Clear the commit and
+			// tree, which describe the watched ref. Keep job.Current, the module's current manifest: the
+			// builder can reuse it if both refs have the same files.
 			job.Ref, job.commit, job.tree, job.seen = in.Ref, "", "", time.Time{}
 		}
 		return job

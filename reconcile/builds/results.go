@@ -22,9 +22,9 @@ const maxLog = 64 << 10
 // errRefused marks a build result that failed validation.
 var errRefused = errors.New("build result refused")
 
-// handleBuildResultMessage records a build result received from the broker. A message that is not from a
-// builder, or matches no requested build, is recorded as rejected and dropped. After a database error the
-// message is requeued.
+// handleBuildResultMessage records a build result received from the broker. It rejects messages that do not
+// come from a builder or do not match a requested build, and records each rejection. A database error
+// requeues the message.
 func (b *Builds) handleBuildResultMessage(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {
@@ -126,7 +126,7 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	case errors.Is(err, pgx.ErrNoRows):
 		return fmt.Errorf("%w: build %s was never requested", errRefused, result.ID)
 	case err != nil:
-		return fmt.Errorf("lock build %s to record its result: %w", result.ID, err)
+		return fmt.Errorf("lock the database row of build %s to record its result: %w", result.ID, err)
 	case outcome != "":
 		return nil
 	}
@@ -185,9 +185,10 @@ func recipeHashOfResult(result schema.Result) string {
 	return ""
 }
 
-// makeManifestCurrent makes the manifest in a build result the module's current version. It does nothing if
-// the module's name belongs to a different repository or directory, or if the current version comes from a
-// build that was requested later.
+// makeManifestCurrent makes the manifest in a build result the module's current version.
+//
+// It ignores the result if a more recently requested build has already produced the current version. It also
+// ignores the result if another repository or directory owns the module's name.
 func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
 	if result.Manifest == nil || result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil
@@ -226,9 +227,11 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 	return inventory.InvalidateUsers(ctx, c, tx, result.Module)
 }
 
-// isBuiltFromModuleDirectory reports whether result was built from the repository and directory on record for
-// its module. The check is needed because several directories can declare the same module name. It compares
-// with the catalogue's record, or else with the existing manifest. With neither, it returns true.
+// isBuiltFromModuleDirectory reports whether result was built from its module's known repository and
+// directory. This matters because several directories can declare the same module name.
+//
+// The known location comes from the catalogue, falling back to the module's existing manifest. If no location
+// is known, the function returns true.
 func (b *Builds) isBuiltFromModuleDirectory(ctx context.Context, tx pgx.Tx, result schema.Result, existing inventory.ManifestRow, exists bool) (bool, error) {
 	f := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
 	if err := addCatalogueModulesToIndex(ctx, tx, f); err != nil {

@@ -22,22 +22,20 @@ func HoldRequests(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// LockRequestsShared must be called before recording a build request. It waits while [HoldRequests] is
-// blocking new requests, and then holds the same lock in shared mode until tx ends.
+// LockRequestsShared takes the build request lock in shared mode until tx ends. Call it before recording a
+// build request. It waits while [HoldRequests] holds the lock to block new requests.
 func LockRequestsShared(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock_shared(hashtext('mesh.builds'))`); err != nil {
-		return fmt.Errorf("wait for the build request lock: %w", err)
+		return fmt.Errorf("acquire the database lock for recording a build request: %w", err)
 	}
 	return nil
 }
 
-// ModulesBeingBuilt returns the modules that have an unfinished build, or whose build output has yet to be
-// copied to the active registry. If since is not zero, it also returns the modules with a build that finished
-// since then.
+// ModulesBeingBuilt returns the modules that have an unfinished build, or build output that is not yet in the
+// active registry. A non-zero since also includes builds that finished at or after that time.
 //
-// A build learns its module's name only when it reads module.json. To be safe, the list therefore includes
-// every module ever built from the same repository and path. It contains "" if a build's module name is not
-// known yet.
+// A build's module name is unknown until the builder reads module.json. Such a build appears in the list as
+// "". To be safe, each build also adds every module ever built from its repository and path.
 func ModulesBeingBuilt(ctx context.Context, q inventory.Queryer, since time.Time) ([]string, error) {
 	var after *time.Time
 	if !since.IsZero() {

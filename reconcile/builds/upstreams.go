@@ -36,8 +36,9 @@ type Upstreams interface {
 	Close()
 }
 
-// upstreamTags maps the image tags that a manifest was built from to their digests at build time. It covers
-// mirrored images and base images from other modules. Digest references cannot change and are skipped.
+// upstreamTags maps each image tag that a module's build used, such as postgres:15, to the tag's digest at
+// build time. It includes images mirrored from external registries, and base images built by other modules.
+// Images referenced by digest are skipped, because they cannot change.
 func upstreamTags(manifest *schema.Manifest) map[string]string {
 	found := map[string]string{}
 	for _, artifact := range manifest.Artifacts {
@@ -100,8 +101,8 @@ func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, _ string
 // recordUpstreamTagLookup stores the digest that an image tag resolved to. If the lookup failed, it stores
 // the error and keeps the previous digest.
 //
-// polledAt must be the time at which the poll started. A build that ran during the poll may have used a newer
-// digest, and a later timestamp would make that build look out of date.
+// polledAt must be the start of the poll, not its end. A build during the poll may already use a newer
+// digest. With the end time, the poll's older digest would appear to supersede the build's.
 func recordUpstreamTagLookup(ctx context.Context, tx pgx.Tx, reference, digest string, polledAt time.Time, lookupErr error) error {
 	var err error
 	if lookupErr != nil {

@@ -66,8 +66,8 @@ func (f *progressFeed) addProgress(progress schema.Progress) {
 	}
 }
 
-// notifyBuildEnded wakes the watchers of all builds. When one build finishes, it can make other builds
-// obsolete and end them too.
+// notifyBuildEnded wakes every watcher, not just those of the build that ended. A finished build can make
+// other builds obsolete, which ends those builds too.
 func (f *progressFeed) notifyBuildEnded() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -100,9 +100,10 @@ func (f *progressFeed) readProgressSince(cursor int64, ids []string) ([]schema.P
 	return out, f.sequence
 }
 
-// handleBuilderReply handles the progress and result messages that builders send to this controller's reply
-// queue. A result only wakes the clients that are watching the build. The broker also routes it to the shared
-// results queue, and handleBuildResultMessage stores it from there.
+// handleBuilderReply handles build progress and results from this controller's reply queue.
+//
+// It does not store results; it only wakes the clients that are watching the build. handleBuildResultMessage
+// receives and stores its own copy of each result from the shared results queue.
 func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {

@@ -102,8 +102,9 @@ var (
 	rentFor = api.Call[api.None, api.Reservation]{Group: "rooms", Method: "rentFor", Action: "mesh:rooms:write", Kind: api.Mutation}
 )
 
-// gpuReservingExtension returns a test extension with two API methods: rent reserves a GPU as the caller, and
-// rentFor has the extension call rent on the caller's behalf. The extension stores its Context in *captured.
+// gpuReservingExtension returns a test extension with two API methods. "rent" reserves a GPU for the caller.
+// "rentFor" does so indirectly, by calling "rent" from inside the extension. The extension stores its Context
+// in *captured.
 func gpuReservingExtension(captured **extension.Context) extension.Extension {
 	return extension.Extension{
 		Name: "rooms", Catalog: extension.Catalog{Actions: []string{rent.Action}},

@@ -49,8 +49,8 @@ WHERE l.id LIKE 'later%'`)
 	m.exec(`ANALYZE`)
 }
 
-// BenchmarkReserve creates reservations through the API, 16 at a time, on 5,000 nodes, with and without
-// 100,000 future reservations.
+// BenchmarkReserve makes 16 concurrent API calls that create reservations in a mesh of 5,000 nodes. Each case
+// runs twice: on an empty mesh, and with 100,000 future reservations already booked.
 func BenchmarkReserve(b *testing.B) {
 	for _, later := range []int{0, 100_000} {
 		for name, in := range map[string]api.ReservationIn{"plain": coresRequest(1), "for a day": coresRequest(1), "a device for a day": gpuRequest(1)} {

@@ -74,21 +74,22 @@ INSERT INTO mesh.bookings (allocation, module, atom, node, holder, starts_at, en
 SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
 		allocation, module, bookIDs, m.node, m.module, m.period.From, nilIfZero(m.period.To))
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("book devices for module %s on node %s: %w", m.module, m.node, err)
+		return fmt.Errorf("reserve devices for module %s on node %s: %w", m.module, m.node, err)
 	}
 	return nil
 }
 
-// transferDevicesToAssignment is called when an operator manually assigns a module that the scheduler had
-// placed through reservation r. It moves r's device bookings to the new assignment, so that the running
-// module keeps its devices. It skips devices that are also booked for a later period, because an assignment's
-// bookings never expire.
+// transferDevicesToAssignment lets a running module keep its devices when an operator replaces its scheduler
+// reservation with a manual assignment. It moves the device bookings from reservation r to the assignment.
+//
+// A device that is also booked for a later period is skipped. An assignment's booking never expires, so the
+// two bookings would overlap.
 func transferDevicesToAssignment(ctx context.Context, tx pgx.Tx, r *reservation) error {
 	if !r.demandsDevices() {
 		return nil
 	}
 	if _, err := tx.Exec(ctx, lockNodesSQL, r.nodeNames()); err != nil {
-		return fmt.Errorf("lock the nodes booked by reservation %s: %w", r.ID, err)
+		return fmt.Errorf("acquire database locks on the nodes booked by reservation %s: %w", r.ID, err)
 	}
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.bookings b SET allocation = NULL, module = a.module, ends_at = NULL
@@ -104,8 +105,9 @@ WHERE l.reservation = $1 AND b.allocation = l.id AND d.id = b.atom AND b.starts_
 	return nil
 }
 
-// recomposeNodesWithDeviceClaims recomputes the declaration of each node whose modules claim devices, which
-// retries their device bookings. If node is not empty, it considers only that node.
+// recomposeNodesWithDeviceClaims retries the booking of devices, such as GPUs. It does so by recomputing the
+// declaration of every node with a module that claims a device. If node is not empty, only that node is
+// considered.
 func recomposeNodesWithDeviceClaims(ctx context.Context, ext *extension.Context, tx pgx.Tx, node string) error {
 	nodes, err := queryStrings(ctx, tx, `
 SELECT DISTINCT a.node FROM mesh.assignments a JOIN mesh.manifests m ON m.module = a.module

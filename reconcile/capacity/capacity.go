@@ -1,13 +1,14 @@
 // Package capacity is the extension that tracks node resources and manages reservations.
 //
-// A reservation requests resources for a period of time. [placement.Plan] chooses its nodes from an in-memory
-// cache. The cache may be stale, so the chosen nodes are locked, re-read and planned again before booking,
-// and a database constraint is the final guard against double booking. A reservation that fits nowhere stays
-// pending, with a reason, until it fits. A reservation for a module also assigns the module to the chosen
-// node.
+// A reservation requests resources for a period of time. It stays pending, with a reason, until a node has
+// room. A reservation for a module also assigns the module to the chosen node.
 //
-// The devices that a module claims are booked with its reservation, or with its assignment if it has no
-// reservation. Composition keeps these bookings up to date through [Capacity.Book].
+// [placement.Plan] chooses nodes from an in-memory cache, which may be stale. So before booking, this package
+// locks the chosen nodes, re-reads them and plans again. A database constraint is the final guard against
+// double booking.
+//
+// A module's devices, such as GPUs, are booked under its reservation, or under its assignment if it has no
+// reservation. [Capacity.Book] updates these bookings when a node's declaration is computed.
 package capacity
 
 import (
@@ -34,8 +35,8 @@ const (
 	// PlacerInline chooses a reservation's nodes immediately, in the transaction that creates the
 	// reservation.
 	PlacerInline = "inline"
-	// PlacerPoolLease queues new reservations instead of placing them immediately. A scheduler process then
-	// places each pool's reservations one at a time.
+	// PlacerPoolLease queues new reservations instead of choosing their nodes immediately. A scheduler
+	// process then works through each node pool's queue, one reservation at a time.
 	PlacerPoolLease = "pool-lease"
 )
 

@@ -10,8 +10,9 @@ import (
 const nvidiaVendorID = "0x10de"
 
 // markDevicesOnSameGPUAsBooked prevents an NVIDIA card from being booked twice. Each card appears as two
-// devices, /dev/nvidiaN and /dev/dri/renderDN. If one is booked, this marks the other as booked too. The
-// database cannot detect that conflict, so concurrent bookings must lock the node.
+// devices, /dev/nvidiaN and /dev/dri/renderDN. If either device is booked, the other is marked as booked too.
+//
+// The database cannot detect that two devices share a card, so callers must lock the node while booking.
 func markDevicesOnSameGPUAsBooked(devices []placement.Atom, bookings map[int64][]placement.Held) {
 	for i, a := range devices {
 		if len(bookings[a.ID]) == 0 {

@@ -52,15 +52,17 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 		}
 	}
 	if _, err := tx.Exec(ctx, lockNodesSQL, []string{node}); err != nil {
-		return nil, fmt.Errorf("lock node %s to book its devices: %w", node, err)
+		return nil, fmt.Errorf("acquire the database lock for reserving devices on node %s: %w", node, err)
 	}
 	unmet, err := c.bookClaimedDevices(ctx, tx, admitted)
 	return append(overQuota, unmet...), err
 }
 
 // deviceBookingsMatchClaims reports whether each module in claimants has booked exactly the devices that it
-// claims. It must not take the node's booking lock, because that could deadlock: the caller has already
-// locked the node's database rows, and the holder of the booking lock may be waiting for those rows.
+// claims.
+//
+// Taking the node's booking lock here could deadlock. The caller has already locked the node's database rows.
+// Another transaction may hold the booking lock while it waits for those rows.
 func deviceBookingsMatchClaims(ctx context.Context, tx pgx.Tx, node string, claimants []deviceClaimant) (bool, error) {
 	nodes, err := readNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
@@ -72,8 +74,8 @@ func deviceBookingsMatchClaims(ctx context.Context, tx pgx.Tx, node string, clai
 	}), nil
 }
 
-// findModulesClaimingDevices returns the modules on node that claim devices or still have some booked, sorted
-// by name. It omits those whose bookings reconcileReservations manages.
+// findModulesClaimingDevices returns the node's modules that request devices or still hold device bookings,
+// sorted by name. A module is omitted if its bookings are managed by reconcileReservations.
 func (c *Capacity) findModulesClaimingDevices(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]deviceClaimant, error) {
 	bookings, err := readDeviceBookings(ctx, tx, node)
 	if err != nil {
@@ -155,11 +157,11 @@ func (m deviceClaimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
 	return checkDemandWithinQuota(ctx, tx, r.Wanted.Tenant, increase)
 }
 
-// bookClaimedDevices reserves the devices that the modules on one node request, and returns the modules that
-// could not get them. The caller must have locked the node.
+// bookClaimedDevices reserves devices for the modules on one node, and returns the modules that could not get
+// theirs. The caller must have locked the node.
 //
-// Updating one module's bookings can free devices for another. So the unsuccessful modules are retried until
-// no more of them succeed.
+// Updating one module's reservation can free a device for another module, so failures are retried until a
+// pass makes no progress.
 func (c *Capacity) bookClaimedDevices(ctx context.Context, tx pgx.Tx, claimants []deviceClaimant) ([]api.Blocked, error) {
 	const remedy = "free a device (mesh capacity lists the holders), use another node, or lower the claim in module.json"
 	for {
@@ -202,8 +204,8 @@ func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m deviceClaiman
 	return "", scheduleReconcile(ctx, c.ext, tx, time.Time{}) // a pending reservation may fit now
 }
 
-// computeBookingChanges returns the IDs of the devices to release and to book so that the module's device
-// claims are met. If too few devices are available, shortage describes what is missing.
+// computeBookingChanges compares the devices that the module holds with those it needs. It returns the IDs of
+// the devices to release and to add. If too few devices are available, shortage describes what is missing.
 func (m deviceClaimant) computeBookingChanges(devices []placement.Atom, held []int64) (release, add []int64, shortage string) {
 	picked, shortage := m.pickDevices(devices, held)
 	if m.reservation == nil || !m.reservation.Wanted.WholeNode {

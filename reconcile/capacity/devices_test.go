@@ -145,8 +145,8 @@ func (m *mesh) addNVIDIANode(first, second string) {
 	})
 }
 
-// bookClaimedDevices books a module's claimed devices on node n1, as computing the node's declaration would.
-// It fails instead of waiting for a lock.
+// bookClaimedDevices reserves devices for a module on node n1, as the controller does when it computes a
+// declaration. It fails the test if it waits five seconds for a database lock.
 func (m *mesh) bookClaimedDevices(module string, claims ...schema.Claim) {
 	m.t.Helper()
 	m.inTx(func(tx pgx.Tx) error {

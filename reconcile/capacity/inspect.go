@@ -26,8 +26,8 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 		return out, err
 	}
 	r := newReplica(existing, replicaSpec{PlaceIn: in})
-	// The explanation is normally for one additional replica. A request that sets requirements but no replica
-	// count adds none, so explain the placement of the first existing replica instead.
+	// By default, explain where a new replica would be placed. If the request only changes the requirements
+	// of existing replicas, explain where the first of them would be placed.
 	changes := in.Wanted != nil && in.Replicas == nil && len(existing) > 0
 	if changes {
 		r.ID, r.Allocations = existing[0].ID, existing[0].Allocations
@@ -139,8 +139,8 @@ func (c *Capacity) showCapacity(ctx context.Context, m *extension.MethodContext,
 	return out, err
 }
 
-// Admit checks whether an operator may assign module to node directly. It fails if a scheduler plugin
-// objects, or if the whole node or one of the module's ports or roles is reserved for someone else.
+// Admit checks whether an operator may assign module directly to node. It fails if someone else has reserved
+// the whole node, or a port or role that the module needs. A scheduler plugin can also reject the assignment.
 func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, admission *placement.Admission) error {
 	needs, _, err := loadRequirements(ctx, tx, module, "")
 	if err != nil {

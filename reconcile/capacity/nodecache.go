@@ -12,8 +12,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// nodeCache caches the state of all nodes. It may be stale or contain rolled-back bookings, so booking
-// re-reads the chosen nodes under a lock. Cached nodes are immutable; updates replace them.
+// nodeCache caches the state of all nodes. Cached nodes are immutable; updates replace them.
+//
+// The cache may be stale, or may include reservations from a transaction that was rolled back. Callers must
+// therefore lock and re-read a node before reserving capacity on it.
 type nodeCache struct {
 	mu           sync.Mutex
 	nodes        []*placement.Node // sorted by ID
@@ -25,8 +27,8 @@ type nodeCache struct {
 }
 
 const (
-	// alwaysReloadLimit is the largest number of nodes for which the cache is reloaded before every
-	// placement. Up to this size, reloading takes no longer than the placement itself.
+	// With at most alwaysReloadLimit nodes, the cache is reloaded before every placement. Reloading so few
+	// nodes takes no longer than the placement itself.
 	alwaysReloadLimit = 100
 	// With more than alwaysReloadLimit nodes, the cache stays valid for cacheTTLFactor times as long as it
 	// took to load.

@@ -184,9 +184,9 @@ func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx
 	}
 }
 
-// tryBookNodes locks and re-reads the chosen nodes, and books them if the reservation still fits. If the
-// reservation's start time has passed, it also assigns the reservation's module to them. It reports whether
-// the nodes were booked.
+// tryBookNodes books the chosen nodes for a reservation and reports whether it succeeded. It first locks and
+// re-reads the nodes, to check that the reservation still fits. If the reservation's start time has passed,
+// its module is also assigned to the nodes.
 func (c *Capacity) tryBookNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt, chosen []string) (bool, error) {
 	nodes, err := lockNodes(ctx, tx, chosen)
 	if err != nil {

@@ -39,11 +39,11 @@ func scanPool(row pgx.CollectableRow, extraDest ...any) (p pool, err error) {
 func readPools(ctx context.Context, tx pgx.Tx, clause string, args ...any) ([]pool, error) {
 	rows, err := tx.Query(ctx, `SELECT `+poolColumns+` FROM mesh.pools `+clause, args...)
 	if err != nil {
-		return nil, fmt.Errorf("read pools: %w", err)
+		return nil, fmt.Errorf("read node pools: %w", err)
 	}
 	pools, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (pool, error) { return scanPool(row) })
 	if err != nil {
-		return nil, fmt.Errorf("read pools: %w", err)
+		return nil, fmt.Errorf("read node pools: %w", err)
 	}
 	return pools, nil
 }

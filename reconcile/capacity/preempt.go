@@ -50,7 +50,7 @@ func (c *Capacity) evictAndBook(
 ) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
-		return false, fmt.Errorf("create savepoint before making room for reservation %s: %w", s.ID, err)
+		return false, fmt.Errorf("create database savepoint before evicting spot reservations for reservation %s: %w", s.ID, err)
 	}
 	for _, spot := range victims {
 		r, err := lockReservation(ctx, savepoint, api.ReservationRef{ID: spot.ID})

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// reservedTotals sums the amounts that a tenant's reservations count against its quota. It includes pending
-// reservations but not ended ones.
+// reservedTotals returns a tenant's quota usage per resource. Every reservation that has not ended counts,
+// including pending ones.
 func reservedTotals(ctx context.Context, tx pgx.Tx, tenant string) (map[string]int64, error) {
 	rows, err := tx.Query(ctx, `
 SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.reservations, jsonb_each_text(demand)

@@ -67,8 +67,9 @@ type nodeReader struct {
 
 type assignedModule struct{ node, module, digest, origin string }
 
-// nodeFilterSQL returns a SQL condition that restricts column to the requested nodes. The SQL differs for
-// one, several and all nodes, because a cached query plan for one case is slow for the others.
+// nodeFilterSQL returns a SQL condition that restricts column to the requested nodes. Selecting one node,
+// several nodes or all nodes uses different SQL, so that each case gets its own cached query plan. No single
+// plan is fast for all three.
 func (r *nodeReader) nodeFilterSQL(column string) string {
 	switch len(r.names) {
 	case 0:
@@ -123,9 +124,10 @@ WHERE `+r.nodeFilterSQL("a.node")+` ORDER BY a.node, a.module`, func(row pgx.Row
 	})
 }
 
-// queueAllocationsQuery adds the query for each node's reserved capacity to the batch. Allocations that have
-// started and have no end are summed in SQL, because a node may have a thousand of them. The sums are capped
-// so that later additions cannot overflow int64.
+// queueAllocationsQuery adds a query to the batch that reads each node's reserved capacity.
+//
+// A node may have a thousand active allocations with no end time, so the query sums those into one row. It
+// caps each sum so that adding to it later cannot overflow int64.
 func (r *nodeReader) queueAllocationsQuery() {
 	const openEnded = `NOT whole AND ends_at IS NULL AND starts_at <= mesh.mesh_now()`
 	r.queueQuery(`

@@ -16,16 +16,17 @@ import (
 )
 
 const (
-	// bindTimeout is how long to retry assigning a module to its reserved node after a conflict, such as a
-	// port in use, before choosing another node.
+	// bindTimeout is how long the scheduler retries assigning a module to its reserved node. The assignment
+	// can fail on a conflict, such as a port in use. After the timeout, the scheduler chooses another node.
 	bindTimeout = 5 * time.Minute
 	// rescheduleAfter is how long a node must be unreachable, or a device missing, before its reservations
 	// are moved.
 	rescheduleAfter = 5 * time.Minute
 )
 
-// needsRepairSQL selects the reservations that must be placed again: the node was removed, the module was
-// unassigned, or the node or a booked device has been unavailable for longer than the duration $1.
+// needsRepairSQL selects the reservations that must be scheduled again. A reservation qualifies if its node
+// was removed or its module was unassigned. It also qualifies if its node or one of its devices has been
+// unavailable for longer than the interval $1.
 const needsRepairSQL = `
 SELECT r.id FROM mesh.reservations r WHERE r.ended_at IS NULL AND r.state IN ('booked', 'bound') AND EXISTS (
   SELECT FROM mesh.allocations l LEFT JOIN mesh.nodes n ON n.name = l.node LEFT JOIN mesh.node_health h ON h.node = l.node
@@ -91,9 +92,9 @@ func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, b
 // reservationStep is an operation on one locked reservation.
 type reservationStep func(context.Context, *extension.Context, pgx.Tx, *reservation) error
 
-// withLockedReservation opens a transaction, locks the reservation and calls fn. Each reservation gets its
-// own transaction, so a failure does not affect the others. An api.Error from fn is not returned; its message
-// is stored in the reservation's Reason field.
+// withLockedReservation calls fn with the reservation locked. It uses a new transaction, so that a failure
+// does not affect other reservations. If fn returns an api.Error, the message is stored as the reservation's
+// Reason instead of being returned.
 func (c *Capacity) withLockedReservation(ctx context.Context, run *extension.Run, id string, began time.Time, fn reservationStep) error {
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
 		r, err := lockReservation(ctx, tx, api.ReservationRef{ID: id})
@@ -144,7 +145,7 @@ func (c *Capacity) startReservation(ctx context.Context, ext *extension.Context,
 	}
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
-		return fmt.Errorf("start reservation %s: %w", r.ID, err)
+		return fmt.Errorf("create a database savepoint to start reservation %s: %w", r.ID, err)
 	}
 	err = c.assignModuleToBookedNodes(ctx, ext, savepoint, r)
 	if err == nil {
@@ -166,11 +167,11 @@ func (c *Capacity) startReservation(ctx context.Context, ext *extension.Context,
 	return c.placeReservation(ctx, ext, tx, r, map[string]string{rejection.node: rejection.reason})
 }
 
-// updateReservationForNewManifest updates a reservation to match the requirements in its module's new manifest. The
-// module stays on its node even if it no longer fits.
+// updateReservationForNewManifest copies the requirements of a module's new manifest into the module's
+// reservation. The module stays on its node even if it no longer fits.
 //
-// Ports and roles that the new manifest adds are not booked, because the module's assignment already keeps
-// other modules from claiming them. Devices are booked again when the node's declaration is next computed.
+// Newly required ports and roles need no booking, because the module's assignment already protects them from
+// other modules. Devices are rebooked later, when the node's declaration is next computed.
 func updateReservationForNewManifest(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
 	var at string
 	if err := tx.QueryRow(ctx, `SELECT coalesce(`+pinnedDigestSQL+`, '') FROM mesh.reservations r WHERE r.id = $1`, r.ID).Scan(&at); err != nil {
@@ -196,9 +197,11 @@ WHERE l.id = b.allocation AND d.id = b.atom AND l.reservation = $1 AND d.class =
 	return nil
 }
 
-// repairReservation tries to move a reservation that has lost its node, a device or its module's assignment.
-// If no other node fits and the module may still be running, the reservation stays where it is. A stateful
-// module is never moved.
+// repairReservation tries to move a broken reservation to another node. A reservation is broken if it has
+// lost its node, a device or its module's assignment.
+//
+// The reservation stays in place if its module is stateful. It also stays if no other node fits and the
+// module may still be running.
 func (c *Capacity) repairReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	still, err := queryStrings(ctx, tx, needsRepairSQL+` AND r.id = $2`, rescheduleAfter, r.ID)
 	if err != nil || len(still) == 0 {
@@ -241,10 +244,11 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 	return savepoint.Commit(ctx)
 }
 
-// keepStatefulModuleOnNode leaves a reservation on its node, because moving it would separate its module from
-// its data. It records problem, which describes what is wrong with the node, in the reservation's Reason. An
-// empty problem means that the node is fine but the module was unassigned; the function then tries to
-// reassign the module there.
+// keepStatefulModuleOnNode leaves a reservation on the node that holds its module's data. problem describes
+// what is wrong with the node, and is recorded in the reservation's Reason.
+//
+// Pass an empty problem if the node is fine but the module was unassigned. The function then first tries to
+// assign the module to that node again.
 func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
 	if problem == "" {
 		if stayed, err := c.tryRebookOnSameNodes(ctx, ext, tx, r); err != nil || stayed {
@@ -256,9 +260,11 @@ func (c *Capacity) keepStatefulModuleOnNode(ctx context.Context, ext *extension.
 	return r.transitionTo(ctx, ext, tx, r.State, reason)
 }
 
-// scheduleNextReconcile schedules reconcileReservations for the next time a reservation starts or ends. It
-// schedules the run within a minute if a reservation is waiting for a node, a node has stopped reporting or a
-// device is missing. It also clears the problem message on reservations that have recovered.
+// scheduleNextReconcile schedules the next run of reconcileReservations. Normally, that is when the next
+// reservation starts or ends. The delay is at most a minute while there is a problem: a waiting reservation,
+// a node that stopped reporting, or a missing device.
+//
+// It also clears the problem message of reservations that have recovered.
 func scheduleNextReconcile(ctx context.Context, ext *extension.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
@@ -347,8 +353,8 @@ ORDER BY r.priority DESC, r.created_at, r.id`, node)
 // reasonLeaving is the rejection reason for the node that a module is being moved off.
 const reasonLeaving = "the module is leaving this node"
 
-// Elsewhere reports where each scheduler-placed module on node would move if the node were drained, or why it
-// would have to wait. It changes nothing.
+// Elsewhere simulates draining a node, without changing anything. For each module that the scheduler placed
+// there, it returns the destination node or the reason why the module could not move yet.
 func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[string]api.Instead, error) {
 	bound, err := scheduledModuleReservationsOnNode(ctx, tx, node)
 	if err != nil || len(bound) == 0 {
@@ -381,8 +387,9 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 	return destinations, nil
 }
 
-// Leave moves the given scheduler-placed modules off node, or all of them if modules is nil. For each module
-// it returns the new node, or the reason why none was found.
+// Leave moves the given modules from node to other nodes. It affects only modules that the scheduler placed;
+// a nil list selects all of those. The result maps each module to its new node, or to the reason why no node
+// was found.
 func (c *Capacity) Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error) {
 	bound, err := scheduledModuleReservationsOnNode(ctx, tx, node)
 	if err != nil {

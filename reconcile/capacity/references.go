@@ -9,9 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// referencesSQL selects the registry digests that reservations refer to, as pinned manifests or in module
-// settings. Registry cleanup must keep that content even if the reservation's module is not assigned to a
-// node yet. Pins to deleted manifests are skipped, because the scheduler ignores them.
+// referencesSQL selects the digests that registry cleanup must keep for reservations: pinned module
+// manifests, and digests in module settings. They are needed even before the module is assigned to a node.
+// Pins to deleted manifests are skipped, because the scheduler ignores such pins.
 const referencesSQL = `
 WITH pinned AS (
   SELECT module, digest, document FROM mesh.manifest_documents

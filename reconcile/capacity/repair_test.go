@@ -122,8 +122,8 @@ func TestDrainMovesDependencies(t *testing.T) {
 	}
 }
 
-// Manually assigning a module to its reserved node replaces the scheduler's assignment, so a drain no longer
-// moves the module.
+// An operator assigns a module to the node where the scheduler already placed it. The manual assignment
+// replaces the scheduler's, so draining the node must no longer move the module.
 func TestManualAssignmentEndsReservation(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -450,8 +450,8 @@ func (m *mesh) onlyPlacement() api.PlaceIn {
 	return append(all, api.PlaceIn{})[0]
 }
 
-// A replica pinned to an old build is scheduled by that build's requirements, even if no node meets those of
-// the newest build.
+// A replica that is pinned to an old build must be scheduled using the old build's requirements. It does not
+// matter that no node can run the newest build.
 func TestPinnedReplicaUsesPinnedRequirements(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -464,8 +464,8 @@ func TestPinnedReplicaUsesPinnedRequirements(t *testing.T) {
 	expectEqual(t, "pin after reconciling", m.onlyPlacement().At, old)
 }
 
-// If an operator assigns a module to a node before its reservation there starts, the reservation must not
-// overwrite the operator's settings.
+// A module has a future reservation on a node, and an operator assigns the module there manually. When the
+// reservation starts, it must not overwrite the operator's settings.
 func TestReservationStartKeepsManualSettings(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)

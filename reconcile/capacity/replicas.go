@@ -120,7 +120,7 @@ FROM mesh.reservations r LEFT JOIN mesh.allocations l ON l.reservation = r.id
 LEFT JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module AND a.origin = 'placer'
 WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL, r.created_at, r.id`)
 	if err != nil {
-		return nil, fmt.Errorf("read placements: %w", err)
+		return nil, fmt.Errorf("read module placement requests: %w", err)
 	}
 	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (in api.PlaceIn, err error) {
 		in.Wanted, in.Replicas = &api.Wanted{}, new(int)
@@ -206,8 +206,9 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	return out, nil
 }
 
-// endReplicasOnManualNodes releases a module's replica reservations on the nodes where an operator has
-// assigned the module directly. It returns the remaining reservations.
+// endReplicasOnManualNodes releases a module's reservations on the nodes listed in manual, and returns the
+// other reservations. manual holds the nodes where an operator, rather than the scheduler, assigned the
+// module.
 func (c *Capacity) endReplicasOnManualNodes(
 	ctx context.Context, m *extension.MethodContext, existing []reservation, manual []string,
 ) ([]reservation, error) {
@@ -264,8 +265,8 @@ func countExcludedNodes(r reservation, wanted api.Wanted) (n int) {
 	return n
 }
 
-// refreshAssignments reloads each replica's assignment, because an operator may have edited it. It returns
-// the nodes on which the module has an assignment that the scheduler did not create.
+// refreshAssignments reloads each replica's assignment, which an operator may have edited. It also returns
+// the nodes where the module was assigned without the scheduler.
 func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing []reservation) (unscheduledNodes []string, err error) {
 	all, err := inventory.AssignmentsTo(ctx, tx, module)
 	for _, a := range all {
@@ -306,8 +307,8 @@ func (in replicaSpec) applyToAssignment(a api.Assignment) api.Assignment {
 	return a
 }
 
-// updateReplica applies new requirements and settings to a replica. The replica stays on its node if it still
-// fits there. If a placed replica would fit nowhere, the update fails.
+// updateReplica applies new requirements and settings to a replica. A replica that already has a node stays
+// there if the node meets the new requirements. Updating such a replica fails if no node meets them.
 func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext, r *reservation, wanted api.Wanted, in replicaSpec) error {
 	assignment, starts := in.applyToAssignment(r.assignment), r.starts
 	if now := m.Clock.Now(); starts.After(now) { // not started yet, so the start time can change
@@ -375,12 +376,12 @@ func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, 
 	return err
 }
 
-// tryRebookOnSameNodes tries to fit reservation r's changed requirements on the nodes that it already occupies, and
-// reports whether it succeeded.
+// tryRebookOnSameNodes tries to keep reservation r on its current nodes after its requirements have changed.
+// It reports whether r still fits there.
 func (c *Capacity) tryRebookOnSameNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) (bool, error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
-		return false, fmt.Errorf("create savepoint before rebooking reservation %s: %w", r.ID, err)
+		return false, fmt.Errorf("create a database savepoint before reserving the same nodes again for reservation %s: %w", r.ID, err)
 	}
 	s, pendingReason, err := c.newPlacementAttempt(ctx, savepoint, r)
 	if err != nil || pendingReason != "" {

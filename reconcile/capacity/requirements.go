@@ -31,8 +31,8 @@ type requirements struct {
 }
 
 // defaultAmounts is the CPU and memory that the scheduler assumes for a container or service without limits.
-// It is small, so that several fit on a small machine, but not zero, so that they do not all land on one
-// node.
+// The values are low so that several such workloads fit on a small machine. With zero, all of them would land
+// on one node.
 var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
 // manifestRequirements derives a module's requirements from its manifest.
@@ -73,8 +73,9 @@ func deviceRequestsFromClaims(document schema.Manifest) (requests []placement.De
 	return requests
 }
 
-// commonPlatforms returns the os/arch pairs that every platform-specific artifact is built for. disjoint is
-// true if there are such artifacts but they have no platform in common.
+// commonPlatforms returns the os/arch pairs that all the artifacts support, ignoring platform-independent
+// artifacts. An empty result means that any platform will do, unless disjoint is true: then no platform suits
+// all artifacts.
 func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoint bool) {
 	for _, artifact := range artifacts {
 		var built []string
@@ -95,9 +96,9 @@ func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoi
 	return slices.Compact(common), false
 }
 
-// loadRequirements returns what a module needs from a node. It reads the manifest with pinnedDigest, or the
-// newest manifest if that is empty. A non-empty string result explains why no node can run the module, for
-// example because it has not been built.
+// loadRequirements returns what a module needs from a node. pinnedDigest selects the module's manifest; ""
+// means the newest. If the module cannot run on any node, the returned string says why, for example that it
+// has not been built.
 func loadRequirements(ctx context.Context, tx pgx.Tx, module, pinnedDigest string) (requirements, string, error) {
 	if module == "" {
 		return requirements{}, "", nil
@@ -160,9 +161,9 @@ func (r *reservation) effectiveAmounts(n requirements) placement.Amounts {
 	return placement.Amounts{CPU: cmp.Or(a.CPU, n.amounts.CPU), Memory: cmp.Or(a.Memory, n.amounts.Memory), Disk: cmp.Or(a.Disk, n.amounts.Disk)}
 }
 
-// mergeDeviceRequests combines the devices that the reservation asks for with claims, the devices that its
-// module needs. If both ask for the same class, such as GPUs, the larger count is used instead of the sum.
-// The reservation's device constraints still apply.
+// mergeDeviceRequests combines the reservation's device requests with those of its module (claims). For each
+// device class the larger count wins: requests for 2 GPUs and 1 GPU merge to 2, not 3. The reservation's
+// device constraints still apply.
 func (r *reservation) mergeDeviceRequests(claims []placement.DeviceRequest) []placement.DeviceRequest {
 	requests := slices.Clone(r.Wanted.Devices)
 	for _, claim := range claims {

@@ -36,8 +36,8 @@ type reservation struct {
 	// searchStarted is when this process started looking for nodes for the reservation. If no node fits and
 	// the node cache is older than that, the search reloads the cache and tries again.
 	searchStarted time.Time
-	// background is set when a reconciler, rather than an API call, places the reservation. Placement may
-	// then rely on node data that another transaction cached.
+	// background is true if a reconciler is choosing the reservation's nodes, and false during an API call. A
+	// reconciler may use node data cached by another transaction.
 	background bool
 	loadedPool *pool // nil if the pool has not been read yet
 	unsaved    bool  // the row has not been inserted yet
@@ -212,8 +212,8 @@ func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context
 	return c.placeReservation(ctx, ext, tx, r, nil)
 }
 
-// timerKeyMarker appears in the work queue keys that scheduleTimers creates: "<time> for <ID prefix>". When
-// reconcileReservations gets such a key, it only starts and ends the reservations that are due.
+// timerKeyMarker identifies a work queue key as a timer. Such keys have the form "<time> for <ID prefix>".
+// For a timer, reconcileReservations only starts and ends the reservations that are due.
 const timerKeyMarker = " for "
 
 // scheduleTimers schedules reconcileReservations to run at r's start and end times. If r is still waiting for
@@ -234,8 +234,8 @@ func (r *reservation) scheduleTimers(ctx context.Context, ext *extension.Context
 		if at.IsZero() {
 			continue
 		}
-		// Add the first character of the reservation ID to the work queue key, so that reservations with the
-		// same end time do not all contend for one queue row.
+		// Reservations that end at the same time would all contend for one work queue row. To spread them
+		// over several rows, the key includes the first character of the reservation ID.
 		if err := ext.Work.Enqueue(ctx, tx, extension.PlaceKind, at.UTC().Format(time.RFC3339Nano)+timerKeyMarker+r.ID[:1], at); err != nil {
 			return err
 		}

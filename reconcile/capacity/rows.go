@@ -116,8 +116,8 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $
 		r.Wanted.Priority, r.Wanted.Spot, r.starts, nilIfZero(r.Wanted.To), r.By, r.Created, nilIfZero(r.Booked))
 }
 
-// snapshotJSON encodes value as JSON for use as an argument of a queued SQL statement. Otherwise pgx would
-// encode it only when the statement is sent, and value's maps may have changed by then.
+// snapshotJSON encodes value as JSON now, for a SQL statement that is sent later. pgx does not encode
+// arguments until it sends the statement, and by then the maps in value may have changed.
 func snapshotJSON(value any) any {
 	text, err := json.Marshal(value)
 	if err != nil {

@@ -40,8 +40,8 @@ type Kind struct {
 	// Destructive marks commands that delete data from the machine. Only these commands can be put in a
 	// batch, which another operator must approve.
 	Destructive bool
-	// Roles lists the kinds of agent that may run the command. It is reserved for future use: the only role
-	// is [RoleNode], which is the default.
+	// Roles lists the kinds of agent that may run the command. It defaults to [RoleNode], the only kind so
+	// far.
 	Roles []string
 	// Timeout limits the run time, measured from when the host accepts the command.
 	Timeout time.Duration

@@ -73,9 +73,11 @@ func newComposer(input Input) *composer {
 	return c
 }
 
-// sortByConflictPrecedence orders modules so that the current holder of a claim, path or port wins a
-// conflict. Modules already pushed to the node come before new ones. Among the pushed modules, those that ask
-// for an additional port come last.
+// sortByConflictPrecedence orders modules so that a module keeps the claims, paths and ports it already
+// holds. Earlier modules win conflicts.
+//
+// First come the modules already pushed to the node that need no new port. Next come the pushed modules that
+// do need one. New modules come last.
 func (c *composer) sortByConflictPrecedence(modules []Placed) []Placed {
 	portOwners := map[schema.Port]string{}
 	if c.input.Previous != nil {

@@ -439,8 +439,8 @@ func TestPathsHaveOneOwner(t *testing.T) {
 	}
 }
 
-// If two modules want the same port, the one that already publishes it wins. The other is blocked at its
-// previous version, because the host would refuse a declaration that publishes a port twice.
+// A host refuses a declaration that publishes a port twice. So if two modules want the same port, the one
+// that already publishes it keeps it. The other module stays at its previous version.
 func TestExistingModuleKeepsPublishedPort(t *testing.T) {
 	t.Parallel()
 	publishing := func(id string, port int) schema.Resource {
@@ -666,8 +666,8 @@ func TestHashIsStableAfterPush(t *testing.T) {
 	})
 }
 
-// The only module that could satisfy a requirement is already on the node, but pinned to a version that lacks
-// the provision. Dependency resolution must not replace the pinned version.
+// Module web requires "sql". The newest version of db provides it, but db is pinned to an older version that
+// does not. Dependency resolution must block web rather than override the pin.
 func TestPinnedModuleIsNotReplacedByDependency(t *testing.T) {
 	t.Parallel()
 	old := newManifest("db", nil)

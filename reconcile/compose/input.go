@@ -5,8 +5,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// FoundationModule is the name of a pseudo-module for the database, broker and registry that the installer
-// set up. It counts as the provider of each of those services until a real module provides it.
+// FoundationModule is the name of a pseudo-module that provides the database, broker and registry set up by
+// the installer. Once a real module provides one of these services, that module is used instead.
 const FoundationModule = "foundation"
 
 // Node holds the properties of a node that are needed to compute its declaration. Platform and Schema are
@@ -88,8 +88,8 @@ type Secret struct {
 	Sealed schema.Sealed
 }
 
-// Credential is the encrypted login with which a module on this node (Consumer) uses a service that it
-// requires (Provision), such as a database.
+// Credential is a module's encrypted login for a service, such as a database. Consumer names the module,
+// which runs on this node. Provision names the service.
 type Credential struct {
 	Consumer     string
 	Provision    string

@@ -28,9 +28,9 @@ func (n Node) privateAddress() string {
 	return fmt.Sprintf("100.%d.%d.%d", 80+n.Number>>16&15, n.Number>>8&255, n.Number&255)
 }
 
-// Listed returns the modules whose assignments the caller must load before ${module.nodes} can be expanded. A
-// module is included if its newest manifest, or one of the pinned manifests, uses that placeholder. Providers
-// of the private network are always included.
+// Listed returns the modules that use the ${module.nodes} placeholder in their newest or a pinned manifest.
+// It also returns the modules that provide the private network. The caller must load these modules'
+// assignments before expanding the placeholder.
 func (m Mesh) Listed(pinned []schema.Manifest) []string {
 	listed := map[string]bool{}
 	for module, manifest := range m.Manifests {

@@ -9,8 +9,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sortResources sorts a module's resources topologically, by their After lists and with directories before
-// their contents. Ties are broken by ID. If there is a cycle, cyclic lists the IDs that could not be ordered.
+// sortResources sorts a module's resources in dependency order. Each resource follows those in its After list
+// and the directories that contain it. Ties are broken by ID. If there is a cycle, cyclic lists the IDs that
+// could not be ordered.
 func sortResources(resources []schema.Resource) (ordered []schema.Resource, cyclic []string) {
 	slices.SortFunc(resources, func(a, b schema.Resource) int {
 		if a.ID < b.ID {
@@ -54,14 +55,11 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 	return ordered, nil
 }
 
-// orderedResources returns the resources of all modules, with each provider before its consumers. It also
-// adjusts each resource's After list.
+// orderedResources returns the resources of all modules, with providers before their consumers.
 //
-// A container or service that uses the node's private address is made to start after the module that sets up
-// that address.
-//
-// Entries for resources that no longer exist are removed. A module that is held back at an old version may
-// still have such entries.
+// It also adjusts their dependencies (the After field). A container or service that uses the node's private
+// address gains a dependency on the module that sets up the address. Dependencies on resources that no longer
+// exist are dropped; a module held at an old version may still list them.
 func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
 	var networkPrograms []string

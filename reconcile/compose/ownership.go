@@ -41,9 +41,9 @@ func occupiesFilesystemPath(resource schema.Resource) bool {
 	return false
 }
 
-// findConflicts checks that the module's file paths collide neither with each other nor with another
-// module's, and that its published ports are free. Catching a duplicate port here blocks only this module;
-// the host would reject the node's whole declaration.
+// findConflicts reports collisions involving the module's file paths or published ports. A collision found
+// here blocks only this module. If a duplicate port reached the host, the host would reject the node's whole
+// declaration.
 func (p *pathAndPortOwners) findConflicts(module string, resources []schema.Resource) []api.Blocked {
 	var blocked []api.Blocked
 	tentative := pathAndPortOwners{owned: p.owned[:len(p.owned):len(p.owned)]}

@@ -109,9 +109,9 @@ func (b Binding) providerName() string {
 	return b.Module + "@" + b.Node
 }
 
-// addDependencies assigns a provider module for each unmet requirement that only one module can satisfy.
-// Providers have requirements too, so it loops until nothing is added. Each iteration collects its new
-// assignments before adding any, so that map order cannot affect the result.
+// addDependencies resolves each unmet requirement that has exactly one possible provider, by assigning that
+// provider. Providers have requirements too, so it repeats until nothing is added. New assignments take
+// effect only at the end of a round, so map iteration order cannot affect the result.
 func (r *resolver) addDependencies() {
 	for {
 		add := map[string]bool{}
@@ -135,8 +135,8 @@ func (r *resolver) addDependencies() {
 	}
 }
 
-// dependencyToAdd returns the module that Mesh must add to the node to provide requirement. It returns "" if
-// none is needed or there is no single choice.
+// dependencyToAdd returns the module that Mesh must add to the node to satisfy requirement. It returns "" if
+// nothing needs adding, or if there is not exactly one candidate.
 func (r *resolver) dependencyToAdd(assignment Assignment, requirement schema.Requirement) string {
 	if r.meshWideProvider(requirement.Name) != nil {
 		return ""

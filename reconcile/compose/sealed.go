@@ -24,8 +24,8 @@ const (
 // secretMode makes a secret file readable only by its owner, which is root by default.
 const secretMode = "0400"
 
-// collectSecrets returns the file resources that deliver a module's secrets, credentials and grants to the
-// node. A secret or credential without a path gets no file. byKey holds the encrypted values, keyed by
+// collectSecrets gathers a module's secrets, credentials and grants. For each one that has a path, files
+// holds a resource that writes it to the node. byKey holds the encrypted values, keyed by
 // [schema.Reference.SecretKey].
 func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (files []schema.Resource, byKey map[string]schema.Sealed, blocked []api.Blocked) {
 	name := placed.Assignment.Module

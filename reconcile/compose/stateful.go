@@ -10,9 +10,9 @@ import (
 // LocalData lists where a module stores data on its node. Each entry is a path or "volume NAME". The module
 // is stateful if the list is not empty.
 //
-// Writable mounts and directory resources count as data, unless they are mounted as disposable. A directory
-// that is mounted read-only counts only if the module has a service, since a service could write to it from
-// outside the container.
+// The list holds the mounts and directory resources that the module can write to, except those mounted as
+// disposable. Services run outside containers, so a module with a service can write even to a directory that
+// is mounted read-only.
 func LocalData(document schema.Manifest) []string {
 	var mounts []schema.Mount
 	hasService := false

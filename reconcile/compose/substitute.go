@@ -78,9 +78,9 @@ func (e referenceExpander) resolveNodeReference(field string) string {
 	return e.node.Address
 }
 
-// provisionField returns a connection detail, such as host or port, of a service (provision) that the module
-// requires or provides. It never returns a secret. If an optional requirement has no provider, its fields are
-// empty.
+// provisionField returns the value of a reference such as ${provision.NAME.host}. NAME is a service that the
+// module requires or provides. The value is never a secret, and is empty for an optional requirement that has
+// no provider.
 func (e referenceExpander) provisionField(name, field string) (string, bool) {
 	host, port, ok := "", 0, false
 	if binding, bound := e.bindings[name]; bound {
@@ -108,9 +108,8 @@ func (e referenceExpander) provisionField(name, field string) (string, bool) {
 	return schema.Credential{Host: host, Port: port}.Field(name, field), !e.bindings[name].hasCredential()
 }
 
-// expandResource replaces the ${…} references in a resource's strings, without changing the manifest.
-// References to secrets remain in env values and file contents, for the host to expand after decrypting the
-// secrets.
+// expandResource returns a copy of the resource with its ${…} references expanded. Secret references in env
+// values and file contents are left as they are. The host expands those after it decrypts the secrets.
 func (e referenceExpander) expandResource(resource schema.Resource) (schema.Resource, *api.Blocked) {
 	secrets, content := e.referencedSecrets(resource), e.expandReferences
 	if secrets != nil {

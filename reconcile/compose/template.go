@@ -11,8 +11,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// secretMarker is a temporary placeholder for a ${…} secret reference while other references are expanded.
-// It is random so that it cannot occur in a module's text. It never appears in a declaration.
+// secretMarker stands in for each ${…} secret reference while a template's other references are expanded.
+// The marker is random so that it cannot collide with the template's own text. It never reaches the finished
+// declaration.
 var secretMarker = rand.Text()
 
 // secretReferences lists the references to secret values in a container's env and files.
@@ -62,9 +63,8 @@ func (e referenceExpander) referencedSecrets(resource schema.Resource) map[strin
 	return used
 }
 
-// expandNonSecretReferences expands the ${…} references in text, except those to secrets. The result is a
-// template in which the host fills in the secrets. All other text is escaped, so that it is not expanded
-// twice.
+// expandNonSecretReferences expands the ${…} references in text, but leaves references to secrets for the
+// host to expand later. It escapes the rest of the result, so that the host expands nothing else.
 func (e referenceExpander) expandNonSecretReferences(text string) (string, *api.Blocked) {
 	var deferred []schema.Reference
 	expanded, blocked := e.expandWithLookup(text, func(reference schema.Reference) (string, *api.Blocked) {

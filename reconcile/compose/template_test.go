@@ -11,9 +11,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// newShopInput returns an Input for a module with the given resources, on an up-to-date host. The module has
-// the setting "v" and the secret "key", which has no file. It requires "postgresql" (with a credential),
-// "http" (without one) and, optionally, "cache", which has no provider.
+// newShopInput returns an Input that assigns the module "shop", with the given resources, to an up-to-date
+// host.
+//
+// The module has a setting "v", and a secret "key" that is not written to a file. It requires "postgresql"
+// and "http"; only the first issues a credential. Its optional requirement "cache" has no provider.
 func newShopInput(setting string, resources ...schema.Resource) Input {
 	n := newNode("n1")
 	n.Capabilities = append(n.Capabilities, schema.CapabilityApplications)

@@ -39,11 +39,12 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 	})
 }
 
-// Compose computes and stores a node's declaration. It returns the other nodes that must be recomposed as a
-// result: providers whose grants changed, and consumers of newly added dependencies.
+// Compose computes and stores a node's declaration. It returns the other nodes whose declarations are now
+// outdated. Each of those nodes either runs a provider whose grants changed, or uses a newly added
+// dependency.
 //
-// Compose is meant for the installer. It does not allocate devices (such as GPUs) to modules, because an
-// extension does that and the installer runs no extensions.
+// Compose is meant for the installer, which runs no extensions. It therefore skips allocating devices such as
+// GPUs, which is an extension's job.
 func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, sections extension.Section, node string) ([]string, error) {
 	return composeAndStoreDeclaration(ctx, tx, secretStore, nil, sections, node)
 }
@@ -89,8 +90,8 @@ func composeAndStoreDeclaration(
 	return append(stale, ensured.Stale...), storeAssignmentSnapshot(ctx, tx, node)
 }
 
-// assignDependencies assigns providers for the node's unmet requirements. It returns the updated mesh state
-// and the other nodes that are affected.
+// assignDependencies assigns a provider module for each service that the node's modules require but do not
+// have yet. It returns the updated mesh state, and the other nodes that the new assignments affect.
 func assignDependencies(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, node string) (compose.Mesh, []string, error) {
 	mesh, added, err := inventory.AddDependencies(ctx, tx, node)
 	if err != nil || len(added) == 0 {
@@ -158,8 +159,10 @@ func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error 
 }
 
 // lockAndReadLastPushedDeclaration is like [LastPushed], but also blocks pushes to the node until the
-// transaction ends. The caller copies held-back modules from this declaration. Without the lock, a concurrent
-// push could make the copy stale, and those modules would revert to an older version.
+// transaction ends.
+//
+// When a module's new version cannot be declared, the caller reuses the version in the returned declaration.
+// Without the lock, a concurrent push could update that module, and the caller would then revert the update.
 func lockAndReadLastPushedDeclaration(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
 		return nil, fmt.Errorf("lock node %s against concurrent pushes: %w", node, err)
@@ -214,9 +217,9 @@ func readComposedDeclaration(ctx context.Context, q inventory.Queryer, node stri
 	return &c, nil
 }
 
-// hasPendingComposition reports whether the work queue holds anything that may still change the nodes'
-// declarations. Such work recomputes a declaration, chooses nodes for a module, or copies a build to the
-// active registry.
+// hasPendingComposition reports whether queued work may still change the nodes' declarations. Three kinds of
+// work can: recomputing a declaration, choosing nodes for a module, and copying a build to the active
+// registry.
 func hasPendingComposition(ctx context.Context, q inventory.Queryer, nodes []string) (bool, error) {
 	keys, err := work.Pending(ctx, q, work.Filter{
 		Kinds: map[string][]string{extension.ComposeKind: nodes, extension.FollowKind: nil, extension.PlaceKind: nil},

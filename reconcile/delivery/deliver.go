@@ -83,8 +83,8 @@ WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_
 	})
 }
 
-// acknowledgeReportedDeclarations stops the resending of declarations that a node has received or refused,
-// according to its report. It also stores the reported outcomes.
+// acknowledgeReportedDeclarations marks the declarations that a node reports as received or refused, so that
+// they are not sent again. It also stores the reported outcomes.
 func (d *Delivery) acknowledgeReportedDeclarations(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET acknowledged_at = mesh.mesh_now()

@@ -34,9 +34,9 @@ func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Device
 		return out, err
 	}
 	if len(input.Blocked) > 0 {
-		// Some modules got no device, so recompute the declaration with them blocked. That may free a port or
-		// path that an already blocked module needs. Keep such modules blocked too, because no devices were
-		// booked for them.
+		// Recompute the declaration, blocking the modules whose devices are unavailable. Modules blocked in
+		// the first computation must stay blocked, because no devices were booked for them. Otherwise a newly
+		// freed port or path could unblock them.
 		input.Blocked = append(input.Blocked, out.Blocked...)
 		if out, err = compose.Compose(input); err != nil {
 			return out, err
@@ -64,9 +64,8 @@ func removeAssignedDevices(declaration schema.Declaration) error {
 	})
 }
 
-// updateContainerDevices edits the device lists of a declaration's containers. For each device assigned to a
-// container's module, it calls updateFn with the container's current list and the device's path, and stores
-// the returned list.
+// updateContainerDevices calls updateFn for each container and each device assigned to that container's
+// module. The result of updateFn replaces the container's device list in the declaration.
 func updateContainerDevices(declaration schema.Declaration, updateFn func(devices []string, path string) []string) error {
 	for _, text := range declaration.Devices.Assignments {
 		var assigned schema.DeviceAssignment

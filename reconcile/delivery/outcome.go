@@ -20,8 +20,8 @@ func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.Resour
 	statuses = slices.Clone(statuses)
 	for i, status := range statuses {
 		if rest, ok := strings.CutPrefix(status.Message, "put back"); ok {
-			// Older hosts write "put back" for "rolled back". They repeat it, as "put back: put back", if
-			// another resource's failure caused the rollback. Drop the repetition.
+			// Older hosts write "put back" instead of "rolled back". If another resource caused the rollback,
+			// they write "put back: put back". Convert both forms to a single "rolled back".
 			statuses[i].Message = rolledBackPrefix + strings.TrimPrefix(rest, ": put back")
 		}
 	}
@@ -29,8 +29,10 @@ func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.Resour
 }
 
 // generationOutcome returns the outcome of the push with the given generation number, or "" if the node's
-// last report does not include it. Report.Outcome covers only one push: generation Report.Refused if that is
-// set, and generation Report.Seen otherwise.
+// last report does not cover that push.
+//
+// A report's Outcome field normally describes generation Report.Seen. If Report.Refused is set, Outcome
+// describes the refused generation instead.
 func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, cause string) {
 	switch r := f.report; {
 	case generation == 0:
@@ -52,9 +54,8 @@ type moduleApplyState struct {
 	partial []string // IDs of resources left at the new version after a failed update
 }
 
-// moduleApplyStates returns the running version and last push result of each module on the node. When one
-// module in a push fails, the host still updates the others, so a module may be newer than the last fully
-// applied generation.
+// moduleApplyStates returns the running version and last push result of each module on the node. These are
+// per module because a push can partly succeed: when one module fails, the host still updates the others.
 func (f nodeStatus) moduleApplyStates() map[string]moduleApplyState {
 	outcome, _ := f.generationOutcome(f.Pushed)
 	var reported map[string]string // running manifest digest by module; older hosts do not report this
@@ -105,9 +106,9 @@ func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule
 			updatedResourceIDs = append(updatedResourceIDs, status.ID)
 		}
 	}
-	// Do not list any resource as updated if the host rolled back the whole module. The same applies if the
-	// report names no resource as the cause of the failure: the host stopped early, so its resource statuses
-	// may describe an earlier push.
+	// In two cases, no resource counts as updated. In the first, the host rolled back the whole module. In
+	// the second, the report blames no resource for the failure. That means the host stopped early, so its
+	// resource statuses may be left over from an earlier push.
 	if hostRollsBackWholeModule && outcome == api.NodeRolledBack || f.PushedModules[schema.ModuleOf(f.report.Cause)] == "" {
 		updatedResourceIDs = nil
 	}

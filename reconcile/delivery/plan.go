@@ -58,9 +58,9 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan
 	return plan, err
 }
 
-// baselineDeclaration returns the "before" side of a plan's diff. It starts from the last pushed declaration.
-// For each module whose update the host refused or rolled back, it substitutes the resources of the older
-// version that is still running.
+// baselineDeclaration returns the "before" side of a plan's diff, based on the last pushed declaration. If
+// the host refused or rolled back a module's update, an older version is still running. The baseline then
+// lists that older version's resources.
 func (p *pushPlanner) baselineDeclaration(ctx context.Context, f nodeStatus, pushed *schema.Declaration) (*schema.Declaration, error) {
 	if pushed == nil {
 		return nil, nil

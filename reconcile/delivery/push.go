@@ -66,9 +66,8 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 	return out, nil
 }
 
-// Await waits up to 10 seconds for queued work to finish recomputing the declarations of the named nodes (all
-// nodes if names is nil), so that callers see the effect of their own recent changes. A timeout is not an
-// error.
+// Await waits until the named nodes' declarations have been recomputed, so that callers see their own recent
+// changes. A nil list means all nodes. After 10 seconds, Await stops waiting and returns nil.
 func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []string) error {
 	deadline := time.Now().Add(composeTimeout)
 	for {

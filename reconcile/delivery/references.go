@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// referencesSQL selects the registry content used by each node's desired and running declarations, and by
-// those it can roll back to.
+// referencesSQL selects the registry content that nodes still need. For each node, it reads the desired
+// declaration, the running declaration and any declarations kept for rollback.
 const referencesSQL = `
 WITH declared AS (
   SELECT document FROM mesh.node_state
@@ -20,8 +20,8 @@ SELECT 'modules/' || key, value, 'declared', 'declared for a node or needed for 
   FROM declared, jsonb_each_text(CASE jsonb_typeof(document -> 'modules') WHEN 'object' THEN document -> 'modules' END)
 UNION ALL SELECT '', document::text, 'declared', '' FROM declared`
 
-// listRegistryReferences returns the registry content that declarations use, so that retention keeps it. It
-// implements [extension.Extension.References].
+// listRegistryReferences returns the registry content that nodes' declarations refer to. Registry cleanup
+// will not delete this content. The function implements [extension.Extension.References].
 func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL)
 }

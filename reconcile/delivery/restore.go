@@ -9,8 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// markNodesBehind marks every previously pushed node as needing a push. It runs after a restore, because a
-// node may have received declarations since the backup, and must learn the new epoch.
+// markNodesBehind runs after a restore and marks nodes as needing a push. Each node must learn the new epoch,
+// and may be running a declaration that is newer than the backup. Nodes that have never received a push are
+// skipped.
 func markNodesBehind(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `UPDATE mesh.node_state SET pushed_hash = '' WHERE pushed > 0`)
 	if err != nil {

@@ -61,8 +61,8 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 	return out, err
 }
 
-// rollBackNode restores a past generation's assignments and pushes the result, provided that it still matches
-// the reviewed plan.
+// rollBackNode restores the assignments that a node had at an earlier generation, and pushes the resulting
+// declaration. It fails if that declaration differs from the one the operator previewed.
 func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext, in api.RollbackIn) (api.PushOut, error) {
 	var out api.PushOut
 	err := d.withRolledBackAssignments(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
@@ -155,9 +155,11 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	return state, err
 }
 
-// hashWithoutSecrets hashes a declaration without its encrypted secret values. The hash verifies that a
-// rollback pushes what the operator previewed. The preview and the push each generate their own random values
-// for missing secrets, so those values must not affect the hash. The preview does not show them anyway.
+// hashWithoutSecrets hashes a declaration, so that a rollback can verify that it pushes what the operator
+// previewed.
+//
+// Secret values are left out. Missing secrets are generated at random for the preview and again for the push,
+// so the two hashes would differ. The preview does not show secret values anyway.
 func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 	declaration.Resources = slices.Clone(declaration.Resources)
 	for i, resource := range declaration.Resources {
@@ -172,8 +174,10 @@ func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 	return schema.HashDeclaration(declaration)
 }
 
-// findRollbackTarget looks up a node's generation by number. If generation is 0, it selects the newest
-// successfully applied generation whose manifests or assignments differ from those of the last push.
+// findRollbackTarget returns the generation to roll a node back to.
+//
+// Passing 0 selects the newest generation that was applied successfully and differs from the last push. Only
+// manifests and assignments are compared.
 func findRollbackTarget(ctx context.Context, tx pgx.Tx, node string, generation int64) (rollbackTarget, error) {
 	var e rollbackTarget
 	var hasSnapshot bool

@@ -29,9 +29,10 @@ const (
 	PlainNetwork       = "PlainNetwork"   // informational; does not make the node behind
 )
 
-// maxSkew is the tolerated difference between a node's clock and the controller's. Skew is measured from the
-// timestamp in the node's report, so a delayed report looks like skew. The delay is negligible unless the
-// report was queued while the controller was down.
+// maxSkew is the tolerated difference between a node's clock and the controller's.
+//
+// Skew is measured by comparing a report's timestamp with its arrival time, so it includes the delivery
+// delay. That delay matters only for reports that were queued while the controller was down.
 const maxSkew = 30 * time.Second
 
 // describeClockSkew describes the node's clock offset at its last report, or returns "" if it is within

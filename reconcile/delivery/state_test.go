@@ -31,8 +31,8 @@ func TestNodeReportsClockSkew(t *testing.T) {
 	}
 }
 
-// After a restore, new generations reuse numbers that the node has already applied, so a report from before
-// the restore must be ignored.
+// Restoring a backup rewinds the generation counter, so a new push may reuse a number that the node has
+// already reported as applied. Reports from before the restore must therefore be ignored.
 func TestReportFromEarlierEpochIsIgnored(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 17, 12, 0, 0, 0, time.UTC)

@@ -113,9 +113,9 @@ WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.Cap
 	return all, nil
 }
 
-// reportWithoutStaleResults returns the node's report, with its apply results cleared if they date from
-// before a restore (an earlier epoch). Generation numbers can repeat after a restore, so an old result could
-// be mistaken for a current one.
+// reportWithoutStaleResults returns a copy of the node's report. If the report predates a restore from
+// backup, the fields about applied declarations are cleared. Generation numbers can repeat after a restore,
+// so those fields could be mistaken for the result of a current push.
 func (r statusRow) reportWithoutStaleResults() schema.Report {
 	report := *r.Report
 	report.Resources = normalizeRollbackMessages(report.Resources)

@@ -110,8 +110,8 @@ func (s moduleStorageChange) isMountDisposable(containerID string, mountIndex in
 	return mountIndex < len(mounts) && mounts[mountIndex].Disposable
 }
 
-// emptyMountWarning returns a warning if a push would replace a writable mount's storage with a new volume or
-// path, so that the container no longer sees its existing data. Otherwise it returns "".
+// emptyMountWarning returns a warning if a push would hide a container's existing data, and "" otherwise.
+// Data is hidden when a writable mount switches to a new volume or path.
 func (s moduleStorageChange) emptyMountWarning(containerID string, mount schema.Mount) string {
 	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
 	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
@@ -161,8 +161,8 @@ func (s moduleStorageChange) emptyImageVolumeWarning(container schema.Resource) 
 	return fmt.Sprintf("%s gets an empty volume for each VOLUME of its image; the existing data stays in %s", container.ID, old)
 }
 
-// removedVolumeWarnings returns a warning for each writable volume that the container's new version no longer
-// mounts, unless something else is mounted at the same path.
+// removedVolumeWarnings warns about each writable volume that a container will no longer mount after an
+// update. There is no warning if another mount takes over the volume's path.
 func (s moduleStorageChange) removedVolumeWarnings(container schema.Resource) []string {
 	var messages []string
 	for _, oldMount := range resourceByID(s.before, container.ID).Mounts {

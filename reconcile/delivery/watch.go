@@ -75,9 +75,9 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 	}
 }
 
-// pushStatus returns the status of a pushed generation and whether the caller should stop waiting for it. The
-// caller should stop once the node reports a result, receives a newer generation or stops reporting, or if
-// several machines report as this node.
+// pushStatus returns the status of a push, and true if the caller should stop waiting. The wait ends when the
+// node reports a result, receives a newer generation or stops reporting. It also ends if several machines
+// claim to be this node.
 func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, bool) {
 	push := api.NodePush{Node: f.Name, Generation: generation, State: api.PushWaiting, Blocked: f.Blocked}
 	if f.hasReport {
@@ -115,8 +115,8 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 	return push, false
 }
 
-// attachRecordedOutcome fills in the result of a push that a newer push has since replaced. It reads the
-// result from the push history, and leaves push unchanged if the node never reported one.
+// attachRecordedOutcome loads the outcome of a superseded push from the push history. If the node never
+// reported an outcome, push is left unchanged.
 func attachRecordedOutcome(ctx context.Context, q inventory.Queryer, epoch int64, push *api.NodePush) error {
 	err := q.QueryRow(ctx, `SELECT outcome, cause FROM mesh.declarations WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> ''`,
 		push.Node, epoch, push.Generation).Scan(&push.State, &push.Message)

@@ -32,8 +32,9 @@ WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs
 	}
 	signature, signed := d.Headers[command.SignatureHeader].([]byte)
 	if !signed && !signs {
-		// This host is too old to sign responses. Of the commands that require a signed response, it supports
-		// only exec and reports failure for the rest. Accept those two kinds of response unsigned.
+		// This host is too old to sign responses, so accept the two unsigned responses that it can
+		// legitimately send. One is the result of exec. The other is a failure, because the host supports no
+		// other command that needs a signed response.
 		return name == command.Exec.Name || answer.State == command.StateFailed, nil
 	}
 	return command.Attested(identity, node, d.Body, signature), nil

@@ -51,8 +51,8 @@ UPDATE mesh.commands SET state = $2, message = $3, ended_at = mesh.mesh_now(), p
 	return nil
 }
 
-// createPruneBatch queues a command for each node to delete its unused artifacts. The commands form a batch
-// that is subject to approval, because a later rollback would have to download those artifacts again.
+// createPruneBatch queues a batch of commands that delete unused artifacts, one command per node. Pruning is
+// subject to approval because a later rollback would have to download the artifacts again.
 func (d *Dispatch) createPruneBatch(ctx context.Context, c *extension.MethodContext, in api.NodePruneManyIn) (api.BatchOut, error) {
 	batch := extension.Batch{Reason: in.Reason, By: c.Caller.Name, NotAfter: commandStartDeadline(c, int(batchStartTimeout.Seconds()))}
 	for _, node := range in.Nodes {

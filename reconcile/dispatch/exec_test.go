@@ -25,8 +25,8 @@ func TestSelectSingleContainer(t *testing.T) {
 	}{
 		{[]api.NodeResources{on("n1", server), on("n2", server)}, "db runs on n1, n2", "choose one: --node n1"},
 		{[]api.NodeResources{on("n1", server, backup)}, "db has 2 containers", "choose one: db/server, or db/backup"},
-		// Exec works only in containers, and both matches are services. Choosing a node would not help, so
-		// the error must not suggest it.
+		// db/daemon is a service on both nodes, and exec works only in containers. The error must not suggest
+		// choosing a node, because neither would work.
 		{[]api.NodeResources{on("n1", daemon), on("n2", daemon)}, "db/daemon is a service: exec works only in containers", "log in to n1"},
 	} {
 		_, _, err := selectSingleContainer(c.found)

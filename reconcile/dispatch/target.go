@@ -50,7 +50,7 @@ WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Modul
 SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declarations WHERE $1 = '' OR node = $1 ORDER BY node, epoch DESC, generation DESC) d
   WHERE d.body->'modules' ? $2)`, t.Node, t.Module).Scan(&pushed)
 			if err != nil {
-				return nil, fmt.Errorf("check whether the module was pushed: %w", err)
+				return nil, fmt.Errorf("check whether the command's target module has been pushed to a node: %w", err)
 			}
 		}
 		return nil, targetNotFoundError(t, pushed, others)
@@ -58,9 +58,9 @@ SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declaration
 	return found, nil
 }
 
-// targetNotFoundError returns an error that explains why t matches no container or service. modulePushed is
-// true if t.Module is deployed on any node that t selects. otherResources maps the names of the module's
-// resources to their types.
+// targetNotFoundError explains why t matches no container or service. modulePushed says whether the module is
+// deployed on any of the targeted nodes. otherResources holds the types of the module's resources, keyed by
+// name.
 func targetNotFoundError(t api.Target, modulePushed bool, otherResources map[string]string) error {
 	problem := &api.Error{Code: api.CodeNotFound, Remedy: "mesh status lists modules and the nodes that have them"}
 	kind, exists := otherResources[t.Resource]

@@ -20,9 +20,8 @@ const (
 	watchPollInterval = 50 * time.Millisecond
 )
 
-// watchCommands is a long poll. It returns the commands listed in in.IDs as soon as their state changes, or
-// after watchTimeout. in.Known identifies the state that the caller last saw. Callers see only their own
-// commands.
+// watchCommands long-polls the commands in in.IDs. It returns when their state differs from in.Known, the
+// state that the caller last saw, or after watchTimeout. Callers can watch only their own commands.
 func watchCommands(ctx context.Context, c *extension.MethodContext, in api.CommandWatchIn) (api.CommandsOut, error) {
 	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
@@ -45,7 +44,7 @@ func readHostCommandStates(ctx context.Context, q inventory.Queryer, ids []strin
 SELECT id, node, kind, state, ended_at IS NOT NULL, note, reason, message, result FROM mesh.commands
 WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, requester)
 	if err != nil {
-		return out, fmt.Errorf("read command states: %w", err)
+		return out, fmt.Errorf("read the status of commands sent to nodes: %w", err)
 	}
 	var known strings.Builder
 	out.Commands, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (cmd api.Command, err error) {
@@ -57,7 +56,7 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, requester)
 		return cmd, err
 	})
 	if err != nil {
-		return out, fmt.Errorf("read command states: %w", err)
+		return out, fmt.Errorf("read the states of commands sent to nodes: %w", err)
 	}
 	out.Known = known.String()
 	return out, nil

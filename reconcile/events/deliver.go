@@ -22,8 +22,9 @@ const (
 	maxBackoff = 15 * time.Minute
 )
 
-// isDue is the SQL condition for a webhook or delivery that should be tried now. A due time far beyond
-// maxBackoff also counts as due: it means that the clock was set back, and would otherwise stall delivery.
+// isDue is the SQL condition for a webhook or delivery that should be tried now. A due time over 2 hours
+// ahead also matches. No backoff is that long, so the clock must have been set back, and waiting would stall
+// delivery.
 const isDue = `(due <= mesh.mesh_now() OR due > mesh.mesh_now() + interval '2 hours')`
 
 // deliveriesPerRun is the maximum number of events that one reconciler run posts to a webhook.
@@ -41,8 +42,8 @@ type delivery struct {
 	attempts int
 }
 
-// deliverEvents posts a webhook's due events. The work queue key is the webhook's ID. The special key
-// periodicKey queues a delivery for every webhook that has events due.
+// deliverEvents posts the events that are due for the webhook whose ID is key. If key is periodicKey, it
+// instead queues one run for each webhook that has events due.
 func (e *events) deliverEvents(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == periodicKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
@@ -103,9 +104,11 @@ func isReceiverUnavailable(problem error) bool {
 	return !errors.As(problem, &refused) || refused.Status >= http.StatusInternalServerError || refused.Status == http.StatusTooManyRequests
 }
 
-// readDueDeliveries returns a webhook's URL and the events to post to it now. To preserve ordering, it
-// considers only the oldest undelivered event about each subject, such as a node. It returns no events if the
-// webhook is backing off or was removed.
+// readDueDeliveries returns a webhook's URL and the events to post now. It returns no events if the webhook
+// is backing off or was removed.
+//
+// Events about the same subject, such as one node, must arrive in order. Only each subject's oldest
+// undelivered event is therefore considered.
 func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (address string, due []delivery, err error) {
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, `SELECT url FROM mesh.webhooks WHERE id = $1 AND `+isDue, webhook).Scan(&address)

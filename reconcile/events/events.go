@@ -1,10 +1,12 @@
 // Package events is the extension that serves events to API clients and delivers them to webhooks.
 //
-// Events are written to an outbox in the same transaction as the change they describe. The fan-out reconciler
-// copies them, in order, to each matching webhook's queue and advances its cursor in the same transaction, so
-// a crash loses none. Delivery is ordered per subject: an event is sent only after the previous one was
-// accepted or became a dead letter. Events are signed according to Standard Webhooks and delivered at least
-// once, with a stable ID.
+// Each event is written to an outbox table in the same transaction as the change it describes. The fan-out
+// reconciler copies events, in order, to each matching webhook's queue. It advances its outbox cursor in the
+// same transaction as the copy, so a crash loses no events.
+//
+// Events about the same subject, such as one node, are delivered in order. Each waits until the previous one
+// is accepted or becomes a dead letter. Delivery is at least once, with a stable event ID. Signatures follow
+// the Standard Webhooks specification.
 package events
 
 import (
@@ -22,8 +24,8 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// Names of this extension's reconcilers, and of the stored cursor that marks the last event copied to the
-// webhooks' delivery queues.
+// The work* constants name this extension's reconcilers. cursorName names the stored position of the last
+// event that was queued for webhook delivery.
 const (
 	workFanOut  = "events.fanout"
 	workDeliver = "events.deliver"
@@ -86,8 +88,8 @@ func New(config Config) extension.Extension {
 // periodicKey is the work queue key that this extension's reconcilers receive on their scheduled runs.
 const periodicKey = "all"
 
-// initWebhookCursor sets the position in the event log from which webhooks are delivered, unless one is
-// already saved. It starts at the end of the log, so that past events are not delivered.
+// initWebhookCursor makes webhook delivery start at the end of the event log, so that past events are not
+// delivered. It does nothing if a position is already saved.
 func initWebhookCursor(ctx context.Context, c *extension.Context) error {
 	return c.Transact(ctx, func(tx pgx.Tx) error {
 		cursor, err := extension.LoadCursor(ctx, tx, cursorName)

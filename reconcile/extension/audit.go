@@ -56,8 +56,8 @@ func (c *apiCall) queueAuditNumber(ctx context.Context, tx pgx.Tx) {
 		`SELECT nextval('mesh.audit_records_number_seq'), mesh.mesh_now()`, &c.auditNumber, &c.auditTime)
 }
 
-// writeAudit writes the call's audit record in tx, so that it commits with the call's changes.
-// queueAuditNumber must be called first.
+// writeAudit writes an API call's audit record in tx, so the record and the call's changes commit together.
+// The caller must first request the record's number with queueAuditNumber.
 func (h *Host) writeAudit(ctx context.Context, tx pgx.Tx, c *apiCall, outcome string) error {
 	if err := c.awaitAuditNumber(); err != nil {
 		return err

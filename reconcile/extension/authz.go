@@ -32,7 +32,7 @@ func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Project
 SELECT p.type, p.id FROM unnest($1::text[], $2::text[]) AS n (type, id) JOIN mesh.authz_projection p USING (type, id) WHERE p.extension <> $3 LIMIT 1`,
 		types, ids, p.extension)
 	if err != nil {
-		return fmt.Errorf("check which extension owns the authorization resources: %w", err)
+		return fmt.Errorf("check whether another extension has registered the same resources for authorization: %w", err)
 	}
 	others, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Resource])
 	if err != nil {
@@ -104,9 +104,9 @@ func (p authzWriter) notOwnerError(r Resource) error {
 	}
 }
 
-// refreshAuthzTable rebuilds the table in which permission checks look up an object's tenant and labels. Each
-// extension supplies its own rows. Only the named extensions are refreshed, or all if none is named. An
-// extension that fails keeps its old rows and does not stop the others.
+// refreshAuthzTable reloads the tenants and labels that permission checks use. It asks each named extension
+// for its rows; no names means all extensions. If one extension fails, its old rows are kept and the others
+// are still refreshed.
 func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...string) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...s
 		}
 		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshExtensionAuthzRows(ctx, savepoint, e) })
 		if err != nil {
-			return fmt.Errorf("update the table of tenants and labels that permission checks use: %w", err)
+			return fmt.Errorf("refresh the tenants and labels stored for permission checks: %w", err)
 		}
 		if problem != nil {
 			h.config.Log.Error("failed to refresh resource tenants and labels for permission checks", "extension", e.Name, "error", problem)

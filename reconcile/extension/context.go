@@ -109,8 +109,8 @@ func (o scopedSecrets) Delete(ctx context.Context, tx pgx.Tx, secret Secret) err
 // call would need a second database connection, which could deadlock a small pool.
 var errInTransaction = errors.New("cannot call API or IAM inside a transaction: make the call before opening it")
 
-// guardedIAM wraps IAM and returns an error if a permission check is made while the caller has a transaction
-// open. The check would need a second database connection.
+// guardedIAM wraps IAM to forbid permission checks inside a transaction. Such a check would need a second
+// database connection while the caller still holds the first.
 type guardedIAM struct {
 	IAM
 	open *atomic.Int32
@@ -125,9 +125,8 @@ func (o guardedIAM) Decide(ctx context.Context, caller Caller, action string, re
 
 type transactor = func(ctx context.Context, fn func(tx pgx.Tx) error) error
 
-// forbidAPICallsInTransactions returns a wrapper for transact, and makes c.IAM and c.API reject calls while
-// one of the wrapper's transactions is open. It modifies c, so c must not be shared between reconciler runs
-// or API calls.
+// forbidAPICallsInTransactions wraps transact so that calls to c.IAM and c.API fail while a transaction is
+// open. It modifies c, so each reconciler run or API call needs its own Context.
 func (c *Context) forbidAPICallsInTransactions(transact transactor) transactor {
 	open := &atomic.Int32{}
 	if c.IAM != nil {
@@ -196,8 +195,9 @@ const clockSyncInterval = 15 * time.Second
 // the database's clock jumped.
 const maxClockDrift = 5 * time.Second
 
-// syncLoop synchronises the clock until ctx is done, because the database's clock may be corrected at any
-// time. It calls onBackwardJump if the time moved back, so that queued work can be rescheduled.
+// syncLoop keeps c in step with the database's clock, which may be corrected at any time. If the database's
+// clock moves back, syncLoop calls onBackwardJump so that queued work can be rescheduled. It runs until ctx
+// is done.
 func (c *clock) syncLoop(
 	ctx context.Context, pool *store.Pool, every time.Duration, log *slog.Logger, onBackwardJump func(context.Context, time.Duration) error,
 ) {

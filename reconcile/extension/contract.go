@@ -33,28 +33,32 @@ type Extension struct {
 	SelfCheck      func(context.Context, *Context) ([]api.Finding, error) // finds problems for `mesh doctor`; must not write
 	Start          func(context.Context, *Context) error
 	Stop           func(context.Context) error
-	// TenantDeleted removes a bounded batch of a deleted tenant's data. It returns SyncAgain if more may
-	// remain, and Done otherwise. All extensions' hooks are called in rounds until every one returns Done in
-	// the same round.
+	// TenantDeleted is a hook that removes one limited batch of a deleted tenant's data. It returns SyncAgain
+	// if data may remain, and Done otherwise. The controller calls this hook on every extension, and repeats
+	// the whole pass until all of them return Done.
 	TenantDeleted func(ctx context.Context, c *Context, tenant string) (string, error)
-	// References is a hook that lists the OCI registry content that the extension needs. Registry cleanup
-	// never deletes that content. Before the mesh switches to another registry, it checks that the content is
-	// there. An error from the hook aborts the cleanup or switch. The hook must query the database through q.
-	References func(ctx context.Context, c *Context, q Queryer) ([]Reference, error)
-	// AfterRestore resets state that a restore from backup has made stale. Its changes to tx commit exactly
-	// once per restore.
+	// References is a hook that lists the OCI registry content that the extension needs. It must query the
+	// database through q.
 	//
-	// For a plugin, the hook runs the first time that a controller with the plugin starts after the restore.
-	// That is after the migrations and before any Start hook, so c.API is not available yet. If the hook
-	// fails, the controller does not start, and the next start calls the hook again.
+	// Registry cleanup never deletes the listed content. The mesh switches to a new registry only after
+	// checking that the new registry has it. An error from the hook aborts the cleanup or switch.
+	References func(ctx context.Context, c *Context, q Queryer) ([]Reference, error)
+	// AfterRestore is a hook that resets stale state after a restore from backup. Its changes to tx commit
+	// exactly once per restore.
+	//
+	// A plugin's hook runs during controller startup, the first time the plugin is loaded after the restore.
+	// It runs after the migrations and before any Start hook, so c.API is not available yet. If the hook
+	// fails, startup fails, and the next startup retries the hook.
 	AfterRestore func(ctx context.Context, c *Context, tx pgx.Tx, restore Restore) error
 	// Prune deletes up to limits.Batch expired rows and reports whether more may remain. It is called every
 	// hour, and again in a new transaction for as long as it returns true.
 	Prune func(ctx context.Context, c *Context, tx pgx.Tx, limits PruneLimits) (more bool, err error)
 
-	// Projected is a hook that lists the extension's access-controlled objects, each with its tenant and
-	// labels. Permission checks use the list when an operator's role is limited to a tenant or label. The
-	// hook is called periodically; to apply a change sooner, use [Authz] or call Context.Project.
+	// Projected lists the extension's access-controlled objects, each with its tenant and labels. Permission
+	// checks need this list for roles that are limited to a tenant or label.
+	//
+	// The controller calls Projected periodically. To update the list sooner, use [Authz] or call
+	// Context.Project.
 	Projected func(ctx context.Context, c *Context, tx pgx.Tx) ([]Projected, error)
 
 	// Nodes lists all nodes and Pools lists all pool IDs. The controller periodically reruns the per-node and
@@ -227,9 +231,9 @@ type Context struct {
 	References func(ctx context.Context, q Queryer) ([]Reference, error)
 	// Prune calls the named extension's Prune hook once. It returns false if there is no such hook.
 	Prune func(ctx context.Context, tx pgx.Tx, extension string, limits PruneLimits) (more bool, err error)
-	// Linger returns a context for long polling, which ends when ctx ends, the timeout passes or the
-	// controller starts to shut down. The handler should then return its current result, so that shutdown is
-	// not delayed and the client can poll another controller.
+	// Linger returns a context for long polling. The context ends when ctx ends, the timeout passes or the
+	// controller starts to shut down. The handler should then return its current result. That lets shutdown
+	// proceed, and lets the client poll another controller.
 	Linger func(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc)
 }
 
@@ -291,8 +295,8 @@ type Leases interface {
 type Authz interface {
 	Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error
 	Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error
-	// SetPending sets [Projected.Pending] on objects that are already recorded. Operators whose role is
-	// limited to a tenant or label then lose access to those objects.
+	// SetPending marks existing objects as pending (see [Projected.Pending]). A role that is limited to a
+	// tenant or label gives no access to a pending object.
 	SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error
 }
 

@@ -119,14 +119,14 @@ func LoadCursor(ctx context.Context, tx pgx.Tx, consumer string) (Cursor, error)
 	return c, nil
 }
 
-// SaveCursor records how far a consumer has read the outbox or audit log. Call it in the transaction that
-// stores the consumer's results.
+// SaveCursor records how far a consumer has read the event log or audit log. Call it in the same transaction
+// that stores the results of processing those entries.
 func SaveCursor(ctx context.Context, tx pgx.Tx, consumer string, c Cursor) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.cursors (consumer, xid, id) VALUES ($1, $2::xid8, $3)
 ON CONFLICT (consumer) DO UPDATE SET xid = EXCLUDED.xid, id = EXCLUDED.id, moved = mesh.mesh_now()`, consumer, c.Xid, c.ID)
 	if err != nil {
-		return fmt.Errorf("save how far %s has read the event or audit log: %w", consumer, err)
+		return fmt.Errorf("save the event or audit log read position of consumer %s: %w", consumer, err)
 	}
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// drainOutbox reads events after the cursor, two at a time, until it has at least minCount and no more are
-// available. It has to poll, because open transactions in other test databases delay the events' visibility.
+// drainOutbox reads all events after the cursor, in pages of two. It polls until it has at least minCount
+// events, because an open transaction in another test's database can hide new events for a while.
 func drainOutbox(t *testing.T, pool *store.Pool, after Cursor, minCount int) (subjects string, cursor Cursor) {
 	t.Helper()
 	var all []string
@@ -48,8 +48,9 @@ func publishEvents(t *testing.T, tx pgx.Tx, subjects ...string) {
 	}
 }
 
-// A slow transaction stays open while a quick one publishes events and commits. The reader must wait for the
-// slow transaction. If it advanced its cursor past the quick one's events, it would miss the slow one's.
+// A slow transaction stays open while a later one publishes events and commits. The event reader must not
+// return the later events yet. Doing so would move its cursor past the slow transaction's events, which would
+// then never be read.
 func TestOutboxReturnsExactlyTheCommittedEvents(t *testing.T) {
 	t.Parallel()
 	_, pool := startHost(t)

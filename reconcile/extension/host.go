@@ -263,9 +263,11 @@ func (h *Host) listNodeOrPoolNames(ctx context.Context, shardBy string) ([]strin
 	return keys, nil
 }
 
-// Initialize validates the permissions that the API methods require, runs the migrations, synchronises the
-// clock, runs outstanding AfterRestore hooks, and starts the extensions in order and then the workers. If a
-// Start fails, Initialize stops the extensions already started, in reverse order, and returns the error.
+// Initialize prepares and starts the extensions. It first validates the API methods' permissions, runs the
+// migrations, synchronises the clock and runs pending AfterRestore hooks. It then starts the extensions in
+// order, followed by the workers.
+//
+// If an extension fails to start, those already started are stopped in reverse order.
 func (h *Host) Initialize(ctx context.Context) error {
 	if err := h.checkMethodActions(); err != nil {
 		return err
@@ -334,9 +336,9 @@ func (h *Host) startWorkers() {
 	}
 }
 
-// rewindDueTimes makes all queued work due earlier by clockJump. It is called after the database's clock was
-// set back, which would otherwise delay that work. Every controller detects the jump, but only the one that
-// acquires the lease adjusts the times.
+// rewindDueTimes compensates for the database's clock being set back: it subtracts clockJump from the due
+// time of all queued work. Every controller detects the jump, so a lease ensures that only one of them
+// subtracts.
 func (h *Host) rewindDueTimes(ctx context.Context, clockJump time.Duration) error {
 	_, first, err := h.leases.Acquire(ctx, "clock-set-back", 2*clockSyncInterval)
 	if err != nil || !first {

@@ -20,8 +20,9 @@ type idempotencyKey struct {
 	caller, key string
 }
 
-// claimKeyOrLoadResponse records a new idempotency key and returns nil, or returns the stored response if the
-// key was already used. A concurrent call with the same key blocks on the row until the first one ends.
+// claimKeyOrLoadResponse returns the stored response if the idempotency key has been used before. Otherwise
+// it records the key and returns nil. If two calls use the same key concurrently, the second waits for the
+// first to end.
 func (k idempotencyKey) claimKeyOrLoadResponse(ctx context.Context, tx pgx.Tx, m *route, body []byte) (json.RawMessage, error) {
 	sum := sha256.Sum256(body)
 	claimed, err := tx.Exec(ctx, `

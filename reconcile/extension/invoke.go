@@ -24,8 +24,8 @@ const maxResourceID = 2048
 // maxAttempts limits how often a call is tried after deadlocks and serialisation failures.
 const maxAttempts = 4
 
-// Invoke calls the method at path (group/method or plugins/id/group/method) as caller, with a JSON body, and
-// returns the handler's result. All errors are of type [api.Error].
+// Invoke calls an API method on behalf of caller, and returns the handler's result. path is "group/method" or
+// "plugins/id/group/method", and body is JSON. All errors are of type [api.Error].
 func (h *Host) Invoke(ctx context.Context, caller Caller, path string, body []byte) (any, error) {
 	return h.InvokeOnce(ctx, caller, path, "", body)
 }
@@ -226,9 +226,9 @@ func (m *route) callHandler(ctx context.Context, c *MethodContext, in any) (out 
 
 var errNotReady = &api.Error{Code: api.CodeUnavailable, Message: "the controller is starting or stopping", Remedy: "try again in a few seconds", Later: true}
 
-// databaseUnreachableError returns the API error for an unreachable database. The error is retryable only if
-// the API call cannot have written anything. That holds for a read-only call, and for a single-transaction
-// call that never got a connection.
+// databaseUnreachableError returns the API error for an unreachable database. It marks the error as retryable
+// only if the API call cannot have written anything: either the call is read-only, or its only transaction
+// failed to connect.
 func databaseUnreachableError(isQuery, singleTx bool, err error) *api.Error {
 	var connect *pgconn.ConnectError
 	return &api.Error{

@@ -8,8 +8,9 @@ import (
 
 // Builds looks up past builds.
 type Builds interface {
-	// SourceOf returns the repository, path and commit of the module's newest build whose manifest digest
-	// starts with prefix, or nil if there is none.
+	// SourceOf returns the repository, path and commit that a module manifest was built from. prefix is the
+	// start of the manifest's digest. If several builds match, SourceOf uses the newest; if none does, it
+	// returns nil.
 	SourceOf(ctx context.Context, q Queryer, module, prefix string) (*schema.Source, error)
 }
 
@@ -23,8 +24,8 @@ type Declarations interface {
 type ModuleSecrets interface {
 	// SuppliedNames returns the names of the operator-supplied secrets on a node, keyed by module.
 	SuppliedNames(ctx context.Context, q Queryer, node string) (map[string][]string, error)
-	// IssuingNodes returns the nodes whose provider modules have issued credentials to the given consumer
-	// modules. The node argument is where the consumers run.
+	// IssuingNodes takes modules that run on node, and finds the providers that gave them credentials. It
+	// returns the nodes where those providers run.
 	IssuingNodes(ctx context.Context, q Queryer, node string, modules []string) ([]string, error)
 }
 

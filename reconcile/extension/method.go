@@ -109,8 +109,8 @@ type MethodContext struct {
 type Caller struct {
 	Name    string
 	Actions []string // permission patterns, such as mesh:*:read; see [Caller.Allows]
-	// Extension and Operator are set when an extension calls the API in-process. Extension is its name.
-	// Operator is the operator on whose behalf the call is made, if any.
+	// Extension is the name of the calling extension, if the API call was made in-process. Operator is the
+	// operator on whose behalf that extension is acting, if any.
 	Extension, Operator string
 }
 

@@ -62,8 +62,9 @@ type Attestation struct {
 	Labels   map[string]string
 }
 
-// AttestorFunc checks a machine that is joining the mesh. Returning an error rejects the machine and sends it
-// the error text. The function runs with a ten-second timeout while the machine's invitation is locked.
+// AttestorFunc decides whether a machine may join the mesh. To reject the machine, return an error; the
+// machine receives the error text. Each call has a ten-second timeout. The machine's invitation stays locked
+// during the call.
 type AttestorFunc func(ctx context.Context, machine Attestation) error
 
 // Attestor wraps attest as a [Part] for registration. The controller calls attest to decide whether a machine

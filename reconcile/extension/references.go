@@ -16,17 +16,19 @@ type Reference struct {
 	// verify that the content reached the new registry.
 	Repository string
 	Digest     string // "sha256:" and 64 hex digits
-	// Reason and Detail tell operators why the content is needed. Reason is one word, such as "declared", and
-	// appears in registry cleanup plans. Detail is a phrase, such as "pinned on n1". It is shown if the mesh
-	// tries to switch to a registry that lacks the content. Both default to the extension's name.
+	// Reason and Detail tell operators why the content is needed. Both default to the extension's name.
+	//
+	// Reason is one word for registry cleanup plans, such as "declared". Detail is a phrase, such as "pinned
+	// on n1", shown when switching to a registry that lacks the content.
 	Reason, Detail string
 }
 
 var digestPattern = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
-// QueryReferences runs sql and returns a [Reference] for each registry digest found in the result. The query
-// must return the columns repository, text, reason and detail; PostgreSQL searches the text column for
-// digests. For JSON data, select the whole document as text, so that digests in future fields are found too.
+// QueryReferences runs sql and returns a [Reference] for each "sha256:..." digest in the result. The query
+// must return four columns: the repository, the text to search for digests, the reason and the detail.
+//
+// To search JSON, select the whole document as the text. Fields added later are then searched too.
 func QueryReferences(ctx context.Context, q Queryer, sql string, args ...any) ([]Reference, error) {
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT repository, 'sha256:' || left(part, 64), reason, detail

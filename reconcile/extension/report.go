@@ -11,8 +11,10 @@ import (
 )
 
 // HandleReport passes a node's report to every status handler in registration order, and then to
-// Config.Report. Each handler runs in its own savepoint of tx. If it fails or panics, the error is logged and
-// only its writes are rolled back. A returned error means that tx itself failed.
+// Config.Report. It returns an error only if tx itself fails.
+//
+// Each handler runs in its own savepoint. If a handler fails or panics, the failure is logged and only that
+// handler's writes are rolled back.
 func (h *Host) HandleReport(ctx context.Context, tx pgx.Tx, report schema.Report) error {
 	for _, e := range h.extensions {
 		for _, handler := range e.StatusHandlers {
@@ -41,8 +43,8 @@ func (h *Host) runStatusHandler(ctx context.Context, extension string, handler S
 	return nil
 }
 
-// withSavepoint runs fn in a savepoint. If fn or one of its queued statements fails, the savepoint is rolled
-// back and the error is returned as fnErr. The transaction remains usable unless err is set.
+// withSavepoint runs fn in a savepoint. fnErr means that fn, or a statement that it queued, failed and the
+// savepoint was rolled back. err means that tx itself is no longer usable.
 func withSavepoint(ctx context.Context, tx pgx.Tx, fn func(savepoint pgx.Tx) error) (fnErr, err error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {

@@ -17,9 +17,11 @@ type Restore struct {
 	Manifests  []string  `json:"manifests"`  // digests of the module manifests whose artifacts were in the backup
 }
 
-// RecordRestore records a restore from backup and runs the registered extensions' AfterRestore hooks in tx.
-// Some extensions, such as plugins, may not be registered during the restore. [Host.Initialize] runs their
-// hooks later, when a controller first starts with them.
+// RecordRestore records in tx that a backup was restored, and runs the AfterRestore hook of each registered
+// extension.
+//
+// An extension such as a plugin may not be registered during the restore. [Host.Initialize] runs its hook
+// later, the first time a controller starts with that extension.
 func (h *Host) RecordRestore(ctx context.Context, tx pgx.Tx, restore Restore) error {
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.restores (epoch, details) VALUES ($1, $2) ON CONFLICT DO NOTHING`, restore.Epoch, restore)
 	if err != nil {
@@ -34,7 +36,7 @@ func (h *Host) RecordRestore(ctx context.Context, tx pgx.Tx, restore Restore) er
 func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 	rows, err := tx.Query(ctx, `SELECT details FROM mesh.restores ORDER BY epoch FOR UPDATE`)
 	if err != nil {
-		return fmt.Errorf("list past restores from backup: %w", err)
+		return fmt.Errorf("read the history of backup restores: %w", err)
 	}
 	restores, err := pgx.CollectRows(rows, pgx.RowTo[Restore])
 	if err != nil {
@@ -52,8 +54,8 @@ func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 
 func (h *Host) runRestoreHookOnce(ctx context.Context, tx pgx.Tx, e Extension, restore Restore) (err error) {
 	defer recoverAsError(&err)
-	// Mark the restore as handled even if the extension has no hook. Otherwise a hook added in a later
-	// release would run for this old restore and reset newer state.
+	// Mark the restore as handled even if the extension has no AfterRestore hook. A later release may add
+	// one. That hook must not run for this old restore, because it would reset state written since then.
 	added, err := tx.Exec(ctx, `
 INSERT INTO mesh.restore_hooks (epoch, extension) VALUES ($1, $2) ON CONFLICT DO NOTHING`, restore.Epoch, e.Name)
 	if err != nil || added.RowsAffected() == 0 || e.AfterRestore == nil {

@@ -134,8 +134,8 @@ func (h *Host) serveAPICall(w http.ResponseWriter, r *http.Request, auth Authent
 
 const mediaTypeFile = "application/octet-stream"
 
-// fileWriteTimeout limits how long a client may stall a download. A backup is streamed from one transaction,
-// which holds back PostgreSQL's vacuum while it is open.
+// fileWriteTimeout limits how long a client may stall a download. A stalled backup download keeps a database
+// transaction open, which stops PostgreSQL from vacuuming old rows.
 const fileWriteTimeout = 5 * time.Minute
 
 // deadlineWriter fails a write that the client does not read within the timeout.

@@ -36,9 +36,9 @@ type Ports struct {
 	Workflows Workflows
 	// Usage is reserved for recording tenants' resource usage. No built-in extension provides or calls it.
 	Usage Usage
-	// Builds, Declarations, ModuleSecrets and Reservations give read-only access to other extensions' data.
-	// For example, inventory cannot import the builds extension, which depends on inventory. It calls Builds
-	// instead of reading the build tables directly.
+	// Builds, Declarations, ModuleSecrets and Reservations let an extension read another extension's data
+	// without importing its package or querying its tables. For example, package inventory uses Builds
+	// because importing package builds would create an import cycle.
 	Builds        Builds
 	Declarations  Declarations
 	ModuleSecrets ModuleSecrets
@@ -113,11 +113,13 @@ type Inventory interface {
 // Capacity manages reservations and module placement.
 type Capacity interface {
 	// Reserve creates a reservation in tx, subject to the tenant's quota. If no node fits, the reservation
-	// stays pending. The admission argument comes from [MethodContext.Admission] and is passed to the
-	// scheduler's plugins, which may reject the reservation. Pass nil to skip that check.
+	// stays pending.
+	//
+	// admission describes the caller to the scheduler's plugins, which may reject the reservation. Get it
+	// from [MethodContext.Admission], or pass nil to skip that check.
 	Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission) (api.Reservation, error)
-	// Release frees a reservation's capacity on one node, identified by its allocation ID. Releasing the last
-	// allocation ends the reservation.
+	// Release frees the allocation with the given ID. An allocation is the capacity that a reservation holds
+	// on one node. Releasing a reservation's last allocation ends the reservation.
 	Release(ctx context.Context, tx pgx.Tx, allocation string) error
 	// Elsewhere previews a drain: for each module that the scheduler placed on node, it reports where the
 	// module would move.
@@ -128,8 +130,11 @@ type Capacity interface {
 	// Admit checks whether an operator may assign module to node directly. It fails if the assignment
 	// conflicts with a reservation or a scheduler plugin rejects it. A nil admission skips the plugins.
 	Admit(ctx context.Context, tx pgx.Tx, module, node string, admission *placement.Admission) error
-	// A placement asks the scheduler to choose nodes for a module within a pool. Placements lists them all.
-	// Place creates one or replaces it entirely, including its settings, bindings and pin.
+	// Placements lists all placements. A placement is a request that the scheduler choose nodes from a pool
+	// for a module.
+	//
+	// Place creates or replaces a placement. Replacing overwrites everything, including the settings,
+	// bindings and pin.
 	Placements(ctx context.Context, q Queryer) ([]api.PlaceIn, error)
 	Place(ctx context.Context, tx pgx.Tx, by Caller, in api.PlaceIn) (api.PlaceOut, error)
 }

@@ -39,9 +39,11 @@ func (h *Host) builtInReconcilers() []Reconciler {
 // sinkTimeout is the time limit for delivering one batch of events or audit records to a sink.
 const sinkTimeout = 30 * time.Second
 
-// Feeder returns a reconciler that delivers new entries of an ordered log, such as events or audit records,
-// to each sink. Each sink has its own work queue key and its own position in the log, so a slow or failing
-// sink loses nothing and does not block the others.
+// Feeder returns a reconciler that delivers the new entries of a log to each sink, in order. Examples are the
+// event log and the audit log.
+//
+// Each sink has its own work queue key and log position. A slow or failing sink therefore misses no entries
+// and does not block the others.
 func Feeder[Item any, Sink ~func(context.Context, []Item) error](
 	name string, periodic Periodic, sinks map[string]Sink, read func(context.Context, pgx.Tx, Cursor, int) ([]Item, error), cursorOf func(Item) Cursor,
 ) Reconciler {

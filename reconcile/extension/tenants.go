@@ -6,9 +6,8 @@ import (
 	"fmt"
 )
 
-// runTenantDeletedHooks calls every extension's TenantDeleted hook, even if one fails. When the cleanup is
-// retried, hooks that already returned Done are called again, because their extensions may have stored new
-// data for the tenant.
+// runTenantDeletedHooks calls every extension's TenantDeleted hook, even if one fails. A retry calls all the
+// hooks again, because an extension that had finished may since have stored new data for the tenant.
 func (h *Host) runTenantDeletedHooks(ctx context.Context, tenant string) (string, error) {
 	outcome := Done
 	var failures []error
@@ -18,7 +17,7 @@ func (h *Host) runTenantDeletedHooks(ctx context.Context, tenant string) (string
 		}
 		result, err := h.runTenantDeletedHook(ctx, e, tenant)
 		if err != nil {
-			failures = append(failures, fmt.Errorf("extension %s: %w", e.Name, err))
+			failures = append(failures, fmt.Errorf("run tenant deletion hook of extension %s: %w", e.Name, err))
 		}
 		if result != Done {
 			outcome = SyncAgain

@@ -1,5 +1,6 @@
-// Package fleet is the extension that periodically finds nodes that differ from their last pushed
-// declaration: drift that a host keeps repairing, failed applies, and pushes that were never applied.
+// Package fleet is the extension that periodically checks whether each node matches its last pushed
+// declaration. It finds pushes that failed or were never applied. It also finds drift that keeps returning
+// after the host repairs it.
 package fleet
 
 import (
@@ -63,11 +64,11 @@ func New(interval time.Duration) extension.Extension {
 func readDrift(ctx context.Context, tx pgx.Tx) ([]api.Drift, error) {
 	rows, err := tx.Query(ctx, `SELECT node, what, since FROM mesh.fleet_drift ORDER BY node`)
 	if err != nil {
-		return nil, fmt.Errorf("list drifted nodes: %w", err)
+		return nil, fmt.Errorf("list nodes that have drifted from their declarations: %w", err)
 	}
 	drift, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.Drift])
 	if err != nil {
-		return nil, fmt.Errorf("list drifted nodes: %w", err)
+		return nil, fmt.Errorf("list nodes that have drifted from their declarations: %w", err)
 	}
 	return drift, nil
 }

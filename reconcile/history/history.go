@@ -28,9 +28,9 @@ var Default = Bounds{
 	Refused: 30 * 24 * time.Hour, RefusedCount: 10_000, Declarations: 50, Logs: 1 << 30,
 }
 
-// workPrune is the kind of work queue item that deletes old database rows. The item's key is an extension
-// name, so that a failure in one extension does not delay the others. A periodic item with the special key
-// allExtensions enqueues the per-extension items.
+// workPrune names the reconciler that deletes old database rows. It runs separately for each extension, keyed
+// by the extension's name, so that one failure does not delay the others. A periodic run with the key
+// allExtensions enqueues those runs.
 const (
 	workPrune     = "history.prune"
 	allExtensions = "*"

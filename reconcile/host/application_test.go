@@ -25,9 +25,9 @@ func onEachEngine(t *testing.T, test func(t *testing.T, n *node)) {
 
 type jsonObject = map[string]any
 
-// useImage builds a test image with the given OCI configuration and uses it for the node's containers.
-// Besides /app, the image contains the user web (1000:2000) and the file /state/seed in a directory that web
-// owns.
+// useImage builds a test image with the given OCI configuration and uses it for the node's containers. The
+// image contains the files /app and /state/seed. It also defines a user named "web" (1000:2000), who owns
+// /state.
 func (n *node) useImage(config jsonObject) {
 	n.t.Helper()
 	var extra bytes.Buffer

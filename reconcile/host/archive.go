@@ -183,8 +183,8 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 	return response.Body, max(0, response.ContentLength), nil
 }
 
-// activateArchiveVersion atomically points the archive's symlink at the newly unpacked version. It then
-// deletes all other versions except the one just replaced and the one that a module rollback would restore.
+// activateArchiveVersion atomically points the archive's symlink at the newly unpacked version, then deletes
+// old versions. It keeps the version just replaced and the version that a module rollback would restore.
 func (h *Host) activateArchiveVersion(w DesiredResource) error {
 	name := h.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
@@ -201,9 +201,9 @@ func (h *Host) activateArchiveVersion(w DesiredResource) error {
 	return removeArchiveVersionsExcept(name, current, previous, archiveVersionDirName(name, h.releases.findResource(w.ID).Resource))
 }
 
-// syncWritableArchiveCopy copies an unpacked archive's files into the writable directory w.SyncTo. It first
-// marks the archive's installed version as unknown. If copying is interrupted, the next reconcile pass
-// therefore syncs the directory again.
+// syncWritableArchiveCopy copies an unpacked archive's files into the writable directory w.SyncTo. Before
+// copying, it marks the installed version as unknown, so that the next reconcile pass repeats an interrupted
+// copy.
 func (h *Host) syncWritableArchiveCopy(w DesiredResource, version string) error {
 	if record := h.owned.get(w.ID); record.Type != "" {
 		record.Spec = unknownSpec

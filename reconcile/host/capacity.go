@@ -32,8 +32,8 @@ func readMeminfo(root, field string) int64 {
 	return 0
 }
 
-// readCapacity returns the machine's CPU, memory and disk, capped by this process's cgroup limits. root is
-// prefixed to /proc and /sys, and is "" except in tests. The disk is the one that holds stateDir.
+// readCapacity returns the machine's CPU and memory, capped by this process's cgroup limits, and the size of
+// the disk that holds stateDir. Tests set root to a directory with a fake /proc and /sys; otherwise it is "".
 func readCapacity(root, stateDir string) schema.Capacity {
 	c := schema.Capacity{CPU: 1000 * int64(runtime.NumCPU()), Memory: readMeminfo(root, "MemTotal:"), Disk: files.TotalSpace(stateDir)}
 	groups, _ := os.ReadFile(root + "/proc/self/cgroup")
@@ -54,17 +54,19 @@ func readCapacity(root, stateDir string) schema.Capacity {
 	return c
 }
 
-// applyCgroupLimits lowers the CPU and memory in c to the limits of a cgroup and its ancestors. It ignores
-// missing cgroup directories, because a container sees only its own cgroup, mounted at the root of the
-// hierarchy.
+// applyCgroupLimits caps the CPU and memory in c at the limits of a cgroup and its ancestors.
+//
+// Missing cgroup directories are skipped. They are normal inside a container, which sees only its own cgroup,
+// mounted as the root.
 func applyCgroupLimits(c *schema.Capacity, hierarchy, group string) {
 	for ; ; group = path.Dir(group) {
 		read := func(name string) string {
 			text, _ := os.ReadFile(filepath.Join(hierarchy, group, name))
 			return string(text)
 		}
-		// Read both the cgroup v2 and v1 files. Only one set exists, and the other reads as "". An unlimited
-		// cgroup has the value -1 or "max", which leaves the variable negative or zero.
+		// A machine has either the cgroup v2 files or the v1 files. Missing files read as "", so
+		// concatenating both yields the version that exists. An unlimited value (-1 or "max") parses as
+		// negative or zero, and is ignored below.
 		var memory, quota, period int64
 		_, _ = fmt.Sscan(read("memory.max")+read("memory.limit_in_bytes"), &memory)
 		_, _ = fmt.Sscan(read("cpu.max")+read("cpu.cfs_quota_us")+read("cpu.cfs_period_us"), &quota, &period)

@@ -55,8 +55,8 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 // startOrRecreateContainer starts an existing container. If the start fails, as it can after an engine crash,
 // the container is recreated.
 func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredResource, c engine.Container) (string, error) {
-	// Do not start a one-shot container that has finished or was last seen running. It may have exited since
-	// then, and starting it would run it a second time.
+	// A run-once container must not run twice, so skip it if it has finished. Also skip it if it was last
+	// seen running, because it may have finished since.
 	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" {
 		return c.ID, nil
 	}
@@ -71,8 +71,9 @@ func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredRe
 	return u.replaceContainer(ctx, w, func() error { return u.engine.Remove(ctx, c.ID) })
 }
 
-// replaceContainer creates a container under a temporary name and calls freeName to move the old container
-// out of the way. It then renames and starts the new container, and returns its id.
+// replaceContainer replaces a resource's container and returns the new container's ID. It creates the new
+// container under a temporary name, then calls freeName to release the old container's name. Finally, it
+// gives the new container that name and starts it.
 func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, freeName func() error) (string, error) {
 	id, err := u.createContainer(ctx, w)
 	if err != nil {
@@ -130,8 +131,8 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	return u.engine.Remove(ctx, c.ID)
 }
 
-// removeReplacementContainer removes the container that an update created to replace an older one. It does
-// nothing unless the older container is still available for rollback.
+// removeReplacementContainer removes the new container that an update created, but only if the old container
+// is still available for rollback.
 func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource string) error {
 	c, exists := u.snapshot.containers[resource]
 	if _, setAside := u.snapshot.previous[resource]; !exists || !setAside {
@@ -140,10 +141,11 @@ func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource 
 	return u.stopAndRemoveContainer(ctx, c)
 }
 
-// restoreContainer rolls back to the old container c, which was kept under a temporary name during the
-// update. It removes the new container, restarts the old one unless it had run to completion, and restores
-// the old one's name. Renaming comes last, so that after a crash the temporary name reveals the unfinished
-// rollback.
+// restoreContainer rolls back to the old container c, which has a temporary name during an update. It removes
+// the new container and restarts c, unless c had run to completion.
+//
+// c gets its original name back last. If the host crashes earlier, the temporary name shows that the rollback
+// is unfinished.
 func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container) error {
 	err := u.removeReplacementContainer(ctx, c.Resource())
 	if err != nil {
@@ -182,9 +184,10 @@ func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, 
 	return u.engine.List(ctx, labels)
 }
 
-// cleanUpContainers removes the module's leftover replacement containers, which still have their temporary
+// cleanUpContainers removes the module's leftover containers, which an update created under a temporary
 // ".next" name. If removeOtherVersions is set, it also removes the containers of the module's other versions.
-// It then deletes unused container files, and restricts secret files to the remaining containers.
+//
+// It then deletes unused container files, and limits access to secret files to the containers that remain.
 func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersions bool) (err error) {
 	all := u.snapshot.allContainers()
 	if len(u.steps) > 0 {
@@ -195,8 +198,8 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 	var remaining []engine.Container
 	for _, c := range all {
 		w, _ := findResourceByID(u.resources, c.Resource())
-		// A run-once container from another version counts as abandoned. The exception is one that has exited
-		// when the module is rolled back: it is kept, so that the failed version's log can still be read.
+		// A run-once container from another version is abandoned and can be removed. During a rollback,
+		// however, keep exited containers so that the failed version's log can still be read.
 		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !hasFinished(c))
 		switch {
 		case c.Labels[engine.LabelModule] != u.module:

@@ -16,9 +16,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// containerFilesPath is the root-only directory that holds the files declared in containers' "files" fields,
-// with a subdirectory per module and container definition. The files must survive a reboot, because the
-// engine may start the containers before mesh-host runs.
+// containerFilesPath is the directory for the files that containers declare in their "files" field. Only root
+// can access it. Each version of a container has its own subdirectory, grouped by module.
+//
+// The files must survive a reboot, because the engine may start the containers before mesh-host runs.
 const containerFilesPath = "/var/lib/mesh/host.files"
 
 // containerFileSourcePath returns the path on the node of a file that is mounted into container w. index is

@@ -65,9 +65,8 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	return outcome, cause, nil
 }
 
-// recordOutcome stores the result of applying declaration d. The host's reports must give the outcome of the
-// newest declaration. So if d has been superseded, its outcome is not stored, although a success still
-// updates the last applied generation.
+// recordOutcome stores the outcome of applying d only if d is still the newest declaration, because the
+// host's reports describe the newest one. A success updates the last applied generation either way.
 func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
 	s := h.snapshotState()
 	if (!s.isCurrent(d) || s.Outcome == outcome && s.Cause == cause) && (outcome != OutcomeApplied || s.Epoch != d.Epoch || s.Applied == d.Generation) {

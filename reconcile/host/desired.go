@@ -20,9 +20,9 @@ type DesiredResource struct {
 	// Spec is a hash of the resource's definition. It uses paths as declared, without the Layout.Root prefix.
 	// For a file resource, the hash covers path, content, mode and owner.
 	Spec string
-	// Trigger is a hash of the other resources whose changes must restart this one. For a service, those are
-	// the resources in its restart-on list and the archive that contains its executable. For a container,
-	// they are its mounted archives.
+	// Trigger is a hash of this resource's dependencies. The resource is restarted when the hash changes. A
+	// container depends on its mounted archives. A service depends on the resources in its restart-on list,
+	// and on the archive with its executable.
 	Trigger string
 	// Content is a file's unsealed content. It is never saved in the host's state.
 	Content []byte
@@ -54,8 +54,8 @@ func (h *Host) resolveResources(resources []schema.Resource) []DesiredResource {
 	}
 	for i := range all {
 		all[i].Trigger = hashRestartTriggers(all[i], all)
-		// A run-once container must run again when an archive that it mounts changes. Trigger covers those
-		// archives, so merge it into the Spec hash.
+		// A run-once container must run again when one of its mounted archives changes. Such a change alters
+		// w.Trigger, so mix w.Trigger into w.Spec, the hash of the container's definition.
 		if w := &all[i]; w.RunOnce && w.Trigger != "" && w.Err == nil {
 			w.Spec, w.Trigger = sha256OfStrings(w.Spec, w.Trigger), ""
 		}
@@ -96,9 +96,11 @@ func hashArchiveSpec(r schema.Resource) string {
 	return sha256OfStrings(r.Path, r.Digest, fmt.Sprint(r.Strip))
 }
 
-// hashDefinition hashes a container's or service's definition. It omits the fields that can change without
-// recreating the resource: ordering, health check and restart-on. It includes the content of env-files, taken
-// from the declaration if the file is declared there and from disk otherwise.
+// hashDefinition hashes a container's or service's definition. It omits After, Health and RestartOn, which
+// can change without recreating the resource.
+//
+// The hash also covers the content of each env-file. That content comes from the declaration, or from disk if
+// the file is not declared.
 func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) (string, error) {
 	r.After, r.Health, r.RestartOn = nil, nil, nil
 	data, err := schema.Canonical(r)

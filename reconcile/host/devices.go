@@ -18,9 +18,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// deviceClasses maps each device class to a glob for its device files. A GPU that uses NVIDIA's proprietary
-// driver is listed twice, as "gpu" and as "nvidia". The controller recognises the two entries as one card
-// because they have the same "pci" attribute.
+// deviceClasses maps each device class to a glob for its device files.
+//
+// A GPU with NVIDIA's proprietary driver matches both "gpu" and "nvidia", so the host reports it twice. Both
+// entries have the same "pci" attribute, which tells the controller that they are one card.
 var deviceClasses = []struct{ class, pattern string }{
 	{"gpu", "/dev/dri/renderD*"},
 	{"nvidia", "/dev/nvidia[0-9]*"},

@@ -41,9 +41,8 @@ func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error)
 	return created, err
 }
 
-// containerWritableAncestor returns the topmost parent directory of dir that one of the module's containers
-// mounts read-write, or "" if there is none. It considers only mounts within the directories that the module
-// declares.
+// containerWritableAncestor returns the topmost ancestor of dir that is mounted read-write in one of the
+// module's containers, or "" if there is none. Mounts outside the module's directory resources are ignored.
 func (u *moduleUpdate) containerWritableAncestor(dir string) (outer string) {
 	for _, container := range u.resources {
 		for _, m := range container.Mounts {
@@ -90,9 +89,11 @@ func makeDirectoryIn(baseDir, relativePath, mode, owner string) (created bool, e
 	return created, errors.Join(err, dir.Sync())
 }
 
-// chownedByContainer reports whether a container probably changed the owner of directory w: the owner is no
-// longer the one that the host set, and a container mounts the directory read-write. Database images chown
-// their data directory at startup. The host must not undo that, or the database would lose access.
+// chownedByContainer reports whether a container probably changed the owner of directory w. It assumes so if
+// the owner has changed and a container mounts the directory read-write.
+//
+// Database containers chown their data directory at startup, and would lose access if the host restored the
+// owner.
 func (h *Host) chownedByContainer(w DesiredResource, info fs.FileInfo, s machineSnapshot) bool {
 	owner, err := files.ParseOwner(w.Owner)
 	if err != nil || owner.Owns(info) || cmp.Or(h.owned.get(w.ID).Spec, h.releases.findResource(w.ID).Spec) != w.Spec {

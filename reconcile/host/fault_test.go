@@ -77,9 +77,9 @@ func (n *node) crashHostDuringApply(point host.Point, d schema.Declaration) {
 	n.openHost()
 }
 
-// twoModuleVersions returns two versions of a module, chosen so that updating from the first to the second
-// reaches the host's fault injection points. If secondCommand is not empty, the second version's container
-// runs that command instead of serving HTTP.
+// twoModuleVersions returns two versions of a test module. Updating from the first to the second exercises
+// the host's fault injection points. The container serves HTTP by default; a non-empty secondCommand replaces
+// its command in the second version.
 func (n *node) twoModuleVersions(secondCommand string) (one, two []schema.Resource) {
 	web, service := testenv.FreePort(n.t), testenv.FreePort(n.t)
 	program := appBinary(n.t)

@@ -12,8 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A declaration upgrades mesh-host by including an archive at programPath and a version file at
-// programVersion. Without that archive, the node runs its originally installed binary.
+// Paths used to upgrade mesh-host. To request an upgrade, a declaration places an archive with the new binary
+// at programPath, and a version file at programVersion. If no such archive is declared, the node runs its
+// originally installed binary.
 const (
 	programPath    = "/var/lib/mesh/programs/host"
 	programVersion = "/var/lib/mesh/programs/host.version"
@@ -60,7 +61,7 @@ func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) e
 }
 
 // recordFailedUpgrade records that switching to a new mesh-host binary failed, so that the switch is not
-// retried. If the binary is not a declared resource, it only logs the failure.
+// retried. If the binary was installed locally instead of pushed, the failure is only logged.
 func (h *Host) recordFailedUpgrade(p *reconcilePass, w DesiredResource, cause string) {
 	if w.ID == "" { // the locally installed binary has no declared resource to mark as failed
 		h.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
@@ -103,8 +104,8 @@ func (h *Host) waitForBroker(ctx context.Context) bool {
 	}
 }
 
-// markBinaryHealthy records that the running mesh-host binary works. If the host has a broker, call it only
-// after a status report was delivered. It does nothing until the first reconcile pass has completed.
+// markBinaryHealthy records that the running mesh-host binary works. It does nothing until the first
+// reconcile pass has completed. A host that uses a broker must deliver a status report before calling it.
 func (h *Host) markBinaryHealthy() {
 	if !h.canUpgrade.Load() || !h.passCompleted.Load() || h.reported.Swap(true) {
 		return

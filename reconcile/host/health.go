@@ -76,9 +76,9 @@ func (p *prober) probe(ctx context.Context, health schema.Health, container stri
 // proxyCloseWait is how long an engine's port proxy may take to close a connection that it cannot forward.
 const proxyCloseWait = 250 * time.Millisecond
 
-// probeTCP checks that address accepts connections. A container engine's port proxy accepts connections even
-// before the container listens, and then closes them. So if viaPortProxy is true, the peer must also keep the
-// connection open or send data.
+// probeTCP checks that address accepts connections. If viaPortProxy is true, the connection must also stay
+// open or deliver data. The reason is that a container engine's port proxy accepts every connection, and then
+// closes it if the container is not listening.
 func probeTCP(ctx context.Context, address string, viaPortProxy bool) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if errors.Is(err, syscall.ECONNRESET) && !viaPortProxy {
@@ -198,8 +198,11 @@ type startupTiming struct {
 }
 
 // waitHealthy waits for a newly started container or service to become stable. The process must stay up for
-// requiredSamples consecutive polls, and pass its health check, if any, within the startup timeout. onHealthy
-// is called as soon as the check passes, so that dependents can start; the wait may still fail after that.
+// requiredSamples consecutive polls. If it has a health check, the check must also pass within the startup
+// timeout.
+//
+// onHealthy is called as soon as the check passes, so that dependent resources can start early. waitHealthy
+// can still fail afterwards.
 func (p *prober) waitHealthy(
 	ctx context.Context, health *healthCheck, start startupTiming, container string, inspect func() (runState, error), onHealthy func(),
 ) error {
@@ -248,9 +251,9 @@ func (p *prober) waitHealthy(
 	}
 }
 
-// checkProcessExitAndRestarts returns true if a process has exited successfully. It returns an error if the
-// process has failed, or has restarted since it was first observed. If allowRestarts is true, restarts are an
-// error only once they form a crash loop.
+// checkProcessExitAndRestarts reports whether a process has exited successfully. It returns an error if the
+// process has failed or restarted too often. With allowRestarts, "too often" means a crash loop. Otherwise it
+// means any restart since the first observation.
 func checkProcessExitAndRestarts(now, first runState, allowRestarts bool) (done bool, err error) {
 	restarts := now.restarts - first.restarts
 	switch {

@@ -23,8 +23,8 @@ const (
 // image's HEALTHCHECK. Its paths are resolved for this machine.
 type healthCheck struct {
 	schema.Health
-	// retries is the number of consecutive failures of the image's HEALTHCHECK after which the container is
-	// unhealthy. It is 0 if the check comes from the module's definition instead.
+	// retries is how many times in a row the image's HEALTHCHECK must fail to make the container unhealthy.
+	// It is 0 for a check that the module declares.
 	retries int
 }
 
@@ -80,9 +80,9 @@ func defaultHealthPort(published []schema.Port, exposed []int) int {
 	return cmp.Or(exposed...)
 }
 
-// imageHealthcheck returns an image's HEALTHCHECK. Podman does not report the HEALTHCHECK of OCI images, so
-// the host reads it from the image's config blob in the registry. That blob's digest equals Podman's image
-// ID.
+// imageHealthcheck returns an image's HEALTHCHECK. Podman does not report this for OCI images, so the host
+// fetches the image's config blob from the registry instead. It finds the blob by Podman's image ID, which is
+// the blob's digest.
 func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image engine.Image) *engine.Healthcheck {
 	reference, inMeshRegistry := strings.CutPrefix(w.Image, schema.RegistryName+"/")
 	if image.Healthcheck != nil || !inMeshRegistry || !h.engine.IsPodman(ctx) {
@@ -105,9 +105,10 @@ func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image en
 	return document.Config.Healthcheck
 }
 
-// awaitHealth waits until a started container or service passes its health check. If a newer declaration
-// interrupts the wait, the next call keeps the original deadline, so that frequent pushes cannot postpone a
-// rollback.
+// awaitHealth waits until a started container or service passes its health check.
+//
+// A newer declaration can interrupt the wait, but does not reset the deadline. Otherwise frequent pushes
+// could keep an unhealthy resource from timing out and being rolled back.
 func (u *moduleUpdate) awaitHealth(w DesiredResource, check *healthCheck, container string, inspect func() (runState, error)) error {
 	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
 	start := startupTiming{since: since.(time.Time), grace: u.startupGrace(w)}

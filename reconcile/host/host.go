@@ -87,7 +87,7 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		err = fmt.Errorf("directory %s: %w", layout.State, ErrRunning)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("lock host state: %w", err)
+		return nil, fmt.Errorf("lock host state directory: %w", err)
 	}
 	h := &Host{
 		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
@@ -344,8 +344,9 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 // waitForNextReconcile waits until a reconcile pass is requested, a container or service changes state, or
 // maxWait elapses. It reports whether a pass was requested.
 //
-// If lastFailed is set, a state change refreshes the reported statuses but does not end the wait. A container
-// that fails to start also changes state, so it would otherwise be retried in a busy loop.
+// After a failed pass (lastFailed), a state change only refreshes the reported statuses, and the wait
+// continues. This avoids a busy loop: each failed container start is a state change, which would trigger the
+// next attempt.
 func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, lastFailed bool) (requested bool) {
 	timeout := time.After(maxWait)
 	for {

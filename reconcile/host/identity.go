@@ -74,9 +74,11 @@ func LoadIdentity(layout Layout) (Identity, error) {
 	return Identity{Signing: ed25519.NewKeyFromSeed(seed), Sealing: sealing, public: key.PublicKey().Bytes()}, nil
 }
 
-// checkNodeKeysExist returns an error if the node has received a declaration but one of its private keys is
-// missing. The host must not silently generate a replacement, which could not decrypt the node's secrets. The
-// operator has to restore the key or rejoin the node.
+// checkNodeKeysExist returns an error if one of the node's private keys is missing. Generating a new key
+// would not help, because it could not decrypt the node's secrets. The operator must restore the key or
+// rejoin the node.
+//
+// The check is skipped until the node receives its first declaration.
 func checkNodeKeysExist(layout Layout) error {
 	if _, err := os.Stat(layout.statePath(declarationFile)); err != nil {
 		return nil //nolint:nilerr // without a declaration, nothing is sealed to this node

@@ -133,8 +133,8 @@ func (c soakWorkload) diffFromVersion(v int) string {
 	return ""
 }
 
-// The host is killed at random while declarations change, commands arrive and workloads crash. It must
-// converge on the last declaration without leftovers.
+// The test kills the host at random moments while declarations change, commands arrive and workloads crash.
+// In the end, the node must match the last declaration and have no leftover resources.
 func TestSoakHostConvergesAfterRandomKills(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

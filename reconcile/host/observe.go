@@ -43,8 +43,8 @@ func (s machineSnapshot) allContainers() []engine.Container {
 // hash of a declared resource.
 const unknownSpec = "unknown"
 
-// observeMachine inspects every resource that this host created, and whatever occupies the path or container
-// name of each desired resource.
+// observeMachine inspects every resource that this host created. It also checks whether anything already uses
+// a desired resource's path or container name.
 func (h *Host) observeMachine(ctx context.Context, wanted []DesiredResource) (machineSnapshot, error) {
 	s := machineSnapshot{
 		observed:   Observed{Items: map[string]Item{}},
@@ -135,9 +135,8 @@ func hasFinished(c engine.Container) bool {
 	return c.Status == "exited" && (policy == "no" || policy == "on-failure" && c.ExitCode == 0)
 }
 
-// stoppedManually reports whether a user stopped the container, and when. It infers a manual stop when the
-// container exited after the machine booted and is still down, although its restart policy would have
-// restarted it after a crash.
+// stoppedManually reports whether a user stopped the container, and when. If the restart policy should have
+// restarted an exited container, a user must have stopped it. Exits from before the last boot do not count.
 func stoppedManually(c engine.Container) (when time.Time, manual bool) {
 	wouldRestart := c.Policy == "always" || c.Policy == "on-failure" && c.ExitCode != 0
 	var machine unix.Sysinfo_t
@@ -215,9 +214,8 @@ func (h *Host) observeDirectory(w DesiredResource, s machineSnapshot) (Item, err
 	}
 	record := h.owned.get(w.ID)
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: record.Path == name}
-	// A directory may inherit the setgid bit from its parent, which is not drift. So extra setuid, setgid and
-	// sticky bits are normally ignored. They are compared only when the directory's definition has changed
-	// since it was last applied.
+	// Compare the setuid, setgid and sticky bits only if the directory's definition has changed since the
+	// last apply. Otherwise, a setgid bit inherited from the parent directory would be reported as drift.
 	comparedBits := fs.ModePerm
 	if applied := cmp.Or(record.Spec, h.releases.findResource(w.ID).Spec); applied != "" && applied != w.Spec {
 		comparedBits = chmodBits

@@ -34,8 +34,8 @@ type reconcilePass struct {
 	snapshot    machineSnapshot
 	steps       []Step
 
-	// current is cancelled when a newer declaration arrives. Use it only for waiting, such as for a health
-	// check, so that a change to the machine is never interrupted halfway.
+	// current is cancelled when a newer declaration arrives. Use it only for waits, such as waiting for a
+	// health check. Do not use it for changes to the machine, which must not be interrupted halfway.
 	current context.Context
 	updates map[string]*moduleUpdate
 	running sync.WaitGroup // tracks the goroutines of the module updates
@@ -79,9 +79,8 @@ func (h *Host) runReconcilePass(ctx, untilSuperseded context.Context, d schema.D
 	return p, nil
 }
 
-// startModuleUpdates starts one update goroutine per module, in order. It waits for each update to apply its
-// changes before starting the next, but health checks and rollbacks run concurrently. Use p.running to wait
-// for the goroutines.
+// startModuleUpdates starts a goroutine to update each module. The modules apply their changes one at a time,
+// in order. Their health checks and rollbacks run concurrently. Use p.running to wait for the goroutines.
 func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context, modules []string) {
 	p.current, p.updates = untilSuperseded, map[string]*moduleUpdate{}
 	for i, module := range modules {
@@ -99,8 +98,8 @@ func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context,
 	}
 }
 
-// orderedModules returns the modules that have desired resources, in dependency order, followed by all other
-// modules that the host knows of, such as those being removed.
+// orderedModules returns all modules that the host knows of. Those with desired resources come first, in
+// dependency order. The rest, such as modules being removed, come last.
 func (p *reconcilePass) orderedModules() []string {
 	var names, modules []string
 	for _, w := range sortResourcesByDependency(p.wanted) {
@@ -150,8 +149,8 @@ func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, 
 	return p, nil
 }
 
-// planRules returns the options for [Plan]. The Repair option reverts manual changes to the machine. It is on
-// while declaration d has not been applied yet, and stays on if d's host configuration sets "repair": true.
+// planRules returns the options for [Plan]. It enables Repair, which reverts manual changes to the machine,
+// if d has not been applied yet or sets "repair": true.
 func (h *Host) planRules(d schema.Declaration) Rules {
 	s, held := h.snapshotState(), map[string]string{}
 	for id, entry := range s.Held {
@@ -198,8 +197,8 @@ func (p *reconcilePass) downloadArtifacts(ctx context.Context) {
 	_ = group.Wait()
 }
 
-// adoptUnrecordedResources rebuilds missing ownership records, as after a crash, for the volumes, paths and
-// services that this host created.
+// adoptUnrecordedResources finds volumes, paths and services that this host created but has no record of, for
+// example after a crash. It records them as owned by the host.
 func (p *reconcilePass) adoptUnrecordedResources() {
 	p.logResourceSaveError(p.adopted.adoptAnonymousVolumes(p.snapshot))
 	for _, w := range p.wanted {
@@ -277,9 +276,9 @@ func (p *reconcilePass) markResourceRolledBack(w DesiredResource, f resourceFail
 	})
 }
 
-// overallOutcome summarises the pass. The outcome is "failed" if any resource failed without being rolled
-// back, otherwise "rolled-back" if any was rolled back, and otherwise "applied". cause describes the first
-// failure in declaration order.
+// overallOutcome summarises the reconcile pass. The outcome is "applied" if no resource failed, "rolled-back"
+// if every failed resource was rolled back, and "failed" otherwise. cause describes the first failure in
+// declaration order.
 func (p *reconcilePass) overallOutcome() (overallOutcome, cause string) {
 	failures, held := maps.Clone(p.failures), p.snapshotState().Held
 	for _, w := range p.wanted {

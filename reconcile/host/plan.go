@@ -68,9 +68,11 @@ type Rules struct {
 	Held map[string]string
 }
 
-// Plan returns the steps that turn the observed state into the declared one, in execution order: removals
-// that free ports, names or paths, then the declared resources in dependency order, then the other removals.
-// The plan is empty if the machine matches the declaration.
+// Plan returns the steps that turn the observed state into the declared state. It returns none if they
+// already match.
+//
+// The steps are in execution order. Removals that free a port, name or path come first. The declared
+// resources follow, in dependency order. All other removals come last.
 func Plan(declared []DesiredResource, observed Observed, rules Rules) []Step {
 	var steps []Step
 	for _, w := range sortResourcesByDependency(declared) {
@@ -137,8 +139,8 @@ func planStartIfNeeded(step Step, item Item) (Step, bool) {
 	return step, true
 }
 
-// sortResourcesByDependency sorts resources after their dependencies and otherwise keeps the declared order. It
-// tolerates cycles.
+// sortResourcesByDependency places each resource after the resources that it depends on. Apart from that, it
+// keeps the declared order. A dependency cycle is not an error.
 func sortResourcesByDependency(declared []DesiredResource) []DesiredResource {
 	byID := map[string]DesiredResource{}
 	for _, w := range declared {

@@ -47,7 +47,7 @@ const (
 )
 
 // throttledWriter sends the start of a response at full speed, and the rest at 40 KB/s until the client
-// cancels. It keeps sending because an engine does not close a completely stalled connection.
+// cancels. It must not stall completely, or the container engine would not close the connection.
 type throttledWriter struct {
 	http.ResponseWriter
 	*repositoryGate

@@ -18,9 +18,11 @@ import (
 // defaultPruneAfter is the default for Config.PruneSeconds.
 const defaultPruneAfter = 10 * time.Minute
 
-// Prune removes unused networks, old unpacked archives and old images pulled from the mesh's registry. It
-// keeps the archives and images needed by the current declaration, the previous declaration or a module's
-// last working version, and any image that a container uses.
+// Prune removes the networks, unpacked archives and images that the node no longer needs. Only images from
+// the mesh's registry are removed, and never while a container uses them.
+//
+// An archive or image is still needed if it appears in one of the last two declarations or in a module's last
+// working version.
 func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	out := command.PruneOut{Images: []string{}, Versions: []string{}}
 	done, err := h.lockMachine(ctx)

@@ -17,13 +17,13 @@ const (
 	// minRedacted is the length of the shortest value that is redacted. Shorter values would also match
 	// inside ordinary words.
 	minRedacted = 6
-	// minToken is the length from which a value inside a structured secret, such as a JSON document, is
-	// assumed to be a token. It is then redacted whatever its field is called.
+	// minToken is the minimum length of a likely token. In a structured secret, such as a JSON document, any
+	// value at least this long is redacted regardless of its field name.
 	minToken = 20
 )
 
-// redactor removes a module's secrets from that module's logs and error messages. It knows every secret that
-// this process has unsealed, including values that were since rotated, because old log lines still contain
+// redactor removes a module's secrets from that module's logs and error messages. It remembers every secret
+// that this process has decrypted. Old values are kept after a rotation, because old log lines still contain
 // them. The zero value is ready for use.
 type redactor struct {
 	mu       sync.Mutex

@@ -136,9 +136,9 @@ func (s *lastGoodStore) remove(module string) error {
 	return nil
 }
 
-// manifestDigests returns the manifest digest of each module's last working version, by module name. It omits
-// modules with an entry in blockedResources: they were only partly rolled back, so they run a mix of two
-// versions.
+// manifestDigests maps each module's name to the manifest digest of its last working version. It omits
+// modules that have a resource in blockedResources. Such a module was only partly rolled back, so it runs a
+// mix of two versions.
 func (s *lastGoodStore) manifestDigests(blockedResources map[string]blockedDefinition) map[string]string {
 	digests := map[string]string{}
 	for module, r := range s.releasesByModule() {

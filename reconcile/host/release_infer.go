@@ -17,12 +17,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// mustInferRollbackTarget reports whether the host must work out a version to roll back to before this
-// update. That is needed when the update would stop a working container or service, and the module has no
-// recorded last working version.
+// mustInferRollbackTarget reports whether this update would stop a working container or service while no
+// rollback version is recorded. If so, the host must first infer a rollback version.
 //
-// The record is missing if an older mesh-host installed the module, the host's saved state was lost, or only
-// part of the module ever worked.
+// The record can be missing for three reasons: an older mesh-host installed the module, the host's saved
+// state was lost, or the module never fully worked.
 func (u *moduleUpdate) mustInferRollbackTarget() bool {
 	return u.release == nil && len(u.resources) > 0 && slices.ContainsFunc(u.steps, func(step Step) bool {
 		_, setAside := u.snapshot.previous[step.ID]
@@ -55,10 +54,12 @@ func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 	return inferred
 }
 
-// inferResourceDefinition recovers the definition of a working resource on this machine, for use in a
-// rollback. It looks for a match among the candidate definitions, and otherwise reconstructs one by
-// inspecting the resource. A reconstructed container definition has no image, so it can restart the container
-// but not recreate it.
+// inferResourceDefinition recovers the definition of a working resource, so that the host can roll back to
+// it. It returns the candidate that matches the resource. If none matches, it reconstructs a definition by
+// inspecting the resource.
+//
+// A reconstructed container definition lacks the image. A rollback can then restart the existing container,
+// but cannot recreate it.
 func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredResource) (DesiredResource, bool) {
 	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
 	if c, ok := u.snapshot.previous[id]; ok {

@@ -57,8 +57,8 @@ func TestOnlyChangesTriggerReports(t *testing.T) {
 	}
 }
 
-// After the controller is restored from a backup, generation numbers repeat in a new epoch. The host must not
-// report a repeated number as already applied.
+// A controller restored from a backup starts a new epoch and reuses generation numbers. The host must not
+// report a new declaration as applied just because it applied the same number in the old epoch.
 func TestNewEpochResetsAppliedGeneration(t *testing.T) {
 	t.Parallel()
 	public, key, err := ed25519.GenerateKey(nil)

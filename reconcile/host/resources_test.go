@@ -24,8 +24,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// assertRefused checks that the host refuses a declaration with an error that contains all the words, and
-// reports the refusal.
+// assertRefused checks that the host refuses the declaration in data and reports the refusal. The error must
+// contain every string in words.
 func (n *node) assertRefused(data []byte, words ...string) {
 	n.t.Helper()
 	err := n.host.Accept("declaration.json", data)

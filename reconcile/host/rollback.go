@@ -65,9 +65,10 @@ func withModuleRolledBack(declaredResources []schema.Resource, module string, la
 	return resources
 }
 
-// rollBack restores the module's last working version after a failed update. If the update got as far as
-// trying to change a container or service, the host does not retry it until the next push. An update that
-// failed earlier, for example while pulling an image, is retried in the next reconcile pass.
+// rollBack restores the module's last working version after a failed update.
+//
+// An update that failed early, for example while pulling an image, is retried in the next reconcile pass. An
+// update that had begun to change a container or service is retried only after the next push.
 func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	if u.touched {
 		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)

@@ -19,9 +19,9 @@ func (h *Host) runOnceContainerSucceeded(w DesiredResource) bool {
 	return w.RunOnce && w.Spec != "" && (h.releases.findResource(w.ID).Spec == w.Spec || h.snapshotState().Completed[w.ID] == w.Spec)
 }
 
-// observeRunOnceContainer returns the state of a run-once container for [Plan]. A container that succeeded is
-// reported as up to date, so it does not run again. One that failed before the latest push is reported as
-// outdated, so it is retried once per push.
+// observeRunOnceContainer returns the state of a run-once container, from which [Plan] decides whether to run
+// it again. A successful container counts as up to date and is not rerun. A failed container counts as
+// outdated once a newer push arrives, so each push retries it once.
 func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Item {
 	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
@@ -67,9 +67,9 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 	}
 }
 
-// pruneRunOnceRecords deletes the completion records of the module's run-once containers after a successful
-// update. The host has by then saved the update as the last working version, which implies that those
-// containers have run.
+// pruneRunOnceRecords deletes the completion records of the module's run-once containers. The records are
+// redundant after a successful update: the host has saved the module's last working version, and treats every
+// run-once container in that version as completed.
 func (u *moduleUpdate) pruneRunOnceRecords() {
 	for id, spec := range u.snapshotState().Completed {
 		if w, declared := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
@@ -78,8 +78,8 @@ func (u *moduleUpdate) pruneRunOnceRecords() {
 	}
 }
 
-// hasRunOnceStep reports whether any planned step starts or resumes a run-once container, which may run for
-// an unlimited time.
+// hasRunOnceStep reports whether any planned step starts or resumes a run-once container. Such a step has no
+// time limit.
 func (p *reconcilePass) hasRunOnceStep() bool {
 	return slices.ContainsFunc(p.steps, func(step Step) bool {
 		w, _ := findResourceByID(p.wanted, step.ID)
@@ -87,9 +87,9 @@ func (p *reconcilePass) hasRunOnceStep() bool {
 	})
 }
 
-// repairDriftUntilUpdatesFinish waits for all module updates to finish. That can take long if a module has a
-// slow run-once container, so while waiting it periodically repairs drift in the modules whose updates are
-// done.
+// repairDriftUntilUpdatesFinish waits for all module updates to finish. Meanwhile it periodically repairs
+// drift in the modules that are already updated. Otherwise one slow run-once container would delay repairs to
+// every module.
 func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 	for _, u := range p.updates {
 		for !u.finished.fired() {
@@ -103,10 +103,11 @@ func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 	}
 }
 
-// repairDriftInFinishedModules is called while p is blocked on a run-once container. It reconciles the
-// modules that p has already applied or rolled back, so that their drift is repaired during the wait. Failed
-// modules are skipped, because they may depend on an unfinished update. A failed repair is not reported until
-// the next full pass.
+// repairDriftInFinishedModules keeps repairing drift while the reconcile pass waits for a run-once container
+// to exit. It covers the modules that the pass has already applied or rolled back. Modules whose update
+// failed are skipped, because they may depend on a module that is still updating.
+//
+// If a repair fails, only the next full pass reports the failure.
 func (p *reconcilePass) repairDriftInFinishedModules(ctx context.Context) {
 	modules := slices.DeleteFunc(p.orderedModules(), func(module string) bool {
 		u := p.updates[module]

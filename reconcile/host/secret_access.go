@@ -151,8 +151,8 @@ func encodeACL(mode fs.FileMode, uids []int) []byte {
 	return acl
 }
 
-// sharedFileInfo is the FileInfo of a secret file, with the group read bit cleared. Linux sets that bit when
-// an ACL lets other users read the file. The host must not treat this as an unexpected change of permissions.
+// sharedFileInfo hides the group read bit in a secret file's mode. Linux sets that bit when an ACL lets other
+// users read the file, and the host would mistake the bit for an unwanted permission change.
 type sharedFileInfo struct{ fs.FileInfo }
 
 func (i sharedFileInfo) Mode() fs.FileMode { return i.FileInfo.Mode() &^ 0o040 }

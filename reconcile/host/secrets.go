@@ -56,7 +56,7 @@ func (h *Host) unsealContainerSecrets(r schema.Resource) (map[string][]byte, err
 	for key, sealed := range r.Secrets {
 		value, err := h.unseal(r.ID, sealed)
 		if err != nil {
-			return nil, fmt.Errorf("unseal container secret %s: %w", key, err)
+			return nil, fmt.Errorf("decrypt container secret %s: %w", key, err)
 		}
 		values[key] = value
 	}
@@ -84,9 +84,8 @@ func (w DesiredResource) expandSecrets(template string) (string, error) {
 	})
 }
 
-// withConnectionURL adds the "url" field to the content of a credential file, because older controllers omit
-// it. If a container or service restarts whenever this file changes, the content is returned unchanged to
-// avoid the restart.
+// withConnectionURL adds the "url" field, which older controllers omit, to a credential file's content. It
+// leaves the content unchanged if adding the field would restart a container or service.
 func withConnectionURL(file schema.Resource, content []byte, all []schema.Resource) []byte {
 	_, provision, found := strings.Cut(file.ID, credentialInfix)
 	var credential schema.Credential

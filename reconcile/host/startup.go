@@ -33,8 +33,8 @@ func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 	return 0
 }
 
-// usesNewCredential reports whether resource w receives a provider's credential, such as a database password,
-// that is new or changed since the module's last working version.
+// usesNewCredential reports whether resource w uses a credential that the module's last working version did
+// not have. Only credentials from providers count, such as a database password.
 func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 	released := func(sealed schema.Sealed, key string) bool {
 		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry lastGoodResource) bool {
@@ -51,9 +51,10 @@ func (u *moduleUpdate) usesNewCredential(w DesiredResource) bool {
 	})
 }
 
-// mayStartBeforePeer reports whether container w might start before the container peer is ready. There are
-// two cases. In the first, w depends on peer, but peer has no health check to wait for. In the second, the
-// module is new on this node, and the containers share a network without declaring a start order.
+// mayStartBeforePeer reports whether container w might start before container peer is ready.
+//
+// This can happen if w depends on peer but peer has no health check to wait for. It can also happen on the
+// module's first deployment to this node, if the containers share a network but declare no start order.
 func (u *moduleUpdate) mayStartBeforePeer(w, peer DesiredResource) bool {
 	if peer.ID == w.ID || peer.Type != schema.TypeContainer || peer.RunOnce || u.ready[peer.ID] == nil {
 		return false

@@ -13,9 +13,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// state records the host's progress in applying declarations, and is saved to disk. If the file is lost, the
-// host rebuilds it from its declaration and the resources on the machine. It then restarts the report
-// counter, Sequence, from the current time, so that the counter never goes backwards.
+// state is the host's on-disk record of its progress in applying declarations.
+//
+// If the state file is lost, the host rebuilds it from the declaration and the machine's resources. Sequence
+// numbers the host's reports and must never decrease, so a rebuild sets it from the current time.
 type state struct {
 	Epoch       int64                        `json:"epoch"`
 	Seen        int64                        `json:"seen"`
@@ -40,15 +41,15 @@ type state struct {
 	// Suspended lists the old containers that the host stopped during an update and kept for rollback. A
 	// rollback must restart these, but not containers that exited by themselves.
 	Suspended map[string]bool `json:"suspended,omitempty"`
-	// Completed records the run-once containers that have exited with code 0 while their module's update is
-	// still incomplete. It maps each resource ID to the hash of the container's definition.
+	// Completed lists the run-once containers that have already succeeded during an unfinished module update.
+	// It maps each resource ID to the hash of the container's definition.
 	Completed map[string]string `json:"completed,omitempty"`
 	// FailedRuns is the set of run-once containers that failed while the current declaration was being
 	// applied.
 	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
-	// TracksReleases detects a downgrade of mesh-host. This version always saves it as true, and older
-	// versions omit it. Those versions also do not update the record of each module's last working version,
-	// so that record may be stale if the field is false.
+	// TracksReleases is false if an older mesh-host wrote this state, as happens after a downgrade. Older
+	// hosts do not record each module's last working version, so those records may then be stale. The current
+	// host always saves true.
 	TracksReleases bool `json:"tracksReleases,omitempty"`
 }
 
@@ -87,11 +88,11 @@ func (s *state) startGeneration(epoch, generation int64) {
 	clear(s.FailedRuns)
 }
 
-// blockedDefinition identifies a version of a resource that failed to apply. The host does not retry it until
-// the next push.
+// blockedDefinition identifies a version of a resource that failed to apply. The host does not retry that
+// version until the next push.
 //
-// Failures are normally tracked per module. This per-resource record is used only for the archive that
-// contains the mesh-host binary, and in state that an older mesh-host saved.
+// The host creates this record only for the archive that contains the mesh-host binary. Other failures are
+// tracked per module. State saved by an older mesh-host may also contain these records.
 type blockedDefinition struct {
 	Spec   string `json:"spec"`
 	Cause  string `json:"cause"`
@@ -114,9 +115,11 @@ const (
 	previousFile    = "declaration.previous.json"
 )
 
-// loadState reads the host's state file. A missing file yields an empty state and no error. Any other failure
-// yields the same usable empty state, plus the error. In an empty state, the report sequence number is set to
-// the current time, so that new reports have higher numbers than those already sent.
+// loadState reads the host's state file. If reading fails, it returns a usable empty state along with the
+// error. A missing file is not an error.
+//
+// An empty state uses the current time as its report sequence number, so that new reports have higher numbers
+// than those already sent.
 func loadState(layout Layout) (state, error) {
 	var s state
 	err := files.ReadJSON(layout.statePath(stateFile), &s)
@@ -162,8 +165,8 @@ func saveDeclaration(layout Layout, d schema.Declaration) error {
 	current := layout.statePath(declarationFile)
 	var before schema.Declaration
 	data, err := os.ReadFile(current)
-	// Copy the stored declaration to previousFile only if d is a different generation. If the broker merely
-	// redelivered it, the copy would overwrite the real previous declaration.
+	// Back up the stored declaration to previousFile, unless d is a redelivery of the same generation. A
+	// backup in that case would overwrite the real previous declaration.
 	if err == nil && json.Unmarshal(data, &before) == nil && (before.Epoch != d.Epoch || before.Generation != d.Generation) {
 		if err := files.Write(layout.statePath(previousFile), data, 0o600, files.KeepOwner); err != nil {
 			return err

@@ -170,8 +170,8 @@ func (h *Host) secretRedactionPairs(d *schema.Declaration) []string {
 			}
 		}
 	}
-	// Replace longer secrets first. If one secret is a prefix of another, replacing it first would leave the
-	// rest of the longer one readable.
+	// Redact longer secrets first. Given the secrets "abc" and "abcdef", redacting "abc" first would leave
+	// "def" readable.
 	slices.SortFunc(found, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
 	for _, secret := range slices.Compact(found) {

@@ -13,8 +13,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// moduleUpdate applies one module's changes within a reconcile pass. It ends by recording the new version as
-// working or by rolling the whole module back, unless a newer declaration interrupts it.
+// moduleUpdate applies one module's changes within a reconcile pass. On success, it records the new version
+// as working. On failure, it rolls back the whole module. A newer declaration can interrupt the update before
+// either happens.
 type moduleUpdate struct {
 	*reconcilePass
 	module    string
@@ -79,9 +80,9 @@ func (u *moduleUpdate) canRollBack() bool {
 	return u.release != nil && !u.restoring && len(u.resources) > 0
 }
 
-// failResource records a resource's failure. It aborts the module's update only if the resource has changed
-// since the module's last working version. If an unchanged resource fails, the update continues, because it
-// may contain the fix.
+// failResource records a resource's failure. If the resource differs from the module's last working version,
+// failResource aborts the module's update. Otherwise the update continues, because its remaining changes may
+// fix the resource.
 func (u *moduleUpdate) failResource(id string, err error) {
 	cause := u.secrets.redactSecrets(id, err.Error())
 	u.recordFailure(id, resourceFailure{cause: cause, secondary: errors.As(err, new(dependencyError))})
@@ -121,9 +122,9 @@ func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
 	}
 }
 
-// failRemovalsIfEngineDown records a failure for each container that this update should remove, if the
-// container engine is unreachable. Without the engine, the host sees no containers and plans no removals, so
-// the update would otherwise appear to succeed.
+// failRemovalsIfEngineDown marks this update's container removals as failed if the container engine is
+// unreachable. Without this check, the host would see no containers to remove, and would wrongly report
+// success.
 func (u *moduleUpdate) failRemovalsIfEngineDown() {
 	if u.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
 		return

@@ -81,11 +81,11 @@ func (h *Host) verifyUpgrade(ctx context.Context, prepared json.RawMessage) (any
 	return actual, err
 }
 
-// waitUntilBinaryHealthy waits until markBinaryHealthy has recorded that the running mesh-host works.
+// waitUntilBinaryHealthy waits until markBinaryHealthy has recorded that the running mesh-host works. Call it
+// before starting an upgrade.
 //
-// Call it before starting an upgrade. The upgrade's target may be the binary that is already running. If
-// markBinaryHealthy ran after such an upgrade began, it could mark the upgrade as successful before the host
-// had restarted.
+// The wait matters when an upgrade targets the binary that is already running. A late markBinaryHealthy call
+// could otherwise mark that upgrade as successful before the host has restarted.
 func (h *Host) waitUntilBinaryHealthy(ctx context.Context) (succession.Record, error) {
 	for {
 		if record := succession.Read(h.layout.State); record.Trial == nil && h.reported.Load() {

@@ -20,8 +20,8 @@ import (
 // volumePrefix is the name prefix of every Docker or Podman volume that the host creates.
 const volumePrefix = "mesh."
 
-// imageVolumeName returns the volume name for an image's VOLUME path. It contains a colon, so it cannot
-// collide with a name that a module declares.
+// imageVolumeName returns the volume name for an image's VOLUME path, such as "server:/data". The colon
+// prevents collisions with the volume names that a module declares.
 func imageVolumeName(resource, target string) string { return path.Base(resource) + ":" + target }
 
 // imageVolumeMounts returns a volume mount for each of the image's VOLUME paths. It skips paths where the
@@ -61,9 +61,9 @@ func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, e
 	return name, h.engine.EnsureVolume(ctx, name, labels)
 }
 
-// adoptedVolumes records which module owns each anonymous volume that an older mesh-host created. Container
-// engines cannot rename or label an existing volume, so once the volume's container is removed, this record
-// is the only way to find the owner.
+// adoptedVolumes records which module owns each anonymous volume created by an older mesh-host. The owner
+// cannot be stored on the volume itself, because container engines cannot rename or label an existing volume.
+// After the volume's container is removed, only this record identifies the owner.
 type adoptedVolumes struct {
 	file string
 
@@ -101,9 +101,8 @@ func (a *adoptedVolumes) updateAndSaveNames(change func(names map[string]string)
 // adoptAnonymousVolumes records the anonymous volumes of existing containers, so that later containers can
 // reuse the data.
 //
-// During an update, a resource can have two containers: the new one, and the old one kept for rollback. The
-// old container's volumes take precedence, because earlier mesh-host versions gave the new container empty
-// ones.
+// During an update, a resource may have both an old and a new container. The old container's volumes are
+// recorded, because they hold the data: earlier mesh-host versions gave the new container empty volumes.
 func (a *adoptedVolumes) adoptAnonymousVolumes(s machineSnapshot) error {
 	return a.updateAndSaveNames(func(names map[string]string) {
 		for _, c := range s.allContainers() {

@@ -100,8 +100,10 @@ SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN m
 }
 
 // loadTenantsAndLabels returns the tenant and labels of each object in a permission check, such as a node or
-// module. It omits objects that are marked [extension.Projected.Pending] or whose tenant is suspended or
-// deleted. As a result, roles limited to a tenant or label give no access to those objects.
+// module.
+//
+// An object is omitted if it is marked [extension.Projected.Pending], or if its tenant is suspended or
+// deleted. Roles limited to a tenant or label then cannot match the object, and so grant no access.
 func loadTenantsAndLabels(ctx context.Context, q queryer, resources []extension.Resource) (map[extension.Resource]extension.Projected, error) {
 	types, ids := make([]string, len(resources)), make([]string, len(resources))
 	for i, r := range resources {

@@ -1,10 +1,11 @@
 // Package iam is the extension that implements role-based access control.
 //
-// An operator is a person or program with a token. Its permissions are action patterns: its own, which apply
-// everywhere, and those of its granted roles, which can be limited to a scope. An action on several resources
-// needs permission for each. A scope is a resource, a tenant or a label. The tenant and labels of each
-// resource are stored in the authorisation projection, which the owning extensions maintain and a reconciler
-// repairs.
+// An operator is a person or program with a token. A permission is a pattern that matches action names. An
+// operator's own permissions apply everywhere. Permissions granted through a role can be limited to a scope:
+// one resource, tenant or label. An action on several resources needs permission for each.
+//
+// Permission checks use a stored copy of each resource's tenant and labels, called the authorisation
+// projection. Each extension updates the copy for its own resources, and a reconciler repairs it.
 //
 // Permissions are not cached. Each call costs one extra indexed read, and a revocation takes effect
 // immediately on every controller.

@@ -85,7 +85,8 @@ func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Ro
 	if err := i.checkCanGrant(ctx, c, in); err != nil {
 		return in, err
 	}
-	// Replacing a role can revoke its old permissions. Callers may revoke only what they could grant, so check the old definition too.
+	// Replacing a role can revoke its current permissions. Revoking a permission requires the right to grant
+	// it, so the caller must also be allowed to grant the existing role.
 	if before, err := findRole(ctx, c.Tx, in.Name); err == nil {
 		if err := i.checkCanGrant(ctx, c, before); err != nil {
 			return in, err

@@ -20,8 +20,8 @@ const workAccounts = "broker.accounts"
 
 const (
 	accountSyncInterval = time.Minute
-	// orphanGrace is how long a broker account without a database row is kept before it is deleted. The
-	// transaction that records a new account may not have committed yet.
+	// orphanGrace is how long to wait before deleting a broker account that has no database row. The wait
+	// protects a new account whose row has not been committed yet.
 	orphanGrace = 10 * time.Minute
 )
 
@@ -75,8 +75,8 @@ func (i *Inventory) loadAccounts(ctx context.Context, q Queryer) (inDatabase []a
 	return inDatabase, brokerPasswordHashes, err
 }
 
-// syncAccounts recreates accounts that the broker has lost, including the controller's, and deletes host and
-// builder accounts that are not in the database.
+// syncAccounts makes the broker's accounts match the database. It recreates missing accounts, including the
+// controller's own. It deletes any host or builder account that the database does not list.
 func (i *Inventory) syncAccounts(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	wanted, onBroker, err := i.loadAccounts(ctx, run.Store)
 	if err != nil {
@@ -151,8 +151,8 @@ func (i *Inventory) deleteOrphanedAccounts(ctx context.Context, unrecorded map[s
 	return errors.Join(problems...)
 }
 
-// selfCheck reports accounts that are missing from the broker and that the controller cannot recreate,
-// because it has no password hash for them.
+// selfCheck reports missing broker accounts that cannot be restored automatically. The controller can
+// recreate an account only if it has the password hash.
 func (i *Inventory) selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()

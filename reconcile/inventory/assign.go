@@ -18,9 +18,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Place assigns a module to the node that the scheduler has chosen. If the assignment is pinned to a
-// manifest, Place keeps the pin unless it is obsolete. A pin is obsolete if its manifest was deleted, or if
-// it came from a rollback and a newer manifest now exists.
+// Place assigns a module to the node that the scheduler has chosen.
+//
+// It drops the assignment's pin if the pinned manifest has been deleted. It also drops a pin that a rollback
+// set, once the module has a newer manifest.
 func Place(ctx context.Context, c *extension.Context, tx pgx.Tx, assignment api.Assignment) error {
 	in := api.AssignIn{Module: assignment.Module, Node: assignment.Node, Settings: assignment.Settings, Bindings: assignment.Bindings}
 	var pinValid bool

@@ -87,15 +87,15 @@ WHERE $8`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBac
 	return nil
 }
 
-// LockAssignments serialises assignment changes until tx ends, so that dependencies and claims are checked
-// against committed state.
+// LockAssignments blocks other transactions from changing assignments until tx ends. Checks of dependencies
+// and claims therefore cannot miss a concurrent, uncommitted change.
 func LockAssignments(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.assignments'))`)
 	return err
 }
 
-// AddDependencies assigns providers for the unmet requirements of a node's modules. It returns the updated
-// mesh state, as [MeshOf] loads it, and the added assignments.
+// AddDependencies assigns the provider modules that a node's modules require but do not have yet. It returns
+// the updated mesh state (see [MeshOf]) and the new assignments.
 func AddDependencies(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh, added []compose.Assignment, err error) {
 	if mesh, err = MeshOf(ctx, tx, node); err != nil || len(compose.Resolve(mesh, node).Brought()) == 0 {
 		return mesh, nil, err

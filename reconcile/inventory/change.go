@@ -13,12 +13,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// ChangeAssignments removes and adds assignments as one change, and returns notes for the operator. Each
-// assignment in upserts replaces any existing settings and bindings instead of merging with them.
+// ChangeAssignments removes and adds assignments as one change, and returns notes for the operator. Only the
+// final state is validated, so a module can replace another that claims the same port. An upsert replaces the
+// assignment's settings and bindings; it does not merge them.
 //
-// Only the final state is validated, so a module can replace another that claims the same port. The modules'
-// dependencies are normally assigned later, when the nodes' declarations are computed. They are assigned
-// immediately if devices such as GPUs have to be allocated.
+// If devices such as GPUs must be allocated, the modules' dependencies are assigned immediately. Otherwise
+// they are assigned when the nodes' declarations are computed.
 func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, upserts []api.Assignment, removals []api.UnassignIn) ([]string, error) {
 	notes, err := storeAssignmentChanges(ctx, c, tx, upserts, removals)
 	if err != nil || len(upserts) == 0 {

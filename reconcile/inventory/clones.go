@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// cloneThreshold is used to detect two machines that report as the same node. Once a host has reconnected to
-// the broker, reports from its older connection should stop. One or two may simply arrive late, but if the
-// older connection reappears this many times, the node counts as cloned.
+// cloneThreshold is how many times reports may switch back to an older broker connection before the node
+// counts as cloned, meaning that two machines share its identity. A single machine can cause one or two such
+// switches, because reports may arrive late after a reconnect.
 const cloneThreshold = 3
 
 // sessionTTL is how long the record of a host session (one broker connection) is kept after its last report.
@@ -26,10 +26,11 @@ const sessionTTL = 10 * time.Minute
 // eventCloned is published when two machines report as the same node.
 const eventCloned = "node.cloned"
 
-// recordHostSession records which broker connection (session) sent a node's report. If a node's reports
-// alternate between sessions, its machine has been cloned. When isNewestReport is true, the caller must store
-// the report even if it has a lower sequence number than the stored one. That happens after a machine is
-// restored from a snapshot.
+// recordHostSession records which broker connection (session) sent a node's report, to detect cloned
+// machines. Reports from clones alternate between sessions.
+//
+// If isNewestReport is true, the caller must store the report regardless of its sequence number. The number
+// can go backwards when a machine is restored from a snapshot.
 func recordHostSession(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) (isNewestReport bool, err error) {
 	var machine schema.Machine
 	if json.Unmarshal(report.Inventory[schema.InventoryMachine], &machine) != nil || machine.Session == "" {
@@ -59,10 +60,9 @@ WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Se
 		return false, nil // stale or duplicate report
 	}
 	if err == nil {
-		// Delete the host sessions that have stopped reporting. If one of them was a clone, the node should
-		// no longer count as cloned. So also reset the remaining sessions' "returns" counters. A counter
-		// increases when its session reports after a newer session has reported, which is how clones are
-		// detected.
+		// Delete the host sessions that have stopped reporting. A deleted session may have been the clone, so
+		// also restart clone detection by resetting "returns" on the remaining sessions. That column counts
+		// how often a session has reported after a newer session did.
 		_, err = tx.Exec(ctx, `
 WITH gone AS (DELETE FROM mesh.speakers WHERE node = $1 AND heard_at < mesh.mesh_now() - $2::interval RETURNING session)
 UPDATE mesh.speakers s SET returns = 0 WHERE node = $1 AND returns > 0
@@ -86,21 +86,21 @@ func publishEventIfNodeIsCloned(ctx context.Context, c *extension.Context, tx pg
 	return c.Events.Publish(ctx, tx, extension.Event{Type: eventCloned, Subject: extension.Resource{Type: "node", ID: node}, Data: machines})
 }
 
-// clonesSQL is a subquery for use with mesh.nodes aliased as n. It yields a JSON array of the machines
-// reporting as that node, or NULL unless there are several.
+// clonesSQL is a subquery that detects several machines reporting as the same node. It yields a JSON array of
+// those machines, or NULL if the node has no clones. The enclosing query must select from "mesh.nodes n".
 var clonesSQL = fmt.Sprintf(`(SELECT jsonb_agg(machine || jsonb_build_object('heard', heard_at) ORDER BY id) FROM mesh.speakers
   WHERE node = n.name AND heard_at > mesh.mesh_now() - interval '%[1]f seconds'
   HAVING count(*) > 1 AND max(returns) >= %[2]d)`, api.SilentAfter.Seconds(), cloneThreshold)
 
-// ClonesColumn returns the SQL expression behind [Clones], which finds several machines reporting as the same
-// node. The enclosing query must select from "mesh.nodes n".
+// ClonesColumn returns [Clones] as a SQL expression, for use in a larger query. The expression detects
+// machines that report under the same node name. The query must select from "mesh.nodes n".
 func ClonesColumn() string { return clonesSQL }
 
-// Clones returns the machines that currently report under the node's name, if there are two or more.
-// Otherwise it returns nil.
+// Clones detects several machines sending reports under the same node name. It returns those machines, or nil
+// if there are fewer than two.
 func Clones(ctx context.Context, q Queryer, node string) (machines []api.Machine, err error) {
 	if err := q.QueryRow(ctx, `SELECT `+clonesSQL+` FROM mesh.nodes n WHERE name = $1`, node).Scan(&machines); err != nil {
-		return nil, fmt.Errorf("check whether several machines report as node %s: %w", node, err)
+		return nil, fmt.Errorf("check whether several machines are using the identity of node %s: %w", node, err)
 	}
 	return machines, nil
 }

@@ -139,8 +139,8 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 	for _, module := range removable {
 		remove = append(remove, api.UnassignIn{Module: module, Node: in.Node})
 	}
-	// Save the drained assignments so that uncordoning can restore them. Mesh re-adds dependencies
-	// automatically, so those are saved only if they are pinned to a version.
+	// Save the drained assignments so that uncordoning can restore them. Skip unpinned dependencies (origin
+	// 'brought'), because Mesh adds those again automatically.
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.drained_assignments (node, module, settings, bindings, origin, pinned, rolled_back)
 SELECT node, module, settings, bindings, origin, pinned, rolled_back FROM mesh.assignments

@@ -34,9 +34,11 @@ func anyModuleClaimsDevices(mesh compose.Mesh, node string, modules []string) bo
 	})
 }
 
-// allocateDevicesForAssignments allocates devices, such as GPUs, to newly assigned modules and to the modules
-// they depend on. Only an assigned module can hold a device, so on a node where devices are needed, it first
-// assigns any missing dependencies. It returns the device claims that cannot be met.
+// allocateDevicesForAssignments allocates devices, such as GPUs, to newly assigned modules and their
+// dependencies. It returns the device claims that cannot be met.
+//
+// A dependency cannot hold a device until it is assigned. So on nodes that need devices, missing dependencies
+// are assigned first.
 func allocateDevicesForAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, assignments []api.Assignment) ([]api.Blocked, error) {
 	mesh, err := Mesh(ctx, tx)
 	if err != nil {

@@ -61,9 +61,11 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	return plan, nil
 }
 
-// unmovableStatefulModules returns the stateful modules that a drain must leave on the node, mapped to the
-// reason. There are two cases. A module placed by the scheduler stays unless relocateStateful is set. Any
-// other module stays if modules that keep running depend on it; they can still reach it from other nodes.
+// unmovableStatefulModules returns the stateful modules that a drain must leave on the node, each with the
+// reason.
+//
+// If the scheduler placed the module, it stays unless relocateStateful is set. Otherwise it stays if another
+// module will still need it after the drain, even from a different node.
 func unmovableStatefulModules(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool,
 ) (map[string]string, error) {
@@ -91,11 +93,11 @@ func unmovableStatefulModules(
 	return stays, nil
 }
 
-// exemptEssentialModulesFromDrain records in reasonsToStay which modules must keep running on a drained node.
-// These are the modules that Mesh itself needs, and providers whose consumers keep running.
+// exemptEssentialModulesFromDrain adds to reasonsToStay the modules that must keep running on a drained node.
+// A module is essential if Mesh itself needs it, or if it serves another module that keeps running.
 //
-// Existing entries for these modules are overwritten. Such an entry may advise using --relocate-stateful, but
-// that flag cannot move an essential module.
+// Any earlier reason for such a module is overwritten, because it may suggest --relocate-stateful. That flag
+// cannot move an essential module.
 func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToStay map[string]string) {
 	count, required := map[string]int{}, map[string]bool{}
 	for _, a := range mesh.Assignments {

@@ -12,16 +12,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// providedSQL defines the CTE "provided", which lists the services that the modules in $1 provide. It covers
-// every stored version of each module. A node may be pinned to an older version, or have been until just now,
-// and that version may provide different services.
+// providedSQL defines the CTE "provided": the services offered by any stored version of the modules in $1.
+// Old versions are included because they may offer different services, and a node may be pinned to one or
+// have just been unpinned.
 const providedSQL = `WITH provided AS (
   SELECT p->>'name' AS name, p->>'scope' AS scope
   FROM mesh.manifest_documents, jsonb_array_elements(document->'provides') p WHERE module = ANY($1))
 `
 
-// consumersSQL selects the modules that require certain provisions. The caller appends a subquery that yields
-// the provision names.
+// consumersSQL selects the modules that require any of a set of provisions (named services). It ends in "IN
+// ", so the caller must append a subquery that returns the provision names.
 const consumersSQL = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'requires') r WHERE r->>'name' IN `
 
 // nodeListUsersSQL selects the modules that use the ${module.nodes} placeholder in any field of a resource.
@@ -50,8 +50,10 @@ SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consume
 }
 
 // scheduleRecomposeOfAffectedNodes schedules new declarations for the nodes that [AffectedNodes] returns.
-// Call it when node's address changes, or when the given modules are added to or removed from node. It locks
-// the assignments, so that a node that gets an assignment concurrently is not overlooked.
+// Call it after changing node's address, or after adding or removing modules on node.
+//
+// It locks the assignments first. Otherwise it could miss a node that is being assigned a module at the same
+// time.
 func scheduleRecomposeOfAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
@@ -111,7 +113,7 @@ func scheduleRecomposeByQuery(ctx context.Context, c *extension.Context, tx pgx.
 func queryNodeNames(ctx context.Context, q Queryer, sql string, args ...any) ([]string, error) {
 	rows, err := q.Query(ctx, sql, args...)
 	if err != nil {
-		return nil, fmt.Errorf("find nodes to recompose: %w", err)
+		return nil, fmt.Errorf("find the nodes whose declarations must be recomputed: %w", err)
 	}
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {

@@ -212,8 +212,9 @@ INSERT INTO mesh.refused_messages (queue, user_id, key, reason, correlation_id) 
 	return nil
 }
 
-// handleHostMessage processes a broker message from a host. It stores a report and runs the extensions'
-// report handlers in one transaction. Other messages go to their handler in Config.Topics.
+// handleHostMessage processes a broker message from a host. If the message is a status report, one
+// transaction stores it and runs the extensions' report handlers. Any other message goes to its handler in
+// Config.Topics.
 func (i *Inventory) handleHostMessage(ctx context.Context, d bus.Delivery) error {
 	node, topic, err := d.Reporter()
 	if err != nil {

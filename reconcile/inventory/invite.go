@@ -103,8 +103,9 @@ func nameTakenError(node string) error {
 	}
 }
 
-// localAddressWarnings warns if the controller, broker or registry has a loopback or container bridge
-// address. That is not an error, because the new node may run on the same machine.
+// localAddressWarnings warns if a joining node may be unable to reach the controller, broker or registry,
+// because they use a loopback or container bridge address. It is only a warning, since the node may run on
+// the same machine.
 func (i *Inventory) localAddressWarnings(activeRegistry *Registry) []string {
 	parts := []struct{ name, host string }{{"controller", hostnameOfAddress(i.config.Joining.Controller)}, {"broker", hostnameOfAddress(i.config.Joining.Broker)}}
 	if activeRegistry != nil {

@@ -17,9 +17,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// joinNode registers an invited machine and returns its host's configuration. A retry with the same keys gets
-// the same response, even after the invitation expires, because the machine may have crashed before saving
-// the first one.
+// joinNode registers an invited machine and returns the configuration for its mesh-host.
+//
+// The machine may crash before it saves the response. A retry with the same keys therefore gets the same
+// response, even after the invitation expires.
 func (i *Inventory) joinNode(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeJoinIn) (api.NodeJoinOut, error) {
 	joining := i.config.Joining
 	out := api.NodeJoinOut{Mesh: joining.Mesh, DeclarationKey: joining.DeclarationKey, Epoch: joining.Epoch}

@@ -131,7 +131,7 @@ func RecordManifest(ctx context.Context, tx pgx.Tx, digest string, manifest sche
 		return fmt.Errorf("encode manifest for module %s: %w", manifest.Module, err)
 	}
 	if err := LockAssignments(ctx, tx); err != nil {
-		return fmt.Errorf("lock assignments to store a manifest for module %s: %w", manifest.Module, err)
+		return fmt.Errorf("store manifest for module %s: acquire the database lock on assignments: %w", manifest.Module, err)
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.manifests (module, digest, document, build) VALUES ($1, $2, $3, $4)
@@ -154,9 +154,10 @@ func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	return nil
 }
 
-// addToManifestHistory stores a manifest so that it stays available after it is superseded. It also unpins
-// the module's assignments that a rollback pinned, because those pins last only until a newer manifest is
-// built.
+// addToManifestHistory stores a module manifest so that it stays available after newer builds.
+//
+// It also removes the module's rollback pins. A rollback pins an assignment to an older manifest, but only
+// until a new manifest is built.
 func addToManifestHistory(ctx context.Context, tx pgx.Tx, module, digest string, document []byte) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.manifest_documents (module, digest, document) VALUES ($1, $2, $3)

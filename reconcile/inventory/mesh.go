@@ -21,9 +21,9 @@ func Mesh(ctx context.Context, q Queryer) (compose.Mesh, error) {
 	return loadMesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) { return Assignments(ctx, q) })
 }
 
-// MeshOf is like [Mesh] but loads only the assignments that can affect the given node: the node's own
-// assignments, all pinned assignments, mesh-wide providers, and the assignments needed to expand
-// ${module.nodes}.
+// MeshOf is like [Mesh], but loads only the assignments that can affect the given node. Besides the node's
+// own assignments, it loads those that are pinned, that provide a service to the whole mesh, or that are
+// needed to expand a ${module.nodes} reference.
 func MeshOf(ctx context.Context, q Queryer, node string) (compose.Mesh, error) {
 	return loadMesh(ctx, q, func(mesh compose.Mesh) ([]api.Assignment, error) {
 		pinned, err := readPinnedManifests(ctx, q)
@@ -95,7 +95,7 @@ func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource,
 		return resource, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read foundation resources for node %s: %w", node, err)
+		return nil, fmt.Errorf("read foundation resources (database, broker, registry) for node %s: %w", node, err)
 	}
 	return out, nil
 }
@@ -104,7 +104,7 @@ func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource,
 // registry on a node.
 func PutFoundation(ctx context.Context, tx pgx.Tx, node string, resources []schema.Resource) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.foundation_resources WHERE node = $1`, node); err != nil {
-		return fmt.Errorf("delete previous foundation resources for node %s: %w", node, err)
+		return fmt.Errorf("delete old records of the database, broker and registry resources on node %s: %w", node, err)
 	}
 	for _, resource := range resources {
 		_, err := tx.Exec(ctx, `INSERT INTO mesh.foundation_resources (node, id, document) VALUES ($1, $2, $3)`,

@@ -80,9 +80,9 @@ WHERE n.identity = excluded.identity AND n.sealing_key = excluded.sealing_key`,
 	return nil
 }
 
-// Rejoin lets a replacement machine take over an existing node, by storing that machine's keys as the node's.
-// Mesh regenerates its own secrets for the node's next declaration; secrets supplied by an operator must be
-// set again.
+// Rejoin lets a replacement machine take over an existing node, by replacing the node's keys with that
+// machine's. Generated secrets are recreated for the node's next declaration. An operator must supply the
+// other secrets again.
 func Rejoin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAddIn) error {
 	if err := checkNode(in); err != nil {
 		return err
@@ -103,8 +103,8 @@ UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint
 	if put.RowsAffected() == 0 {
 		return api.NoNode(in.Name)
 	}
-	// Delete the report and host sessions stored before the node rejoined. A rejoined node numbers its
-	// reports from the beginning again, so they would look older than the stored report.
+	// Delete the node's old report and host sessions. After a rejoin, report numbering starts over, so new
+	// reports would look older than the stored one.
 	for _, statement := range []string{`DELETE FROM mesh.reports WHERE node = $1`, `DELETE FROM mesh.speakers WHERE node = $1`} {
 		if _, err := tx.Exec(ctx, statement, in.Name); err != nil {
 			return fmt.Errorf("delete the old machine's reports for rejoining node %s: %w", in.Name, err)

@@ -10,9 +10,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// referencesSQL selects the registry content that is still in use: current and pinned manifests, the
-// foundation's images, and any digest that appears in a setting or a node's report. $1 is the placeholder
-// host name that stands for the mesh's registry in image references.
+// referencesSQL selects the registry content that is still in use. That covers current and pinned module
+// manifests, the foundation's images (PostgreSQL, broker, registry), and any digest in a setting or a node's
+// report.
+//
+// $1 is the host name that image references use for the mesh's own registry.
 const referencesSQL = `
 WITH assigned AS (
   SELECT module, node, pinned, settings FROM mesh.assignments
@@ -29,15 +31,17 @@ UNION ALL SELECT '', document::text, 'declared', '' FROM mesh.foundation_resourc
 UNION ALL SELECT '', settings::text, 'declared', '' FROM assigned
 UNION ALL SELECT '', body::text, 'running', '' FROM mesh.reports`
 
-// listRegistryReferences returns the registry content that manifests, assignments, reports and the foundation
-// use, so that retention keeps it. It implements [extension.Extension.References].
+// listRegistryReferences returns registry content that cleanup must keep. It covers the content used by
+// module manifests, assignments, node reports and Mesh's own servers (the foundation). It implements
+// [extension.Extension.References].
 func listRegistryReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL, schema.RegistryName)
 }
 
-// FreezeAssignments blocks every write to assignments until tx ends, so that no pin or setting can start
-// referring to registry content that is being deleted. It locks the table, whereas [LockAssignments] takes an
-// advisory lock that blocks only other callers of that function.
+// FreezeAssignments locks the assignments table against all writes until tx ends. This stops an assignment
+// from gaining a reference to registry content while that content is being deleted.
+//
+// [LockAssignments] is weaker: its advisory lock blocks only other LockAssignments calls.
 func FreezeAssignments(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `LOCK TABLE mesh.assignments IN SHARE MODE`)
 	if err != nil {

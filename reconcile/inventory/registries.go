@@ -112,8 +112,8 @@ func UseRegistry(ctx context.Context, tx pgx.Tx, node string) error {
 	return nil
 }
 
-// deleteRegistryRecord deletes the record of a node's registry. It fails if the registry is active, since it may have
-// the only copy of the artifacts, or if another node still pulls from it.
+// deleteRegistryRecord deletes the database record of a node's registry. It fails if another node still pulls
+// from that registry. It also fails for the active registry, which may hold the only copy of the artifacts.
 func deleteRegistryRecord(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	r, err := RegistryOf(ctx, tx, node)
 	if err != nil || r == nil {

@@ -14,11 +14,11 @@ import (
 
 var errUnknownNode = errors.New("the mesh has no such node")
 
-// Report stores a node's status report, unless it is stale or a duplicate. Reports are ordered by epoch and
-// sequence number, but the first one after the host reconnects to the broker is always stored.
+// Report stores a node's status report if it is newer than the stored one, judged by epoch and sequence
+// number. The first report on a new broker connection always counts as newer.
 //
-// If the node's platform, schema version or capabilities changed, Report updates the node and recomposes its
-// declaration.
+// If the node's platform, schema version or capabilities changed, Report also updates the node and recomputes
+// its declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var platform string
 	var schemaVersion int
@@ -29,7 +29,7 @@ func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.
 		return fmt.Errorf("store report from node %s: %w", report.Node, errUnknownNode)
 	}
 	if err != nil {
-		return fmt.Errorf("lock node %s to store its report: %w", report.Node, err)
+		return fmt.Errorf("lock the database row of node %s to store its report: %w", report.Node, err)
 	}
 	fresh, err := recordHostSession(ctx, c, tx, report)
 	if err != nil {

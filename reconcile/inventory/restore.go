@@ -9,10 +9,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// resetAfterRestore removes state that is no longer valid after a restore. It deletes the control-plane
-// node's reports, which came from the previous machine. It clears that node's broker password hash, because
-// the installer sets the password again. It also sets the "lost" flag on each manifest whose artifacts were
-// not in the backup.
+// resetAfterRestore removes state that a restore makes invalid.
+//
+// The control-plane node's reports are deleted, because they describe the previous machine. Its broker
+// password hash is cleared, because the installer sets the password again. Manifests whose artifacts were not
+// in the backup are marked as lost.
 func resetAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, restore extension.Restore) error {
 	for _, sql := range []string{
 		`DELETE FROM mesh.reports WHERE node = $1`,

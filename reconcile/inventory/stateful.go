@@ -17,8 +17,8 @@ import (
 )
 
 // LocalData lists the volumes and directories that a module would leave behind if it moved off a node. It
-// combines those in the manifest ([compose.LocalData]) with other volumes that the host reports in use, such
-// as a Dockerfile VOLUME.
+// starts with the storage declared in the module's manifest (see [compose.LocalData]). It then adds
+// undeclared volumes that the host reports in use, such as a Dockerfile VOLUME.
 func LocalData(ctx context.Context, q Queryer, module, node string) ([]string, error) {
 	var digest string
 	err := q.QueryRow(ctx, `
@@ -68,9 +68,10 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 }
 
 // relocatableModules returns the modules that Mesh would start elsewhere if they were removed from node.
-// These are the modules that the scheduler placed, and the mesh-wide providers that would still have a
-// consumer. A consumer counts if it runs on another node, is itself relocatable, or is temporarily without a
-// node (drained or awaiting placement).
+// There are two kinds: modules placed by the scheduler, and mesh-wide providers that would still be needed.
+//
+// A provider is still needed if a module that uses it runs on another node, is relocatable too, or is waiting
+// for a node (drained or not yet placed).
 func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
 	absent, err := listDrainedOrUnplacedModules(ctx, c, tx)
 	if err != nil {
@@ -104,8 +105,8 @@ func providesServiceToWholeMesh(provider compose.Manifest, provision string) boo
 	return slices.ContainsFunc(provider.Document.Provides, func(p schema.Provision) bool { return p.Name == provision && p.Scope == "mesh" })
 }
 
-// checkCanForgetNode returns an error if removing the node from the mesh would restart a stateful module on
-// another node, without its data.
+// checkCanForgetNode checks that a node can be removed from the mesh. It fails if one of the node's stateful
+// modules would move to another node and start there without its data.
 func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
@@ -126,9 +127,9 @@ func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, no
 	return nil
 }
 
-// keepStatefulProvidersDuringMoves prevents data loss while a module is being drained or moved. The module
-// briefly has no assignment, so a provider it depends on, such as a database, looks unused and would be
-// removed. This function adds such providers to keepSet, as "module@node", if they have local data.
+// keepStatefulProvidersDuringMoves protects the dependencies of modules that are being drained or moved. Such
+// a module briefly has no assignment, so its database, for example, would look unused and be removed. To
+// prevent data loss, each dependency with local data is added to keepSet as "module@node".
 func keepStatefulProvidersDuringMoves(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, keepSet map[string]bool) error {
 	unused, err := queryAssignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
 		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(keepSet)))

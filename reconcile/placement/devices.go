@@ -93,8 +93,8 @@ func (p *planner) pickDevices(n *Node) ([]Atom, *Rejected) {
 	return picked, nil
 }
 
-// pickDevicesForRequest chooses free devices for one device request. A plugin's [Picker] for the device class
-// decides first; by default, the first suitable devices are chosen.
+// pickDevicesForRequest chooses free devices for one device request. It first asks the plugins that have a
+// [Picker] for the device class. If none makes a choice, it takes the first suitable devices.
 func (p *planner) pickDevicesForRequest(n *Node, d DeviceRequest, free []Atom) ([]Atom, *Rejected) {
 	for _, plugin := range p.plugins {
 		for _, picker := range plugin.hooks.PreferAllocation {
@@ -175,8 +175,8 @@ func isDeviceLinkedToAll(a Atom, others []Atom, link string) bool {
 // example), which can take exponential time.
 const maxLinkSearchSteps = 10_000
 
-// findLinkedDevices picks d.Count devices from free. If d requires an interconnect, every picked device must
-// be linked to all the others by it. The result is nil if no such set is found.
+// findLinkedDevices picks d.Count devices from free, or returns nil if it finds no suitable set. If d
+// requires an interconnect, such as NVLink, every pair of picked devices must have such a link.
 func findLinkedDevices(d DeviceRequest, free []Atom) []Atom {
 	link := d.requiredInterconnect()
 	if link == "" {

@@ -168,8 +168,8 @@ func (n *Node) Take(h Hold, hasStarted bool) {
 }
 
 // Without returns a copy of the node with all of holder's bookings released. amounts is the capacity that
-// holder booked. It is needed only for a booking with no end time, which is counted in n.Used but not listed
-// in n.Holds.
+// holder booked. If holder has no entry in n.Holds, its booking is part of the total n.Used, so amounts is
+// subtracted from that total.
 func (n *Node) Without(holder string, amounts Amounts) *Node {
 	left := *n
 	isHolder := func(h Held) bool { return h.By == holder }

@@ -10,9 +10,9 @@ import (
 // DefaultTopN is the default number of top-ranked nodes from which one is chosen at random.
 const DefaultTopN = 5
 
-// Shortlisted is the minimum size of the shortlist. Plugin filters and device selection are expensive, so
-// [Plan] first runs them only on a shortlist of the top-scoring nodes. The shortlist's size is
-// max(Shortlisted, 8*TopN).
+// Shortlisted is the minimum number of nodes on the shortlist that [Plan] tries first. The shortlist holds
+// the max(Shortlisted, 8*TopN) top-scoring nodes. It avoids running expensive plugin filters and device
+// selection on every node.
 const Shortlisted = 48
 
 // Options configures [Plan].
@@ -103,8 +103,8 @@ func (p *planner) chooseFromRankedNodes(result *Result, nodes []*Node) {
 	}
 }
 
-// canShortlistNodes reports whether it is enough to evaluate only the top-scoring nodes. All nodes must be
-// evaluated if Options.Full is set, a plugin scores nodes, or the request needs several nodes or selects
+// canShortlistNodes reports whether the planner may evaluate only the top-scoring nodes instead of all nodes.
+// Options.Full and scoring plugins rule this out. So do requests for several nodes, and requests that select
 // devices by attribute.
 func (p *planner) canShortlistNodes() bool {
 	return !p.full && !p.pluginScores && p.request.Gang == nil &&

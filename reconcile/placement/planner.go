@@ -99,9 +99,9 @@ func newPlanner(request Request, nodes []*Node, options Options) *planner {
 	p.devices = slices.Clone(request.Devices)
 	slices.SortStableFunc(p.devices, func(a, b DeviceRequest) int { return cmp.Compare(len(b.Selector), len(a.Selector)) })
 	p.initScorers(options.Weights)
-	// Skip the ranking cache for short node lists, which are cheap to scan. Also skip it if the request lists
-	// container images. A node's score then depends on whether it has pulled those images, and the cache does
-	// not notice new pulls.
+	// Use cached node rankings only for long node lists; short lists are cheap to scan. A request that lists
+	// container images cannot use the cache. Its ranking depends on which nodes have pulled the images, and a
+	// pull does not update the cache.
 	if options.Surveys != nil && p.canShortlistNodes() && len(nodes) > Shortlisted && len(request.Images) == 0 {
 		p.survey = options.Surveys.rankingForRequest(request, p.scorerWeights())
 	}
@@ -259,8 +259,8 @@ func (p *planner) requestFitsNode(n *Node) bool {
 	return filter == ""
 }
 
-// checkRequirements runs every built-in filter except the list of excluded nodes. It returns the first filter
-// that rejects n and the reason, or empty strings.
+// checkRequirements returns the first built-in filter that rejects n, and the reason. Both are empty if n
+// passes. It does not check the request's list of excluded nodes.
 func (p *planner) checkRequirements(n *Node) (filter, reason string) {
 	r := &p.request
 	for _, label := range p.labels {

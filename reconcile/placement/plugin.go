@@ -10,8 +10,8 @@ import (
 // must not block, and must return the same result for the same request and node.
 type Hooks struct {
 	ID string
-	// Admit returns an error to reject a request. It is called once, during the requester's transaction, and
-	// not again when the reservation is moved.
+	// Admit returns an error to reject a request. It is called once, in the requester's transaction. Moving
+	// the reservation to another node does not call it again.
 	Admit   func(context.Context, Request, Admission) error
 	Filters []Filter
 	Scorers []Scorer
@@ -52,8 +52,10 @@ type Filter struct {
 	Filter func(Request, NodeView) (reason string)
 }
 
-// Scorer ranks nodes. A node's total is the weighted sum of all scores. [Options.Weights] overrides the
-// Weight field; if neither is set, the weight is 1. A NaN or infinite score rejects the node.
+// Scorer gives each node a score. Nodes are ranked by the weighted sum over all scorers. A NaN or infinite
+// score rejects the node.
+//
+// Weight defaults to 1, and [Options.Weights] can override it.
 type Scorer struct {
 	ID     string
 	Weight *float64

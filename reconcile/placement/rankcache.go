@@ -31,8 +31,8 @@ func (s *Surveys) Forget() {
 // themselves.
 const maxCachedRankings = 16
 
-// cachedRanking lists nodes from best to worst for a placement request. It is reused for other requests that
-// differ only in their requester, reservation period, existing replicas or excluded nodes.
+// cachedRanking lists nodes from best to worst for a placement request. Similar requests share one ranking:
+// the cache key ignores the requester, reservation period, existing replicas and excluded nodes.
 type cachedRanking struct {
 	key string
 
@@ -45,8 +45,8 @@ type cachedRanking struct {
 	cutoff    candidateNode
 }
 
-// rankingEntry records the conditions under which a node was ranked. The cached rank can be reused if the
-// node is unchanged and the requested reservation period satisfies valid.
+// rankingEntry records when a node's cached rank can be reused. The node must be unchanged, and the requested
+// reservation period must be one that the valid field allows.
 type rankingEntry struct {
 	node  *Node
 	valid rankValidity
@@ -80,9 +80,8 @@ func (s *Surveys) rankingForRequest(r Request, weights map[string]float64) *cach
 	return found
 }
 
-// spareFactor sets the size of a cached node ranking, as a multiple of the number of candidates that the
-// scheduler needs. When the best nodes fill up, the extra nodes replace them, so the ranking rarely needs
-// rebuilding.
+// spareFactor sizes the cached node ranking: if the scheduler needs n candidates, the cache holds
+// n*spareFactor nodes. The spare nodes replace those that fill up, so the ranking rarely needs rebuilding.
 const spareFactor = 4
 
 // topNodes returns at most maxCount top-ranked nodes, skipping nodes that the request excludes.
@@ -125,9 +124,9 @@ func (s *cachedRanking) truncate(maxCount int) {
 	}
 }
 
-// rerankChangedNodes recomputes the stale entries of the cached ranking. An entry is stale if its node has
-// changed, or if it is not valid for the requested reservation period. It returns false if the cache is
-// unusable because nodes were added, removed or reordered.
+// rerankChangedNodes recomputes the stale entries of the cached node ranking. An entry is stale if its node
+// has changed or the entry does not cover the requested time period. The result is false if nodes were added,
+// removed or reordered, which makes the whole cache unusable.
 func (s *cachedRanking) rerankChangedNodes(p *planner, nodes []*Node) bool {
 	if len(s.entries) != len(nodes) {
 		return false
@@ -167,9 +166,10 @@ func (d During) unixMicros() (from, to unixMicro) {
 	return unixMicro(d.From.UnixMicro()), unixMicro(d.To.UnixMicro())
 }
 
-// rankValidity describes the reservation periods for which a node's cached rank can be reused. The rank
-// depends on which of the node's bookings overlap the requested period. Every period that starts and ends
-// within these bounds overlaps the same bookings.
+// rankValidity bounds the reservation periods for which a node's cached rank is valid.
+//
+// A node's rank depends on which of its existing reservations overlap the requested period. All periods
+// within these bounds overlap the same reservations, and so give the same rank.
 type rankValidity struct {
 	fromAfter, fromBefore unixMicro // the rank is valid if the requested reservation starts in [fromAfter, fromBefore)
 	toAfter, toBefore     unixMicro // bounds on the end of the requested reservation period: toAfter < end <= toBefore
@@ -179,12 +179,11 @@ func (s *rankValidity) isValidForPeriod(from, to unixMicro) bool {
 	return s.fromAfter <= from && from < s.fromBefore && s.toAfter < to && to <= s.toBefore
 }
 
-// rankValidityAround determines when a later request can reuse the rank that node n got for the reservation
-// period [from, to).
+// rankValidityAround returns how far the reservation period [from, to) can shift without changing node n's
+// rank. A later request within those limits can reuse the cached rank.
 //
-// A node's free capacity changes only at booking boundaries, the times when an existing booking starts or
-// ends. The result holds the nearest boundary before and after the period's start, and likewise for its end.
-// The rank is valid for any period that starts and ends within those bounds.
+// A node's free capacity changes only when a booking starts or ends. So each end of the period can move in
+// either direction as far as the nearest such time.
 func rankValidityAround(n *Node, from, to unixMicro) rankValidity {
 	s := rankValidity{math.MinInt64, never, math.MinInt64, never}
 	for at := range n.bookingBoundaries() {

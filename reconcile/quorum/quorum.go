@@ -29,7 +29,7 @@ var migrations embed.FS
 const defaultBatchTTL = 24 * time.Hour
 
 // Extension returns the extension that handles approval of command batches. approvals is how many operators,
-// besides the requester, must approve a batch. If fewer operators are allowed to approve, all of them must.
+// besides the requester, must approve a batch. It is capped at the number of operators who may approve.
 func Extension(approvals int) extension.Extension {
 	q := &quorum{approvals: approvals}
 	type mc = extension.MethodContext

@@ -14,9 +14,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Backup backs up the test mesh. node names an already joined node to record as running the control plane.
-// The returned function restores the backup: it stops the controller, recreates the database and starts the
-// controller again.
+// Backup backs up the test mesh and returns a function that restores it. Restoring stops the controller,
+// recreates the database and restarts the controller.
+//
+// The backup records node as the control-plane node. That node must already have joined.
 func (m *Mesh) Backup(node string) (restore func()) {
 	m.T.Helper()
 	ctx := m.T.Context()

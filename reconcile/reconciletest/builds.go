@@ -63,9 +63,10 @@ func (m *Mesh) SetSourceError(module, state, problem string) {
 	}
 }
 
-// Manifest returns a valid manifest with one container, modified by editFn if that is not nil. Its recipe
-// hash is outdated, so the controller considers the module in need of a rebuild. Pass the manifest to
-// [Current] to avoid that.
+// Manifest returns a valid module manifest with one container. The optional editFn can modify it.
+//
+// The manifest has an outdated recipe hash, so the controller will report that the module needs a rebuild.
+// For an up-to-date manifest, pass the result to [Current].
 func Manifest(module, version string, editFn func(*schema.Manifest)) schema.Manifest {
 	image := Digest(module + version)
 	m := schema.Manifest{

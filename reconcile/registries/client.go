@@ -42,11 +42,11 @@ func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry
 	return r.newClient(*used, append(pullPermissions(), listAccess))
 }
 
-// RetentionClient returns a client that can delete from the active registry. It fails while images are still
-// being copied to that registry, because they may be incomplete.
+// RetentionClient returns a client that can delete from the active registry. It fails during a copy to that
+// registry, because the images there may be incomplete.
 //
-// The client deliberately cannot push. When a client that can push accesses content, the registry treats that
-// content as recently uploaded and does not garbage-collect it.
+// The client deliberately lacks push permission. With that permission, merely accessing content would mark it
+// as recently uploaded and protect it from garbage collection.
 func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (*registry.Client, error) {
 	used, err := inventory.RegistryInUse(ctx, q)
 	if err != nil {
@@ -92,8 +92,8 @@ func pushAccess() []registry.Access {
 	return access
 }
 
-// tokenTTL is the lifetime of the controller's registry tokens. A token is issued for one operation, so it
-// must outlast the longest: copying a whole registry.
+// tokenTTL is the lifetime of the controller's registry tokens. Each operation uses a single token, so the
+// TTL must cover the longest operation, which is copying a whole registry.
 const tokenTTL = 24 * time.Hour
 
 func (r *Registries) newClient(target inventory.Registry, access []registry.Access) (*registry.Client, error) {

@@ -62,8 +62,8 @@ func (r *Registries) runRegistryCopy(ctx context.Context, run *extension.Run, na
 	return extension.Done, c.saveCopyProgress(ctx)
 }
 
-// registryCopy is one attempt to copy all content to another registry and, for `mesh registry move`, to make
-// that registry the active one.
+// registryCopy is one attempt to copy all content to a target registry. For `mesh registry move`, the attempt
+// also switches the mesh to the target.
 type registryCopy struct {
 	*Registries
 	run *extension.Run
@@ -97,8 +97,8 @@ func (c *registryCopy) copyOrMoveRegistry(ctx context.Context) error {
 	return nil
 }
 
-// copyFromActiveRegistry copies the active registry's content to c.to. If the mesh switches to a third
-// registry in the meantime, it copies from that registry too.
+// copyFromActiveRegistry copies the content of the registry that the mesh is using to the destination, c.to.
+// If the mesh switches to a third registry during the copy, that registry's content is copied too.
 func (c *registryCopy) copyFromActiveRegistry(ctx context.Context) error {
 	for {
 		used, err := inventory.RegistryInUse(ctx, c.run.Store)
@@ -266,8 +266,8 @@ func (r *Registries) copyRegistryContent(ctx context.Context, from, to inventory
 	return source.Replicate(ctx, target, options)
 }
 
-// deleteRegistryCopyRecords deletes the status of all jobs that copy content between registries. It runs
-// after a restore from backup, which replaces the registry that the jobs copied from.
+// deleteRegistryCopyRecords deletes the records of all registry-to-registry copy jobs after a restore from
+// backup. The records are obsolete, because a restore replaces the source registry.
 func deleteRegistryCopyRecords(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies`)
 	if err != nil {

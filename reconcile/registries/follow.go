@@ -13,14 +13,16 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// attachmentCopyTimeout limits the time spent copying a module's optional attachments, such as SBOMs, from a
-// previously active registry. It is short because that registry may be gone permanently, and `mesh plan`
-// waits for the copy.
+// attachmentCopyTimeout limits the time spent copying optional attachments, such as SBOMs, from the mesh's
+// previous registry. That registry may no longer exist, and `mesh plan` waits for the copy, so the timeout is
+// short.
 const attachmentCopyTimeout = 10 * time.Second
 
-// copyPublishedModule copies a newly built module into the active registry if it was published to a different
-// one. That happens after the mesh switches registries: a builder uses the old registry until its node
-// receives a new declaration. It is the reconciler for [extension.FollowKind].
+// copyPublishedModule copies a newly built module from an old registry into the active one, if necessary. It
+// is the reconciler for [extension.FollowKind].
+//
+// After the mesh switches registries, a builder keeps publishing to the old registry until the builder's node
+// receives a new declaration.
 func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run, module string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
 	at := slices.IndexFunc(known, func(r inventory.Registry) bool { return r.InUse })

@@ -30,9 +30,11 @@ const (
 // issueCredentials creates the secrets for a node's registry module: a TLS certificate, its private key, and
 // the public key that verifies the mesh's access tokens.
 //
-// Each registry gets its own CA, whose private key only that node can decrypt. The registry can therefore
-// renew its certificate, and nothing else can impersonate it. After a reissue, the old certificate is trusted
-// along with the new one, so nodes keep working while the change is pushed to them.
+// Each registry gets its own CA, so that it can renew its own certificate. Only the registry's node can
+// decrypt the CA's private key, so nothing else can impersonate the registry.
+//
+// After a reissue, both the old and the new certificate are trusted. Nodes therefore keep working until the
+// push reaches them.
 func (r *Registries) issueCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.Registry, error) {
 	issued, err := r.createRegistryCertificateAndSecrets(ctx, tx, node)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// startCopy schedules a copy of all content to another registry, optionally followed by a switch to it. If
-// that copy is already in progress, it is retried immediately.
+// startCopy schedules a copy of all content to another registry. The request can also switch the mesh to that
+// registry afterwards. Requesting an unfinished copy again retries it immediately.
 func (r *Registries) startCopy(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.RegistryCopyIn) (api.Registry, error) {
 	if err := lockRegistryMoves(ctx, tx); err != nil {
 		return api.Registry{}, err
@@ -43,8 +43,8 @@ func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context
 	source := active.Node
 	if in.Lost {
 		source = to.Node // the active registry is gone, so copy nothing and only check what the target registry lacks
-		// Cancel unfinished moves to other registries. Otherwise a stalled move could resume after an outage
-		// and switch away from the registry chosen here.
+		// Cancel unfinished moves to other registries. Otherwise a stalled move could finish later and
+		// activate its own destination, overriding the registry chosen here.
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies WHERE use AND state <> 'done'`); err != nil {
 			return fmt.Errorf("cancel unfinished moves to other registries: %w", err)
 		}
@@ -62,14 +62,13 @@ ON CONFLICT (node) DO UPDATE SET source = excluded.source, use = excluded.use, s
 	return nil
 }
 
-// skipFinalCopy lets a registry move finish when the old registry has become permanently unavailable. After
-// switching to the new registry, a move normally copies any remaining content from the old one; this cancels
-// that step.
+// skipFinalCopy cancels the last step of a registry move: copying leftover content from the old registry
+// after the switch. This lets the move finish when the old registry is permanently unavailable.
 func skipFinalCopy(ctx context.Context, tx pgx.Tx, to inventory.Registry) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', asked_at = mesh.mesh_now() WHERE node = $1 AND state <> 'done'`, to.Node)
 	if err != nil {
-		return fmt.Errorf("mark the move to registry %q to finish without copying the remaining content: %w", to.Name(), err)
+		return fmt.Errorf("record the request to switch to registry %q without copying the remaining content: %w", to.Name(), err)
 	}
 	return nil
 }
@@ -108,8 +107,8 @@ func resolveCopyTargetAndSource(ctx context.Context, tx pgx.Tx, in api.RegistryC
 	case !in.Use || in.Lost:
 		return target, active, nil
 	}
-	// Allow only one move to a new registry at a time. Otherwise, the second move could fail to copy content
-	// that builders publish to the first move's target.
+	// Allow only one registry move at a time. If moves to registries B and C overlapped, content that
+	// builders publish to B might never be copied to C.
 	var other inventory.Registry
 	err = tx.QueryRow(ctx, `SELECT node FROM mesh.registry_copies WHERE use AND state <> 'done' AND node <> $1`, target.Node).Scan(&other.Node)
 	if errors.Is(err, pgx.ErrNoRows) {

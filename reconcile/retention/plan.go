@@ -20,9 +20,10 @@ type Place struct {
 // content and what the mesh still uses.
 type Facts struct {
 	Contents []registry.Content
-	// Named maps each digest that the mesh references to the reason for retaining it. The reason
-	// [api.StaysRecent] marks an unused build that is kept only because it is among its module's newest. The
-	// time that it is kept for that reason counts towards its grace period.
+	// Named maps each digest that the mesh references to the reason for retaining it.
+	//
+	// [api.StaysRecent] means that a build is unused, but is among its module's newest. Such a build is
+	// retained, but its grace period before deletion is already running.
 	Named map[string]string
 	// Images maps the digest of a module manifest to the images it references.
 	Images map[string][]Place
@@ -64,8 +65,9 @@ func (e *Entry) Place() Place { return Place{e.Repository, e.Digest} }
 // deletion order.
 type Plan []*Entry
 
-// Make decides which content to retain and which to delete. Retained content stays complete: an index keeps
-// its manifests, a module manifest keeps its images, and both keep their attachments.
+// Make decides which registry content to keep and which to delete. It also keeps everything that belongs to
+// kept content: the OCI manifests of an index, the images of a module manifest, and attachments such as
+// SBOMs.
 func Make(f Facts, r Rules) Plan {
 	p := newPlanner(f)
 	p.setStateOfUndecidedEntries(Kept, func(e *Entry) string {
@@ -76,8 +78,8 @@ func Make(f Facts, r Rules) Plan {
 		default:
 			return api.StaysPinned
 		}
-		// Retain the entry if it is needed itself, or if it is an attachment (such as an SBOM) of a needed
-		// manifest. That manifest may not have been uploaded yet.
+		// Retain the entry if it is in use. Also retain an attachment, such as an SBOM, if the manifest it
+		// describes (e.Subject) is in use, even before that manifest is uploaded.
 		return cmp.Or(p.reasonDigestIsInUse(e.Digest), p.reasonDigestIsInUse(e.Subject))
 	})
 	p.retainReferencedBlobs()
@@ -112,8 +114,8 @@ func Make(f Facts, r Rules) Plan {
 	return p.buildPlan()
 }
 
-// hasExplicitTag reports whether c was tagged deliberately, as imported images and pinned toolchain images
-// are. It ignores the tags that Mesh adds automatically when it publishes content.
+// hasExplicitTag reports whether c has a tag other than those that Mesh adds automatically when publishing.
+// Imported images and pinned toolchain images have such tags.
 func hasExplicitTag(c registry.Content) bool {
 	return slices.ContainsFunc(c.Tags, func(tag string) bool {
 		// Ignore NewestTag, or the last build of a removed module would be retained forever.
@@ -189,9 +191,8 @@ func (p *retentionPlanner) reasonDigestIsInUse(digest string) string {
 	return ""
 }
 
-// setStateOfUndecidedEntries applies one retention rule to the registry entries that no earlier rule has
-// matched. An entry matches if reasonFor returns a reason. The entry and its descendants then get the given
-// state.
+// setStateOfUndecidedEntries applies one retention rule. It calls reasonFor on each registry entry that has
+// no state yet. If the reason is not empty, it assigns state to the entry and its descendants.
 func (p *retentionPlanner) setStateOfUndecidedEntries(state string, reasonFor func(*Entry) string) {
 	for _, e := range p.entries {
 		if e.State != "" {
@@ -213,8 +214,8 @@ func (p *retentionPlanner) setStateOfEntryAndDescendants(e *Entry, state, reason
 }
 
 // retainReferencedBlobs protects blobs that the mesh references directly, such as archives and image configs.
-// The registry's garbage collector deletes any blob that no OCI manifest lists. So for each such blob, this
-// function retains one OCI manifest that lists it.
+// A blob survives garbage collection only if an OCI manifest lists it, so one such manifest is retained for
+// each blob.
 func (p *retentionPlanner) retainReferencedBlobs() {
 	retained := map[Place]bool{}
 	retainBlobs := func(e *Entry) {
@@ -241,8 +242,8 @@ func (p *retentionPlanner) retainReferencedBlobs() {
 	}
 }
 
-// buildPlan marks every registry entry that is not retained as to be deleted. It orders the deletions so that
-// a manifest is deleted before the content it references.
+// buildPlan plans the deletion of every registry entry that is not retained. Each manifest is deleted before
+// the content that it references.
 func (p *retentionPlanner) buildPlan() Plan {
 	seen := map[*Entry]bool{}
 	var deletions Plan // built with children before their parents, and reversed below

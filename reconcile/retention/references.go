@@ -19,13 +19,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// reasonRank orders the reasons for keeping registry content. If several apply, the highest is used. Reasons
-// from plugins rank 0. StaysRecent means "unused, but among its module's newest builds", so it must rank
-// below every reason that means "in use".
+// reasonRank ranks the reasons for keeping registry content. If several reasons apply, the highest rank wins.
+// Reasons from plugins rank 0. StaysRecent ranks lowest, because it means only that the build is recent, not
+// that it is in use.
 var reasonRank = map[string]int{api.StaysDeclared: 4, api.StaysRunning: 3, api.StaysCurrent: 2, api.StaysGenesis: 1, api.StaysRecent: -1}
 
-// readReferencedDigests returns the digests that must stay in the registry, each with the reason why. They
-// are the digests that extensions reference, plus those of each module's newest keepCount manifests.
+// readReferencedDigests maps each digest that must stay in the registry to the reason for keeping it. A
+// digest stays if an extension references it, or if it belongs to one of a module's newest keepCount
+// versions.
 func readReferencedDigests(ctx context.Context, c *extension.Context, q extension.Queryer, keepCount int) (map[string]string, error) {
 	needed, err := c.References(ctx, q)
 	if err != nil {
@@ -70,8 +71,9 @@ func isRequestFailure(err error) bool {
 	return errors.As(err, &urlErr) || errors.As(err, &status) && status.Status != http.StatusNotFound
 }
 
-// readImagesByManifest returns the images of each module manifest in contents, keyed by manifest digest. It uses the
-// build record if there is one, and otherwise fetches the manifest.
+// readImagesByManifest maps the digest of each module manifest in contents to that manifest's images. It
+// reads the images from the stored build record. If there is no record, it fetches the module manifest from
+// the registry.
 func readImagesByManifest(ctx context.Context, q inventory.Queryer, client *registry.Client, contents []registry.Content) (map[string][]Place, error) {
 	module := map[string]string{} // module name by manifest digest
 	for _, content := range contents {

@@ -32,9 +32,10 @@ func TestRetentionPreservesReferencesOfPlugins(t *testing.T) {
 	}
 }
 
-// A module that is drained or waiting to be scheduled runs on no node, but the registry must keep its
-// content. The test also checks that each pinned manifest is listed with its registry repository, which `mesh
-// registry move` needs in order to verify the manifest.
+// Retention must keep the artifacts of a module that has no node because it is drained or not yet scheduled.
+//
+// The list of references must also name the registry repository of each pinned manifest. `mesh registry move`
+// needs that name to verify the manifest.
 func TestReferencesCoverModulesWithoutNode(t *testing.T) {
 	t.Parallel()
 	l := newRetentionFixture(t, registrytest.Start(t))

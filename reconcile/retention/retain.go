@@ -23,9 +23,11 @@ func (r *Retention) applyRetentionPlan(ctx context.Context, c *extension.MethodC
 	return waitForRetentionState(ctx, c.Store, id, func(state string) bool { return state == api.RetentionDone || state == api.RetentionFailed })
 }
 
-// startDeletion queues the deletions in a retention plan. It fails if any content to be deleted has come into
-// use. It deletes nothing from a module that was built after the plan was requested. deleteNextBatch checks
-// for builds that start after this call.
+// startDeletion queues the registry deletions in a retention plan. It fails if any of that content is now in
+// use.
+//
+// It skips modules that have been built since the plan was requested. Builds can also start after this call,
+// so deleteNextBatch checks for builds again.
 func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	var state string
 	var keep int
@@ -64,7 +66,7 @@ WHERE retention = $1 AND repository LIKE 'modules/%' AND (split_part(repository,
 		_, err = tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, begun_at = mesh.mesh_now() WHERE id = $1`, id, api.RetentionDeleting)
 	}
 	if err != nil {
-		return fmt.Errorf("start deletions for retention run %s: %w", id, err)
+		return fmt.Errorf("start deleting registry content for retention run %s: %w", id, err)
 	}
 	return c.Work.Enqueue(ctx, tx, workRetain, id, time.Time{})
 }

@@ -110,9 +110,9 @@ func (r *Retention) requestRetentionPlan(ctx context.Context, c *extension.Metho
 	return out, err
 }
 
-// startPeriodicScan queues a scan for unneeded registry content. Such content can be deleted only after a
-// grace period, which starts when a scan first finds it. Periodic scans start that period without waiting for
-// an operator.
+// startPeriodicScan queues a scan for unneeded registry content. Content can be deleted only after a grace
+// period, counted from the first scan that finds it unneeded. Without periodic scans, the grace period would
+// not begin until an operator requested a scan.
 func startPeriodicScan(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := createRetentionRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: api.DefaultKeep, Grace: int64(api.DefaultGrace / time.Second)})

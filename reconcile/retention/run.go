@@ -77,9 +77,11 @@ func wrapRegistryError(err error) error {
 	return registryError{err, false}
 }
 
-// handleStepError saves a registry error in the retention run's record and decides whether to retry the step.
-// To retry, it returns err. To give up, it marks the run as failed and returns nil. It gives up if the error
-// is permanent, retryWindow has passed, or an operator is waiting for the registry scan.
+// handleStepError records a registry error in the retention run. It normally returns err, so that the step is
+// retried.
+//
+// It instead marks the run as failed and returns nil in three cases: the error is permanent, retryWindow has
+// passed, or an operator is waiting for the registry scan.
 func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	var regErr registryError
 	if ctx.Err() != nil || !errors.As(err, &regErr) {
@@ -163,8 +165,9 @@ func (s *retentionStep) scanRegistry(ctx context.Context) error {
 	})
 }
 
-// checkLostManifests fails the scan if the registry has lost a manifest that the mesh needs. Without that
-// manifest its images look unreferenced, so retention would delete what may be their only copies.
+// checkLostManifests returns an error if a manifest that the mesh needs is missing from the registry.
+// Retention must stop in that case: the manifest's images would look unused and be deleted, and there may be
+// no other copy.
 func checkLostManifests(dangling []registry.Tag, referenced map[string]string) error {
 	needed := map[string]string{} // reason for retaining each digest, keyed by the digest's registry.ContentTag
 	for digest, reason := range referenced {
@@ -182,8 +185,10 @@ func checkLostManifests(dangling []registry.Tag, referenced map[string]string) e
 	return nil
 }
 
-// modulesBeingBuilt returns the modules with a build in progress. It fails with errConcurrentDelete if
-// registry content was deleted after since, because the caller's view of the registry is then out of date.
+// modulesBeingBuilt returns the modules with a build in progress.
+//
+// It returns errConcurrentDelete if a retention run has deleted registry content since the given time. The
+// caller's view of the registry is then out of date.
 func (s *retentionStep) modulesBeingBuilt(ctx context.Context, since time.Time) (building []string, err error) {
 	err = s.Tx(ctx, func(tx pgx.Tx) error {
 		if err := builds.HoldRequests(ctx, tx); err != nil { // taking this lock also waits for a running batch of deletions to commit
@@ -286,13 +291,14 @@ SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE ret
 	return wrapRegistryError(failure)
 }
 
-// abortIfReferenced checks whether a manifest in items has come back into use since the plan was made, for
-// example because a module setting now names it. If so, it cancels all remaining deletions, since they may
-// include content that the manifest needs, and returns true.
+// abortIfReferenced cancels all remaining deletions if an OCI manifest in items is in use again, and reports
+// whether it did. For example, a module setting may have started naming the manifest after the plan was made.
+//
+// Skipping just that manifest is not enough, because other deletions may remove content that it needs.
 func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []pendingDeletion, building []string) (bool, error) {
-	// Block changes to assignments while reading the digests that are in use. Reservations, declarations and
-	// assignments are read by separate queries. Without the lock, a pinned digest could move from a table not
-	// yet read to one already read, and be missed.
+	// Block changes to assignments while reading the digests in use. Reservations, declarations and
+	// assignments are read by separate queries, so a pinned digest that moved between these tables meanwhile
+	// could be missed.
 	if err := inventory.FreezeAssignments(ctx, tx); err != nil {
 		return false, err
 	}
@@ -312,12 +318,12 @@ func (s *retentionStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items 
 }
 
 // deleteBatch deletes manifests from the registry until batchTime has elapsed. It returns the state of each
-// processed item, and the error message of the last deletion that the registry refused.
+// processed item, and the registry's message for the last refused deletion.
 //
-// New builds are blocked during a batch, so that they cannot reuse content that is being deleted. The
-// registry may still execute a cancelled request after builds resume. So even on shutdown, deleteBatch waits
-// for the request in flight. It gives up and accepts that risk after batchLimit, because the transaction that
-// blocks builds cannot stay open longer.
+// The caller's transaction blocks new builds, so that no build reuses content that is being deleted.
+// Cancelling a delete request is unsafe, because the registry might still execute it after builds resume.
+// Shutdown therefore does not cancel the request. Only the batchLimit timeout does, because the transaction
+// cannot stay open longer.
 func (s *retentionStep) deleteBatch(
 	shutdownCtx context.Context, items []pendingDeletion, modulesBeingBuilt []string,
 ) (itemStates []string, lastRefusal string, err error) {
@@ -355,8 +361,9 @@ func isDeletionRefused(err error) bool {
 		status.Status < http.StatusInternalServerError && status.Status != http.StatusTooManyRequests && status.Status != http.StatusUnauthorized
 }
 
-// recordDeletions stores the outcome of each attempted registry deletion. It also removes deleted content
-// from the mesh.unneeded table, so that the grace period starts again if the same content is uploaded later.
+// recordDeletions stores the outcome of each attempt to delete registry content. It also removes the deleted
+// content's rows from mesh.unneeded. If the same content is uploaded again, it therefore gets a full grace
+// period before the next deletion.
 func recordDeletions(ctx context.Context, tx pgx.Tx, id string, items []pendingDeletion, states []string, refusal string) error {
 	positions := make([]int, len(items))
 	var deleted []string

@@ -79,8 +79,8 @@ func readPlanItems(ctx context.Context, q inventory.Queryer, id string) ([]api.R
 	return items, nil
 }
 
-// saveRetentionPlan stores what a retention run plans to delete, unless the run no longer exists. In either
-// case it updates mesh.unneeded, the table of registry content that nothing needs.
+// saveRetentionPlan stores what a retention run plans to delete, if the run still exists. It always updates
+// mesh.unneeded, the table of unreferenced registry content.
 func saveRetentionPlan(ctx context.Context, tx pgx.Tx, id string, plan Plan, summary api.RetentionPlan) error {
 	summary.Items = nil
 	updated, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, plan = $3 WHERE id = $1`, id, api.RetentionPlanned, summary)

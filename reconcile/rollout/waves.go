@@ -41,7 +41,7 @@ func reconcileRollouts(ctx context.Context, run *extension.Run, _ string) (strin
 	var failures []error
 	for _, rollout := range running {
 		if err := advanceRollout(ctx, run, rollout, known); err != nil {
-			failures = append(failures, fmt.Errorf("rollout %s: %w", rollout.ID, err))
+			failures = append(failures, fmt.Errorf("advance rollout %s: %w", rollout.ID, err))
 		}
 	}
 	return extension.Done, errors.Join(failures...)
@@ -165,8 +165,8 @@ func checkNodeProgress(target api.RolloutNode, node api.Node, now time.Time) (pr
 	return "", true
 }
 
-// markNodesApplied records that the nodes have applied the rollout's push. It schedules a check for the end
-// of the soak time, during which they must stay healthy.
+// markNodesApplied records that the nodes have applied the rollout's push. The nodes must now stay healthy
+// for the rollout's soak time, so it schedules a check for when that time is up.
 func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollout, applied []string) error {
 	if len(applied) == 0 {
 		return nil
@@ -176,8 +176,8 @@ func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollo
 		if err != nil {
 			return fmt.Errorf("record which nodes have applied the rollout's push: %w", err)
 		}
-		// Schedule another check for the end of the wait between waves. The timestamp makes the work queue
-		// key unique, because re-enqueuing the current key would trigger the check immediately.
+		// Check the rollout again when the pause between waves ends. Add a timestamp to get a new work queue
+		// key, because re-enqueuing the current key would run the check immediately.
 		soakEnd := run.Clock.Now().Add(time.Duration(rollout.Soak)*time.Second + clockTolerance)
 		return run.Work.Enqueue(ctx, tx, workKind, fmt.Sprintf("%s/%d", rollout.ID, soakEnd.UnixMilli()), soakEnd)
 	})

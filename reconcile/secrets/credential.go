@@ -36,9 +36,9 @@ WHERE consumer = $1 AND node = $2 AND provision = $3 FOR UPDATE`, consumer, node
 	return r, nil
 }
 
-// ensureCredential generates the credential with which the consumer module logs in to its provider, unless
-// the stored one is up to date. The provider gets a copy, called a grant. ensureCredential returns the nodes
-// on which a grant changed.
+// ensureCredential gives the consumer module a credential for its provider, such as a database. It keeps the
+// stored credential if that is up to date. The provider receives a copy of the credential, called a grant.
+// The result lists the nodes whose grants changed.
 func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient recipientNode, consumer string, binding compose.Binding) ([]string, error) {
 	before, err := readCredential(ctx, tx, consumer, recipient.node, binding.Provision)
 	if err != nil {

@@ -1,15 +1,18 @@
-// Package secrets generates and stores secrets that are sealed (encrypted) to a single node.
-//
-// A module's own secret is either generated, as 32 random bytes once per node, or given by an operator. A
-// provision credential belongs to one consumer, node and provider. It is sealed twice: as a
-// [schema.Credential] to the consumer's node and as a [schema.Grant] to the provider's node. The plaintext is
+// Package secrets generates and stores secrets that are sealed (encrypted) to a single node. Plaintext is
 // never stored.
 //
-// Sealing locks the recipient node's row, so a concurrent rejoin waits and values sealed to the old key are
-// never sent. Generated values are regenerated when the key or their inputs change. Given values cannot be,
-// so the module is blocked until an operator supplies them again.
+// A module can declare secrets of its own. An operator supplies the value, or Mesh generates 32 random bytes
+// for each node.
 //
-// [Secrets.Ensure] updates a node's secrets to match its modules and bindings, in the transaction that
-// composes the node. A provider receives grants only for currently assigned consumers, even if their nodes
-// have not been recomposed yet.
+// A credential lets a consumer module on one node use a provider module, such as a database. It is sealed
+// twice: as a [schema.Credential] for the consumer's node and as a [schema.Grant] for the provider's node.
+//
+// A node's key can change when the node rejoins. Sealing locks the node's row to make a concurrent rejoin
+// wait, so values sealed to the old key are never sent. Mesh regenerates a generated secret when the key or
+// the secret's inputs change. It cannot regenerate an operator's value, so the module is blocked until the
+// operator supplies the value again.
+//
+// [Secrets.Ensure] updates a node's secrets to match its modules and bindings. It runs in the transaction
+// that computes the node's declaration. A provider receives no grant for an unassigned consumer, even if the
+// declaration of the consumer's node has not been recomputed yet.
 package secrets

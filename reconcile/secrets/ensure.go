@@ -25,8 +25,8 @@ type Kept struct {
 	Stale         []string
 }
 
-// Ensure generates the node's missing secrets, regenerates those sealed to an old key and deletes unused
-// credentials. It returns all sealed values that the node's declaration needs.
+// Ensure returns all the encrypted secrets that the node's declaration needs. It generates any that are
+// missing or were encrypted to an old node key. It also deletes unused credentials.
 func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (Kept, error) {
 	recipient, err := lockNodeAndReadSealingKey(ctx, tx, node)
 	if err != nil {
@@ -86,9 +86,11 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 	return result, loadSealedSecretsInto(ctx, tx, node, &result)
 }
 
-// deleteUnusedCredentials deletes the node's credentials that are not in usedCredentials. For each one, it
-// adds the provider's node to nodesToRecompose. The query uses coalesce because pgx sends a nil slice as
-// NULL, and comparing with NULL would match no rows.
+// deleteUnusedCredentials deletes the node's credentials that are not in usedCredentials. It adds the nodes
+// of their providers to nodesToRecompose.
+//
+// If usedCredentials is empty, pgx sends NULL instead of an empty array. Without coalesce, the query would
+// then delete nothing.
 func deleteUnusedCredentials(ctx context.Context, tx pgx.Tx, node string, usedCredentials, nodesToRecompose map[string]bool) error {
 	rows, err := tx.Query(ctx, `
 DELETE FROM mesh.credentials WHERE node = $1 AND NOT (consumer || ' ' || provision = ANY(coalesce($2::text[], '{}')))
@@ -143,7 +145,7 @@ WHERE provider_node = $1 AND request IS NOT NULL
   AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = consumer AND a.node = credentials.node)
 ORDER BY provider, consumer, node`, node)
 	if err != nil {
-		return fmt.Errorf("load the consumer credentials to deliver to provider modules on node %s: %w", node, err)
+		return fmt.Errorf("load consumer credentials for the provider modules on node %s: %w", node, err)
 	}
 	result.Grants, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Grant, error) {
 		var g compose.Grant

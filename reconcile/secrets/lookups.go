@@ -25,8 +25,8 @@ func (*Secrets) SuppliedNames(ctx context.Context, q extension.Queryer, node str
 	return secrets, err
 }
 
-// IssuingNodes finds the providers that issued credentials to the given modules on node, and returns the
-// nodes that those providers run on. It implements [extension.ModuleSecrets].
+// IssuingNodes returns the provider nodes from which the given modules on node got their credentials. It
+// implements [extension.ModuleSecrets].
 func (*Secrets) IssuingNodes(ctx context.Context, q extension.Queryer, node string, modules []string) ([]string, error) {
 	rows, err := q.Query(ctx, `
 SELECT DISTINCT provider_node FROM mesh.credentials WHERE node = $1 AND consumer = ANY($2) AND request IS NOT NULL`, node, modules)

@@ -49,8 +49,8 @@ func lockNodeAndReadSealingKey(ctx context.Context, tx pgx.Tx, node string) (rec
 	return r, nil
 }
 
-// sealValue encrypts plaintext to the node's public key. The ciphertext is bound to the mesh name, the node,
-// its key, the resource ID "<module>/<name>" and the version. It is valid only for that combination.
+// sealValue encrypts a module's secret to the node's public key. The ciphertext is valid only for this mesh,
+// node, key, module, secret name and version.
 func (s *Secrets) sealValue(r recipientNode, module, name string, version int, plaintext []byte) (schema.Sealed, error) {
 	info := pki.SealInfo(s.config.Mesh, r.node, r.fingerprint, module, name, strconv.Itoa(version))
 	sealed, err := pki.Seal(r.key, info, plaintext)

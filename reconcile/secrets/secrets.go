@@ -18,9 +18,10 @@ type Config struct {
 	Mesh   string
 	Key    []byte   // 32-byte key that encrypts the secrets stored by extensions
 	Pushes []string // modules that are allowed to upload to the registry
-	// Token issues a token that all of the mesh's registries accept. The token allows pulling images and, if
-	// the push argument is true, uploading them. TokenKey identifies the key that signs tokens; changing it
-	// reissues all tokens.
+	// Token issues a token for pulling images from any of the mesh's registries. If push is true, the token
+	// also allows uploads.
+	//
+	// TokenKey identifies the signing key. When TokenKey changes, all tokens are reissued.
 	Token    func(subject string, push bool) string
 	TokenKey string
 }
@@ -119,9 +120,10 @@ func (s *Secrets) ensureGeneratedSecret(
 	return true, s.storeSecretVersion(ctx, tx, recipient, before, []byte(value))
 }
 
-// readPublicKeys returns the public keys of the given modules' key-pair secrets, on all nodes. It skips a
-// pair whose private key was encrypted to a node's former sealing key, because that node can no longer use
-// it.
+// readPublicKeys returns the public key of each key-pair secret that the given modules have on any node.
+//
+// It skips pairs stored before their node's encryption key changed, because the node can no longer decrypt
+// their private keys.
 func readPublicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose.PublicKey, error) {
 	if len(modules) == 0 {
 		return nil, nil

@@ -22,9 +22,8 @@ const (
 	ManifestUnknown = "ManifestUnknown"
 )
 
-// findMissingReferences lists the nodes, manifests and modules that a mesh.json refers to but that do not
-// exist. If the file adds a repository, unknown modules are accepted, because the new repository may contain
-// them.
+// findMissingReferences lists the unknown nodes, manifests and modules named in a mesh.json. It skips the
+// module check if the file adds a repository, because the modules may be in that repository.
 func findMissingReferences(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, current snapshot, desired schema.Mesh, changes changeSet,
 ) ([]api.StateMissing, error) {

@@ -31,7 +31,7 @@ func lockAssignmentsAndNodes(ctx context.Context, tx pgx.Tx) error {
 		return fmt.Errorf("lock assignments: %w", err)
 	}
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.nodes ORDER BY name FOR NO KEY UPDATE`); err != nil {
-		return fmt.Errorf("lock nodes: %w", err)
+		return fmt.Errorf("lock the database rows of all nodes: %w", err)
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	shared := mesh.Shared()
 	recorded, err := inventory.Assignments(ctx, tx)
 	for _, a := range recorded {
-		// Skip automatically added dependencies that only their own node can use. They move with their
-		// consumer, so the next loop computes where they will run.
+		// Skip a module that was added as a dependency and serves only its own node. Such a module follows
+		// its consumer from node to node, so the next loop recomputes its location.
 		if a.Origin != inventory.OriginBrought || slices.Contains(shared, a.Module) {
 			nodes[a.Module] = append(nodes[a.Module], a.Node)
 		}

@@ -53,8 +53,8 @@ func decodeMeshFile(file *builds.MeshFile) (*schema.Mesh, error) {
 	return desired, nil
 }
 
-// loadRequestedMeshJSON returns the mesh.json from the request or, if in.Behind is set, from the repository
-// selected by `mesh repo state`.
+// loadRequestedMeshJSON returns the mesh.json included in the request. If in.Behind is set, it instead loads
+// mesh.json from the repository that the operator selected with `mesh repo state`.
 func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema.Mesh, error) {
 	if !in.Behind {
 		desired, err := schema.ParseMesh(in.File, in.Document)

@@ -1,8 +1,10 @@
 // Package tenancy is the extension that suspends and deletes tenants.
 //
-// A tenant exists as soon as a grant or an extension's data refers to it, and has no row until it is
-// suspended or deleted. Suspension disables the grants scoped to the tenant. After deletion, every extension
-// removes the tenant's data in bounded batches, until all of them report Done in the same pass.
+// Tenants are not created explicitly: one exists as soon as a role grant or an extension's data names it.
+// Only suspended and deleted tenants have a database row.
+//
+// Suspending a tenant disables the role grants scoped to it. Deleting a tenant asks each extension to remove
+// a batch of the tenant's data. This repeats until all extensions report Done in the same round.
 package tenancy
 
 import (
@@ -23,9 +25,9 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// Name and work queue keys of the reconciler that removes deleted tenants' data. sweepKey makes it search for
-// unfinished removals. tenantKeyPrefix plus a tenant name makes it clean up that tenant. Without the prefix,
-// a tenant named "sweep" would collide with sweepKey.
+// These constants belong to the reconciler that removes deleted tenants' data. The work queue key
+// "tenant/<name>" cleans up one tenant. The key "sweep" searches for unfinished removals. The prefix prevents
+// a collision with a tenant named "sweep".
 const (
 	reconcilerName  = "tenancy"
 	sweepKey        = "sweep"
@@ -130,8 +132,8 @@ func suspendOrResumeTenant(ctx context.Context, c *extension.MethodContext, in a
 	return setTenantState(ctx, c, in.Name, api.TenantSuspended, in.Reason)
 }
 
-// setTenantState marks a tenant as suspended or deleted, disables the role grants limited to that tenant and
-// publishes an event.
+// setTenantState marks a tenant as suspended or deleted, and publishes an event. It also disables the roles
+// that were granted for that tenant.
 func setTenantState(ctx context.Context, c *extension.MethodContext, name, state, reason string) (api.Tenant, error) {
 	_, err := c.Tx.Exec(ctx, `
 INSERT INTO mesh.mesh_tenant_states (tenant, state, reason, by) VALUES ($1, $2, $3, $4)

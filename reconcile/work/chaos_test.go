@@ -85,8 +85,9 @@ func runChaosWorker(url, id string) int {
 // recordRun logs the start and end of a reconciler run in the mesh.history table, along with the key's
 // version from mesh.wanted.
 //
-// It ignores context cancellation, so that only the database's lease check can stop a worker that has lost
-// its lease. It sleeps inside a transaction, so that the test is likely to pause the process there.
+// It ignores cancellation on purpose: the database's lease check alone must stop a worker that has lost its
+// lease. It also sleeps inside a transaction, so that a transaction is likely to be open when the test pauses
+// the worker.
 func recordRun(run *Run, worker, kind, key string) error {
 	ctx := context.Background()
 	var number, version int64
@@ -217,9 +218,10 @@ func (w *chaosTest) reviveAll(t *testing.T) {
 	}
 }
 
-// generateWork increments the desired version of random keys and enqueues them, until ctx is done. About half
-// of its transactions send no PostgreSQL NOTIFY, because they use Transact and this process runs no
-// notifyLoop. Workers must find those keys by polling.
+// generateWork increments the desired version of random keys and enqueues them, until ctx is done.
+//
+// About half of the transactions send no PostgreSQL NOTIFY, so workers must find their keys by polling. These
+// use Transact, which leaves notifying to a notifyLoop that this process does not run.
 func (w *chaosTest) generateWork(ctx context.Context, random *rand.Rand) (requestCount int) {
 	silently := func(ctx context.Context, fn func(pgx.Tx) error) error { return Transact(ctx, w.Pool, fn) }
 	for ctx.Err() == nil {

@@ -75,9 +75,11 @@ func insertSideEffectRow(tx pgx.Tx, worker, key string, epoch int64) error {
 	return err
 }
 
-// A worker is paused with SIGSTOP just before or during a transaction. Its lease expires and a second worker
-// takes over. When the first worker resumes, it must not be able to commit. The lease check locks the lease
-// row FOR SHARE, so the second worker cannot take over until a paused transaction has ended.
+// A worker that has lost its lease must not be able to commit. The test pauses a worker with SIGSTOP, lets a
+// second worker take over the expired lease, and resumes the first.
+//
+// The pause happens either before or during a transaction. An open transaction delays the takeover, because
+// it locks the lease row FOR SHARE.
 func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 	t.Parallel()
 	for _, breakpoint := range []string{"within", "before"} {

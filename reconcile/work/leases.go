@@ -75,8 +75,9 @@ func (l *Leases) Release(ctx context.Context, name string, epoch int64) error {
 	return l.releaseLeases(ctx, map[string]int64{name: epoch})
 }
 
-// Fence returns [ErrFenced] if the lease has changed hands since Acquire returned epoch, its fencing token.
-// Otherwise it locks the lease, so that nobody can take it over until tx ends.
+// Fence verifies that the caller still holds a lease, and blocks any takeover until tx ends. epoch is the
+// fencing token that Acquire returned. If the lease has been taken over since then, Fence returns
+// [ErrFenced].
 func (l *Leases) Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error {
 	return scanLeaseCheckResult(tx.QueryRow(ctx, fenceSQL, l.leaseCheckQueryArgs(name, epoch)...), name, epoch)
 }
@@ -101,7 +102,7 @@ func scanLeaseCheckResult(row pgx.Row, name string, epoch int64) error {
 
 func (l *Leases) ensureLeaseRows(ctx context.Context, names []string) error {
 	if _, err := l.pool.Exec(ctx, leaseCreateSQL, names); err != nil {
-		return fmt.Errorf("create leases: %w", err)
+		return fmt.Errorf("create leases in the database: %w", err)
 	}
 	return nil
 }
@@ -119,7 +120,7 @@ func (l *Leases) acquireFreeLeases(ctx context.Context, names []string, ttl time
 	}
 	taken, err := scanLeaseEpochs(rows)
 	if err != nil {
-		return nil, fmt.Errorf("acquire leases: %w", err)
+		return nil, fmt.Errorf("acquire work queue leases: %w", err)
 	}
 	return taken, nil
 }

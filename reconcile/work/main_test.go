@@ -200,9 +200,9 @@ func eventually(t testing.TB, description string, ok func() bool) {
 	testenv.Eventually(t, testenv.Timeout, description, ok)
 }
 
-// scriptedReconciler returns a fake reconciler and a list that records the key of each call to it. Each call
-// returns the next value in results, and the last value repeats. A value that is not an error or a string
-// causes a panic.
+// scriptedReconciler returns a fake reconciler and a log of the keys it is called with. Each call uses the
+// next value in results; the last value repeats. A string or an error is returned, and any other value causes
+// a panic.
 func scriptedReconciler(name string, results ...any) (Reconciler, *[]string) {
 	var mu sync.Mutex
 	keys := &[]string{}

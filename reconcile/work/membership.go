@@ -65,7 +65,7 @@ func (m *workerLeases) heartbeat(ctx context.Context) error {
 		return fmt.Errorf("record heartbeat for worker %s: %w", m.id, err)
 	}
 	if _, err := m.pool.Exec(ctx, workerDeleteSQL, ""); err != nil {
-		return fmt.Errorf("delete dead workers: %w", err)
+		return fmt.Errorf("delete database records of dead workers: %w", err)
 	}
 	wanted, err := m.desiredLeases(ctx)
 	if err != nil {
@@ -121,9 +121,9 @@ func (m *workerLeases) eligibleLeaseNames() []string {
 	return names
 }
 
-// syncLeases updates the worker's in-memory leases. dbEpochs lists the leases that this worker holds
-// according to the database. A lease is extended if it is in both dbEpochs and desired, and dropped
-// otherwise. The caller must then update the database: release toRelease and acquire toAcquire.
+// syncLeases extends the in-memory leases that the worker both holds and wants, and drops the rest. dbEpochs
+// lists the held leases, as read from the database. The result lists the leases that the caller must release
+// and acquire in the database.
 func (m *workerLeases) syncLeases(dbEpochs map[string]int64, desired []string, until time.Time) (toRelease map[string]int64, toAcquire []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -199,8 +199,8 @@ func (m *workerLeases) heldShards() []int16 {
 	return shards
 }
 
-// dropLease removes a lease from this worker's in-memory set as soon as another worker is known to hold it.
-// Otherwise only the next heartbeat would remove it.
+// dropLease removes a lease from this worker's in-memory set without waiting for the next heartbeat. Call it
+// on discovering that another worker holds the lease.
 func (m *workerLeases) dropLease(name string, h *heldLease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

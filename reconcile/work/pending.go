@@ -19,9 +19,10 @@ type Filter struct {
 	Limit int                 // maximum number of keys; 0 for no limit
 }
 
-// Pending returns the work queue keys that are queued or running, in no particular order. It reads a single
-// database snapshot. So the queue never appears empty in the moment when one item finishes and its follow-up
-// work is enqueued.
+// Pending returns the work queue keys that are queued or running, in no particular order.
+//
+// It reads both from one database snapshot. With separate reads, it could miss both a finishing item and the
+// follow-up work that the item enqueues.
 func Pending(ctx context.Context, q Queryer, filter Filter) ([]string, error) {
 	var wholeKinds, keyKinds, keys []string
 	for kind, selected := range filter.Kinds {

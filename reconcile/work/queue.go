@@ -107,10 +107,10 @@ func (q *Queue) enqueue(ctx context.Context, tx pgx.Tx, kind string, keys []stri
 		t.hooks = append(t.hooks, func() { q.wakeWorkers(kind) })
 		return nil
 	}
-	// A transaction not opened by Transact has no after-commit hooks, so wake the workers with NOTIFY, which
-	// is delivered on commit.
+	// tx was not opened by Transact, so it has no after-commit hooks. Wake the workers with NOTIFY instead,
+	// which PostgreSQL delivers on commit.
 	if _, err := tx.Exec(ctx, `SELECT pg_notify($1, '')`, channel); err != nil {
-		return fmt.Errorf("notify workers: %w", err)
+		return fmt.Errorf("notify workers of new work queue items: %w", err)
 	}
 	return nil
 }
@@ -152,8 +152,8 @@ func trySignal(c chan struct{}) {
 	}
 }
 
-// RewindDueTimes makes all queued work due earlier by the given duration. Call it after the database's clock was set
-// back, which would otherwise delay the work by that much.
+// RewindDueTimes subtracts the given duration from the due time of all queued work. Call it after the
+// database's clock jumps backwards, so that the jump does not delay the work.
 func RewindDueTimes(ctx context.Context, pool *store.Pool, by time.Duration) error {
 	if _, err := pool.Exec(ctx, `UPDATE mesh.work SET due = due - $1::interval`, by); err != nil {
 		return fmt.Errorf("adjust due times of queued work: %w", err)

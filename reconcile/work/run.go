@@ -135,8 +135,8 @@ func (r *Runner) deleteFinishedItems(ctx context.Context, l *reconcilerState, do
 	return notDeleted
 }
 
-// recordOutcome updates an item's queue row after a run, provided that this worker still holds the lease. It
-// deletes the row if the item is done and was not enqueued again, and reschedules it otherwise.
+// recordOutcome updates an item's queue row after a run. A finished item is deleted. An item that is
+// unfinished, or was enqueued again, is rescheduled. Nothing is written if this worker has lost its lease.
 func (r *Runner) recordOutcome(ctx context.Context, l *reconcilerState, c queueItem, outcome string, failure error) {
 	defer l.markNotRunning(c.key, true)
 	var delay time.Duration
@@ -156,8 +156,8 @@ func (r *Runner) recordOutcome(ctx context.Context, l *reconcilerState, c queueI
 	}
 	ctx, cancel := r.contextForRecordingOutcome(ctx)
 	defer cancel()
-	// Send all statements in one round trip. With separate round trips, this process could be paused while it
-	// holds the lock on the key's queue row, which would block anyone enqueuing that key.
+	// These statements lock the key's queue row, so send them in one round trip. If this process were paused
+	// between two round trips, it would keep the lock and block every attempt to enqueue the key.
 	lease, epoch := c.lease, c.held.epoch
 	var batch pgx.Batch
 	batch.Queue(fenceSQL, r.leases.leaseCheckQueryArgs(lease, epoch)...)

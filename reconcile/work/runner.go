@@ -199,10 +199,8 @@ func (r *Runner) seedPeriodicKeys(ctx context.Context) error {
 	return nil
 }
 
-// dispatchLoop polls the work queue for one reconciler and runs up to Config.Concurrency of its keys at a
-// time. Each poll reads more keys than can run at once, so that a backlog does not cost one query per key.
-// Finished keys are deleted from the queue in batches: while one batch is being deleted, the next one
-// accumulates.
+// dispatchLoop polls one reconciler's work queue and processes up to Config.Concurrency keys at a time. To
+// avoid one query per key, it prefetches waiting keys and deletes finished keys in batches.
 func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 	ended := make(chan queueItem, r.pollBatchSize())
 	var runs, acks sync.WaitGroup
@@ -256,9 +254,8 @@ const pollBatch = 256
 
 func (r *Runner) pollBatchSize() int { return max(pollBatch, r.config.Concurrency) }
 
-// queueItem is a work queue row that is due, together with the lease that allows this worker to process it.
-// The row is read only after the lease is acquired, so it cannot be a stale copy of work that another worker
-// has finished.
+// queueItem is a due work queue row, plus the lease that lets this worker process it. The lease is acquired
+// before the row is read. In the opposite order, another worker could finish the item in between.
 type queueItem struct {
 	key        string
 	shard      int
@@ -316,8 +313,8 @@ func (l *reconcilerState) leaseName(role string, shard int) string {
 	return shardLeaseName(role, shard)
 }
 
-// runnableShards returns the queue shards covered by the held leases. An unsharded reconciler's single lease
-// covers all shards.
+// runnableShards returns the work queue shards for which this process holds a lease. If the reconciler is not
+// sharded, one lease covers all shards.
 func (l *reconcilerState) runnableShards(role string, held map[string]*heldLease) []int16 {
 	var shards []int16
 	for shard := range Shards {
@@ -334,9 +331,10 @@ func (l *reconcilerState) runningKeys() map[string]*runningKey {
 	return maps.Clone(l.running)
 }
 
-// markRunning takes the items just read from the queue, marks those that can start as running, and returns
-// them. It skips keys in runningAtPoll. A reconciler was processing those while the queue was read, so their
-// items may be stale. They are read again after that reconciler finishes.
+// markRunning marks items just read from the queue as running, and returns the marked items.
+//
+// runningAtPoll holds the keys that were already being reconciled during that read. Their items may be stale,
+// so they are skipped, and read again when the reconciler finishes.
 func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[string]*runningKey) []queueItem {
 	l.mu.Lock()
 	defer l.mu.Unlock()

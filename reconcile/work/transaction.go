@@ -85,9 +85,12 @@ func AfterCommit(tx pgx.Tx, hook func()) {
 	t.hooks = append(t.hooks, hook)
 }
 
-// QueueExec queues a write to be sent with the next statement or the commit of tx, which saves a round trip. The
-// caller must not modify the values in args until then. If the write fails, that statement or commit returns
-// the error, prefixed with operation. If tx does not come from Transact, the write runs immediately.
+// QueueExec saves a round trip by delaying a write until tx's next statement or commit. The caller must not
+// modify args until then.
+//
+// If the write fails, the next statement or commit returns the error, prefixed with operation.
+//
+// Only transactions from Transact can delay writes. In any other, the write runs immediately.
 func QueueExec(ctx context.Context, tx pgx.Tx, operation, sql string, args ...any) error {
 	if t, ok := tx.(*transaction); ok && t.Tx != closedTx {
 		t.queued = append(t.queued, queuedStatement{operation: operation, sql: sql, args: args})
@@ -99,8 +102,8 @@ func QueueExec(ctx context.Context, tx pgx.Tx, operation, sql string, args ...an
 	return nil
 }
 
-// QueueQueryRow is like [QueueExec] for a single-row query whose result is needed later. Call the returned
-// wait function before reading the scan destinations; it sends the query if that has not happened yet.
+// QueueQueryRow is like [QueueExec], but for a query that returns one row. The row is scanned into the given
+// destinations. Call wait before reading them: wait sends the query if it is still queued.
 func QueueQueryRow(ctx context.Context, tx pgx.Tx, operation, sql string, into ...any) (wait func() error) {
 	t, ok := tx.(*transaction)
 	if !ok || t.Tx == closedTx {
@@ -158,9 +161,10 @@ func (t *transaction) sendWithQueued(ctx context.Context, callerBatch *pgx.Batch
 	return results
 }
 
-// wrapQueuedError prefixes err with the operation name of the batched statement that failed. Normally that is
-// the one passed as first. However, pgx returns errors from preparing or encoding any statement as the
-// batch's first result. For those, the failed statement is found by its SQL text.
+// wrapQueuedError prefixes err with the operation name of the statement that failed, which defaults to first.
+//
+// pgx reports a prepare or encode error at the start of the batch, whichever statement caused it. In that
+// case the failed statement is looked up by its SQL text.
 func wrapQueuedError(err error, first queuedStatement, all []queuedStatement) error {
 	var unsent pgx.ErrPreprocessingBatch
 	if errors.As(err, &unsent) {
@@ -251,9 +255,9 @@ func (t *transaction) LargeObjects() pgx.LargeObjects {
 	return t.Tx.LargeObjects()
 }
 
-// Conn returns the underlying connection, or nil after the transaction has ended. If the transaction could
-// not be started, Conn closes the connection before returning it. Otherwise the caller's statements would
-// silently run outside a transaction.
+// Conn returns the underlying connection, or nil after the transaction has ended. If the transaction failed
+// to start, Conn returns a closed connection. The caller's statements then fail instead of silently running
+// outside a transaction.
 func (t *transaction) Conn() *pgx.Conn {
 	if t.Tx == closedTx {
 		return nil

@@ -9,10 +9,12 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// listenLoop wakes this process's workers whenever PostgreSQL announces new work on a dedicated LISTEN
-// connection. This is how they learn of work enqueued by other processes, or in transactions opened outside
-// this package. Notifications are lost while disconnected, so listenLoop also wakes the workers each time it
-// has started listening.
+// listenLoop wakes this process's workers on each PostgreSQL notification of new work. It uses a dedicated
+// LISTEN connection. Workers rely on it to learn of work enqueued by another process, or by a transaction
+// that this package did not open.
+//
+// Notifications are lost while the connection is down, so listenLoop also wakes the workers each time it
+// connects.
 func (r *Runner) listenLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := r.listenForWorkUntilError(ctx); err != nil && ctx.Err() == nil {
@@ -46,12 +48,12 @@ func (r *Runner) listenForWorkUntilError(ctx context.Context) error {
 	}
 }
 
-// notifyLoop tells other controller processes about new work with a PostgreSQL NOTIFY. One NOTIFY covers all
-// transactions committed since the previous one. If each transaction sent its own, PostgreSQL would commit
-// them one at a time.
+// notifyLoop tells other controller processes about new work with a PostgreSQL NOTIFY. PostgreSQL serialises
+// the commits of transactions that send a NOTIFY. To avoid that, this loop sends one NOTIFY on behalf of all
+// recently committed transactions.
 //
-// The NOTIFY uses synchronous_commit=off. It need not survive a PostgreSQL crash, which disconnects the
-// listeners anyway.
+// The NOTIFY uses synchronous_commit=off. Losing it in a PostgreSQL crash is harmless, because a crash
+// disconnects the listeners anyway.
 func (r *Runner) notifyLoop(ctx context.Context) {
 	for {
 		select {
@@ -110,7 +112,7 @@ func (r *Runner) Resync(ctx context.Context) error {
 			return r.config.Queue.EnqueueMany(ctx, tx, l.Name, keys)
 		})
 		if err != nil {
-			return fmt.Errorf("enqueue all nodes or pools for reconciler %s: %w", l.Name, err)
+			return fmt.Errorf("enqueue a run of reconciler %s for every node or pool: %w", l.Name, err)
 		}
 	}
 	return nil

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// Each runs test as parallel subtests against the embedded registry and against Distribution 2.8 with its own
-// token authentication.
+// Each runs test in two parallel subtests. One uses Mesh's embedded registry. The other uses Distribution 2.8
+// (docker-registry) with Distribution's token authentication.
 func Each(t *testing.T, test func(t *testing.T, store *Registry)) {
 	t.Helper()
 	t.Run("embedded", func(t *testing.T) { t.Parallel(); test(t, Start(t)) })
@@ -84,8 +84,8 @@ func newTokenSigner(ca *pki.CA) (tokenSigner, error) {
 	return tokenSigner{key: parsed.(*ecdsa.PrivateKey), certificate: first.Bytes}, nil
 }
 
-// testRepositories lists the repositories that tests use. A token for the Distribution registry cannot
-// contain wildcards, so it names each matching repository from this list instead.
+// testRepositories lists the repositories that tests use. The Distribution registry does not support
+// wildcards in access tokens, so wildcards are expanded against this list.
 var testRepositories = []string{
 	"modules/web", "modules/web/server", "modules/web/program", "modules/web/base", "modules/db", "modules/db/server",
 	"modules/db/again", "modules/db/pinned", "modules/old", "modules/old/server", "library/postgres",

@@ -76,8 +76,8 @@ func (g *authHandler) denyRequest(w http.ResponseWriter, r *http.Request, claims
 	registry.Refuse(w, http.StatusForbidden, "DENIED", "the token of "+claims.Subject+" does not allow "+r.Method+" in "+scope)
 }
 
-// requiredRegistryWideAction returns the permission needed to list all repositories or to collect garbage, if
-// r requests one of those. It returns "" for any other request.
+// requiredRegistryWideAction returns the permission that r needs if it acts on the whole registry, and ""
+// otherwise. The two such requests are listing all repositories and collecting garbage.
 func requiredRegistryWideAction(r *http.Request) string {
 	switch {
 	case r.URL.RawPath != "":
@@ -117,8 +117,9 @@ func (g *authHandler) claimsAllowRequest(claims registry.Claims, repository stri
 		}
 		return claims.Allows(repository, registry.ActionDelete)
 	case http.MethodPost, http.MethodPut, http.MethodPatch:
-		// Reject form bodies. Distribution also reads a blob mount's "from" parameter from them, which would
-		// bypass the permission check on the source repository.
+		// Reject form bodies. A blob mount names its source repository in the "from" parameter, and the
+		// permission check below reads only the URL. The Distribution registry also accepts "from" in a form
+		// body, which would bypass the check.
 		if kind := r.Header.Get("Content-Type"); strings.Contains(strings.ToLower(kind), "form") {
 			return false
 		}

@@ -20,10 +20,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// blobStore protects blobs from garbage collection while a client is pushing an image that will use them. The
-// collector skips recently modified blobs. So whenever a client with push permission reads, uploads or
-// references a blob, blobStore updates the blob's modification time. It also blocks deletion of the blob
-// until that request completes.
+// blobStore protects blobs from garbage collection during an image push. When a client with push permission
+// reads, uploads or references a blob, blobStore blocks its deletion until the request completes. It also
+// updates the blob's modification time, because the collector skips recently modified blobs.
 type blobStore struct {
 	dir    string
 	driver driver.StorageDriver // Distribution's driver for the storage directory

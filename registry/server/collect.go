@@ -98,8 +98,9 @@ func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if run.grace != grace || run.dry != dry {
-		// This garbage collection was started with different options, so do not return its result. Respond
-		// "running" without a collection ID, so that the client calls again and starts a new collection.
+		// This garbage collection was started with different options than this client requested, so its
+		// result does not apply. Respond "running" with no collection ID. The client will call again, which
+		// starts a new collection.
 		response = registry.Collection{Running: true}
 	}
 	w.Header().Set("Content-Type", "application/json")

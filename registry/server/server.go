@@ -61,7 +61,7 @@ func New(config Config) (*Server, error) {
 		return nil, fmt.Errorf("start registry: load TLS certificate: %w", err)
 	}
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("start registry: %w", err)
+		return nil, fmt.Errorf("start registry: create storage directory: %w", err)
 	}
 	forwardDistributionLogs(config.Log)
 	app, err := newDistributionApp(config.Dir)

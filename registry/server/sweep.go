@@ -19,9 +19,9 @@ import (
 // blobsRoot is Distribution's blob directory, relative to the storage root.
 const blobsRoot = "/docker/registry/v2/blobs/"
 
-// collectGarbage removes unreferenced blobs that were last used before the given time. It runs the garbage
-// collector of the Distribution registry library, which is normally safe only on an idle registry.
-// [sweepDriver] intercepts the deletions and skips recently used blobs.
+// collectGarbage removes unreferenced blobs that were last used before the given time. It uses the
+// Distribution library's garbage collector, which assumes an idle registry. To make collection safe on a live
+// registry, [sweepDriver] blocks the deletion of recently used blobs.
 func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bool) (registry.Collected, error) {
 	sweeper := &sweepDriver{StorageDriver: s.driver, store: s, before: before, dry: dry}
 	namespace, err := storage.NewRegistry(ctx, sweeper)
@@ -45,9 +45,9 @@ type sweepDriver struct {
 
 // Walk lists the storage tree, treating a missing root as empty.
 //
-// If a directory disappears during the walk, garbage collection must stop: with an incomplete listing, it
-// would delete blobs that are still in use. The Distribution library ignores a plain "path not found" error,
-// so Walk wraps it.
+// If a directory disappears during the walk, Walk wraps the "path not found" error so that garbage collection
+// stops. The Distribution library would ignore the unwrapped error, continue with an incomplete listing, and
+// delete blobs that are still in use.
 func (s *sweepDriver) Walk(ctx context.Context, from string, fn driver.WalkFn, options ...func(*driver.WalkOptions)) error {
 	if _, err := s.Stat(ctx, from); isPathNotFound(err) {
 		return nil

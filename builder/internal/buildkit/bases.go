@@ -124,7 +124,7 @@ func (s *baseImageStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) 
 		return memoryBlob{bytes.NewReader(blob.data)}, nil
 	}
 	if err := s.downloadBlobOnce(ctx, desc.Digest, blob); err != nil {
-		return nil, fmt.Errorf("download base layer %s: %w", desc.Digest, err)
+		return nil, fmt.Errorf("download base image layer %s: %w", desc.Digest, err)
 	}
 	return s.Store.ReaderAt(ctx, desc)
 }
@@ -145,9 +145,9 @@ func (s *baseImageStore) downloadBlobOnce(ctx context.Context, id digest.Digest,
 	return err
 }
 
-// writeBlob writes a layer straight into the content store's directory. The store's own writer would hash and
-// fsync it, which is unnecessary: the file is temporary, and both [Base.Open] and the daemon verify its
-// digest.
+// writeBlob writes a layer directly into the content store's directory, skipping the store's usual hashing
+// and fsync. Hashing is unnecessary because [Base.Open] and buildkitd both verify the digest. An fsync is
+// unnecessary because the file is temporary.
 func (s *baseImageStore) writeBlob(id digest.Digest, body io.Reader) error {
 	if err := id.Validate(); err != nil {
 		return err

@@ -16,9 +16,9 @@ type graphOp struct {
 	digest   string // the operation's new digest, after rewriteGraph has edited it
 }
 
-// rewriteGraph calls the edit callback on every operation of a build graph. Operations refer to each other by
-// digest, and editing changes the digest, so it also updates those references. One loop suffices, because the
-// graph is in dependency order.
+// rewriteGraph calls edit on every operation of a build graph. Editing an operation changes its digest, so
+// rewriteGraph also updates the operations that refer to that digest. One pass is enough, because each
+// operation comes after its dependencies.
 func rewriteGraph(graph *pb.Definition, edit func(*graphOp) error) (*pb.Definition, error) {
 	out := &pb.Definition{
 		Metadata: map[string]*pb.OpMetadata{},

@@ -86,16 +86,17 @@ func (b *Build) isolateStepCaches(step *pb.ExecOp) {
 			b.usesCacheMounts = true
 		}
 	}
-	// BuildKit's cache keys ignore secret values and cache mount contents, so another repository with the
-	// same Dockerfile could get this build's cached result. Secret IDs do affect the key, so mount a dummy
+	// Keep other repositories with the same Dockerfile from reusing this step's cached result. BuildKit's
+	// cache key ignores secret values and cache mount contents, but includes secret IDs. So mount a dummy
 	// secret whose ID is unique to this repository. The step cannot see the mount.
 	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.hashCacheScope(), Optional: true}))
 }
 
-// provideStepSecrets supplies the build secrets that a RUN step requests. It sets each secret's ID to
-// "granted/<name>" if the secret is available, or "absent/<name>" if not. BuildKit includes the ID in the
-// step's cache key, so granting or revoking a secret reruns the step. The prefixes also keep these IDs apart
-// from the ones that Mesh uses internally.
+// provideStepSecrets supplies the build secrets that a RUN step requests. It changes each secret's ID to
+// "granted/<name>" or "absent/<name>", depending on whether the secret is available.
+//
+// The ID is part of BuildKit's cache key, so granting or revoking a secret reruns the step. The prefixes also
+// prevent collisions with Mesh's internal secret IDs.
 func (b *Build) provideStepSecrets(step *pb.ExecOp) (err error) {
 	grant := func(name string, optional bool) string {
 		if value, ok := b.spec.Secrets[name]; ok {

@@ -69,8 +69,10 @@ func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 func (b *Build) UsesNetwork() bool { return b.usesNetwork }
 
 // usesFixedTimes reports whether files in the build context get a constant modification time, for
-// reproducibility. Builds with network access or cache mounts get the current time instead, because make and
-// cargo compare timestamps and would otherwise reuse stale output.
+// reproducibility.
+//
+// Builds with network access or cache mounts get the current time instead. Tools such as make and cargo
+// detect changes by timestamp, so a constant time would make them reuse stale output.
 func (b *Build) usesFixedTimes() bool { return !b.usesNetwork && !b.usesCacheMounts }
 
 func (b *Build) convertDockerfileToLLB(ctx context.Context, platformName string) (t platformTarget, err error) {

@@ -15,8 +15,8 @@ import (
 // maxTail is how many bytes of a step's output are retained to classify its failure.
 const maxTail = 8 << 10
 
-// progressLogger converts the daemon's status stream to numbered log lines. It emits only whole lines,
-// so that the caller can redact secrets; BuildKit's own printer also emits partial ones.
+// progressLogger converts BuildKit's status stream to numbered log lines. Unlike BuildKit's own printer, it
+// never emits a partial line. The caller needs whole lines to redact secrets.
 type progressLogger struct {
 	log   func(string)
 	steps map[digest.Digest]*stepLog

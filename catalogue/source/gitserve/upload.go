@@ -101,9 +101,9 @@ type uploadPackRequest struct {
 	packp.UploadRequest
 	haves []plumbing.Hash // the client's "have" commits that also exist in this repository
 	done  bool
-	// expectsAck reports whether the response must contain an ACK or NAK. It is false if the request has only
-	// a "want" section. A git client begins a shallow fetch with such a request, to learn where the history
-	// will be cut off. The client fails if that response contains an ACK or NAK.
+	// expectsAck reports whether the response must contain an ACK or NAK. It is false for the first request
+	// of a shallow fetch, which has only a "want" section. That request just asks where the history will be
+	// cut off, and git fails if it gets an ACK or NAK.
 	expectsAck bool
 }
 
@@ -198,9 +198,9 @@ func (b packBand) Write(p []byte) (written int, err error) {
 // maxAncestorSearch limits the commits visited to check that a requested commit is reachable from a ref.
 const maxAncestorSearch = 10_000
 
-// checkWantsReachable rejects requested commits (git "wants") that are not in the history of any ref, such as
-// those removed by a force push. A commit need not be a ref's tip, because the ref may have advanced since
-// the client listed the refs.
+// checkWantsReachable checks that every commit the client requests (a git "want") is in the history of some
+// ref. This rejects commits that a force push removed. Ancestors of a ref's tip are allowed, because the ref
+// may have advanced since the client read it.
 func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) error {
 	refs, err := advertisedRefs(repository)
 	if err != nil {

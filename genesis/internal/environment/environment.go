@@ -27,8 +27,8 @@ func Proxy() string {
 // containers.
 const MountedCertificates = "/etc/ssl/certs"
 
-// CABundle returns $SSL_CERT_FILE if it is inside [MountedCertificates], where the control plane's containers
-// can read it. Otherwise it returns "", and they use their default CA bundle.
+// CABundle returns the CA bundle file for the control plane's containers, or "" for their default. It uses
+// $SSL_CERT_FILE only if that file is in [MountedCertificates], a directory that the containers can read.
 func CABundle() string {
 	file, _ := filepath.EvalSymlinks(os.Getenv("SSL_CERT_FILE"))
 	if filepath.Dir(file) != MountedCertificates {

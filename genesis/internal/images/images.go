@@ -23,9 +23,10 @@ type Importer struct {
 	Out     io.Writer // receives warnings
 }
 
-// Import uploads each image to the registry under its [carried.Image.LocalName]. For an offline mesh it also
-// adds the image's public name, such as busybox:1.35, as an alias. Existing aliases are never changed, so a
-// running mesh keeps its base, PostgreSQL and broker images.
+// Import uploads each image to the registry under its [carried.Image.LocalName].
+//
+// In an offline mesh, each image also gets its public name, such as busybox:1.35, as an alias. Import never
+// overwrites an alias, because that could replace the base, PostgreSQL or broker image of a running mesh.
 func (im Importer) Import(ctx context.Context, client *registry.Client, images []carried.Image, fromBundle bool) error {
 	running := im.Layout.HandedOver()
 	record, err := im.updateImageRecord(images, im.Offline || fromBundle && !running)
@@ -48,23 +49,26 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 // imageRecord is the content of [layout.ImageRecordFile]. It records the image aliases chosen at
 // installation, which an upgrade or a restore must not change.
 type imageRecord struct {
-	// PublicNames is true if the installer's own images are used in place of Docker Hub images such as
-	// busybox:1.35. The installer assembles those images from this machine's OS packages.
+	// PublicNames is true if Docker Hub names, such as busybox:1.35, resolve to local substitutes. The
+	// installer builds the substitutes from this machine's OS packages.
 	PublicNames bool `json:"publicNames"`
 	// Servers maps names such as [carried.InstalledPostgres] to the image that the mesh was installed with.
 	Servers map[string]string `json:"servers"`
 }
 
-// legacyServerImages lists the PostgreSQL and broker images of installations created before
-// [layout.ImageRecordFile] existed. Those installations always stored images under their public names.
+// legacyServerImages lists the PostgreSQL and broker images of installations that predate
+// [layout.ImageRecordFile]. Those installations always stored images under their Docker Hub names, such as
+// rabbitmq:3.10-management.
 var legacyServerImages = map[string]string{
 	carried.InstalledPostgres: carried.PostgresReference,
 	carried.InstalledBroker:   carried.BrokerReference,
 }
 
-// updateImageRecord saves the names of the PostgreSQL and broker images in [layout.ImageRecordFile], and
-// returns the file's new content. It never changes a name that is already saved. If offline is true, it also
-// sets [imageRecord.PublicNames].
+// updateImageRecord saves the names of the PostgreSQL and broker images in [layout.ImageRecordFile] and
+// returns the updated record. A name that is already saved never changes.
+//
+// If offline is true, it also records that the installer's own images replace Docker Hub images such as
+// busybox:1.35.
 func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imageRecord, error) {
 	file := im.Layout.Path(layout.ImageRecordFile)
 	record := imageRecord{Servers: map[string]string{}}
@@ -83,10 +87,11 @@ func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imag
 	return record, fsutil.WriteJSON(file, record)
 }
 
-// aliasServerImages creates registry aliases so that the postgres and broker modules use the images that the
-// mesh was installed with. If one of those images is missing, it only prints a warning. Substituting the
-// version available on this machine would be unsafe, because that version might be unable to read the
-// existing data.
+// aliasServerImages keeps the postgres and broker modules on the images that the mesh was installed with, by
+// creating registry aliases for those images.
+//
+// If an original image is missing, it only prints a warning. It does not fall back to this machine's version
+// of the server, which might be unable to read the existing data.
 func (im Importer) aliasServerImages(ctx context.Context, client *registry.Client, record imageRecord, images []carried.Image) error {
 	for name, recorded := range record.Servers {
 		named, err := addAliasIfUnused(ctx, client, recorded, name)

@@ -53,7 +53,7 @@ func Append(l layout.Layout, e Entry) error {
 	}
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("write journal: %w", err)
+		return fmt.Errorf("open the installer's progress journal for writing: %w", err)
 	}
 	defer file.Close()
 	line, err := json.Marshal(e)
@@ -61,7 +61,7 @@ func Append(l layout.Layout, e Entry) error {
 		return err
 	}
 	if _, err := file.Write(append(line, '\n')); err != nil {
-		return fmt.Errorf("write journal: %w", err)
+		return fmt.Errorf("write the installer's journal file: %w", err)
 	}
 	return file.Sync()
 }

@@ -24,8 +24,8 @@ func Names(phases []Phase) []string {
 	return names
 }
 
-// Run runs the phases in order and stops at the first failure. For each, it prints one line and
-// journals the start and the end.
+// Run runs the phases in order and stops at the first failure. It prints one line per phase, and records each
+// phase's start and end in the journal.
 func Run(ctx context.Context, l layout.Layout, out io.Writer, phases []Phase) error {
 	for i, p := range phases {
 		if err := ctx.Err(); err != nil {

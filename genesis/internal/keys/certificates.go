@@ -34,9 +34,10 @@ func (k *Set) EnsureCertificate(name string, hosts ...string) (certPEM, keyPEM [
 	return certPEM, keyPEM, err
 }
 
-// IssueModuleCertificates issues TLS certificates for a registry and broker that run in containers. Such an
-// installation has no certificate renewal service. The registry therefore gets its own CA and renews its own
-// certificate, and the broker's certificate is valid until the mesh's CA expires.
+// IssueModuleCertificates issues TLS certificates for a registry and broker that run in containers.
+//
+// No service renews certificates in such an installation. The registry therefore gets a separate CA, so that
+// it can renew its own certificate. The broker gets a certificate that lasts as long as the mesh's CA.
 func (k *Set) IssueModuleCertificates(node string, hosts []string) error {
 	if !fsutil.Exists(k.layout.KeyFile(RegistryServer + ".pem")) {
 		authority, err := pki.NewCA("registry of " + node)

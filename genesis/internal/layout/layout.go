@@ -57,12 +57,12 @@ func (l Layout) NodePath(declared string) string { return l.Path("node", declare
 // OperatorFile returns the path of the operator's CLI context file.
 func (l Layout) OperatorFile() string { return l.Path("operator.json") }
 
-// MarkerFile returns the path of an empty file that identifies the installer's child processes. The installer
-// keeps the file open, and its children inherit the descriptor.
+// MarkerFile returns the path of an empty file used to find processes left behind by a killed installer, such
+// as git or initdb.
 //
-// If the installer is killed, children such as git or initdb may keep running. The next installer stops every
-// process that has the file open. This spares mesh-host and its servers, because mesh-host closes inherited
-// descriptors when it detaches.
+// The installer keeps the file open, so its children inherit the descriptor. The next installer run stops
+// every process that still has the file open. mesh-host closes the descriptor when it detaches, so mesh-host
+// and its servers keep running.
 func (l Layout) MarkerFile() string { return l.Path("genesis", "mark") }
 
 // TempDir returns the directory for temporary files. The installer empties it at the start of each run.
@@ -94,9 +94,9 @@ func (l Layout) SourceDir() string {
 // Host returns the layout of the host's files.
 func (l Layout) Host() host.Layout { return host.NewLayout(l.NodeRoot()) }
 
-// PortsAreFinal reports whether the ports in [Layout.PortsFile] are fixed. They are fixed once the host's
-// configuration exists, and also in a restored mesh, whose nodes already use them. Until then, the installer
-// may choose new ports to avoid a conflict.
+// PortsAreFinal reports whether the installer must keep the ports in [Layout.PortsFile], even if one has a
+// conflict. The ports become final when the host's configuration is written. In a restored mesh they are
+// always final, because the nodes already use them.
 func (l Layout) PortsAreFinal() bool {
 	return fsutil.Exists(l.Host().ConfigFile()) || fsutil.Exists(l.RestoreStateFile())
 }

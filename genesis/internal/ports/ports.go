@@ -55,9 +55,9 @@ func ReadByName(l layout.Layout) (map[string]int, error) {
 	return recorded, nil
 }
 
-// Choose returns the installation's ports. It starts from the saved ports file, or from fixedPorts if that
-// file does not exist. It then gives each unset port a free number, counting up from lowestPort, and saves
-// the file if it chose any.
+// Choose returns the installation's ports. It reads them from the ports file, or from fixedPorts if there is
+// no file. Each port that is still unset gets a free number, starting at lowestPort. Newly chosen ports are
+// saved to the file.
 func Choose(l layout.Layout, address string, lowestPort int, fixedPorts *Set) (Set, error) {
 	p, err := Read(l)
 	if errors.Is(err, os.ErrNotExist) {

@@ -49,9 +49,9 @@ func (t Target) checkOtherInstallations(ctx context.Context) []Check {
 	return found
 }
 
-// checkConflictingFiles protects unrelated files in the installation directory, such as those of a Mesh
-// source checkout. It returns a failed check and true if installing would overwrite any. A directory that
-// already holds a Mesh installation passes.
+// checkConflictingFiles returns a failed check and true if installing would overwrite unrelated files, for
+// example because the target directory is a Mesh source checkout. Files of an existing Mesh installation are
+// not conflicts.
 func (t Target) checkConflictingFiles() (Check, bool) {
 	l := t.Layout
 	found := slices.DeleteFunc(slices.Concat(layout.DisposablePaths, layout.DataPaths), func(name string) bool { return !fsutil.Exists(l.Path(name)) })

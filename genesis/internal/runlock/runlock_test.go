@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// The installer finds processes left by an earlier run by looking for those that have its marker file open. A
-// process in another mount namespace, such as another lab machine, may have a different file open at the same
-// path. That process must not be reported.
+// The installer treats any process that has its marker file open as left over from an earlier run. In another
+// mount namespace, the marker's path can refer to a different file. A process that has that other file open
+// must not be reported.
 func TestProcessesWithOpenFileIgnoresOtherMountNamespaces(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -76,8 +76,9 @@ func (f containerFoundation) foundationSecrets() ([]reconcile.GivenSecret, error
 	}, err
 }
 
-// Declaration composes a declaration that runs the foundation modules. It follows the same rules as the
-// controller but needs no database. The host pulls the images from the installer's temporary registry.
+// Declaration returns a declaration that runs PostgreSQL, the broker and the registry as modules. It is
+// computed by the same rules that the controller uses, but without a database. The host pulls the images from
+// the installer's temporary registry.
 func (f containerFoundation) Declaration(_ context.Context, report schema.Report) (schema.Declaration, error) {
 	identity, err := host.LoadIdentity(f.Layout.Host())
 	if err != nil {

@@ -78,8 +78,8 @@ func (f *Foundation) databaseCredential(role, password string) schema.Credential
 	}
 }
 
-// databaseURL returns a connection URL for the foundation's PostgreSQL. The URL requires TLS unless
-// PostgreSQL runs as a container, where the postgres module enables TLS only if configured to.
+// databaseURL returns a connection URL for Mesh's own PostgreSQL server. TLS is required if the server runs
+// as a process. It is optional for a container, because the postgres module does not enable TLS by default.
 func (f *Foundation) databaseURL(user, password, database string) string {
 	mode := "require"
 	if f.Containers {

@@ -109,8 +109,8 @@ func (f processFoundation) DatabaseRecords(ctx context.Context) (Records, error)
 	}, err
 }
 
-// prepareServices initialises the data directories of PostgreSQL and the broker. It returns service
-// definitions for both, for the registry and for certificate renewal.
+// prepareServices initialises the data directories of PostgreSQL and the broker. It returns the definitions
+// of four services: PostgreSQL, the broker, the registry and certificate renewal.
 func (f processFoundation) prepareServices(ctx context.Context) ([]schema.Resource, error) {
 	postgres, err := f.postgresConfig()
 	if err != nil {

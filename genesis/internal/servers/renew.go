@@ -74,9 +74,11 @@ func tlsServers(l layout.Layout) ([]tlsServer, error) {
 	}, nil
 }
 
-// renewCertificateIfDue renews the server's certificate if it is due. It returns the new expiry, or the zero
-// time if nothing changed. It saves the certificate in the installer's key directory, and then installs it on
-// the server. If that second step fails, the next call retries it.
+// renewCertificateIfDue renews the server's certificate if necessary. It returns the new expiry, or the zero
+// time if nothing changed.
+//
+// The certificate is saved in the installer's key directory before being installed on the server. If
+// installing fails, the next call tries again.
 func (s tlsServer) renewCertificateIfDue(ctx context.Context, l layout.Layout, ca *pki.CA, now time.Time) (expiry time.Time, err error) {
 	stored := l.KeyFile(s.name + ".pem")
 	chain, err := os.ReadFile(stored)

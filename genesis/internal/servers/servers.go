@@ -42,9 +42,9 @@ type Backend interface {
 	Declaration(ctx context.Context, host schema.Report) (schema.Declaration, error)
 	// waitReady blocks until the registry, PostgreSQL and the broker respond.
 	waitReady(ctx context.Context) error
-	// DatabaseRecords returns the records that the controller needs to keep the foundation servers running:
-	// their resources, assignments and secrets, and the registry's address. The installer stores these in the
-	// database.
+	// DatabaseRecords returns the foundation servers' resources, assignments and secrets, and the registry's
+	// address. The installer stores these in the database, so that the controller can keep the servers
+	// running.
 	DatabaseRecords(ctx context.Context) (Records, error)
 	registryURL() string
 	BrokerAdmin() bus.Admin
@@ -80,8 +80,8 @@ func FixedPorts(containers bool) *ports.Set {
 // ReadyTimeout limits the wait for a foundation server to respond.
 const ReadyTimeout = 90 * time.Second
 
-// WaitReady waits until the foundation's servers respond. From then on, the installer publishes to the
-// permanent registry instead of the temporary one.
+// WaitReady waits until PostgreSQL, the broker and the registry respond. It also makes the installer publish
+// to that registry instead of the installer's temporary registry.
 func (f *Foundation) WaitReady(ctx context.Context) error {
 	f.publishURL = f.Backend().registryURL()
 	return f.Backend().waitReady(ctx)

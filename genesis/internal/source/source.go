@@ -44,9 +44,9 @@ func Import(ctx context.Context, l layout.Layout, location string, excludedModul
 	return importLocalSource(ctx, l, location, excludedModules)
 }
 
-// importLocalSource creates the installation's repository of Mesh's source code from a local path. If the
-// path is a checkout, it runs [Assemble]. Otherwise the path must be an already assembled repository, which
-// is copied.
+// importLocalSource creates the Git repository that Mesh's own modules are built from. If location is a Mesh
+// checkout, [Assemble] creates the repository from it. Otherwise location must be the output of an earlier
+// Assemble, and is copied.
 func importLocalSource(ctx context.Context, l layout.Layout, location string, excludedModules []string) (commit string, err error) {
 	if fsutil.Exists(filepath.Join(location, "go.mod")) {
 		return Assemble(ctx, location, l.SourceDir(), excludedModules...)

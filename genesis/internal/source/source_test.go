@@ -64,8 +64,8 @@ func TestImportRepairsDamagedObjects(t *testing.T) {
 	}
 }
 
-// An installer that is killed while it creates the repository leaves only a temporary .part directory, which
-// the next run must replace.
+// Killing the installer while it creates the repository leaves a temporary .part directory behind. The next
+// run must replace that directory.
 func TestCommitTreeReplacesPartialRepository(t *testing.T) {
 	t.Parallel()
 	work, bare := t.TempDir(), filepath.Join(t.TempDir(), "mesh.git")

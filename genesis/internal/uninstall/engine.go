@@ -38,9 +38,9 @@ func removeImagesAndCachesWithRetry(ctx context.Context, config host.Config) err
 	}
 }
 
-// removeImagesAndCaches cleans up the container engine. It removes the images that the host pulled, whose
-// names start with the address of the host's registry proxy. It also removes everything that this node's
-// builder created, such as build caches.
+// removeImagesAndCaches removes from the container engine the images that the host pulled and everything that
+// this node's builder created, such as build caches. It recognises pulled images by their name prefix, which
+// is the address of the host's registry proxy.
 func removeImagesAndCaches(ctx context.Context, config host.Config) error {
 	hostEngine, err := hostengine.Open(config.Engine)
 	if err != nil {

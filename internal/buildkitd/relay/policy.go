@@ -26,8 +26,8 @@ type Policy struct {
 // privateNetwork is the range of the mesh's WireGuard addresses.
 var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 
-// checkDestination returns an error if the policy forbids builds to connect to an address. If the policy
-// allows only HTTP downloads from certain URL paths at that address, it returns those paths.
+// checkDestination returns an error if builds may not connect to the address. If allowedURLPaths is not
+// empty, access is limited to HTTP downloads from those paths.
 func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowedURLPaths []string, err error) {
 	refusal := p.rejectRestrictedDestination(ctx, to)
 	if refusal == nil {
@@ -108,7 +108,7 @@ func rejectLocalDestination(address netip.Addr) error {
 		}
 		internal, err := isContainerBridge(route.LinkIndex)
 		if err != nil {
-			return fmt.Errorf("inspect route to destination: %w", err)
+			return fmt.Errorf("check whether the route to the destination uses a container bridge: %w", err)
 		}
 		if internal {
 			return errors.New("destination is a container on the builder's machine")

@@ -55,9 +55,9 @@ func MirrorRules(list string) []Rule {
 	return rules
 }
 
-// GoProxyRules is like [MirrorRules], but for a plain HTTP proxy it allows only URLs under the proxy's path.
-// The catalogue serves Go modules and git repositories on one port, and builds must not read the
-// repositories.
+// GoProxyRules is like [MirrorRules], but limits access to a plain HTTP proxy to the path in its URL. This
+// stops builds from reading git repositories, which the catalogue serves on the same port as its Go module
+// proxy.
 func GoProxyRules(list string) []Rule {
 	var rules []Rule
 	for _, entry := range splitList(list) {
@@ -109,8 +109,8 @@ func parseNetworkRule(entry string) (rule Rule, ok bool) {
 	return rule, hostName.MatchString(host)
 }
 
-// matches reports whether the rule covers the destination. A failed DNS lookup is an error, except that a
-// nonexistent name simply does not match.
+// matches reports whether the rule covers the destination. If the rule's host name does not exist, the result
+// is false. Any other DNS failure is an error.
 func (r Rule) matches(ctx context.Context, resolver *net.Resolver, to netip.AddrPort) (bool, error) {
 	if r.port != 0 && r.port != to.Port() {
 		return false, nil

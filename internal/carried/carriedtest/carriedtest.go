@@ -1,5 +1,5 @@
-// Package carriedtest imports the images that package carried builds into test registries. It links to their
-// layers instead of copying them.
+// Package carriedtest loads the images shipped with the installer into test registries. Layer files are
+// linked instead of copied.
 package carriedtest
 
 import (
@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-// Import stores an assembled image in the test registry, as a substitute for the public image named by
-// image.Reference. The registry's blobs are symbolic links into image.Dir, so the test must not modify them.
+// Import stores a locally assembled image in the test registry, where it stands in for the public image named
+// by image.Reference. The test must not modify the stored blobs, because they are symlinks to the originals
+// in image.Dir.
 func Import(t testing.TB, store *registrytest.Registry, image carried.Image) registry.Image {
 	t.Helper()
 	if err := linkBlobsIntoRegistryStorage(store, image); err != nil {

@@ -85,7 +85,7 @@ func readGrant(path string) (grant, error) {
 	case g.Schema != 1:
 		return g, fmt.Errorf("unsupported schema %d in grant file, expected 1", g.Schema)
 	case g.Consumer == "" || g.Node == "" || g.Password == "":
-		return g, errors.New("consumer, node and password are required")
+		return g, errors.New("consumer, node and password are required in a grant file")
 	case strings.ContainsFunc(g.Password, func(r rune) bool { return r < ' ' || r > '~' }):
 		return g, errors.New("the grant's password must be printable ASCII")
 	case !identifier.MatchString(g.User) || !identifier.MatchString(g.Database):

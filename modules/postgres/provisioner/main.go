@@ -86,12 +86,13 @@ func reconcileLoop(ctx context.Context, o options, log *slog.Logger) {
 	}
 }
 
-// pollInterval is how often the grants directory is checked. It is short because a module that needs a
-// database starts immediately, and cannot connect until the provisioner has created its PostgreSQL role.
+// pollInterval is how often the grants directory is checked. It is short because a new module may already be
+// waiting to connect. The module cannot connect until the provisioner has read its grant and created its
+// PostgreSQL role.
 const pollInterval = 100 * time.Millisecond
 
-// directoryModTime returns when a file was last added to or removed from a directory. This detects updates
-// too, because grant files are replaced by rename.
+// directoryModTime returns when a file was last added to or removed from a directory. Updating a grant file
+// also changes this time, because the update renames a new file over the old one.
 func directoryModTime(directory string) time.Time {
 	info, err := os.Stat(directory)
 	if err != nil {

@@ -23,8 +23,8 @@ type appliedState struct {
 	at       time.Time
 }
 
-// resyncIntervals limits how long reconcileGrants may skip its work because no credential has changed. After
-// this many polling intervals, it checks PostgreSQL's roles and databases anyway.
+// resyncIntervals is the number of polling intervals after which reconcileGrants rechecks PostgreSQL's roles
+// and databases, even if no credential has changed.
 const resyncIntervals = 30
 
 // reconcileGrants makes PostgreSQL's roles and databases match the consumer credentials in the grants

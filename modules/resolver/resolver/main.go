@@ -1,11 +1,12 @@
-// Command resolver provides DNS names for the nodes of a mesh. n2.mesh and *.n2.mesh resolve to node n2,
-// using its private address if both nodes are on the private network.
+// Command resolver provides DNS names for the nodes of a mesh. For example, n2.mesh and *.n2.mesh resolve to
+// node n2. The answer is n2's private address if both n2 and the local node are on the private network.
+// Queries for other names are forwarded to the machine's name servers.
 //
-// It listens on a dedicated address, which it adds to the loopback interface and which containers can reach
-// too. Other queries are forwarded to the machine's name servers.
+// The resolver listens on a dedicated address that it adds to the loopback interface. Containers can reach
+// that address.
 //
-// The machine itself keeps its name servers and finds the node names in a marked block of /etc/hosts, so it
-// can still resolve every name if the resolver crashes.
+// The machine's own lookups keep working if the resolver crashes. The machine still uses its usual name
+// servers, and reads node names from a marked block in /etc/hosts.
 package main
 
 import (
@@ -50,8 +51,10 @@ func main() {
 }
 
 // serve answers DNS queries until ctx is done, then removes the /etc/hosts entries and loopback address that
-// it added. On an error it skips this cleanup: the process is about to be restarted, or another resolver may
-// be using the address.
+// it added.
+//
+// If serve fails, it leaves both in place. They may still be needed, by this resolver after its restart or by
+// another resolver.
 func serve(ctx context.Context, o options, log *slog.Logger) error {
 	remove, err := addLoopbackAddress(o.address)
 	if err != nil {

@@ -43,7 +43,7 @@ func createLink(name string, log *slog.Logger) (*link, error) {
 		created.fallback, err = startUserspaceDevice(name, log)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create interface %s: %w", name, err)
+		return nil, fmt.Errorf("create WireGuard interface %s: %w", name, err)
 	}
 	if created.Link, err = netlink.LinkByName(name); err != nil {
 		created.close()
@@ -164,8 +164,8 @@ func (l *link) setAddressAndRoutes(wanted network) error {
 	return nil
 }
 
-// checkHealth implements --check, which runs separately from the process that sets up the tunnel. It returns
-// a status line for the WireGuard interface, or an error if the interface is not ready.
+// checkHealth returns a status line for the WireGuard interface, or an error if the interface is not ready.
+// It implements the --check flag, and does not run in the process that sets up the tunnel.
 func checkHealth(o options) (string, error) {
 	wanted, err := readNetworkConfig(o)
 	if err != nil {

@@ -37,15 +37,16 @@ type Summary struct {
 	Checksums map[string]string `json:"checksums,omitempty"`
 	// PluginSQL holds the SQL of the plugins' migrations, by name.
 	PluginSQL map[string]string `json:"pluginSql,omitempty"`
-	// Held lists the control plane modules, whose artifacts every backup contains. Rebuilt lists the modules
-	// that must be rebuilt after a restore.
+	// Held lists the control plane's modules. Every backup contains their artifacts.
+	//
+	// Rebuilt lists the modules that must be rebuilt after a restore.
 	Held    []Module `json:"held"`
 	Rebuilt []Module `json:"rebuilt"`
 	// Included lists the modules that need no rebuild after a restore, because the backup contains their
 	// newest version. It excludes the control plane modules.
 	Included []Module `json:"included,omitempty"`
-	// Releases lists the deployed and pinned module versions whose artifacts the backup contains. It is set
-	// only if the backup was requested with images.
+	// Releases lists the module versions whose artifacts are in the backup: those that are deployed or
+	// pinned. It is empty unless the operator asked to include images.
 	Releases []Release `json:"releases,omitempty"`
 	// Mappings lists the original names of the external images that were imported into the mesh's registry.
 	// The backup contains the image data only if the operator asked to include images.

@@ -67,8 +67,8 @@ func (m *Machine) readLog(ctx context.Context, resource string, in command.LogsI
 	return m.readContainerLog(ctx, c.ID, in, in.Cursors[resource], buffer)
 }
 
-// readContainerLog reads a container's log from a cursor of the form "<timestamp of the last line>/<lines
-// read with that timestamp>".
+// readContainerLog reads a container's log, resuming at cursor. A cursor has the form "TIME/N". TIME is the
+// timestamp of the last line read, and N counts the lines already read with that timestamp.
 func (m *Machine) readContainerLog(ctx context.Context, id string, in command.LogsIn, cursor string, buffer *lineBuffer) (command.Log, error) {
 	since, tail := in.Since, in.Tail
 	last, seen := time.Now(), 0

@@ -29,9 +29,9 @@ const acceptedResponseDelay = time.Second
 type Handler struct {
 	Kind command.Kind
 	Do   func(ctx context.Context, order command.Order) (any, error)
-	// Leave and Back implement commands that restart the host. For such a command, Do changes nothing and
-	// only returns state for the next host process. Once that state is on disk, Leave stops the current
-	// process. The next process passes the state to Back, and sends Back's result as the response.
+	// Leave and Back implement commands that restart mesh-host. Such a command has three steps. First, Do
+	// returns state to save to disk, and changes nothing. Next, Leave stops the process. Finally, the new
+	// process calls Back with the saved state and sends the result as the command's response.
 	Leave func(ctx context.Context) error
 	Back  func(ctx context.Context, begun json.RawMessage) (any, error)
 }
@@ -111,11 +111,11 @@ func (r *Runner) Resume(ctx context.Context) {
 // Wait blocks until all background work has finished.
 func (r *Runner) Wait() { r.running.Wait() }
 
-// Take verifies a command from the controller, writes it to the journal and starts it. id is the broker
-// message's correlation ID. If the command is rejected, Take sends a failure response instead.
+// Take verifies a command from the controller, writes it to the journal and starts it. If Take rejects the
+// command, it sends a failure response. id is the broker message's correlation ID.
 //
-// Take returns an error if it cannot write to the journal; the message must then be redelivered. The
-// exception is a command that is safe to retry, which runs anyway.
+// If the journal cannot be written, a command that is safe to retry still runs. For any other command, Take
+// returns an error, and the broker must redeliver the message.
 func (r *Runner) Take(ctx context.Context, id string, body []byte) error {
 	order, refusal := command.Verifier{Node: r.config.Node, Key: r.config.Key, Epoch: r.config.Epoch()}.Verify(body)
 	if refusal == nil {

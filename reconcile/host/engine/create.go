@@ -164,8 +164,8 @@ func (d Definition) dockerHostConfig() (*container.HostConfig, error) {
 	return host, nil
 }
 
-// RestartPolicy converts a declared restart policy to the engine's. The engine restarts containers, so that
-// they do not depend on the host process.
+// RestartPolicy converts a resource's restart policy to the container engine's equivalent. Restarts are left
+// to the engine so that they work even when mesh-host is not running.
 func RestartPolicy(declared string) container.RestartPolicyMode {
 	switch declared {
 	case "no":

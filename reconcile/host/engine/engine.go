@@ -1,9 +1,10 @@
 // Package engine is the host's client for Docker and Podman. It uses the Docker API with version negotiation.
 //
-// Only labels identify a managed container: [LabelKey] names the mesh; [LabelNode], [LabelModule] and
-// [LabelID] the resource; [LabelSpec] the definition; and [LabelGeneration] and [LabelEpoch] the declaration.
-// The container's [Name] merely prevents duplicates. A container with that name but without the labels is
-// never modified.
+// The host recognises its containers only by their labels. A container's [Name] merely prevents duplicates: a
+// container with that name but without the labels is never modified.
+//
+// [LabelKey] identifies the mesh. [LabelNode], [LabelModule] and [LabelID] identify the resource, and
+// [LabelSpec] identifies its definition. [LabelGeneration] and [LabelEpoch] identify the declaration.
 package engine
 
 import (
@@ -146,7 +147,7 @@ func Answers(ctx context.Context, address string) error {
 func (e *Engine) Ping(ctx context.Context) error {
 	_, err := e.cli.Ping(ctx, client.PingOptions{NegotiateAPIVersion: true})
 	if err != nil {
-		return fmt.Errorf("reach container engine: %w", err)
+		return fmt.Errorf("cannot reach container engine: %w", err)
 	}
 	return nil
 }
@@ -201,8 +202,8 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	for _, m := range in.Mounts {
 		c.Mounts = append(c.Mounts, Mount{Volume: m.Name, Source: m.Source, Target: path.Clean(m.Destination), Writable: m.RW})
 	}
-	// Detect the temporary containers of an update by their full names. Checking for the suffix ".next" would
-	// also match a normal container whose resource ID happens to be "next".
+	// An update uses temporary containers for the previous and next versions. Recognise them by full name,
+	// not by suffix: an ordinary container with the resource ID "next" also ends in ".next".
 	node := c.Labels[LabelNode]
 	c.Previous, c.Next = c.Name == PreviousName(node, c.Resource()), c.Name == NextName(node, c.Resource())
 	if in.HostConfig != nil {
@@ -324,9 +325,10 @@ func (e *Engine) Rename(ctx context.Context, id, name string) error {
 	return wrapEngineError("rename container", id, err)
 }
 
-// SetRestart changes a container's restart policy without restarting it. On Podman 4.3, which cannot change
-// the policy, it does nothing and returns nil. That is acceptable because Podman restarts stopped containers
-// only at boot.
+// SetRestart changes a container's restart policy without restarting the container.
+//
+// Podman 4.3 cannot change the policy, so there SetRestart does nothing and returns nil. The old policy
+// matters little, because Podman restarts stopped containers only at boot.
 func (e *Engine) SetRestart(ctx context.Context, id, policy string) error {
 	_, err := e.cli.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{
 		RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)},
@@ -362,8 +364,8 @@ func (e *Engine) RemoveImages(ctx context.Context, registry string) error {
 // PruneImages removes the local images that were pulled from the given registry, except those in
 // keepReferences. It returns the removed references and the approximate bytes freed.
 //
-// An image that a container uses cannot be removed. That is an error only if keepReferences is nil, which
-// means that every image must go.
+// Images in use by a container are skipped. A nil keepReferences requires every image to be removed, so an
+// image in use is then an error.
 func (e *Engine) PruneImages(ctx context.Context, registry string, keepReferences map[string]bool) (removed []string, freed int64, err error) {
 	found, err := e.cli.ImageList(ctx, client.ImageListOptions{SharedSize: keepReferences != nil})
 	if err != nil {

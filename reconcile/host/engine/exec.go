@@ -61,10 +61,11 @@ func (e *Engine) Run(ctx context.Context, id string, command []string, stdin io.
 	return result.ExitCode, nil
 }
 
-// killExec kills a process that [Engine.Run] started, and reports whether it succeeded. Engines have no API
-// for this, so it sends SIGKILL directly. If the engine runs in another pid namespace, the pid that it
-// reports could belong to an unrelated process here. So killExec first checks that the process is in the
-// container's cgroup.
+// killExec kills a process that [Engine.Run] started, and reports whether it succeeded. It sends SIGKILL
+// directly, because container engines have no API for this.
+//
+// It first checks that the PID is in the container's cgroup. The engine may run in another PID namespace, in
+// which case the same number could identify an unrelated process here.
 func (e *Engine) killExec(exec, container string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

@@ -63,8 +63,8 @@ func healthcheckFromDockerConfig(c *container.HealthConfig) *Healthcheck {
 	return &Healthcheck{Test: c.Test, Interval: c.Interval, Timeout: c.Timeout, StartPeriod: c.StartPeriod, Retries: c.Retries}
 }
 
-// containerHealthcheck returns a container's HEALTHCHECK. It prefers the copy in [LabelHealthcheck], which is
-// present even if the engine has dropped the check from the container's configuration.
+// containerHealthcheck returns a container's HEALTHCHECK. The engine may drop the check from the container's
+// configuration, so the copy in the [LabelHealthcheck] label takes precedence.
 func containerHealthcheck(config *container.Config) *Healthcheck {
 	var labelled *Healthcheck
 	if json.Unmarshal([]byte(config.Labels[LabelHealthcheck]), &labelled) == nil {

@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// containerNameservers returns the declared name servers followed by the machine's own, so that external
-// names still resolve if the mesh's resolver is down. It reads the machine's servers from the first of the
-// given resolv.conf files that lists a non-loopback server, since containers cannot reach the machine's
-// loopback interface.
+// containerNameservers returns the declared name servers, followed by the machine's own. The latter keep
+// external names resolving if the mesh's resolver is down.
+//
+// files lists resolv.conf files to try in order. The first one with a non-loopback server is used, because
+// containers cannot reach the machine's loopback interface.
 func containerNameservers(declared []string, files ...string) ([]netip.Addr, error) {
 	var servers []netip.Addr
 	for _, text := range declared {

@@ -13,8 +13,8 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// LookupUser resolves "user" or "user:group" as the engine does, in a container's /etc/passwd and
-// /etc/group. The container need not be running. "" is root.
+// LookupUser converts "user" or "user:group" to numeric IDs. Like the container engine, it reads the
+// container's /etc/passwd and /etc/group. The container need not be running. An empty user means root.
 func (e *Engine) LookupUser(ctx context.Context, container, user string) (uid, gid int, err error) {
 	return resolveImageUIDAndGID(user, func(file string) (string, error) {
 		text, err := e.readFile(ctx, container, file)

@@ -180,7 +180,8 @@ func errorWithRemedy(remedy, format string, args ...any) error {
 }
 
 // loadExistingConfig returns the host's configuration, if any. It fails if the machine has already joined as
-// a node other than the token's, because that node's workloads and sealed secrets would be lost.
+// one node and the token is for another. Switching nodes would lose the existing workloads and sealed
+// secrets.
 func (m Machine) loadExistingConfig(token api.JoinToken) (host.Config, error) {
 	existing, err := host.LoadConfig(m.Config)
 	if errors.Is(err, fs.ErrNotExist) {

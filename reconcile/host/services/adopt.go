@@ -10,21 +10,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// serviceLabel starts an entry in every service's environment: "MESH_SERVICE=<id> <definition hash> <state
-// directory>". The host uses it to find the service's process if the service's state file is lost. Child
-// processes inherit the entry.
+// serviceLabel is the prefix of an environment variable that the host sets for every service:
+// "MESH_SERVICE=<id> <definition hash> <state directory>". If a service's state file is lost, the host finds
+// the process by this variable. Child processes inherit the variable.
 const serviceLabel = "MESH_SERVICE="
 
 func formatServiceLabel(id, spec, stateDir string) string {
 	return serviceLabel + id + " " + spec + " " + stateDir
 }
 
-// findRunningServices returns this host's running services, keyed by service ID. It recognises them by
-// their MESH_SERVICE environment variable, which contains the ID and stateDir.
+// findRunningServices scans /proc for this host's services and returns them by service ID. Each service has a
+// MESH_SERVICE environment variable that contains its ID and stateDir.
 //
-// Child processes inherit the variable, so the oldest session leader with each ID is taken as the service.
-// Processes in other PID namespaces are skipped: they may belong to a simulated machine with the same
-// stateDir.
+// Child processes inherit the variable, so several processes can match one ID. The oldest session leader
+// among them is taken as the service.
+//
+// Processes in other PID namespaces are skipped, because a simulated test machine may use the same stateDir.
 func findRunningServices(stateDir string) map[string]serviceRecord {
 	found := map[string]serviceRecord{}
 	ownNamespace, _ := os.Readlink("/proc/self/ns/pid")
@@ -63,8 +64,9 @@ func readServiceIdentityFromEnviron(environPath, stateDir string) (id, spec stri
 	return "", "", false
 }
 
-// isLauncher reports whether a process is still a launcher, the helper that waits before executing a
-// service's program. A launcher left by a previous host process is about to exit, so it must not be adopted.
+// isLauncher reports whether pid is a launcher: a helper process that has not yet executed the service's
+// program. A launcher exits when the host that started it is gone, so a new host must not adopt it as a
+// service.
 func isLauncher(pid int) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && strings.HasPrefix(string(line), launcherName+"\x00")
@@ -85,9 +87,11 @@ func (s *Supervisor) adoptUnrecordedServices() {
 	}
 }
 
-// Describe fills in the record of a running service whose state file was lost. p is the service's program.
-// trigger is a hash of the resources that the service depends on; the service restarts when it changes.
-// Describe does nothing if the record already has a program.
+// Describe restores the program p and the restart trigger of a running service whose state file was lost. It
+// does nothing if the service's program is already known.
+//
+// trigger is a hash of the resources that the service depends on. The service restarts when this hash
+// changes.
 func (s *Supervisor) Describe(id, trigger string, p Program) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// mesh-lab runs simulated machines in child PID namespaces, so their service processes are visible on the
-// real machine. The real machine's host must not adopt them, even if they are labelled with its own state
-// directory path.
+// A host must not adopt a service process from another PID namespace, even if the process is labelled with
+// the host's state directory. This matters for mesh-lab: its simulated machines run in child PID namespaces,
+// so the real machine can see their processes.
 func TestFindLabelledProcessesSkipsOtherPIDNamespaces(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()

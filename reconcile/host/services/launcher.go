@@ -12,8 +12,9 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// launcherName is a special argv[0]. A binary that imports this package and is started under this name acts
-// as a launcher: a helper that waits until the host has saved its PID, and then executes a service's program.
+// launcherName is the argv[0] that makes a binary act as a service launcher. This works for any binary that
+// imports this package. The launcher waits until the host has saved the launcher's PID, then executes the
+// service's program.
 const launcherName = "mesh-held"
 
 // File descriptors inherited by the launcher, the child process that later executes a service's program.
@@ -55,9 +56,9 @@ func runLauncher(program string, args []string) {
 	os.Exit(1)
 }
 
-// setUserAndDirectory switches the current process to the service's user and working directory. The launcher
-// cannot simply be started as that user: it runs from the host binary, which the user may not be allowed to
-// execute.
+// setUserAndDirectory switches the launcher process to the service's user and working directory. The switch
+// happens after the launcher has started, because the service's user may lack permission to execute the
+// launcher's binary, mesh-host.
 func (o launchOptions) setUserAndDirectory() error {
 	if c := o.Credential; c != nil {
 		groups := make([]int, 0, len(c.Groups))

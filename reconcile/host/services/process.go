@@ -63,9 +63,10 @@ func (id ProcessID) Alive() bool {
 // parent can read its exit status.
 const unknownExitCode = -1
 
-// startPausedProcess starts a launcher process that waits before executing p, so that the caller can save the
-// pid first. The process runs in its own Unix session, so it keeps running if mesh-host exits. labelEnv is
-// added to its environment, and its output is appended to the file at logPath.
+// startPausedProcess starts a process that pauses before executing p, so that the caller can save the pid
+// first. The process has its own Unix session, so it survives if mesh-host exits.
+//
+// labelEnv is an extra environment variable for the process. Output is appended to the file at logPath.
 func startPausedProcess(p Program, labelEnv, logPath string) (*process, error) {
 	if err := p.checkExecutable(); err != nil {
 		return nil, err
@@ -140,8 +141,8 @@ func lookupUserAndGroups(name string) (*syscall.Credential, error) {
 	return cred, nil
 }
 
-// adoptProcess starts watching a running process that is not a child of this one. It fails if that process
-// has exited; a new process with the same pid is not mistaken for it.
+// adoptProcess starts watching a running process that is not a child of mesh-host. It fails if the process
+// has exited, even if another process has reused its PID.
 func adoptProcess(ctx context.Context, id ProcessID) (*process, error) {
 	fd, err := unix.PidfdOpen(id.Pid, unix.PIDFD_NONBLOCK)
 	if err != nil {

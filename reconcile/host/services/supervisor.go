@@ -50,8 +50,8 @@ type Config struct {
 	Held, Recorded func()
 }
 
-// Supervisor runs and restarts services. It records each process on disk, so that the next host process can
-// adopt it. Closing a Supervisor does not stop the services.
+// Supervisor runs and restarts services. The services keep running after the Supervisor is closed. Their
+// processes are recorded on disk, so that mesh-host can resume supervising them after it restarts.
 type Supervisor struct {
 	config        Config
 	records, logs string // directories for the services' state files and log files
@@ -84,9 +84,9 @@ type serviceRecord struct {
 type Fallback struct {
 	Spec    string  `json:"spec"`
 	Program Program `json:"program"`
-	// Archive is the path of a symlink that points to the directory where the service's archive is unpacked.
-	// Version is the symlink's target before the service was updated. Both are empty if the update did not
-	// change the archive.
+	// Archive is the path of the symlink to the service's unpacked archive. Version is the directory that the
+	// symlink pointed to before the service was updated. Both fields are empty if the update did not change
+	// the archive.
 	Archive string `json:"archive,omitempty"`
 	Version string `json:"version,omitempty"`
 	// ArchiveID is the archive's resource id.

@@ -11,17 +11,17 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// electedEnv is an environment variable that [Elect] sets when it execs the host binary it has chosen, so
-// that the new binary does not repeat the choice. The value includes the pid, which lets child processes
-// ignore an inherited value.
+// electedEnv names an environment variable that tells a host binary that [Elect] has already chosen it, so it
+// need not choose again. The value includes the pid, so child processes that inherit the variable know to
+// ignore it.
 const electedEnv = "MESH_HOST_ELECTED"
 
 // maxStarts limits crash loops after an upgrade. If the upgraded mesh-host binary starts this many times
 // without reporting to the controller, the originally installed binary runs instead.
 const maxStarts = 5
 
-// Elect decides which version of the host binary should run. If it is the running binary, Elect returns its
-// Program. Otherwise Elect execs the chosen binary, and returns only if that fails.
+// Elect chooses which mesh-host binary should run. If the chosen binary is the current one, Elect returns its
+// Program. Otherwise Elect replaces this process with the chosen binary, and returns only if the exec fails.
 func Elect(state string) (Program, error) {
 	if program, ok := selectedHostBinaryFromEnv(); ok {
 		return program, nil
@@ -39,13 +39,13 @@ func Elect(state string) (Program, error) {
 		return program, err
 	}
 	err = execBinary(program)
-	// execBinary returns only on failure. There is no need to roll back to the previous binary here: the
-	// upgrade watchdog, or the host when it next starts, does that.
+	// execBinary returns only on failure. Rolling back to the previous binary is left to the upgrade watchdog
+	// or to the next start of mesh-host.
 	return Program{}, fmt.Errorf("execute host binary %s: %w", program.Path, err)
 }
 
-// chooseHostBinary returns the mesh-host binary to run. It records the attempt to start it, so that a binary
-// that fails to start can be rolled back.
+// chooseHostBinary returns the mesh-host binary to run. It also records the start attempt, so that an upgrade
+// can be rolled back if the new binary fails to start.
 func (r *Record) chooseHostBinary(self string) (Program, error) {
 	r.Installed = self
 	process, err := services.Identify(os.Getpid())

@@ -28,8 +28,8 @@ type Watch struct {
 // directly.
 const restartGrace = 5 * time.Second
 
-// Guard supervises an upgrade: it restarts the host as needed until the new binary has sent its first report
-// or has been rolled back. Guard itself runs from the old binary, which is known to work.
+// Guard supervises a host upgrade, restarting the host as needed. The upgrade ends when the new binary sends
+// its first report or is rolled back. Guard runs in the old binary, which is known to work.
 func (w Watch) Guard(ctx context.Context) error {
 	deadline := time.Now().Add(w.Within)
 	lastAlive := time.Now()
@@ -48,8 +48,8 @@ func (w Watch) Guard(ctx context.Context) error {
 				return nil
 			}
 		case time.Since(lastAlive) > restartGrace:
-			// No host is running, perhaps because the upgraded mesh-host crashed. Start one. If there was
-			// such a crash, the new process records the upgrade as failed during startup; see Elect.
+			// No mesh-host is running, so start one. If the upgraded binary crashed, the new process marks
+			// the upgrade as failed when it starts; see Elect.
 			w.Log.Info("no host is running; starting one")
 			if err := w.Start(); err != nil {
 				w.Log.Error("failed to start the host", "error", err)

@@ -73,9 +73,9 @@ func (r *Record) save() error { return files.WriteJSON(filepath.Join(r.stateDir,
 // versionTimeout is how long a binary may take to print its version.
 const versionTimeout = 20 * time.Second
 
-// Prepare stages an upgrade. It copies the new mesh-host binary from t.Path into the state directory, and
-// records that the next start should try it. It fails without changing the record if the binary cannot print
-// its version.
+// Prepare stages an upgrade for the next start of mesh-host. It copies the new binary from t.Path into the
+// state directory, and tests the copy by asking for its version. If that test fails, Prepare returns an error
+// and leaves r unchanged.
 func (r *Record) Prepare(ctx context.Context, t Trial) error {
 	if t.Path != "" {
 		path := filepath.Join(r.stateDir, programsDir, strings.TrimPrefix(t.Digest, "sha256:"), "mesh-host")
@@ -108,8 +108,8 @@ func Version(ctx context.Context, path string) (string, error) {
 	return output[strings.LastIndexByte(output, ' ')+1:], nil // the version is the last word of output such as "mesh-host version 1"
 }
 
-// PrepareRestart records that the host is about to restart the binary at installedPath. The restart is
-// recorded as an upgrade to the current version, so that the upgrade watchdog supervises it.
+// PrepareRestart records that the host is about to restart the binary at installedPath. The watchdog
+// supervises upgrades, so the restart is recorded as an upgrade from the current version to itself.
 func (r *Record) PrepareRestart(installedPath string) error {
 	r.Installed, r.Trial, r.Failed = installedPath, &Trial{Program: r.Current}, nil
 	return r.save()
@@ -126,8 +126,8 @@ func copyBinary(from, to string) error {
 	return files.Write(to, text, 0o755, files.KeepOwner)
 }
 
-// Report records that the given mesh-host binary is healthy. If an upgrade to that binary is in progress,
-// Report completes the upgrade. It keeps the binary that was replaced and deletes older ones.
+// Report records that the given mesh-host binary is healthy, which completes any upgrade to that binary.
+// After an upgrade, the previous binary stays on disk and all older binaries are deleted.
 func (r *Record) Report(healthy Program) error {
 	if r.Trial == nil && r.Starts == 0 || r.Trial != nil && r.Trial.Digest != healthy.Digest {
 		return nil

@@ -25,8 +25,9 @@ type Scope struct {
 	Patience time.Duration
 }
 
-// unitName returns the scope unit's name. It includes the pid, because the scope of the service's previous
-// process may still exist: systemd may not have collected it yet, or children may still run in it.
+// unitName returns the name of the systemd scope unit. The name includes the pid, to avoid a clash with the
+// scope of the service's previous process. That old scope exists until its child processes exit and systemd
+// removes it.
 func (s Scope) unitName() string { return fmt.Sprintf("mesh-%s-%d.scope", s.Name, s.Pid) }
 
 // Begin creates the systemd scope unit and moves the process s.Pid into it.

@@ -18,8 +18,8 @@ import (
 
 const unitDirectory = "/etc/systemd/system"
 
-// packagedUnit is the path of the systemd unit file in the Debian package. [Service.Start] writes another
-// unit file that overrides it. The packaged unit is therefore used only if an operator starts it manually.
+// packagedUnit is where the Debian package installs its systemd unit file. That file is used only if an
+// operator starts the unit manually, because [Service.Start] overrides it with a generated one.
 const packagedUnit = "/usr/lib/systemd/system/mesh-host.service"
 
 // Packaged returns the content of the Debian package's unit file. It matches the unit that [Service.Start]
@@ -55,9 +55,11 @@ func (s Service) unitFilePath() string { return filepath.Join(unitDirectory, Uni
 //
 // Restarts are unlimited, so that mesh-host recovers once a full disk has space again.
 //
-// The other settings protect the services that mesh-host starts. They share its cgroup if they cannot get
-// their own systemd scope. The unit therefore has no task limit, survives OOM kills, and kills only mesh-host
-// when stopped. Services also inherit the open files limit, whose default of 1024 is too low for a server.
+// Module services run in this unit's cgroup when they cannot get their own systemd scope. To protect them,
+// the unit has no task limit and survives OOM kills, and stopping it kills only mesh-host.
+//
+// The open files limit is raised because services inherit it, and the default of 1024 is too low for a
+// server.
 func (s Service) renderUnit() string {
 	words := make([]string, len(s.Command))
 	for i, word := range s.Command {

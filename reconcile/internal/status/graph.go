@@ -59,9 +59,8 @@ func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer
 	return out, nil
 }
 
-// relatedModules returns in.Module and its transitive dependencies. If several modules can provide a
-// requirement, all are included. If in.Dependents is set, it instead returns in.Module and the modules that
-// depend on it.
+// relatedModules returns in.Module and its transitive dependencies, or its dependents if in.Dependents is
+// set. Every module that could satisfy a requirement counts as a dependency.
 func relatedModules(deps *graph.Graph, in api.GraphIn) []string {
 	if in.Dependents {
 		shown := append(deps.Dependents(in.Module), in.Module)

@@ -86,9 +86,9 @@ func (t *deploymentTracer) moduleStatus(module string) *api.ModuleStatus {
 	return &t.modules[at]
 }
 
-// traceModulesOnNode adds one entry to out.Chains for each module on the node named by out.Subject. Each
-// entry gives the commit, build and deployment state of the module's running version, or of its declared
-// version if none is running.
+// traceModulesOnNode appends to out.Chains the commit, build and deployment state of each module on the node
+// out.Subject. It describes the module's running version. If the module is not running, it describes the
+// declared version.
 func (t *deploymentTracer) traceModulesOnNode(ctx context.Context, out *api.TraceOut) error {
 	at := slices.IndexFunc(t.nodes, func(n api.Node) bool { return n.Name == out.Subject })
 	for _, on := range t.nodes[at].Modules {
@@ -178,9 +178,9 @@ func buildFieldMatchingPrefix(build api.Build, prefix string) string {
 	return "build"
 }
 
-// explainCommitWithoutModuleChanges handles `mesh trace` for a hash prefix that matches no module source or
-// build. If the prefix matches the head commit of a watched repository, it notes in out that the commit
-// changed no module. Otherwise it returns a not-found error.
+// explainCommitWithoutModuleChanges is the fallback of `mesh trace` when a hash prefix matches no module
+// source or build. The prefix may still name the latest commit of a watched repository. If so, out gets a
+// note that the commit changed no module. If not, the result is a not-found error.
 func (t *deploymentTracer) explainCommitWithoutModuleChanges(ctx context.Context, out *api.TraceOut, prefix string) error {
 	repositories, err := builds.Repositories(ctx, t.c.Store)
 	if err != nil {
@@ -286,9 +286,8 @@ WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, diges
 	return first, nil
 }
 
-// manifestStateOnNode fills in entry with a manifest's deployment state on a node, and returns it. If the
-// manifest was ever pushed to the node, the caller sets pushed and passes the details of the first such push
-// in entry.
+// manifestStateOnNode returns entry with the manifest's deployment state on node filled in. pushed indicates
+// whether the manifest was ever pushed to the node. If so, entry must already describe the first push.
 func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNode, pushed bool) api.TraceNode {
 	entry.Node, entry.State = node.Name, stateAbsent
 	deployed := node.On(module)
