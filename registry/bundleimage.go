@@ -27,9 +27,8 @@ type BundleImage struct {
 	Base       string // reference of the base image; "" means scratch
 	Entrypoint []string
 
-	// OmitLayer, if set, is called for each base image layer that is already in the mesh's registry. Those
-	// layers are not written to the OCI layout, so the caller must add them with [Client.LinkBlob] before
-	// pushing the image.
+	// If OmitLayer is set, base image layers that the mesh's registry already has are left out of the OCI
+	// layout and passed to OmitLayer. The caller must add them with [Client.LinkBlob] before pushing.
 	OmitLayer func(StoredBlob)
 
 	BaseLayer  []byte   // optional uncompressed tar to add as a layer under the bundle's layer

@@ -289,7 +289,7 @@ func (a *app) capacityCommand() *cobra.Command {
 			})
 		},
 	}
-	moves.Flags().StringVar(&filter.Pool, "pool", "", "suggest better nodes only for the replicas in this node pool")
+	moves.Flags().StringVar(&filter.Pool, "pool", "", "consider only the replicas in this node pool")
 	var since string
 	var usageIn api.UsageIn
 	usage := &cobra.Command{

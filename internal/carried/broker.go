@@ -54,7 +54,7 @@ func brokerReference(bin string) string {
 }
 
 func brokerImageFiles(ctx context.Context) (imageFiles, error) {
-	t := newBaseImageFiles("rabbitmq")
+	t := newMinimalRootFS("rabbitmq")
 	var programs []string
 	for _, root := range []string{"/usr/lib/erlang", "/usr/lib/rabbitmq", "/usr/lib/locale/C.utf8"} {
 		found, err := t.addLocalDir(root, skipNone)

@@ -26,7 +26,7 @@ func Busybox(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", BusyboxReference, err)
 	}
 	return cachedImage(cache, "busybox", key, BusyboxReference, func(dir string) error {
-		t := newBaseImageFiles()
+		t := newMinimalRootFS()
 		if err := t.addBusybox(ctx, program); err != nil {
 			return err
 		}

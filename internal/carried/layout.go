@@ -78,9 +78,9 @@ func normalizedFileMode(info os.FileInfo) int64 {
 	return 0o644
 }
 
-// newBaseImageFiles returns the initial files for a new image. These are /etc/passwd, /etc/group and symlinks
+// newMinimalRootFS returns the initial files for a new image. These are /etc/passwd, /etc/group and symlinks
 // such as /bin -> usr/bin. The image's users are root and the given accounts.
-func newBaseImageFiles(accounts ...string) imageFiles {
+func newMinimalRootFS(accounts ...string) imageFiles {
 	t := imageFiles{}
 	for _, dir := range []string{"bin", "lib", "lib64", "sbin"} {
 		t.addDir("usr/"+dir, 0o755)

@@ -41,7 +41,7 @@ func Node(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "node", key+program+version+string(npmManifest), reference, func(dir string) error {
-		t := newBaseImageFiles()
+		t := newMinimalRootFS()
 		if err := t.addNodeGypTools(ctx, program); err != nil {
 			return err
 		}

@@ -51,7 +51,7 @@ func Postgres(ctx context.Context, cache string) (Image, error) {
 }
 
 func postgresImageFiles(ctx context.Context, majorVersion string) (imageFiles, error) {
-	t := newBaseImageFiles("postgres")
+	t := newMinimalRootFS("postgres")
 	var programs []string
 	for _, root := range []string{"/usr/lib/postgresql/" + majorVersion, "/usr/share/postgresql/" + majorVersion,
 		"/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {

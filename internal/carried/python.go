@@ -39,7 +39,7 @@ func Python(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "python", key, reference, func(dir string) error {
-		t := newBaseImageFiles()
+		t := newMinimalRootFS()
 		program := "/usr/bin/python" + version
 		programs, err := t.addLocalDir("/usr/lib/python"+version, isUnneededPythonLibraryFile)
 		if err != nil {

@@ -42,7 +42,7 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "rust", key+sysroot+version, reference, func(dir string) error {
-		t := newBaseImageFiles()
+		t := newMinimalRootFS()
 		programs, err := t.addRustToolchain(ctx, sysroot)
 		if err != nil {
 			return err

@@ -65,7 +65,7 @@ func majorMinor(version string) string {
 }
 
 func goToolchainImageFiles(ctx context.Context, goRoot string) (imageFiles, error) {
-	t := newBaseImageFiles()
+	t := newMinimalRootFS()
 	if err := t.addGoRoot(goRoot, "."); err != nil {
 		return nil, err
 	}

@@ -77,10 +77,10 @@ func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
 		}
 		for i, mount := range container.Mounts {
 			if !mount.ReadOnly && !s.isMountDisposable(container.ID, i) {
-				messages = append(messages, s.emptyMountWarning(container.ID, mount))
+				messages = append(messages, s.replacedStorageWarning(container.ID, mount))
 			}
 		}
-		messages = append(messages, s.emptyImageVolumeWarning(container))
+		messages = append(messages, s.orphanedImageVolumeWarning(container))
 		messages = append(messages, s.removedVolumeWarnings(container)...)
 	}
 	if len(s.pastNodes) > 0 && !slices.Contains(s.pastNodes, s.after.Node) {
@@ -110,9 +110,9 @@ func (s moduleStorageChange) isMountDisposable(containerID string, mountIndex in
 	return mountIndex < len(mounts) && mounts[mountIndex].Disposable
 }
 
-// emptyMountWarning returns a warning if a push would hide a container's existing data, and "" otherwise.
+// replacedStorageWarning returns a warning if a push would hide a container's existing data, and "" otherwise.
 // Data is hidden when a writable mount switches to a new volume or path.
-func (s moduleStorageChange) emptyMountWarning(containerID string, mount schema.Mount) string {
+func (s moduleStorageChange) replacedStorageWarning(containerID string, mount schema.Mount) string {
 	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
 	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
 		return ""
@@ -144,9 +144,9 @@ func (s moduleStorageChange) emptyMountWarning(containerID string, mount schema.
 	return fmt.Sprintf("%s gets %s at %s; the existing data stays in %s", containerID, gets, mount.Target, old)
 }
 
-// emptyImageVolumeWarning returns a warning if moving or renaming a container would leave its data behind,
+// orphanedImageVolumeWarning returns a warning if moving or renaming a container would leave its data behind,
 // and "" otherwise. It checks only volumes that the image declares with VOLUME.
-func (s moduleStorageChange) emptyImageVolumeWarning(container schema.Resource) string {
+func (s moduleStorageChange) orphanedImageVolumeWarning(container schema.Resource) string {
 	known := s.describeMatchingVolume(func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID })
 	if known != "" || resourceByID(s.before, container.ID).ID != "" {
 		return ""

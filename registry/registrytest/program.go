@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// StartProgram runs the mesh-registry executable until the test ends, and also returns its process ID.
+// StartProgram starts mesh-registry and returns the registry and its process ID. The process stops when the
+// test ends.
 func StartProgram(t testing.TB, program string) (store *Registry, pid int) {
 	t.Helper()
 	id, dir := newServerCredentials(t, "127.0.0.1"), t.TempDir()

@@ -94,9 +94,9 @@ func (l Layout) SourceDir() string {
 // Host returns the layout of the host's files.
 func (l Layout) Host() host.Layout { return host.NewLayout(l.NodeRoot()) }
 
-// PortsAreFinal reports whether the installer must keep the ports in [Layout.PortsFile], even if one has a
-// conflict. The ports become final when the host's configuration is written. In a restored mesh they are
-// always final, because the nodes already use them.
+// PortsAreFinal reports whether the installer must reuse the ports listed in [Layout.PortsFile], even if one
+// is already in use. The ports become final when the host's configuration is written. In a restored mesh they
+// are always final, because the nodes already use them.
 func (l Layout) PortsAreFinal() bool {
 	return fsutil.Exists(l.Host().ConfigFile()) || fsutil.Exists(l.RestoreStateFile())
 }
