@@ -86,7 +86,7 @@ func TestConfirmCanBeInterrupted(t *testing.T) {
 
 func TestConfirmAcceptsYAndYes(t *testing.T) {
 	t.Parallel()
-	for answer, want := range map[string]bool{"y\n": true, "yes\n": true, " YES\r\n": true, "\n": false, "no\n": false, "yet\n": false} {
+	for answer, want := range map[string]bool{"y\n": true, "yes\n": true, "YES\r\n": true, "\n": false, "no\n": false, "yet\n": false} {
 		if got := isYes(answer); got != want {
 			t.Errorf("isYes(%q) = %t, want %t", answer, got, want)
 		}

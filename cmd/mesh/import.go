@@ -75,7 +75,7 @@ func (a *app) importDockerCompose(ctx context.Context, options importOptions) er
 		return err
 	}
 	if _, err := schema.ParseModule(moduleFile, text); err != nil {
-		return fmt.Errorf("Compose file %s does not convert to a valid module:\n%w", first, err)
+		return fmt.Errorf("the Compose file %s does not convert to a valid module:\n%w", first, err)
 	}
 	output := importOutput{Module: result.Module, Notes: result.Notes}
 	if !options.printOnly {

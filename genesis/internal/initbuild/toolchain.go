@@ -29,7 +29,7 @@ func (b Build) goToolchain(ctx context.Context) (toolchain.Toolchain, error) {
 	// them.
 	return &toolchain.Container{
 		Language: compile.Go, Engine: e, Registry: b.Registry, Owner: b.Node, Image: b.GoImage,
-		Work: b.Layout.TempDir(), Proxy: b.GoProxy, CABundle: environment.SystemCABundle(),
+		Proxy: b.GoProxy, CABundle: environment.SystemCABundle(),
 	}, nil
 }
 
