@@ -133,7 +133,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 func (c *Controller) Start(ctx context.Context) error {
 	err := c.Host.Initialize(ctx)
 	// Record the SQL of the applied plugin migrations, which backups need. Do so even if Initialize failed,
-	// because it may have committed some migrations first.
+	// because it may have committed some migrations first. Those remain even if the controller is rolled
+	// back.
 	recordErr := backup.RecordPlugins(ctx, c.pool, c.config.Plugins)
 	if err == nil && recordErr != nil {
 		return errors.Join(recordErr, c.Host.Stop(context.WithoutCancel(ctx)))

@@ -34,7 +34,7 @@ var (
 )
 
 // meshMutator generates random changes to a mesh. Each change is a function that modifies the mesh and
-// returns a description of what it did. The methods named draw… and …Step return such functions.
+// returns a description of what it did. The methods named draw… or …Step return such functions.
 type meshMutator struct {
 	*mesh
 	keys     map[string]api.NodeAddIn

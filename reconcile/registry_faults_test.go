@@ -190,7 +190,7 @@ func TestRegistryMoveResumesAfterRestart(t *testing.T) {
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	m.waitForRegistryCopy("registry@n1")
 	const kills = 8
-	all := int(other.requests.Load()) * 9 / 10 // kill only within the first 90% of requests, because a later copy may need fewer
+	all := int(other.requests.Load()) * 9 / 10 // kill only within the first 90% of requests, because cross-repository blob mounts make their number vary
 	after := 0                                 // number of restarts after the target registry became active
 	for i := range kills {
 		m.resetToInitialRegistry(other)

@@ -86,8 +86,8 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 }
 
 // recordRestoreAndRunHooks records the restore in the database and runs the built-in extensions' AfterRestore
-// hooks. It runs in the installer, which contains no plugins. The plugins' hooks therefore run later, when
-// the controller starts.
+// hooks. The hooks use only tx, so the extensions need no configuration. This code runs in the installer,
+// which contains no plugins. The plugins' hooks therefore run later, when the controller starts.
 func (in ResumeInput) recordRestoreAndRunHooks(ctx context.Context, tx pgx.Tx) error {
 	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
 	for _, m := range in.Backup.Held {

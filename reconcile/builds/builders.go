@@ -29,7 +29,8 @@ const (
 // ones. Both are stored as secrets sealed to the node. The builder derives its signing key from the private
 // key.
 //
-// Creating the broker account cannot be rolled back, so it is done after the secrets are stored in tx.
+// Creating the broker account cannot be rolled back, so it is done after the secrets are stored in tx. A
+// broker failure then rolls the secrets back.
 func (b *Builds) issueBuilderCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.BuilderIssueOut, error) {
 	private, public, err := pki.NewSealingKey()
 	if err != nil {

@@ -57,7 +57,8 @@ func SuspendedModules(ctx context.Context, q inventory.Queryer) ([]string, error
 }
 
 // markSuspendedModules records in f which modules an operator has suspended individually. If a module's
-// repository is suspended too, the module's own suspension is the one reported.
+// repository is suspended too, the module's own suspension is the one reported, because resuming the
+// repository alone would not resume the module.
 func markSuspendedModules(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	rows, err := q.Query(ctx, `SELECT module, suspended_by, suspended_at FROM mesh.suspended_modules`)
 	if err != nil {

@@ -109,7 +109,7 @@ func listUnarchivedPoolNames(ctx context.Context, ext *extension.Context) (all [
 		all, err = queryStrings(ctx, tx, `SELECT name FROM mesh.pools WHERE archived_at IS NULL ORDER BY name`)
 		return err
 	})
-	return all, err
+	return all, err // not "return all, ext.Transact(...)", which might read all before the callback sets it
 }
 
 func listPoolsForAuthorization(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {

@@ -58,8 +58,9 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 // orderedResources returns the resources of all modules, with providers before their consumers.
 //
 // It also adjusts their dependencies (the After field). A container or service that uses the node's private
-// address gains a dependency on the module that sets up the address. Dependencies on resources that no longer
-// exist are dropped; a module held at an old version may still list them.
+// address gains a dependency on the module that sets up the address, because it cannot bind the address
+// earlier. Dependencies on resources that no longer exist are dropped; a module held at an old version may
+// still list them.
 func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
 	var networkPrograms []string

@@ -231,7 +231,8 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 }
 
 // moduleFailureCause returns the error that the host reported for one of the module's resources, or "" if
-// there is none. It prefers the resource that caused the node's failure.
+// there is none. It prefers the resource that caused the node's failure. It does not return report.Cause,
+// which may be about another module.
 func (f nodeStatus) moduleFailureCause(module string) string {
 	for _, resource := range f.report.Resources { // prefer the resource named in report.Cause; the module's other resources were only rolled back
 		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {

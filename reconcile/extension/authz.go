@@ -105,8 +105,8 @@ func (p authzWriter) notOwnerError(r Resource) error {
 }
 
 // refreshAuthzTable reloads the tenants and labels that permission checks use. It asks each named extension
-// for its rows; no names means all extensions. If one extension fails, its old rows are kept and the others
-// are still refreshed.
+// for its rows; no names means all extensions. This repairs wrong and missing rows. If one extension fails,
+// its old rows are kept and the others are still refreshed.
 func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...string) error {
 	if err := lockAuthzTable(ctx, tx); err != nil {
 		return err

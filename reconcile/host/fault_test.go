@@ -21,7 +21,7 @@ import (
 )
 
 // faultHostArg is the argument that makes the test binary act as a host that crashes at a chosen point; see
-// faultMain.
+// applyAndCrashAtFaultPoint.
 const faultHostArg = "fault-host"
 
 // applyAndCrashAtFaultPoint applies a declaration and kills its own process on reaching a fault injection

@@ -78,7 +78,8 @@ func LoadIdentity(layout Layout) (Identity, error) {
 // would not help, because it could not decrypt the node's secrets. The operator must restore the key or
 // rejoin the node.
 //
-// The check is skipped until the node receives its first declaration.
+// The check is skipped until the node receives its first declaration. A node that rejoins passes it, because
+// joining generates the missing keys first.
 func checkNodeKeysExist(layout Layout) error {
 	if _, err := os.Stat(layout.statePath(declarationFile)); err != nil {
 		return nil //nolint:nilerr // without a declaration, nothing is sealed to this node

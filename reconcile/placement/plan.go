@@ -119,8 +119,8 @@ type candidateNode struct {
 	total float64
 }
 
-// compare orders candidate nodes best first: by fewest existing replicas of the module, then by highest
-// score, then by name. For speed, the name comparison runs only if the other two are equal.
+// compare orders candidate nodes best first: by fewest replicas in the node's group (see [Ranked.Peers]),
+// then by highest score, then by name. For speed, the name comparison runs only if the other two are equal.
 func (r *candidateNode) compare(other *candidateNode) int {
 	switch {
 	case r.peers != other.peers:

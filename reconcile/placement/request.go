@@ -68,7 +68,8 @@ func (a Amounts) Plus(b Amounts) Amounts {
 	return Amounts{a.CPU + b.CPU, a.Memory + b.Memory, a.Disk + b.Disk}
 }
 
-// resourceNames labels the elements of the array that Amounts.toArray returns, in the same order.
+// resourceNames labels the elements of the array that Amounts.toArray returns, in the same order. Unlike a
+// map, an array needs no allocation for each node.
 var resourceNames = [...]string{"cpu", "memory", "disk"}
 
 func (a Amounts) toArray() [len(resourceNames)]int64 { return [...]int64{a.CPU, a.Memory, a.Disk} }

@@ -101,7 +101,7 @@ func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 }
 
 // setState saves the retention run's new state. It also clears the run's error message, unless one of its
-// deletions failed.
+// deletions failed: the operator needs to see why.
 func (s *retentionStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.retentions SET state = $2, freed = $3,

@@ -16,7 +16,7 @@ import (
 
 // Put stores an extension's secret. It uses the external store named by secret.Store, or the database if that
 // field is empty. In the database, the value is encrypted with the controller's key, using the secret's name
-// as associated data. Put implements [extension.Secrets].
+// as associated data, so it decrypts only under that name. Put implements [extension.Secrets].
 func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, value []byte) error {
 	if secret.Store != "" {
 		store, err := s.lookupExternalStore(secret)

@@ -14,7 +14,7 @@ import (
 // that this package did not open.
 //
 // Notifications are lost while the connection is down, so listenLoop also wakes the workers each time it
-// connects.
+// connects. It runs LISTEN first, so that no work is missed in between.
 func (r *Runner) listenLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := r.listenForWorkUntilError(ctx); err != nil && ctx.Err() == nil {

@@ -238,7 +238,8 @@ func (j *Joined) sendJoinRequest(ctx context.Context) (api.NodeJoinOut, error) {
 }
 
 // applyJoinResponse returns config updated with the result of joining: the mesh and node names, the node's
-// address, the broker credential, the public key that verifies declarations, and the epoch.
+// address, the broker credential, the public key that verifies declarations, and the epoch. Other settings
+// are preserved.
 func applyJoinResponse(config host.Config, response api.NodeJoinOut, in api.NodeJoinIn, sealingKey []byte) (host.Config, error) {
 	if len(response.DeclarationKey) != ed25519.PublicKeySize {
 		return config, errors.New("the controller's response has no valid declaration signing key")
