@@ -44,7 +44,7 @@ type buildRun struct {
 	networked map[string]bool // whether each artifact, by name, was built with network access
 	plan      []plan.Step
 	staged    map[string]*stagedArtifact
-	// unchanged is the published manifest of an earlier build with the same inputs, or nil if there is none.
+	// unchanged is the module's current manifest if it was built from the same inputs, and nil otherwise.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases
 }

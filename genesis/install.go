@@ -40,8 +40,8 @@ type Installer struct {
 	// set Marks only in a dedicated installer program.
 	Marks bool
 	// Offline avoids pulling public images such as busybox:1.35. Their names resolve instead to substitutes
-	// built from this machine's packages. Offline is always on when installing from images shipped with the
-	// installer.
+	// built from this machine's packages. A new installation from images shipped with the installer implies
+	// Offline.
 	Offline bool
 	// Toolchains lists the languages, besides Go, for which a toolchain image is built from this machine's
 	// packages.

@@ -63,7 +63,7 @@ func (in *Installer) chooseFoundation() error {
 		return fmt.Errorf("the installation in %s uses --foundation %s, not %s: uninstall it first, or choose another --dir", in.Dir, text, in.Foundation)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
-	case in.Foundation == "" && !fsutil.Exists(in.layout().PortsFile()): // a new installation; one from an older release would have a ports file
+	case in.Foundation == "" && !fsutil.Exists(in.layout().PortsFile()): // a new installation; older releases wrote only a ports file, and used processes
 		images, err := carried.ReadIndex(in.carriedDirectory())
 		if err != nil {
 			return err

@@ -15,8 +15,8 @@ import (
 )
 
 // LayoutDifference describes the first difference between the images in two OCI layouts, or returns "" if
-// they are equal. It names the platform and the config field or layer that differs. Layers are numbered from
-// 1.
+// they are equal. It names the platform and the config field or layer that differs. Layers are
+// numbered from 1.
 //
 // If a layer differs, compare is called with both tar streams to describe how.
 func LayoutDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {

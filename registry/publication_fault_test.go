@@ -58,7 +58,7 @@ func (d *discardWriter) WriteHeader(int)             {}
 // registry, publish scenario and kind of fault. To learn which requests a scenario makes, it first publishes
 // without faults.
 //
-// Only `make soak` tries all combinations; other runs try a random fifth of them.
+// Only `make soak` tries all combinations; other runs try a fifth of them, chosen by a seed.
 func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int)) {
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		for name, prepare := range publications {

@@ -261,7 +261,8 @@ func isMissingOrBrokenTag(err error) bool {
 // shouldPushTag reports whether a mutable tag must be pushed to the destination registry.
 //
 // A tag may name an OCI referrers index, which lists a manifest's attachments. Such an index must be merged
-// rather than overwritten, so shouldPushTag does the merge itself and returns false.
+// rather than overwritten. If the destination has a different index, shouldPushTag does the merge itself and
+// returns false.
 func (r *replicator) shouldPushTag(ctx context.Context, content Content, tag string, destTags []string) (bool, error) {
 	if _, found := slices.BinarySearch(destTags, tag); !found {
 		return true, nil

@@ -247,8 +247,9 @@ func hintWhichTypesHaveField(pluralTypeNames []string) string {
 }
 
 // closestName returns the candidate most similar to name, or "" if none is close. It picks the smallest edit
-// distance, allowing at most one edit per three characters of name. As a fallback, it accepts a candidate if
-// either string is a prefix of the other.
+// distance, allowing at most one edit per three characters of name. As a fallback, it accepts a candidate
+// that starts with name, or one that name extends with a dash. The shorter string must have at least four
+// characters.
 func closestName(name string, candidates []string) string {
 	if len(name) > 64 {
 		return ""

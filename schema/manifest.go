@@ -1,8 +1,8 @@
 package schema
 
 // Media types for storing a module's [Manifest] in a registry as an OCI artifact. MediaTypeManifest is the
-// artifactType, and MediaTypeConfig is the type of the config blob. The artifact's digest identifies the
-// module version.
+// artifactType, and MediaTypeConfig is the type of the config blob. The digest of the artifact's OCI manifest
+// identifies the module version.
 const (
 	MediaTypeManifest = "application/vnd.mesh.module.v1+json"
 	MediaTypeConfig   = "application/vnd.mesh.manifest.v1+json"

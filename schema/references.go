@@ -26,8 +26,8 @@ const (
 	RefSecret    RefKind = "secret"
 )
 
-// ModuleNodes expands to the list of nodes that run the module. It is allowed only in a file's content. The
-// controller searches for this string to find the modules to update when their nodes change.
+// ModuleNodes expands to the list of nodes that the module is assigned to. It is allowed only in a file's
+// content. The controller searches for this string to find the modules to update when their nodes change.
 const ModuleNodes = "${module.nodes}"
 
 // Reference is one ${…} in a resource's string value. Name is empty for node and module references. Field

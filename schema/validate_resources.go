@@ -96,7 +96,7 @@ func (c *checker) checkPorts(at jsonPath, resources []Resource) {
 }
 
 // checkPaths checks that the module's paths on the node do not conflict. It covers resources, secret files
-// and grant directories. It also rejects container mounts whose source is a file rather than a directory.
+// and grant directories. It also rejects container mounts whose source is a Mesh-managed file.
 func (mc moduleChecker) checkPaths() {
 	var owned []OwnedPath
 	var locations []jsonPath

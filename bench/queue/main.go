@@ -54,7 +54,7 @@ func (r *runCounter) countAndSignalRun() {
 	}
 }
 
-// jobs per second: with a backlog (drained), with a write per job (written), with constant arrivals (steady)
+// result holds the measurements of one queue.
 type result struct {
 	drained, written, steady float64 // jobs per second. drained: with a backlog. written: with a database write in each job. steady: while jobs keep arriving.
 	p50, p99                 time.Duration

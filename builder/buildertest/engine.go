@@ -23,8 +23,9 @@ func engineResponds(ctx context.Context, host string) bool {
 	return e.Ping(ctx) == nil
 }
 
-// PrivateEngine starts a dedicated Docker daemon for the test and returns its address. The daemon's "--bridge
-// none" flag would delete the machine's existing Docker bridge, so the daemon gets its own network namespace.
+// PrivateEngine starts a dedicated Docker daemon for the test and returns its address. The daemon's
+// "--bridge none" flag would delete the machine's existing Docker bridge, so the daemon gets its own network
+// namespace.
 func PrivateEngine(t testing.TB) string {
 	t.Helper()
 	dockerd, err := exec.LookPath("dockerd")

@@ -17,8 +17,8 @@ var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm
 // startCommand returns the application's start command from the Procfile, or else from scripts.start in
 // package.json.
 //
-// A command such as "npm run NAME" is replaced by the text of script NAME, so that the stop signal reaches
-// the application rather than npm.
+// A command that only runs a script, such as "npm run NAME", is replaced by the text of script NAME, so that
+// the stop signal reaches the application rather than npm.
 //
 // Calls that run a script with pnpm or Yarn are rewritten to use npm, because base images have neither pnpm
 // nor a current Yarn.

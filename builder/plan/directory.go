@@ -78,7 +78,8 @@ func (d *directory) gitListFiles(dir, pathspec string) []string {
 }
 
 // addPath records a path printed by git ls-files. If the path is a directory, it is a nested repository, and
-// its files are added recursively. If the file has been deleted from disk, it is skipped.
+// its files are added recursively. If the file has been deleted from disk, it is skipped, because the next
+// commit will not contain it.
 func (d *directory) addPath(name string) error {
 	info, err := os.Lstat(filepath.Join(d.root, name))
 	switch {

@@ -103,7 +103,7 @@ func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error)
 }
 
 // checkImage validates an image artifact without building it. It also reports files that the Dockerfile tries
-// to copy but that are missing from the build context.
+// to copy but that are missing from the build context. In a real build, BuildKit reports those.
 func (m Module) checkImage(s Step) error {
 	image, err := m.Image(s)
 	if err != nil {

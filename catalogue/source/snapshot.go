@@ -34,13 +34,13 @@ const (
 // Snapshot gives read access to the files of one git commit, until it is closed.
 type Snapshot struct{ *git.Commit }
 
-// File locates a module.json in a commit. Path is the module's directory, or "" for the root.
+// File locates a module.json or mesh.json in a commit. Path is the module's directory, or "" for the root.
 type File struct {
 	Path string
 	Tree string // git tree hash of the module's directory
 	Blob string // git blob hash of the file
 	Size int64
-	// Problem explains why this module.json cannot be read. It is empty if the file is readable.
+	// Problem explains why the file cannot be read. It is empty for a readable file.
 	Problem string
 	// Known is true if the caller of [Snapshot.Walk] has already recorded this directory with the same tree
 	// hash. Nothing below it can have changed, so Walk skipped it.
@@ -49,8 +49,9 @@ type File struct {
 
 // Walk returns every module.json in the commit, sorted by path.
 //
-// The optional isUnchanged callback receives a directory's path and git tree hash. If it returns true, Walk
-// skips the directory's contents and returns the module with [File.Known] set.
+// The optional isUnchanged callback receives a directory's path and git tree hash. It reports whether the
+// caller has already recorded a module there with that hash. If so, Walk skips the directory's contents and
+// returns the module with [File.Known] set.
 func (s *Snapshot) Walk(ctx context.Context, isUnchanged func(path, tree string) bool) ([]File, error) {
 	w := &walker{ctx: ctx, objects: s.Objects, known: isUnchanged}
 	if err := w.walkDirectory("", s.Tree, 0); err != nil {

@@ -222,8 +222,9 @@ func (o *options) acquireWorkDir() error {
 // containerOwnerName returns the owner label for this builder's containers and images. The builder cleans up
 // only objects with that label.
 //
-// The label is normally the builder's name. A manual `mesh-builder build` uses "<name>.hand-<hash of working
-// directory>", because its name defaults to the hostname and may not be unique.
+// The label is normally the builder's name. A manual `mesh-builder build` uses
+// "<name>.hand-<hash of working directory>", because its name defaults to the hostname and may not be unique.
+// The dot prevents a clash with another builder's name.
 func (o *options) containerOwnerName() string {
 	if !o.manual {
 		return o.name

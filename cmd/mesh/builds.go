@@ -70,7 +70,7 @@ func (a *app) buildLogsCommand() *cobra.Command {
 }
 
 // followBuildLog streams a build's log. If the controller restarted during the build, lines from before the
-// restart are missing from the stream. The complete log is stored when the build finishes.
+// restart are missing from the stream. They appear in the stored log once the build has finished.
 func (a *app) followBuildLog(ctx context.Context, client *apiclient.Client, id string) error {
 	shown, err := api.BuildShow.Do(ctx, client, api.BuildShowIn{ID: id, Open: true})
 	if err != nil {

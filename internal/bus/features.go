@@ -9,8 +9,8 @@ import (
 // requests and to module.json, and builders without this feature reject those fields.
 const FeatureApplications = "applications"
 
-// WithFeatures appends a client's supported features to its broker connection name, as in "builder
-// +applications". Use the result as [Config.Name].
+// WithFeatures appends a client's supported features to its broker connection name, as in
+// "builder +applications". Use the result as [Config.Name].
 //
 // The connection name is a good place to advertise features. Setting it needs no broker permission, and older
 // controllers ignore the suffix. It also disappears with the connection, so a downgraded client leaves no

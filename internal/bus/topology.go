@@ -262,7 +262,8 @@ func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	return state, nil
 }
 
-// retryOnChannel calls work with an AMQP channel, retrying on failure. work must be idempotent.
+// retryOnChannel calls work with an AMQP channel, retrying unless the error is permanent. work must be
+// idempotent.
 //
 // It uses the consuming connection, because the broker blocks the publishing connection during a memory or
 // disk alarm.

@@ -4,7 +4,8 @@
 // registry.
 //
 // Each image is cached as an OCI image layout, and reassembled when the machine's packages change. The images
-// are reproducible: entries are sorted, times and owners are zero, and layers are uncompressed.
+// are reproducible: entries are sorted, times and owners are zero, and layers are uncompressed, so no
+// compressor affects a digest.
 //
 // The images are named under local.mesh. They are not exact copies of the public images. For example, the
 // PostgreSQL image runs no scripts from /docker-entrypoint-initdb.d. Only an offline mesh therefore uses them

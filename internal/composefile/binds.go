@@ -57,7 +57,7 @@ func (c *containerConverter) importBind(ctx context.Context, v types.ServiceVolu
 
 // shouldCreateBindSource reports whether the node should create a bind mount's missing source as a directory.
 // It returns false if the source ends in .sock or is a file on this machine. A directory at that path would
-// prevent the real socket or file from being created.
+// prevent the real socket or file from being created. Docker Compose makes no such exception.
 func shouldCreateBindSource(v types.ServiceVolumeConfig) bool {
 	return v.Bind != nil && bool(v.Bind.CreateHostPath) && filepath.Ext(v.Source) != ".sock" && (!pathExists(v.Source) || isDirectory(v.Source))
 }

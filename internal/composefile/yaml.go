@@ -106,8 +106,8 @@ func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 	var text []byte
 	for _, document := range documents {
 		for _, n := range mappingEntries(document) {
-			// Re-encoding the YAML must not change any value. To ensure that, write empty values, as in {a:
-			// }, as an explicit null. Write folded strings (>) in double quotes.
+			// Re-encoding the YAML must not change any value. To ensure that, write empty values, as in
+			// {a: }, as an explicit null. Write folded strings (>) in double quotes.
 			if n.ShortTag() == "!!null" && n.Kind == yaml.ScalarNode {
 				n.Value = "null"
 			} else if n.Style == yaml.FoldedStyle {

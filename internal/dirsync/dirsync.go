@@ -1,5 +1,5 @@
 // Package dirsync updates a module's files in a directory that a container also writes to, much as `git pull`
-// updates a working copy. It never overwrites or deletes what the container wrote.
+// updates a working copy. It never overwrites or deletes content that it did not write itself.
 package dirsync
 
 import (

@@ -96,7 +96,8 @@ func removeStalePacks(dir string) error {
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Head is a resolved git ref: its full name and 40-digit commit hash. For a commit that no branch or tag
-// points to, Ref is empty at first. Fetching the commit sets Ref to a branch or tag that contains it.
+// points to, Ref is empty at first. [Client.Fetch] sets Ref to a branch or tag that contains the commit.
+// [Client.FetchCommit] may leave it empty.
 type Head struct {
 	Ref    string
 	Commit string

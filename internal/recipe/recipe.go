@@ -36,8 +36,9 @@ const Images = "dockerfile"
 // ImageFormat is the version of Mesh's Dockerfile build process. Change it when the same Dockerfile would
 // produce a different image.
 //
-// Module manifests record this value as the toolchain version of BuildKit images. Unlike other toolchain
-// versions, it is not hashed by [For], so that old and new controllers agree on the recipe hash.
+// Module manifests record this value as the toolchain version of BuildKit images. Images from Docker's
+// classic builder have none. Unlike other toolchain versions, it is not hashed by [For], so that old and new
+// controllers agree on the recipe hash.
 const ImageFormat = "buildkit-1"
 
 // For returns the recipe hash, "sha256:<hex>", for the given toolchain versions by language.

@@ -11,7 +11,7 @@ import (
 
 // uploadCleaner is HTTP middleware that removes the temporary directory of a cancelled blob upload. The
 // Distribution library would leave that directory behind forever. An upload is cancelled if the client sends
-// DELETE, or disconnects during the final PUT.
+// DELETE, or disconnects during the final PUT, which clients do not resume.
 type uploadCleaner struct {
 	store string // Distribution's storage root
 	next  http.Handler

@@ -58,7 +58,7 @@ func (l Layout) NodePath(declared string) string { return l.Path("node", declare
 func (l Layout) OperatorFile() string { return l.Path("operator.json") }
 
 // MarkerFile returns the path of an empty file used to find processes left behind by a killed installer, such
-// as git or initdb.
+// as git or initdb. They would otherwise keep writing during the next run.
 //
 // The installer keeps the file open, so its children inherit the descriptor. The next installer run stops
 // every process that still has the file open. mesh-host closes the descriptor when it detaches, so mesh-host

@@ -56,8 +56,8 @@ func ReadByName(l layout.Layout) (map[string]int, error) {
 }
 
 // Choose returns the installation's ports. It reads them from the ports file, or from fixedPorts if there is
-// no file. Each port that is still unset gets a free number, starting at lowestPort. Newly chosen ports are
-// saved to the file.
+// no file. Each port that is still unset, as in a file from an older Mesh version, gets a free number,
+// starting at lowestPort. Newly chosen ports are saved to the file.
 func Choose(l layout.Layout, address string, lowestPort int, fixedPorts *Set) (Set, error) {
 	p, err := Read(l)
 	if errors.Is(err, os.ErrNotExist) {

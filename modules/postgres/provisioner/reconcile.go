@@ -23,8 +23,8 @@ type appliedState struct {
 	at       time.Time
 }
 
-// resyncIntervals is the number of polling intervals after which reconcileGrants rechecks PostgreSQL's roles
-// and databases, even if no credential has changed.
+// resyncIntervals is the number of reconcile intervals after which reconcileGrants rechecks PostgreSQL's
+// roles and databases, even if no credential has changed.
 const resyncIntervals = 30
 
 // reconcileGrants makes PostgreSQL's roles and databases match the consumer credentials in the grants
