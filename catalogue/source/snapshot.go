@@ -69,7 +69,7 @@ func (s *Snapshot) MeshFile() (*File, error) {
 	}
 	for _, entry := range tree.Entries {
 		if entry.Name == MeshFileName {
-			f := (&walker{objects: s.Objects}).statModuleJSON("", s.Tree, entry, MaxMeshFileBytes)
+			f := (&walker{objects: s.Objects}).statDocumentFile("", s.Tree, entry, MaxMeshFileBytes)
 			return &f, nil
 		}
 	}
@@ -132,7 +132,7 @@ func (w *walker) walkDirectory(dir string, hash plumbing.Hash, depth int) error 
 	}
 	for _, entry := range tree.Entries {
 		if entry.Name == FileName {
-			w.files = append(w.files, w.statModuleJSON(dir, hash, entry, MaxFileBytes))
+			w.files = append(w.files, w.statDocumentFile(dir, hash, entry, MaxFileBytes))
 		}
 	}
 	for _, entry := range tree.Entries {
@@ -146,7 +146,7 @@ func (w *walker) walkDirectory(dir string, hash plumbing.Hash, depth int) error 
 	return nil
 }
 
-func (w *walker) statModuleJSON(dir string, tree plumbing.Hash, entry object.TreeEntry, maxBytes int64) File {
+func (w *walker) statDocumentFile(dir string, tree plumbing.Hash, entry object.TreeEntry, maxBytes int64) File {
 	f := File{Path: dir, Tree: tree.String(), Blob: entry.Hash.String()}
 	switch entry.Mode {
 	case filemode.Regular, filemode.Executable, filemode.Deprecated:

@@ -22,7 +22,7 @@ func (a *app) nodePruneCommand() *cobra.Command {
 		Use:   "prune NODE | prune --all --reason TEXT",
 		Short: "Remove unused container images and unpacked archives from nodes",
 		Long: "Remove the container images and unpacked archives that a node no longer uses. If the mesh has\n" +
-			"more than one operator, a second operator must approve --all (see 'mesh batch').",
+			"more than one operator, --all by default needs the approval of a second one (see 'mesh batch').",
 		Example: "  mesh node prune n1\n  mesh node prune --all --reason \"disks are filling up\"",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -102,7 +102,7 @@ func (p *packReader) nextEntry() (objectHeader, error) {
 	if err == nil {
 		switch e.kind {
 		case plumbing.OFSDeltaObject:
-			e.baseOffset, err = p.readDeltaBaseOffset()
+			e.baseOffset, err = p.readDeltaBaseDistance()
 			e.baseOffset = e.offset - e.baseOffset
 		case plumbing.REFDeltaObject:
 			_, err = io.ReadFull(p.in, e.baseHash[:])
@@ -117,9 +117,9 @@ func (p *packReader) nextEntry() (objectHeader, error) {
 	return e, nil
 }
 
-// readDeltaBaseOffset reads the header field of a Git OFS_DELTA object: the distance in bytes back to its
+// readDeltaBaseDistance reads the header field of a Git OFS_DELTA object: the distance in bytes back to its
 // base object in the pack. Git encodes it as a varint, but adds one before each 7-bit shift.
-func (p *packReader) readDeltaBaseOffset() (int64, error) {
+func (p *packReader) readDeltaBaseDistance() (int64, error) {
 	b, err := p.in.ReadByte()
 	n := int64(b & 0x7f)
 	for err == nil && b&0x80 != 0 {

@@ -18,7 +18,7 @@ func TestNodeCacheReusesFreshNodes(t *testing.T) {
 		t.Errorf("getNodes() = %d nodes, %v, %v; want all cached nodes, false, nil", len(nodes), exact, err)
 	}
 	if nodes, err := s.getNodesReloadingIfStale(t.Context(), nil, s.loadedAt); len(nodes) != len(s.nodes) || err != nil {
-		t.Errorf("getNodesSince() = %d nodes, %v; want all cached nodes", len(nodes), err)
+		t.Errorf("getNodesReloadingIfStale() = %d nodes, %v; want all cached nodes", len(nodes), err)
 	}
 }
 

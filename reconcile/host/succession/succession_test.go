@@ -101,7 +101,7 @@ func TestCrashLoopFallsBackToInstalledBinary(t *testing.T) {
 	}
 	r = Read(state)
 	if next, err := r.chooseHostBinary("/installed"); err == nil || next != (Program{}) {
-		t.Errorf("chooseBinary = %+v, %v; want the installed binary and an error", next, err)
+		t.Errorf("chooseHostBinary = %+v, %v; want the installed binary and an error", next, err)
 	}
 }
 
