@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 )
 
@@ -75,6 +76,10 @@ func (b Broker) Init(context.Context) error {
 		"enabled_plugins": []byte("[rabbitmq_management].\n"),
 		"run":             []byte(launcher),
 	}
+	// Block forks while the launcher script is open for writing. A child would inherit the descriptor, and
+	// starting the script would fail with ETXTBSY.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for name, data := range files {
 		mode := fs.FileMode(0o600)
 		if name == "run" {
