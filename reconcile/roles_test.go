@@ -34,13 +34,18 @@ func TestBuiltInRolePermissions(t *testing.T) {
 		}
 		own := slices.Contains([]string{"builds/watch", "commands/watch", "commands/cancel"}, route)
 		for _, role := range roles {
+			may := own || slices.Contains(iam.RolesFor(action), role)
+			timeout := time.Minute
+			if may {
+				timeout = 100 * time.Millisecond // some handlers long-poll
+			}
 			// The body is decoded before the permission check, so send one that every method can decode.
-			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond) // some methods long-poll
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			_, err := m.Host.Invoke(ctx, extension.Caller{Name: role}, route, []byte(`{}`))
 			cancel()
 			var refusal *api.Error
 			forbidden := errors.As(err, &refusal) && refusal.Code == api.CodeForbidden && strings.Contains(refusal.Message, role+" lacks permission "+action)
-			if may := own || slices.Contains(iam.RolesFor(action), role); forbidden == may {
+			if forbidden == may {
 				t.Errorf("%s as %s = %v, want allowed = %t", route, role, err, may)
 			}
 			tried++
