@@ -130,6 +130,6 @@ WITH unbooked AS (DELETE FROM mesh.bookings) UPDATE mesh.atoms SET gone_at = now
 	})
 	m.Stop()
 	m.Start()
-	m.pushAndExpectDevices("train", "/dev/gpu0", "for video")
+	m.pushAndExpectDevices("train", "/dev/gpu0", "for module video")
 	m.pushAndExpectDevices("video", "", "gpu held by train")
 }

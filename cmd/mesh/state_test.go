@@ -195,7 +195,7 @@ ON CONFLICT (repository_id) DO UPDATE SET commit = excluded.commit, document = e
 func TestApplyBehindUsesSelectedRepository(t *testing.T) {
 	m := newMeshForExport(t)
 	const other = "https://forge.example/other.git"
-	m.run("apply", "--behind").wantExit(exitFailed).wantStderr("no state repository is set", "hint: mesh repo state URL")
+	m.run("apply", "--behind").wantExit(exitFailed).wantStderr("no state repository is set", "hint: select the repository that holds mesh.json: mesh repo state URL")
 	m.run("apply", "--behind", "-f", "mesh.json").wantExit(exitUsage)
 
 	// A mesh.json is ignored until its repository is selected with `mesh repo state`.

@@ -218,7 +218,7 @@ func TestVerifyRejectsImageID(t *testing.T) {
 		t.Fatalf("modify the stored report: %v, %v", tag, err)
 	}
 	out, err := m.runGenesis("verify")
-	if err == nil || !strings.Contains(out, "controller runs \""+config) {
+	if err == nil || !strings.Contains(out, "controller runs image \""+config) {
 		t.Errorf("verify: err = %v, want a failure that names the image ID\n%s", err, out)
 	}
 }

@@ -84,8 +84,8 @@ func TestNewAfterRestoreHookSkipsEarlierRestores(t *testing.T) {
 func TestFaultyReferencesHookFailsWholeList(t *testing.T) {
 	t.Parallel()
 	for want, hook := range map[string]func() []Reference{
-		`acme: digest "latest"`: func() []Reference { return []Reference{{Digest: "latest"}} },
-		"acme: panic":           func() []Reference { panic("broken") },
+		`acme depends on: digest "latest"`: func() []Reference { return []Reference{{Digest: "latest"}} },
+		"acme depends on: panic":           func() []Reference { panic("broken") },
 	} {
 		h := newHost(t, Config{Plugins: []Extension{Plugin("acme", Extension{
 			References: func(context.Context, *Context, Queryer) ([]Reference, error) { return hook(), nil },

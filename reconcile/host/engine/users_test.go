@@ -15,7 +15,7 @@ func TestLookupUser(t *testing.T) {
 	} {
 		uid, gid, err := resolveImageUIDAndGID(user, func(name string) (string, error) { return files[name], nil })
 		if got := fmt.Sprintf("%d:%d %v", uid, gid, err); !strings.Contains(got, want) {
-			t.Errorf("lookupUser(%q) = %s, want %s", user, got, want)
+			t.Errorf("resolveImageUIDAndGID(%q) = %s, want %s", user, got, want)
 		}
 	}
 }
@@ -24,7 +24,7 @@ func FuzzLookupUser(f *testing.F) {
 	f.Add("web:web", "web:x:-1:2:\n")
 	f.Fuzz(func(t *testing.T, user, table string) {
 		if uid, gid, _ := resolveImageUIDAndGID(user, func(string) (string, error) { return table, nil }); uid < 0 || gid < 0 {
-			t.Errorf("lookupUser(%q) = %d:%d", user, uid, gid)
+			t.Errorf("resolveImageUIDAndGID(%q) = %d:%d", user, uid, gid)
 		}
 	})
 }
