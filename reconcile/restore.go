@@ -178,7 +178,7 @@ func filterModules(declaration schema.Declaration, keep func(module string) bool
 	declaration.Modules = maps.Clone(declaration.Modules)
 	maps.DeleteFunc(declaration.Modules, func(module, _ string) bool { return !keep(module) })
 	declaration.Resources = slices.DeleteFunc(slices.Clone(declaration.Resources), func(r schema.Resource) bool {
-		module, _, _ := strings.Cut(r.ID, "/")
+		module := schema.ModuleOf(r.ID)
 		return !keep(module)
 	})
 	var err error

@@ -82,7 +82,7 @@ func (c *composer) sortByConflictPrecedence(modules []Placed) []Placed {
 	portOwners := map[schema.Port]string{}
 	if c.input.Previous != nil {
 		for _, resource := range c.input.Previous.Resources {
-			module, _, _ := strings.Cut(resource.ID, "/")
+			module := schema.ModuleOf(resource.ID)
 			for _, port := range resource.Ports {
 				portOwners[port.Published()] = module
 			}
@@ -166,7 +166,7 @@ func (c *composer) keepPreviousResources(name string, blocked []api.Blocked) {
 	}
 	var previous []schema.Resource
 	for _, resource := range c.input.Previous.Resources {
-		if module, _, _ := strings.Cut(resource.ID, "/"); module != name {
+		if schema.ModuleOf(resource.ID) != name {
 			continue
 		}
 		if !c.node.canUnseal(resource) {

@@ -87,7 +87,7 @@ func UnseenFileChanges(oldDecl, newDecl *schema.Declaration) []api.PlanWarning {
 			if change := changes[container.ID]; !mounts || change.Interrupts || change.Action == actionCreate {
 				continue
 			}
-			module, _, _ := strings.Cut(container.ID, "/")
+			module := schema.ModuleOf(container.ID)
 			warnings = append(warnings, api.PlanWarning{
 				Module:  module,
 				Message: fmt.Sprintf("%s will not be restarted for the change to %s, which it mounts", container.ID, file.Path),

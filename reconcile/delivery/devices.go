@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -73,7 +72,7 @@ func updateContainerDevices(declaration schema.Declaration, updateFn func(device
 			return fmt.Errorf("decode a device assignment in the declaration for node %s: %w", declaration.Node, err)
 		}
 		for i, r := range declaration.Resources {
-			if module, _, _ := strings.Cut(r.ID, "/"); r.Type != schema.TypeContainer || module != assigned.Module {
+			if r.Type != schema.TypeContainer || schema.ModuleOf(r.ID) != assigned.Module {
 				continue
 			}
 			for _, device := range assigned.Devices {
