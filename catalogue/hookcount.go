@@ -47,7 +47,7 @@ func (b *webhookState) addToWebhookCounter(key webhookCountKey, c webhookCount) 
 		if have.first.Before(c.first) {
 			c.first = have.first
 		}
-		if have.last.After(c.last) { // c can be the older count if it is being put back in the buffer after a failed database write
+		if have.last.After(c.last) { // c can be the older count if it is returned to the buffer after a failed database write
 			c.last = have.last
 		}
 	}

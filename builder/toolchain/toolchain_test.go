@@ -31,7 +31,7 @@ func newLocalToolchain(t *testing.T, language string) toolchain.Host {
 	t.Helper()
 	program, err := toolchain.Find(t.Context(), language)
 	if errors.Is(err, toolchain.ErrNotInstalled) {
-		t.Skipf("%v", err)
+		t.Skipf("requires the %s toolchain: %v", language, err)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -120,7 +120,7 @@ func measurePeakMemory(b *testing.B, cmd *exec.Cmd) int64 {
 		b.Fatal(err)
 	}
 	var kibibytes int64
-	for running := true; running; time.Sleep(20 * time.Millisecond) {
+	for running := true; running; time.Sleep(20 * time.Millisecond) { // sample peak memory until the process exits
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
 		var rest string
 		if _, rest, running = strings.Cut(string(status), "VmHWM:"); running {

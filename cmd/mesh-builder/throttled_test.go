@@ -32,7 +32,7 @@ type throttledWriter struct {
 
 func (l *throttledWriter) Write(p []byte) (int, error) {
 	if ahead := time.Duration(l.sent)*time.Second/throttledPace - time.Since(l.opened); ahead > 10*time.Millisecond {
-		time.Sleep(ahead)
+		time.Sleep(ahead) // limit the transfer rate to throttledPace
 	}
 	n, err := l.ResponseWriter.Write(p)
 	if l.sent += int64(n); l.sent >= l.threshold && l.sent-int64(n) < l.threshold {

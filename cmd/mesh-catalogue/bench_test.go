@@ -70,7 +70,7 @@ type catalogueBench struct {
 // measureIdlePoll measures one polling interval in which no repository has a new commit.
 func (c *catalogueBench) measureIdlePoll() {
 	polls, spent, wrote := c.scrapeCounterTotal("mesh_git_ls_remote_total"), c.cpuTime(), c.writeTransactionCount()
-	time.Sleep(benchPoll)
+	time.Sleep(benchPoll) // the interval being measured
 	c.metrics["ls-remotes/tick"] = c.scrapeCounterTotal("mesh_git_ls_remote_total") - polls
 	c.metrics["cpu-ms/tick"] = (c.cpuTime() - spent).Seconds() * 1000
 	c.metrics["writes/tick"] = c.writeTransactionCount() - wrote
@@ -138,7 +138,7 @@ func (c *catalogueBench) exec(sql string, args ...any) {
 }
 
 func (c *catalogueBench) waitForSQL(description string, timeout time.Duration, sql string, args ...any) {
-	for deadline := time.Now().Add(timeout); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(5 * time.Millisecond) { // poll often, because callers time the wait
 		var done bool
 		if err := c.conn.QueryRow(c.Context(), sql, args...).Scan(&done); err != nil {
 			c.Fatalf("%s: %v", sql, err)

@@ -125,7 +125,7 @@ func (m *machine) waitForOutput(line, want string) {
 		if time.Now().After(deadline) {
 			m.Fatalf("%s: timed out waiting for %q in: %s", line, want, out)
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond) // polling interval
 	}
 }
 

@@ -35,10 +35,10 @@ func TestSoakPushSurvivesMachineFaults(t *testing.T) {
 		for _, name := range []string{"m2", "m3"} {
 			f.runMesh("assign", "page", "--node", name, "--set", "text="+text)
 		}
-		push := f.startMeshCommand("push", "m2", "m3", "-y") // killed if m1 loses power
-		time.Sleep(time.Duration(random.IntN(2000)) * time.Millisecond)
+		push := f.startMeshCommand("push", "m2", "m3", "-y")            // killed if m1 loses power
+		time.Sleep(time.Duration(random.IntN(2000)) * time.Millisecond) // vary where the fault interrupts the push
 		f.must(fault.inject(m, t.Context()))
-		time.Sleep(duration)
+		time.Sleep(duration) // how long the fault lasts
 		f.must(fault.repair(m, t.Context()))
 		<-push.done
 		f.waitFor(description+": the push succeeds", func() bool { _, err := f.tryRun(f.m1, "mesh", "push", "m2", "m3", "-y"); return err == nil })

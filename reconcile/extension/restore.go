@@ -40,7 +40,7 @@ func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 	}
 	restores, err := pgx.CollectRows(rows, pgx.RowTo[Restore])
 	if err != nil {
-		return fmt.Errorf("list past restores from backup: %w", err)
+		return fmt.Errorf("read the history of backup restores: %w", err)
 	}
 	for _, restore := range restores {
 		for _, e := range h.extensions {

@@ -84,7 +84,7 @@ func TestCheckImagesDetectsTruncatedFiles(t *testing.T) {
 	dir := t.TempDir()
 	image, err := carried.Busybox(t.Context(), dir)
 	if err != nil {
-		t.Skip(err)
+		t.Skipf("cannot assemble the busybox image: %v", err)
 	}
 	if err := carried.WriteIndex(dir, []carried.Image{image}); err != nil {
 		t.Fatal(err)
