@@ -43,9 +43,9 @@ func setResourceArtifactLocation(module string, resource *schema.Resource, built
 	}
 	resource.Artifact = ""
 	switch {
-	case resource.Type == schema.TypeContainer && b.Kind == schema.KindBundle:
+	case resource.RunsImage() && b.Kind == schema.KindBundle:
 		resource.Image = imageReference(module, name, b.Image)
-	case resource.Type == schema.TypeContainer && (b.Kind == schema.KindImage || b.Kind == schema.KindUpstream):
+	case resource.RunsImage() && (b.Kind == schema.KindImage || b.Kind == schema.KindUpstream):
 		resource.Image = imageReference(module, name, b.Digest)
 	case resource.Type == schema.TypeArchive && (b.Kind == schema.KindArchive || b.Kind == schema.KindBundle):
 		resource.Source = "https://" + schema.RegistryName + "/v2/" + registry.ManifestRepository(module) + "/blobs/" + b.Digest

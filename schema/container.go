@@ -5,6 +5,10 @@ package schema
 // resource uses.
 const CapabilityApplications = "applications"
 
+// CapabilityReleases means that a host supports routes, jobs and the other fields that
+// [Resource.ReleaseFields] lists.
+const CapabilityReleases = "releases"
+
 // EnvFileCompose is the "env-file-format" value that parses env files as Docker Compose does, with quotes,
 // comments and interpolation.
 const EnvFileCompose = "compose"

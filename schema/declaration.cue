@@ -22,7 +22,7 @@ package schema
 	access!: {[string]: _}
 }
 
-#DeclaredResource: #Directory | #File | #Archive | #Container | #Service
+#DeclaredResource: #Directory | #File | #Archive | #Container | #JobResource | #Service
 
 // The definitions below are shared with module.cue and manifest.cue. A resource id is "<id>" in a module.json or
 // manifest, and "<module>/<id>" in a declaration.
@@ -80,6 +80,7 @@ package schema
 	env?: {[#Variable]: string} @key("the name of an environment variable")
 	"env-files"?: [...#MachinePath]
 	mounts?: [...#Mount]
+	routes?: [...#Route]
 	ports?: [...#Port]
 	networks?: [...#Text]
 	dns?: [...#IP]
@@ -115,6 +116,62 @@ package schema
 	image!: #PinnedImage
 }
 
+#JobResource: {
+	id!:   #ID
+	type!: "job"
+	after?: [...#ID]
+	when?:        #When
+	schedule?:    #Text
+	"time-zone"?: #Text
+	timeout?:     #Count
+	command?: [...string]
+	entrypoint?: [...string]
+	env?: {[#Variable]: string} @key("the name of an environment variable")
+	"env-files"?: [...#MachinePath]
+	"env-file-format"?: #EnvFileFormat
+	files?: [...#ContainerFile]
+	mounts?: [...#Mount]
+	networks?: [...#Text]
+	dns?: [...#IP]
+	devices?: [...#Text]
+	limits?: #Limits
+	user?: string
+	groups?: [...#Text]
+	capabilities?: [...#LinuxCapability]
+	"drop-capabilities"?: [...#LinuxCapability]
+	"security-options"?: [...#Text]
+	"read-only"?: bool
+	"stop-signal"?: #StopSignal
+	"stop-timeout"?: #Count
+	labels?: {[=~"."]: string} @key("a label name")
+	init?: bool
+	"working-dir"?: #MachinePath
+	"extra-hosts"?: [...#ExtraHost]
+	tmpfs?: [...#Tmpfs]
+	"shm-size"?: #Count
+	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
+	secrets?: [string]: #Sealed
+	image!: #PinnedImage
+}
+
+#When: "release" @expect("\"release\", or absent for a scheduled or manual job")
+
+// Sends requests for a host name to a container, or redirects them. Set exactly one of `port` and `redirect`.
+#Route: {
+	// A host name in lower case, such as `shop.example.org`. It can refer to settings.
+	host!: #Text
+	// The port that the container listens on. It need not be published.
+	port?: #PortNumber
+	// A path prefix. `/api` matches `/api` and `/api/users`, but not `/apis`. The longest match wins. Default: `/`.
+	path?: #Text
+	// Remove `path` from the request before forwarding or redirecting it.
+	"strip-path"?: bool
+	// The protocol that the container speaks. `h2c` is HTTP/2 without TLS, as for gRPC. Default: `http`.
+	protocol?: "http" | "h2c" @expect("\"http\", or \"h2c\" for gRPC")
+	// A URL to redirect to, such as `https://example.org`. The request's path and query are appended.
+	redirect?: #Text
+}
+
 // A process that the host runs and supervises directly on the node.
 #Service: {
 	// The resource's name, unique in the module.
@@ -143,6 +200,8 @@ package schema
 	"stop-timeout"?: #Count
 	// The health check: `http`, `tcp` or `exec`. Without one, the process only has to keep running.
 	health?: #Health
+	// On an update, start the new process before stopping the old one. The program must be able to share or pass on its ports.
+	handover?: bool
 }
 
 #Variable:        =~"^[A-Za-z_][A-Za-z0-9_.-]*$" @expect("the name of an environment variable")
@@ -236,4 +295,6 @@ package schema
 	port?: #PortNumber
 	// Containers only: ignore the image's `HEALTHCHECK`.
 	disable?: bool
+	// Containers only: restart the container after this many failed checks in a row. Default: never.
+	"restart-after"?: #Count
 }

@@ -21,21 +21,25 @@ var resourceFields = map[string][]string{
 	TypeContainer: {"command", "entrypoint", "env", "env-files", "mounts", "ports", "networks", "dns", "devices",
 		"limits", "user", "capabilities", "read-only", "restart", "stop-signal", "stop-timeout", "health", "labels",
 		"files", "env-file-format", "run-once", "init", "working-dir", "hostname", "aliases", "extra-hosts", "tmpfs", "shm-size",
-		"ulimits", "sysctls", "drop-capabilities", "groups", "security-options", "privileged", "stdin-open", "tty"},
-	TypeService: {"exec", "args", "env", "user", "directory", "restart", "restart-on", "stop-signal", "stop-timeout", "health"},
+		"ulimits", "sysctls", "drop-capabilities", "groups", "security-options", "privileged", "stdin-open", "tty", "routes"},
+	TypeJob: {"when", "schedule", "time-zone", "timeout", "command", "entrypoint", "env", "env-files", "env-file-format", "files",
+		"mounts", "networks", "dns", "devices", "limits", "user", "groups", "capabilities", "drop-capabilities", "security-options",
+		"read-only", "stop-signal", "stop-timeout", "labels", "init", "working-dir", "extra-hosts", "tmpfs", "shm-size", "ulimits"},
+	TypeService: {"exec", "args", "env", "user", "directory", "restart", "restart-on", "stop-signal", "stop-timeout", "health", "handover"},
 }
 
 // payloadFields returns the names of the fields that supply a resource's content, such as "artifact", "image"
 // or "sealed". They differ between module.json, manifests and declarations.
 func payloadFields(doc documentKind, resourceType string) []string {
+	runsImage := Resource{Type: resourceType}.RunsImage()
 	switch {
-	case doc == documentModule && (resourceType == TypeArchive || resourceType == TypeContainer):
+	case doc == documentModule && (resourceType == TypeArchive || runsImage):
 		return []string{"artifact"}
 	case doc != documentModule && resourceType == TypeArchive:
 		return []string{"source", "digest"}
-	case doc == documentDeclaration && resourceType == TypeContainer:
+	case doc == documentDeclaration && runsImage:
 		return []string{"image", "secrets"}
-	case doc != documentModule && resourceType == TypeContainer:
+	case doc != documentModule && runsImage:
 		return []string{"image"}
 	case doc == documentDeclaration && resourceType == TypeFile:
 		return []string{"sealed"}
@@ -59,7 +63,7 @@ var artifactFields = map[string][]string{
 }
 
 var (
-	resourceTypes = []string{TypeDirectory, TypeFile, TypeArchive, TypeContainer, TypeService}
+	resourceTypes = []string{TypeDirectory, TypeFile, TypeArchive, TypeContainer, TypeJob, TypeService}
 	artifactKinds = []string{KindImage, KindBundle, KindArchive, KindUpstream}
 )
 
@@ -75,7 +79,9 @@ var fieldHints = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Resource](): {"kind": "type", "name": "id", "volumes": "mounts", "environment": "env",
 		"depends-on": "after", "depends_on": "after", "dependsOn": "after", "healthcheck": "health",
 		"network_mode": "networks", "cap_add": "capabilities", "stop_grace_period": "stop-timeout",
-		"cap_drop": "drop-capabilities", "group_add": "groups", "security_opt": "security-options", "workdir": "working-dir"},
+		"cap_drop": "drop-capabilities", "group_add": "groups", "security_opt": "security-options", "workdir": "working-dir",
+		"cron": "schedule"},
+	reflect.TypeFor[Route]():  {"domain": "host", "hostname": "host", "prefix": "path"},
 	reflect.TypeFor[Health](): {"test": "exec", "start_period": "window"},
 	reflect.TypeFor[Module](): {"dependencies": "requires", "depends": "requires", "secret": "own-secrets"},
 }

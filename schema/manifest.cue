@@ -44,4 +44,4 @@ package schema
 	digest!:    #Digest
 }
 
-#ManifestResource: #Directory | #ModuleFile | #Archive | #Container | #Service
+#ManifestResource: #Directory | #ModuleFile | #Archive | #Container | #JobResource | #Service

@@ -21,12 +21,12 @@ package schema
 	settings?: {[#SettingName]: #Setting} @key("a setting name of up to 63 lower-case letters, digits, dashes and underscores, starting with a letter")
 	// The images, bundles and archives to build or copy into the mesh's registry.
 	artifacts?: [#RepositoryName]: #Artifact
-	// The directories, files, archives, containers and services to create on each assigned node.
+	// The directories, files, archives, containers, jobs and services to create on each assigned node.
 	resources?: [...#ModuleResource]
 	// For a provision in `requires`, the file that receives its credential: JSON with `url`, `host`, `port`, `user`,
 	// `password` and `database`, or only `host` and `port` if the provider grants no credentials.
 	secrets?: [#Name]: #MachinePath
-	// Secrets that belong to the module, with a separate value on each node. A string is short for `{"path": …}`.
+	// Secrets that belong to the module, by default with a separate value on each node. A string is short for `{"path": …}`.
 	"own-secrets"?: [#Name]: #MachinePath | #OwnSecret
 	// Paths outside the module's directory that its builds read. A change in one makes the module behind.
 	inputs?: [...#Input]
@@ -183,12 +183,15 @@ package schema
 	mode?: #Mode
 	// Do not generate a value. The module is held back until an operator supplies one with `mesh secret give`.
 	given?: bool
+	// Use one value on all nodes, as for a cookie key. The controller stores it encrypted and can read it. Cannot be
+	// combined with `key-pair`.
+	shared?: bool
 	// Generate a key pair. The secret is the base64 private key, and `${module.nodes}` lists the public keys. Cannot be
 	// combined with `given`.
 	"key-pair"?: "x25519" @expect("x25519, the only supported key type")
 }
 
-#ModuleResource: #Directory | #ModuleFile | #ModuleArchive | #ModuleContainer | #Service
+#ModuleResource: #Directory | #ModuleFile | #ModuleArchive | #ModuleContainer | #ModuleJob | #Service
 
 // A text file on the node, replaced atomically. Containers must mount its directory rather than the file, and are not
 // restarted when it changes.
@@ -249,6 +252,8 @@ package schema
 	"env-files"?: [...#MachinePath]
 	// Volumes and node paths to mount.
 	mounts?: [...#Mount]
+	// Host names and paths that the ingress serves over HTTPS and forwards to the container.
+	routes?: [...#Route]
 	// Ports to publish on the node.
 	ports?: [...#Port]
 	// Networks to join, created on demand. Containers on the same network and node reach each other by `id`. `host` is the
@@ -313,6 +318,79 @@ package schema
 	"stdin-open"?: bool
 	// Allocate a terminal.
 	tty?: bool
+}
+
+// A container that runs to completion on one node: once per release, on a schedule, or with `mesh run MODULE/JOB`.
+#ModuleJob: {
+	// The resource's name, unique in the module.
+	id!: #ID
+	// Selects this type of resource.
+	type!: "job"
+	// The image, bundle or upstream artifact to run.
+	artifact!: #RepositoryName
+	// Release jobs of this module that must run before this one.
+	after?: [...#ID]
+	// `release` runs the job once per release, before any replica changes. If it fails, the release stops.
+	when?: #When
+	// A cron expression, such as `30 2 * * *`. Runs never overlap. Cannot be combined with `when`.
+	schedule?: #Text
+	// The IANA time zone of `schedule`, such as `Europe/Paris`. Default: `UTC`.
+	"time-zone"?: #Text
+	// Seconds after which a run is stopped and fails. Default: 3600.
+	timeout?: #Count
+	// Replaces the image's `CMD`.
+	command?: [...string]
+	// Replaces the image's `ENTRYPOINT`.
+	entrypoint?: [...string]
+	// Environment variables. Values can refer to secrets.
+	env?: {[#Variable]: string} @key("the name of an environment variable")
+	// Files on the node with `NAME=value` lines. Later files override earlier ones, and `env` overrides them all.
+	"env-files"?: [...#MachinePath]
+	// Parse `env-files` with Compose's quotes, comments and interpolation. By default, values are literal.
+	"env-file-format"?: #EnvFileFormat
+	// Files to mount in the container.
+	files?: [...#ModuleContainerFile]
+	// Volumes and node paths to mount.
+	mounts?: [...#Mount]
+	// Networks to join, created on demand. Containers on the same network and node reach each other by `id`. `host` is the
+	// node's own network. Default: the engine's bridge.
+	networks?: [...#Text]
+	// IP addresses of name servers to try before the node's own.
+	dns?: [...#Text]
+	// Devices to pass in, as `NODE-PATH` or `NODE-PATH:CONTAINER-PATH`. Unlike claimed devices, they are not reserved.
+	devices?: [...#Text]
+	// Memory, CPU and process limits. Default: none.
+	limits?: #Limits
+	// The user to run as: `user` or `user:group`, by number or by a name in the image. Default: the image's `USER`.
+	user?: string
+	// Supplementary groups of the container's user.
+	groups?: [...#Text]
+	// Linux capabilities to add.
+	capabilities?: [...#LinuxCapability]
+	// Linux capabilities to remove, or `ALL`.
+	"drop-capabilities"?: [...#LinuxCapability]
+	// The engine's security options, such as `no-new-privileges`.
+	"security-options"?: [...#Text]
+	// Make the root file system read-only.
+	"read-only"?: bool
+	// The signal that stops the container. Default: the image's `STOPSIGNAL`, or else `SIGTERM`.
+	"stop-signal"?: #StopSignal
+	// Seconds between the stop signal and `SIGKILL`. Default: 10.
+	"stop-timeout"?: #Count
+	// Labels to set on the container.
+	labels?: {[=~"."]: string} @key("a label name")
+	// Run an init process that reaps orphaned processes. Podman needs the `catatonit` package.
+	init?: bool
+	// The working directory. Default: the image's `WORKDIR`.
+	"working-dir"?: #MachinePath
+	// Entries for `/etc/hosts`. The address `host-gateway` means the node.
+	"extra-hosts"?: [...#ExtraHost]
+	// In-memory file systems to mount.
+	tmpfs?: [...#Tmpfs]
+	// The size of `/dev/shm` in bytes. Default: the engine's.
+	"shm-size"?: #Count
+	// Process resource limits by name, such as `nofile`.
+	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
 }
 
 // A file that is part of a container's definition. Set exactly one of `source` and `content`.

@@ -131,6 +131,8 @@ type OwnSecret struct {
 	Mode  string `json:"mode,omitempty"`
 	// Given means that an operator must supply the value; it is never generated.
 	Given bool `json:"given,omitempty"`
+	// Shared gives the secret one value on all nodes.
+	Shared bool `json:"shared,omitempty"`
 	// KeyPair, if set to "x25519", makes the secret a base64-encoded private key. The module's files can get
 	// each node's public key from the ${module.nodes} reference.
 	KeyPair string `json:"key-pair,omitempty"`

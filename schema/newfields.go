@@ -31,6 +31,7 @@ func (m *Module) NewFields() []string {
 	}
 	for _, s := range m.OwnSecrets {
 		names.addFieldIfUsed("own-secrets without a path", s.Path == "")
+		names.addFieldIfUsed("own-secrets.shared", s.Shared)
 		names.addFieldIfUsed("own-secrets.owner", s.Owner != "")
 		names.addFieldIfUsed("own-secrets.mode", s.Mode != "")
 	}
@@ -50,7 +51,7 @@ func (m *Module) NewFields() []string {
 // NewFields lists the fields set in r that Mesh's first release did not have. A host rejects these fields
 // unless it has [CapabilityApplications].
 func (r Resource) NewFields() []string {
-	var names fieldNames
+	names := fieldNames(r.ReleaseFields())
 	names.addFieldIfUsed("mounts.volume", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Volume != "" }))
 	names.addFieldIfUsed("mounts.disposable", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Disposable }))
 	names.addFieldIfUsed("mounts.create", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Create }))
@@ -81,5 +82,19 @@ func (r Resource) NewFields() []string {
 		names.addFieldIfUsed("health.disable", h.Disable)
 		names.addFieldIfUsed("health without a check", h.HTTP+h.TCP+h.Path == "" && len(h.Exec) == 0 && !h.Disable && h.Interval+h.Window > 0)
 	}
+	return names
+}
+
+// ReleaseFields lists those of [Resource.NewFields] that also require [CapabilityReleases].
+func (r Resource) ReleaseFields() []string {
+	var names fieldNames
+	names.addFieldIfUsed("jobs", r.Type == TypeJob)
+	names.addFieldIfUsed("when", r.When != "")
+	names.addFieldIfUsed("schedule", r.Schedule != "")
+	names.addFieldIfUsed("time-zone", r.TimeZone != "")
+	names.addFieldIfUsed("timeout", r.Timeout != 0)
+	names.addFieldIfUsed("routes", len(r.Routes) > 0)
+	names.addFieldIfUsed("handover", r.Handover)
+	names.addFieldIfUsed("health.restart-after", r.Health != nil && r.Health.RestartAfter != 0)
 	return names
 }

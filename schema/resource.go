@@ -9,6 +9,7 @@ const (
 	TypeArchive   = "archive"
 	TypeContainer = "container"
 	TypeService   = "service"
+	TypeJob       = "job"
 )
 
 // Resource is one entry in the "resources" list of a module.json, manifest or declaration. Most fields apply
@@ -82,11 +83,25 @@ type Resource struct {
 	// entries.
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
 
+	// The following fields work only on nodes that report [CapabilityReleases].
+	Routes   []Route `json:"routes,omitempty"`    // for containers
+	When     string  `json:"when,omitempty"`      // for jobs: [WhenRelease] or empty
+	Schedule string  `json:"schedule,omitempty"`  // for jobs: a cron expression
+	TimeZone string  `json:"time-zone,omitempty"` // for jobs: the IANA time zone of Schedule; default UTC
+	Timeout  int     `json:"timeout,omitempty"`   // for jobs: seconds
+	Handover bool    `json:"handover,omitempty"`  // for services: start the new process before stopping the old one
+
 	Exec      string   `json:"exec,omitempty"` // for services: absolute path of the program
 	Args      []string `json:"args,omitempty"` // for services: the program's arguments
 	Directory string   `json:"directory,omitempty"`
 	RestartOn []string `json:"restart-on,omitempty"` // for services: restart when a resource with one of these IDs changes
 }
+
+// WhenRelease marks a job that runs once per release, before any replica changes.
+const WhenRelease = "release"
+
+// RunsImage reports whether r is a container or a job.
+func (r Resource) RunsImage() bool { return r.Type == TypeContainer || r.Type == TypeJob }
 
 // Mount attaches a path of the node (Source) or a volume of the module (Volume) to a container.
 type Mount struct {
@@ -135,6 +150,8 @@ type Health struct {
 	Path     string   `json:"path,omitempty"`    // for containers: URL path of an HTTP health check that is sent directly to the container
 	Port     int      `json:"port,omitempty"`    // container port to request Path from; default is the first published or exposed port
 	Disable  bool     `json:"disable,omitempty"` // for containers: ignore the image's HEALTHCHECK
+	// RestartAfter is the number of failed checks in a row after which a container is restarted; 0 means never.
+	RestartAfter int `json:"restart-after,omitempty"`
 }
 
 // Sealed is data encrypted to a single recipient (HPKE, X25519, base mode).

@@ -66,6 +66,7 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[ContainerFile]():   "a container's file",
 	reflect.TypeFor[Ulimit]():          "a ulimit",
 	reflect.TypeFor[Port]():            "a port",
+	reflect.TypeFor[Route]():           "a route",
 	reflect.TypeFor[Limits]():          "limits",
 	reflect.TypeFor[Health]():          "a health check",
 	reflect.TypeFor[Sealed]():          "a sealed value",

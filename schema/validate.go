@@ -170,7 +170,8 @@ func (c *checker) checkArtifacts(m *Module) {
 			c.addError(jsonPath{"artifacts", name, "base"}, "a bundle's base must be an upstream artifact; %s is %s", quote(base), prependIndefiniteArticle(baseArtifact.Kind))
 		}
 	}
-	allowedKinds := map[string][]string{TypeArchive: {KindArchive, KindBundle}, TypeContainer: {KindImage, KindUpstream, KindBundle}}
+	images := []string{KindImage, KindUpstream, KindBundle}
+	allowedKinds := map[string][]string{TypeArchive: {KindArchive, KindBundle}, TypeContainer: images, TypeJob: images}
 	for i, r := range m.Resources {
 		if r.Artifact == "" {
 			continue
@@ -219,6 +220,8 @@ func (mc moduleChecker) checkAllModuleFields() {
 		}
 	}
 	mc.checkResources(mc.at.child("resources"), mc.resources)
+	mc.checkRoutes()
+	mc.checkJobs()
 	mc.checkPaths()
 	mc.checkReferences(required)
 }
@@ -292,6 +295,9 @@ func (mc moduleChecker) checkSecrets(requiredProvisions map[string]bool) {
 		mc.rejectTemplateReferences(at, mc.ownSecrets[name].Path)
 		if s := mc.ownSecrets[name]; s.Path == "" && (s.Owner != "" || s.Mode != "") {
 			mc.addError(at, `"owner" and "mode" apply to a file; add a "path" or remove them`)
+		}
+		if mc.ownSecrets[name].Shared && mc.ownSecrets[name].KeyPair != "" {
+			mc.addError(at.child("shared"), `cannot be combined with "key-pair": each node has its own key pair`)
 		}
 		if mc.ownSecrets[name].Given && mc.ownSecrets[name].KeyPair != "" {
 			mc.addError(at.child("key-pair"), "cannot be combined with \"given\": key pairs are always generated")

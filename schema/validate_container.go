@@ -47,6 +47,9 @@ func (c *checker) validateHealthCheck(at jsonPath, r Resource) {
 	if r.Type == TypeService && (h.Path != "" || h.Disable) {
 		c.addError(at, `"path" and "disable" apply to containers; a service uses "http", "tcp" or "exec"`)
 	}
+	if h.RestartAfter != 0 && (r.Type != TypeContainer || h.Disable || r.RunOnce) {
+		c.addError(at.child("restart-after"), `applies only to a long-running container with a health check; remove it`)
+	}
 	if len(h.Status) > 0 && h.HTTP == "" && h.Path == "" {
 		c.addError(at.child("status"), `"status" applies only to "path" and "http" checks`)
 	}

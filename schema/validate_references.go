@@ -19,7 +19,7 @@ func (mc moduleChecker) checkReferences(requiredProvisions map[string]bool) {
 	for i, resource := range list.children {
 		at := appendJSONPath(mc.at.child("resources").format(), i)
 		kind := resource.objectField("type")
-		container := kind != nil && kind.text == TypeContainer
+		container := kind != nil && Resource{Type: kind.text}.RunsImage()
 		for _, field := range resource.children {
 			if !slices.Contains(literalFields, field.key) {
 				mc.checkReferencesInJSONTree(field, appendJSONPath(at, field.key), container, requiredProvisions)

@@ -148,6 +148,8 @@ func definitionNameFor(n *jsonNode, s *jsonShape, doc documentKind) string {
 			return map[bool]string{true: "ModuleArchive", false: "Archive"}[inModule]
 		case TypeContainer:
 			return map[bool]string{true: "ModuleContainer", false: "Container"}[inModule]
+		case TypeJob:
+			return map[bool]string{true: "ModuleJob", false: "JobResource"}[inModule]
 		case TypeService:
 			return "Service"
 		}

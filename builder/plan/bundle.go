@@ -20,7 +20,7 @@ func (m Module) planBundle(s *Step) (err error) {
 		return err
 	}
 	for _, res := range m.Resources {
-		s.AsImage = s.AsImage || (res.Type == schema.TypeContainer && res.Artifact == s.Name)
+		s.AsImage = s.AsImage || (res.RunsImage() && res.Artifact == s.Name)
 	}
 	base := s.Artifact.Base
 	switch upstream := m.Artifacts[base]; {
@@ -121,7 +121,7 @@ func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, e
 // That is the case when a container runs the bundle and module.json sets no entrypoint.
 func (m Module) NeedsEntrypoint(s Step) bool {
 	return len(s.Artifact.Entrypoint) == 0 && slices.ContainsFunc(m.Resources, func(r schema.Resource) bool {
-		return r.Type == schema.TypeContainer && r.Artifact == s.Name && len(r.Entrypoint) == 0
+		return r.RunsImage() && r.Artifact == s.Name && len(r.Entrypoint) == 0
 	})
 }
 

@@ -12,12 +12,16 @@ import (
 // unsupportedFields returns the resource fields that the node's host is too old to parse. They must not be
 // sent, because a single unknown field makes the host refuse the whole declaration.
 func (n Node) unsupportedFields(resources []schema.Resource) []string {
-	if slices.Contains(n.Capabilities, schema.CapabilityApplications) {
+	if slices.Contains(n.Capabilities, schema.CapabilityReleases) {
 		return nil
+	}
+	unsupported := schema.Resource.NewFields
+	if slices.Contains(n.Capabilities, schema.CapabilityApplications) {
+		unsupported = schema.Resource.ReleaseFields
 	}
 	var fields []string
 	for _, resource := range resources {
-		fields = append(fields, resource.NewFields()...)
+		fields = append(fields, unsupported(resource)...)
 	}
 	slices.Sort(fields)
 	return slices.Compact(fields)
