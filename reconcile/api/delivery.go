@@ -9,6 +9,7 @@ import (
 type PlanIn struct {
 	Nodes  []string `json:"nodes,omitempty"`
 	Behind bool     `json:"behind,omitempty"`
+	Retry  bool     `json:"retry,omitempty"` // see [PushIn.Retry]
 }
 
 // PlanOut holds one plan per node. It is empty if nothing would change.
@@ -28,6 +29,8 @@ type NodePlan struct {
 	// Pins holds the pinned modules, keyed by module name.
 	Pins     map[string]Pin `json:"pins,omitempty"`
 	Warnings []PlanWarning  `json:"warnings,omitempty"`
+	// RolledBack lists the modules whose pending version failed before. Only [PushIn.Retry] tries them again.
+	RolledBack []string `json:"rolledBack,omitempty"`
 }
 
 // PlanWarning is a consequence of a push that the operator may not expect. It does not block the push.
@@ -68,6 +71,8 @@ func Messages(blocked []Blocked) string {
 // in a conflict.
 type PushIn struct {
 	Plans map[string]string `json:"plans"`
+	// Retry tries modules again whose pending version was rolled back.
+	Retry bool `json:"retry,omitempty"`
 }
 
 // PushOut holds the push result for each node.
@@ -85,6 +90,9 @@ type NodePush struct {
 	Message    string    `json:"message,omitempty"`
 	Blocked    []Blocked `json:"blocked,omitempty"`
 	LastReport time.Time `json:"lastReport,omitzero"`
+	// Release is set if the push waits for providers, release jobs or another release. Generation is then
+	// provisional: watching it returns the generation that was eventually sent.
+	Release int64 `json:"release,omitempty"`
 }
 
 // States of a [NodePush], in addition to those of a [Node].

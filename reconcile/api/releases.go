@@ -1,0 +1,174 @@
+package api
+
+import "time"
+
+// The methods that release one module at a time.
+var (
+	ReleasePreview = Call[ReleaseIn, ReleasePlan]{"releases", "plan", "mesh:delivery:read", Query}
+	ReleaseStart   = Call[ReleaseIn, Release]{"releases", "start", "mesh:delivery:push", Mutation}
+	ReleaseWatch   = Call[ReleaseWatchIn, Release]{"releases", "watch", "mesh:delivery:read", Query}
+	ReleaseList    = Call[ReleaseListIn, ReleaseListOut]{"releases", "list", "mesh:delivery:read", Query}
+	ReleaseCancel  = Call[ReleaseRef, Release]{"releases", "cancel", "mesh:delivery:push", Mutation}
+)
+
+// WorkflowRelease is the kind of workflow that releases a module. Its input is a [ReleaseWorkflow], and its ID
+// is the release's ID in decimal.
+const WorkflowRelease = "release"
+
+// The kinds of release. Each except ReleasePush also removes the module from nodes that it is no longer
+// assigned to.
+const (
+	ReleaseDeploy   = "deploy"   // the module's desired manifest, settings and secrets, after its release jobs
+	ReleaseScale    = "scale"    // the version already deployed, on newly assigned nodes; other replicas are untouched
+	ReleaseRollback = "rollback" // an earlier manifest and settings, without release jobs
+	ReleasePush     = "push"     // created by a push; cannot be requested
+)
+
+// ReleaseIn is a request to plan or start a release. Planning changes nothing, nor does a refused start.
+type ReleaseIn struct {
+	Module string `json:"module"`
+	Kind   string `json:"kind,omitempty"` // the default is [ReleaseDeploy]
+	// Place, if set, changes the module's placement in the same transaction.
+	Place *PlaceIn `json:"place,omitempty"`
+	// To is the ID of the release that a rollback returns to. Zero selects the previous version.
+	To int64 `json:"to,omitempty"`
+	// Retry allows a release that failed before.
+	Retry bool `json:"retry,omitempty"`
+	// Hash is the hash of the reviewed plan. If it is set and outdated, the start fails with a conflict.
+	Hash   string `json:"hash,omitempty"`
+	Reason string `json:"reason,omitempty"` // shown in the history, such as "drain n2"
+}
+
+// ReleaseWorkflow starts a release from inside the controller. The release is planned when its turn comes, so
+// it includes the assignments changed by the starting transaction. If the plan is blocked, the release fails.
+type ReleaseWorkflow struct {
+	Module string
+	Kind   string // [ReleaseDeploy], the default, or [ReleaseScale]
+	By     string
+	Reason string
+	// Lost names nodes that are known to be down. No release waits for them while this one is unfinished.
+	Lost []string
+}
+
+// ReleasePlan lists the steps that a release would take. It has none if the module is up to date or blocked.
+type ReleasePlan struct {
+	Module   string        `json:"module"`
+	Kind     string        `json:"kind"`
+	Hash     string        `json:"hash"`
+	Manifest string        `json:"manifest,omitempty"` // digest of the manifest to release
+	Previous string        `json:"previous,omitempty"` // digest of the manifest deployed now
+	Nodes    []string      `json:"nodes"`              // the nodes that run the module afterwards
+	Steps    []ReleaseStep `json:"steps"`
+	Blocked  []Blocked     `json:"blocked,omitempty"` // reasons why the release cannot start
+	Warnings []PlanWarning `json:"warnings,omitempty"`
+	Placed   *PlaceOut     `json:"placed,omitempty"` // the result of [ReleaseIn.Place]
+}
+
+// The kinds of [ReleaseStep], in the order in which they run.
+const (
+	StepProvider = "provider" // start a dependency, or give a provider its new grants
+	StepJob      = "job"      // run a release job
+	StepReplica  = "replica"  // add or update a replica
+	StepPush     = "push"     // push a whole node
+	StepRemove   = "remove"   // remove a replica
+	StepRevoke   = "revoke"   // remove grants that are no longer used
+	StepRestore  = "restore"  // undo a step after a failure
+)
+
+// The states of a [ReleaseStep].
+const (
+	StepPending  = "pending"
+	StepRunning  = "running"
+	StepDone     = "done"
+	StepFailed   = "failed"
+	StepSkipped  = "skipped"  // an earlier step failed
+	StepDeferred = "deferred" // the node is unreachable, and applies the step when it returns
+)
+
+// ReleaseStep is one change on one node.
+type ReleaseStep struct {
+	Kind       string   `json:"kind"`
+	Node       string   `json:"node"`
+	Module     string   `json:"module,omitempty"`  // the module that changes, which may be a provider
+	Job        string   `json:"job,omitempty"`     // MODULE/JOB
+	Changes    []Change `json:"changes,omitempty"` // only in plans
+	State      string   `json:"state"`
+	Message    string   `json:"message,omitempty"`
+	Generation int64    `json:"generation,omitempty"`
+	Run        string   `json:"run,omitempty"` // ID of the job's run
+	Log        string   `json:"log,omitempty"` // the end of a failed job's output
+}
+
+// String describes the step for display.
+func (s ReleaseStep) String() string {
+	switch s.Kind {
+	case StepProvider:
+		return "prepare " + s.Module + " on " + s.Node
+	case StepJob:
+		return "run " + s.Job + " on " + s.Node
+	case StepReplica:
+		return "deploy " + s.Module + " on " + s.Node
+	case StepPush:
+		return "push " + s.Node
+	case StepRemove:
+		return "remove " + s.Module + " from " + s.Node
+	case StepRevoke:
+		return "revoke unused grants of " + s.Module + " on " + s.Node
+	}
+	return s.Kind + " " + s.Module + " on " + s.Node
+}
+
+// The states of a [Release].
+const (
+	ReleaseQueued      = "queued" // not started; releases of one module run one at a time
+	ReleaseRunning     = "running"
+	ReleaseRollingBack = "rolling-back"
+	ReleaseSucceeded   = "succeeded"
+	ReleaseRolledBack  = "rolled-back" // it failed or was cancelled, and the changed replicas were restored
+	ReleaseFailed      = "failed"      // it failed or was cancelled, and no replica needed restoring or one could not be restored
+)
+
+// Release is the progress or result of a release.
+type Release struct {
+	ID       int64         `json:"id"` // zero for a push in a module's history
+	Module   string        `json:"module,omitempty"`
+	Kind     string        `json:"kind"`
+	Manifest string        `json:"manifest,omitempty"`
+	Previous string        `json:"previous,omitempty"`
+	By       string        `json:"by"`
+	Reason   string        `json:"reason,omitempty"`
+	State    string        `json:"state"`
+	Message  string        `json:"message,omitempty"`
+	Steps    []ReleaseStep `json:"steps"`    // empty while queued; a failure appends restore steps
+	Revision int64         `json:"revision"` // increases with every change
+	Created  time.Time     `json:"created"`
+	Finished time.Time     `json:"finished,omitzero"`
+}
+
+// Done reports whether the release has reached its final state.
+func (r Release) Done() bool {
+	return r.State == ReleaseSucceeded || r.State == ReleaseRolledBack || r.State == ReleaseFailed
+}
+
+// ReleaseRef identifies a release.
+type ReleaseRef struct {
+	ID int64 `json:"id"`
+}
+
+// ReleaseWatchIn is a request to wait up to 10 s until a release is done or its revision exceeds After.
+type ReleaseWatchIn struct {
+	ID    int64 `json:"id"`
+	After int64 `json:"after,omitempty"`
+}
+
+// ReleaseListIn selects releases. With a module, the list includes the pushes that changed its manifest.
+type ReleaseListIn struct {
+	Module string `json:"module,omitempty"`
+	Active bool   `json:"active,omitempty"` // only unfinished releases
+	Limit  int    `json:"limit,omitempty"`  // 20 by default, at most 1000
+}
+
+// ReleaseListOut lists releases, newest first.
+type ReleaseListOut struct {
+	Releases []Release `json:"releases"`
+}
