@@ -32,6 +32,8 @@ type Job struct {
 	// Platforms lists the os/arch pairs of the mesh's nodes. It is the default for upstream artifacts that
 	// specify no platforms.
 	Platforms []string `json:"platforms,omitempty"`
+	// Environment, if set, builds the module as NAME-ENVIRONMENT, with separate caches.
+	Environment string `json:"environment,omitempty"`
 }
 
 // BuildAccess holds the credentials that one build may use. It is only ever sent sealed.

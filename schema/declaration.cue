@@ -250,8 +250,10 @@ package schema
 #Port: {
 	// The port in the container.
 	container!: #PortNumber
-	// The port on the node. Default: the same as `container`.
-	host?: int & >=0 & <=65535 @expect("a port from 1 to 65535, or 0 to use the container port")
+	// The port on the node, or `${NAME}` for the value of an integer setting. Default: the same as `container`.
+	host?: int & >=0 & <=65535 | =~"^[$][{]" @expect("a port from 1 to 65535, or 0 to use the container port")
+	// The long form of `"host": "${NAME}"`.
+	"host-setting"?: #SettingName
 	// The node's IP address to listen on. Default: all addresses.
 	address?: string
 	// The transport protocol. Default: `tcp`.

@@ -117,6 +117,10 @@ func (c *checker) allowedFields(n *jsonNode, s *jsonShape, path string, doc docu
 		set.allowed = append([]string{"kind"}, artifactFields[set.kind]...)
 	case reflect.TypeFor[ContainerFile]():
 		set.allowed = allowedContainerFileFields(doc)
+	case reflect.TypeFor[Port]():
+		if doc == documentDeclaration {
+			set.allowed = []string{"container", "host", "address", "protocol"}
+		}
 	}
 	return set
 }

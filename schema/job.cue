@@ -15,6 +15,7 @@ package schema
 	noCache?:    bool
 	access?: [#Name]: #Sealed
 	platforms?: [...#Platform]
+	environment?: #RepositoryName
 }
 
 // A path in canonical form, because the controller accepts a result only if its path equals the job's.

@@ -24,6 +24,8 @@ package schema
 	ref!:        =~"^refs/."                            @expect("a full ref such as refs/heads/main")
 	commit!:     #Hash
 	tree!:       #Hash
+
+	environment?: #RepositoryName
 }
 
 #Built: {

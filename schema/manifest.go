@@ -40,6 +40,8 @@ type Source struct {
 	Ref        string `json:"ref"`        // full git ref name, such as refs/heads/main
 	Commit     string `json:"commit"`     // git commit hash, 40 hex digits
 	Tree       string `json:"tree"`       // git tree hash of the module's directory, 40 hex digits
+	// Environment is the environment that the module was built for, if any.
+	Environment string `json:"environment,omitempty"`
 }
 
 // Built describes a built artifact.

@@ -39,6 +39,7 @@ func (m *Module) NewFields() []string {
 		for _, name := range r.NewFields() {
 			names.addFieldIfUsed(name, true)
 		}
+		names.addFieldIfUsed("host ports from settings", slices.ContainsFunc(r.Ports, func(p Port) bool { return p.HostSetting != "" }))
 		for _, value := range r.Env {
 			references, _ := References(value) // cannot fail: ParseModule has already rejected invalid ${…} references
 			names.addFieldIfUsed("secret values in env", slices.ContainsFunc(references, func(r Reference) bool { return r.SecretKey() != "" }))

@@ -122,6 +122,8 @@ type Port struct {
 	Host      int    `json:"host,omitempty"`
 	Address   string `json:"address,omitempty"`
 	Protocol  string `json:"protocol,omitempty"` // "tcp" (default) or "udp"
+	// HostSetting names the setting that supplies Host. The controller resolves it, so declarations never have it.
+	HostSetting string `json:"host-setting,omitempty"`
 }
 
 // Published returns the port number, address and protocol that the mapping occupies on the node, with

@@ -202,6 +202,9 @@ func (c *checker) checkShape(n *jsonNode, s *jsonShape, path string, doc documen
 				child.rejected = true
 				continue
 			}
+			if doc == documentModule && s.goType == reflect.TypeFor[Port]() && child.key == "host" && settingReference.MatchString(child.text) {
+				continue
+			}
 			c.checkShape(child, s.fields[child.key], childPath, doc)
 		}
 	}

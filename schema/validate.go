@@ -220,6 +220,7 @@ func (mc moduleChecker) checkAllModuleFields() {
 		}
 	}
 	mc.checkResources(mc.at.child("resources"), mc.resources)
+	mc.checkHostSettings()
 	mc.checkRoutes()
 	mc.checkJobs()
 	mc.checkPaths()

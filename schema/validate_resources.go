@@ -86,6 +86,9 @@ func (c *checker) checkPorts(at jsonPath, resources []Resource) {
 	taken := make(map[Port]string)
 	for i, r := range resources {
 		for j, p := range r.Ports {
+			if p.HostSetting != "" {
+				continue // the controller checks the port once it knows the setting's value
+			}
 			key := p.Published()
 			if holder, duplicate := taken[key]; duplicate {
 				c.addError(at.child(i, "ports", j), "port %d/%s of the node is published by %s already", key.Host, key.Protocol, quote(holder))

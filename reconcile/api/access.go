@@ -38,12 +38,16 @@ type BuildSecretIn struct {
 	URL   string `json:"url"`
 	Name  string `json:"name"`
 	Value []byte `json:"value"`
+	// Environment, if set, is the environment that has the secret, instead of the repository's own ref.
+	Environment string `json:"environment,omitempty"`
 }
 
 // BuildSecretRef names a build secret.
 type BuildSecretRef struct {
 	URL  string `json:"url"`
 	Name string `json:"name"`
+	// Environment, if set, is the environment that has the secret, instead of the repository's own ref.
+	Environment string `json:"environment,omitempty"`
 }
 
 // BuildSecret describes a build secret without its value.
@@ -51,6 +55,8 @@ type BuildSecret struct {
 	Name  string    `json:"name"`
 	SetBy string    `json:"setBy"`
 	Set   time.Time `json:"set"`
+	// Environment, if set, is the environment that has the secret, instead of the repository's own ref.
+	Environment string `json:"environment,omitempty"`
 }
 
 // BuildSecretsOut lists a repository's build secrets by name.

@@ -26,6 +26,8 @@ type ModuleStatus struct {
 
 	Seen      time.Time `json:"seen,omitzero"`      // when the catalogue saw Commit
 	Published time.Time `json:"published,omitzero"` // when the controller recorded the manifest
+
+	Environment string `json:"environment,omitempty"` // the environment that the module belongs to, if any
 }
 
 // ModuleListOut holds the status of each module, sorted by module name.

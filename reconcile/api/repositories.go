@@ -54,6 +54,8 @@ type Repository struct {
 	Credential *RepositoryCredentialInfo `json:"credential,omitempty"`
 	// Hook describes the repository's incoming webhook, if any.
 	Hook *RepositoryHookInfo `json:"hook,omitempty"`
+	// Auto is the policy for new commits: [AutoBuild], [AutoDeploy], or empty for none.
+	Auto string `json:"auto,omitempty"`
 }
 
 // RepositorySuspended is the state shown for a suspended repository, in place of its last polled state.

@@ -127,7 +127,7 @@ func removeAllBuildSecrets(ctx context.Context, tx pgx.Tx, url string) error {
 }
 
 func listBuildSecrets(ctx context.Context, q inventory.Queryer, repository int64) ([]api.BuildSecret, error) {
-	rows, err := q.Query(ctx, `SELECT name, set_by, set_at FROM mesh.build_secrets WHERE repository_id = $1 ORDER BY name`, repository)
+	rows, err := q.Query(ctx, `SELECT name, set_by, set_at, '' FROM mesh.build_secrets WHERE repository_id = $1 ORDER BY name`, repository)
 	if err != nil {
 		return nil, fmt.Errorf("list build secrets: %w", err)
 	}

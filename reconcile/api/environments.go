@@ -1,0 +1,90 @@
+package api
+
+import "time"
+
+// The API methods for environments and for acting on new commits.
+var (
+	EnvironmentPut    = Call[EnvironmentIn, Environment]{"environments", "put", "mesh:environments:write", Mutation}
+	EnvironmentList   = Call[None, EnvironmentListOut]{"environments", "list", "mesh:environments:read", Query}
+	EnvironmentAllow  = Call[EnvironmentAllowIn, Environment]{"environments", "allow", "mesh:environments:allow", Mutation}
+	EnvironmentRemove = Call[EnvironmentRemoveIn, None]{"environments", "remove", "mesh:environments:remove", Mutation}
+	RepositoryAuto    = Call[RepositoryAutoIn, None]{"repositories", "auto", "mesh:repositories:auto", Mutation}
+)
+
+// Previews is the reserved environment name of a repository's preview rule. The rule has no modules. Its ref
+// is a branch pattern, and its permissions, policy and build secrets apply to each preview.
+const Previews = "previews"
+
+// Defaults of a preview rule.
+const (
+	DefaultPreviewLimit = 5
+	DefaultPreviewGrace = 24 * time.Hour
+)
+
+// The policies for new commits.
+const (
+	AutoOff    = "off"
+	AutoBuild  = "build"
+	AutoDeploy = "deploy"
+)
+
+// EnvironmentIn creates or changes an environment of a watched repository.
+type EnvironmentIn struct {
+	URL  string `json:"url"`
+	Name string `json:"name"`
+	Ref  string `json:"ref,omitempty"` // "" follows the remote's HEAD
+	// Limit and Grace apply to [Previews]. Nil keeps the current value, which is initially the default.
+	Limit *int `json:"limit,omitempty"` // maximum number of previews
+	Grace *int `json:"grace,omitempty"` // seconds for which a removed preview's data is retained
+}
+
+// EnvironmentAllowIn grants and revokes permissions, such as "host-paths". URL is needed only if several
+// repositories have an environment of this name.
+type EnvironmentAllowIn struct {
+	URL   string   `json:"url,omitempty"`
+	Name  string   `json:"name"`
+	Allow []string `json:"allow,omitempty"`
+	Deny  []string `json:"deny,omitempty"`
+}
+
+// EnvironmentRemoveIn removes an environment's modules from all nodes. URL is needed only if several
+// repositories have an environment of this name.
+type EnvironmentRemoveIn struct {
+	URL        string `json:"url,omitempty"`
+	Name       string `json:"name"`
+	DeleteData bool   `json:"deleteData,omitempty"` // also delete volumes, databases and secrets, without a grace period
+}
+
+// RepositoryAutoIn sets the policy for new commits of a repository, or of one of its environments. An empty
+// Mode restores the default: a repository is off, and an environment follows its repository.
+type RepositoryAutoIn struct {
+	URL         string `json:"url"`
+	Environment string `json:"environment,omitempty"`
+	Mode        string `json:"mode"`
+}
+
+// Environment is a ref of a repository whose modules are registered as NAME-ENVIRONMENT.
+type Environment struct {
+	ID      int64    `json:"id"`
+	URL     string   `json:"url"`
+	Name    string   `json:"name"`
+	Ref     string   `json:"ref"`
+	Preview bool     `json:"preview,omitempty"` // created for a branch by the preview rule
+	State   string   `json:"state"`             // as in [Repository], or "removed" or "deleting"
+	Message string   `json:"message,omitempty"`
+	Commit  string   `json:"commit,omitempty"`
+	Pending bool     `json:"pending,omitempty"` // a requested poll has not finished
+	Modules []string `json:"modules"`           // includes modules that the ref no longer has
+	Allow   []string `json:"allow,omitempty"`
+	Auto    string   `json:"auto,omitempty"` // "" follows the repository's policy
+	Limit   int      `json:"limit,omitempty"`
+	Grace   int      `json:"grace,omitempty"`
+	Removed bool     `json:"removed,omitempty"`
+	// DeleteAfter is the time at which a removed environment's data is deleted, or nil if it is retained.
+	DeleteAfter *time.Time `json:"deleteAfter,omitempty"`
+}
+
+// EnvironmentListOut lists environments, sorted by URL and name.
+type EnvironmentListOut struct {
+	Environments []Environment `json:"environments"`
+}
