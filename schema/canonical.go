@@ -31,9 +31,10 @@ func Digest(data []byte) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// HashDeclaration returns the digest of the canonical declaration without its epoch, generation, hash and
-// signature, so the same desired state always has the same hash.
+// HashDeclaration returns the digest of the canonical declaration without its epoch, generation, hash, retries
+// and signature, so the same desired state always has the same hash.
 func HashDeclaration(d Declaration) (string, error) {
+	d.Retries = nil
 	content := struct {
 		Declaration
 		Epoch      *int64  `json:"epoch,omitempty"`

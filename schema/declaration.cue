@@ -14,6 +14,7 @@ package schema
 	site!: cacheImages!: [...#Text]
 	daemon?: {[string]: _}
 	signature?: #Base64
+	retries?: {[string]: #Count}
 }
 
 #HostSection: {

@@ -18,6 +18,24 @@ type Declaration struct {
 	Site       SiteSection       `json:"site"`
 	Daemon     json.RawMessage   `json:"daemon,omitempty"`
 	Signature  []byte            `json:"signature,omitempty"`
+	// Retries maps a module to the last generation that asked to retry it. A host leaves a module rolled back
+	// until its resources or its entry change. If Retries is nil, every generation retries every module. The
+	// field is not part of Hash, and requires [CapabilityReleases].
+	Retries map[string]int64 `json:"retries,omitzero"`
+}
+
+// SetRetries carries over the previous declaration's Retries, and asks the host to retry the given modules.
+// Call it after setting Generation and Modules, and before signing.
+func (d *Declaration) SetRetries(previous map[string]int64, retry ...string) {
+	d.Retries = map[string]int64{}
+	for module, generation := range previous {
+		if _, declared := d.Modules[module]; declared {
+			d.Retries[module] = generation
+		}
+	}
+	for _, module := range retry {
+		d.Retries[module] = d.Generation
+	}
 }
 
 // HostSection is the part of a declaration that configures the host. Controller extensions each contribute

@@ -1,0 +1,110 @@
+package schema
+
+import (
+	"encoding/json"
+	"strings"
+	"time"
+)
+
+// InventoryModules is a key in a report's inventory. Its value maps each module's name to its [ModuleStatus].
+// Older hosts omit it, so read it with [Report.ModuleOutcome] and [Report.ModuleReady].
+const InventoryModules = "modules"
+
+// ModuleStatus is the state of one module on a node.
+type ModuleStatus struct {
+	// Outcome is the module's result for generation [Report.Seen]: applied, rolled-back or failed. It is empty
+	// until the module's update has ended.
+	Outcome string `json:"outcome,omitempty"`
+	Cause   string `json:"cause,omitempty"`
+	// Ready is true while a version of the module, not necessarily the declared one, runs and is healthy.
+	Ready bool `json:"ready,omitempty"`
+}
+
+func (r Report) moduleStatus(module string) (ModuleStatus, bool) {
+	var all map[string]ModuleStatus
+	_ = json.Unmarshal(r.Inventory[InventoryModules], &all) // absent from an older host's report
+	status, reported := all[module]
+	return status, reported
+}
+
+// ModuleOutcome returns the result of updating or removing a module in the given generation or a later one:
+// "applied", "rolled-back", "failed", "refused", or "" if there is none yet. The failures of other modules do
+// not count. The caller must check the report's epoch.
+//
+// The host keeps retrying a module that "failed", such as one whose image it could not pull.
+func (r Report) ModuleOutcome(module string, generation int64) (outcome, cause string) {
+	status, reported := r.moduleStatus(module)
+	switch {
+	case r.Seen < generation && r.Refused >= generation:
+		return "refused", r.Cause
+	case r.Seen < generation:
+		return "", ""
+	case reported && status.Outcome != "":
+		return status.Outcome, status.Cause
+	case r.Applied >= generation:
+		return "applied", ""
+	case r.Outcome == "" || r.Refused > 0:
+		return "", ""
+	case reported: // the host failed before it reached the module
+		return r.Outcome, r.Cause
+	}
+	return r.inferModuleOutcome(module)
+}
+
+// inferModuleOutcome decides from the resource statuses whether the node's failure concerns a module.
+func (r Report) inferModuleOutcome(module string) (outcome, cause string) {
+	culprit := ModuleOf(r.Cause)
+	if culprit == module {
+		return r.Outcome, r.Cause
+	}
+	outcome, cause = r.Outcome, r.Cause
+	for _, status := range r.Resources {
+		switch owner := ModuleOf(status.ID); {
+		case owner == culprit:
+			outcome, cause = "applied", ""
+		case owner != module:
+		case strings.HasPrefix(status.Message, "rolled back"), strings.HasPrefix(status.Message, "put back"):
+			return "rolled-back", status.ID + ": " + status.Message
+		case status.Failing(), status.Message != "":
+			return "failed", status.ID + ": " + status.Message
+		}
+	}
+	return outcome, cause
+}
+
+// ModuleReady reports whether a version of the module runs on the node and is healthy. The caller must check
+// that the report is recent.
+func (r Report) ModuleReady(module string) bool {
+	if status, reported := r.moduleStatus(module); reported {
+		return status.Ready
+	}
+	found := false
+	for _, status := range r.Resources {
+		if ModuleOf(status.ID) != module {
+			continue
+		}
+		if !status.Ready() {
+			return false
+		}
+		found = true
+	}
+	return found
+}
+
+// Ready reports whether the resource is in place, runs and is healthy, or has exited successfully.
+func (s ResourceStatus) Ready() bool {
+	return s.Phase == "applied" || s.Phase == "running" || s.Phase == "stopped"
+}
+
+// InventoryRepairs is the key in a report's inventory that lists the latest [Repair] values, oldest first.
+const InventoryRepairs = "repairs"
+
+// Repair records that a host restored a resource to its declared state without being asked to.
+type Repair struct {
+	// Number increases with each repair on the node, but not necessarily by one.
+	Number   int64     `json:"number"`
+	Time     time.Time `json:"time"`
+	Resource string    `json:"resource"`
+	Action   string    `json:"action"` // create, update, start or restart
+	Cause    string    `json:"cause"`
+}
