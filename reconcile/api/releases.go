@@ -19,7 +19,7 @@ const WorkflowRelease = "release"
 // assigned to.
 const (
 	ReleaseDeploy   = "deploy"   // the module's desired manifest, settings and secrets, after its release jobs
-	ReleaseScale    = "scale"    // the version already deployed, on newly assigned nodes; other replicas are untouched
+	ReleaseScale    = "scale"    // the version already deployed, on the nodes assigned now; also stops and starts
 	ReleaseRollback = "rollback" // an earlier manifest and settings, without release jobs
 	ReleasePush     = "push"     // created by a push; cannot be requested
 )
@@ -30,6 +30,8 @@ type ReleaseIn struct {
 	Kind   string `json:"kind,omitempty"` // the default is [ReleaseDeploy]
 	// Place, if set, changes the module's placement in the same transaction.
 	Place *PlaceIn `json:"place,omitempty"`
+	// Stopped, if set, stops or starts the module in the same transaction.
+	Stopped *bool `json:"stopped,omitempty"`
 	// To is the ID of the release that a rollback returns to. Zero selects the previous version.
 	To int64 `json:"to,omitempty"`
 	// Retry allows a release that failed before.
@@ -46,8 +48,6 @@ type ReleaseWorkflow struct {
 	Kind   string // [ReleaseDeploy], the default, or [ReleaseScale]
 	By     string
 	Reason string
-	// Lost names nodes that are known to be down. No release waits for them while this one is unfinished.
-	Lost []string
 }
 
 // ReleasePlan lists the steps that a release would take. It has none if the module is up to date or blocked.
