@@ -56,6 +56,8 @@ type PlaceIn struct {
 	Latest   bool              `json:"latest,omitempty"`   // remove the pin and follow the newest manifest
 	// RelocateStateful lets a stateful module start on another node without its data.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
+	// Heal sets whether a lost stateless replica is deployed on another node without a push. Nil keeps the policy.
+	Heal *bool `json:"heal,omitempty"`
 }
 
 // PlaceOut lists the module's reservations, both placed and pending.

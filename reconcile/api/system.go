@@ -12,6 +12,8 @@ type Status struct {
 	Builders     []Builder      `json:"builders"`
 	Queue        int            `json:"queue"` // builds waiting or running
 	State        *StateWatched  `json:"state,omitempty"`
+	// Replicas holds the ready and wanted replicas of each assigned or placed module, sorted by module.
+	Replicas []ModuleReplicas `json:"replicas,omitempty"`
 }
 
 // SelfCheck is the report that `mesh doctor` prints. OK is false if any finding is an error.

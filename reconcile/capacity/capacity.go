@@ -104,7 +104,7 @@ func (c *Capacity) Extension() extension.Extension {
 		Section:        prewarmImagesSection,
 		Pools:          listUnarchivedPoolNames,
 		Projected:      listPoolsForAuthorization,
-		Gives:          extension.Ports{Capacity: c, Devices: c, Reservations: c},
+		Gives:          extension.Ports{Capacity: c, Placer: c, Devices: c, Reservations: c},
 		TenantDeleted:  c.releaseDeletedTenantCapacity,
 		SelfCheck:      checkPendingReservations,
 		Start: func(ctx context.Context, ext *extension.Context) error { // recheck device bookings and reservations after downtime
@@ -178,17 +178,20 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 			return r.Reservation, err
 		}),
 		extension.Handle(api.PoolList, extension.Options{}, func(ctx context.Context, m *mc, _ api.None) (api.PoolListOut, error) {
-			pools, err := c.listPools(ctx, m.Tx)
+			pools, err := Pools(ctx, m.Tx)
 			return api.PoolListOut{Pools: pools}, err
 		}),
-		extension.Handle(api.PoolPut, extension.Options{Validate: extension.Valid(checkPool)}, c.putPool), // needs mesh-wide permission: a pool can select any node
-		extension.Handle(api.PoolArchive, extension.Options{Resources: extension.On("pool", func(in api.PoolRef) string { return in.Name })}, c.archivePool),
+		extension.Handle(api.PoolPut, extension.Options{Validate: extension.Valid(checkPool)}, putPoolOfKnownModules), // needs mesh-wide permission: a pool can select any node
+		extension.Handle(api.PoolArchive, extension.Options{Resources: extension.On("pool", func(in api.PoolRef) string { return in.Name })}, ArchivePool),
 		extension.Handle(api.CapacityShow, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.showCapacity),
 		extension.Handle(api.CapacityUsage, extension.Options{Resources: extension.On("tenant", func(in api.UsageIn) string { return in.Tenant })}, queryTenantCapacityUsage),
-		extension.Handle(api.QuotaList, extension.Options{}, listQuotas),
+		extension.Handle(api.QuotaList, extension.Options{}, func(ctx context.Context, m *mc, _ api.None) (api.QuotaListOut, error) {
+			quotas, err := Quotas(ctx, m.Tx)
+			return api.QuotaListOut{Quotas: quotas}, err
+		}),
 		extension.Handle(api.QuotaSet, extension.Options{
 			Resources: extension.On("tenant", func(in api.Quota) string { return in.Tenant }), Validate: extension.Valid(validateQuotaLimits),
-		}, setQuota),
+		}, SetQuota),
 	}
 }
 

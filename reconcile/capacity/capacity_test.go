@@ -346,9 +346,9 @@ func TestPoolPolicyPrewarmsImages(t *testing.T) {
 	m.recordBuild("web", func(document *schema.Manifest) { image = document.Resources[0].Image })
 	mustCall(m, api.NodeLabel, api.NodeLabelIn{Node: "n1", Labels: map[string]string{"zone": "a"}})
 	mustCall(m, api.PoolPut, api.Pool{Name: "edge", Where: map[string]string{"zone": "a"}, Policy: map[string]json.RawMessage{
-		api.PolicyPrewarmImages: json.RawMessage(`["web", "registry.mesh/other@sha256:1"]`),
+		api.PolicyPrewarmImages: json.RawMessage(`["web", "registry.mesh/other:1"]`),
 	}})
-	for node, want := range map[string][]string{"n1": {image, "registry.mesh/other@sha256:1"}, "n2": nil} {
+	for node, want := range map[string][]string{"n1": {image, "registry.mesh/other:1"}, "n2": nil} {
 		section, err := m.Context().Sections(t.Context(), extension.Node{Name: node})
 		if err != nil {
 			t.Fatal(err)

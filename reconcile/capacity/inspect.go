@@ -38,7 +38,7 @@ func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodCont
 		out.Message = pendingReason
 		return out, err
 	}
-	nodes, err := c.readPoolNodes(ctx, m.Tx, "")
+	nodes, err := readPoolNodes(ctx, m.Tx, "")
 	if err != nil {
 		return out, err
 	}
@@ -75,7 +75,7 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 	if err != nil {
 		return out, err
 	}
-	all, err := c.readPoolNodes(ctx, m.Tx, "")
+	all, err := readPoolNodes(ctx, m.Tx, "")
 	if err != nil {
 		return out, err
 	}
@@ -109,7 +109,7 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 // showCapacity reports each node's capacity and the modules or reservations that currently use it.
 func (c *Capacity) showCapacity(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.CapacityOut, error) {
 	out := api.CapacityOut{Nodes: []api.NodeCapacity{}}
-	nodes, err := c.readPoolNodes(ctx, m.Tx, in.Pool)
+	nodes, err := readPoolNodes(ctx, m.Tx, in.Pool)
 	now := placement.During{From: m.Clock.Now(), To: m.Clock.Now().Add(1)}
 	for _, n := range nodes {
 		shown := api.NodeCapacity{Node: n.ID, Closed: n.Closed}

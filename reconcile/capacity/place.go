@@ -148,7 +148,7 @@ func (s *placementAttempt) describeQuotaExcess(ctx context.Context, tx pgx.Tx) (
 
 // bookBestNodes books the best available nodes, or returns the reason why none fits.
 func (c *Capacity) bookBestNodes(ctx context.Context, ext *extension.Context, tx pgx.Tx, s *placementAttempt) (pendingReason string, err error) {
-	for exact := false; ; {
+	for exact := s.predictable; ; {
 		var nodes []*placement.Node
 		switch {
 		case !exact:
@@ -410,7 +410,7 @@ func demandIncrease(newDemand, oldDemand map[string]int64) map[string]int64 {
 
 // readPoolNodes reads the nodes of the named pool, or all nodes if name is empty. It bypasses the cache and
 // takes no locks.
-func (c *Capacity) readPoolNodes(ctx context.Context, tx pgx.Tx, name string) ([]*placement.Node, error) {
+func readPoolNodes(ctx context.Context, tx pgx.Tx, name string) ([]*placement.Node, error) {
 	nodes, err := readNodes(ctx, tx, nil)
 	if err != nil || name == "" {
 		return nodes, err

@@ -91,12 +91,13 @@ func (p pool) toAPI(all []*placement.Node) api.Pool {
 	return p.Pool
 }
 
-func (c *Capacity) listPools(ctx context.Context, tx pgx.Tx) ([]api.Pool, error) {
+// Pools returns all pools with their nodes, including archived pools.
+func Pools(ctx context.Context, tx pgx.Tx) ([]api.Pool, error) {
 	pools, err := readPools(ctx, tx, `ORDER BY name`)
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := c.readPoolNodes(ctx, tx, "")
+	nodes, err := readPoolNodes(ctx, tx, "")
 	out := make([]api.Pool, len(pools))
 	for i, p := range pools {
 		out[i] = p.toAPI(nodes)
@@ -132,15 +133,14 @@ func checkPool(in api.Pool) error {
 	if in.Class == "" && in.Sharing != "" {
 		return errors.New("a pool that sets a device sharing mode must also set a device class")
 	}
-	var images []string
-	if list, ok := in.Policy[api.PolicyPrewarmImages]; ok && json.Unmarshal(list, &images) != nil {
-		return fmt.Errorf("policy: %s must be a list of module names and image references", api.PolicyPrewarmImages)
-	}
-	return nil
+	return checkPrewarmPolicy(in)
 }
 
-// putPool creates or replaces a pool. An archived pool becomes active again.
-func (c *Capacity) putPool(ctx context.Context, m *extension.MethodContext, in api.Pool) (api.Pool, error) {
+// PutPool creates or replaces a pool. An archived pool becomes active again.
+func PutPool(ctx context.Context, m *extension.MethodContext, in api.Pool) (api.Pool, error) {
+	if err := checkPool(in); err != nil {
+		return in, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
+	}
 	before, err := readPools(ctx, m.Tx, `WHERE name = $1 FOR UPDATE`, in.Name)
 	if err != nil {
 		return in, err
@@ -172,7 +172,7 @@ ON CONFLICT (name) DO UPDATE SET tenant = excluded.tenant, labels = excluded.lab
 	if err != nil {
 		return in, fmt.Errorf("save pool %s: %w", in.Name, err)
 	}
-	return c.propagatePoolChange(ctx, m, in.Name)
+	return propagatePoolChange(ctx, m, in.Name)
 }
 
 // poolPoliciesEqual compares two pool policies as decoded JSON. Comparing bytes would fail, because
@@ -188,7 +188,7 @@ func poolPoliciesEqual(a, b map[string]json.RawMessage) bool {
 
 // propagatePoolChange runs after a pool has changed. It updates the pool's authorisation data, recomputes
 // node declarations and retries pending reservations.
-func (c *Capacity) propagatePoolChange(ctx context.Context, m *extension.MethodContext, name string) (api.Pool, error) {
+func propagatePoolChange(ctx context.Context, m *extension.MethodContext, name string) (api.Pool, error) {
 	updated, err := readPool(ctx, m.Tx, name)
 	if err != nil {
 		return updated.Pool, err
@@ -196,7 +196,7 @@ func (c *Capacity) propagatePoolChange(ctx context.Context, m *extension.MethodC
 	if err := m.Authz.Upsert(ctx, m.Tx, updated.toAuthorizationResource()); err != nil {
 		return updated.Pool, err
 	}
-	all, err := c.readPoolNodes(ctx, m.Tx, "")
+	all, err := readPoolNodes(ctx, m.Tx, "")
 	if err != nil {
 		return updated.Pool, err
 	}
@@ -206,14 +206,15 @@ func (c *Capacity) propagatePoolChange(ctx context.Context, m *extension.MethodC
 	return updated.toAPI(all), scheduleReconcile(ctx, m.Context, m.Tx, time.Time{})
 }
 
-func (c *Capacity) archivePool(ctx context.Context, m *extension.MethodContext, in api.PoolRef) (api.Pool, error) {
+// ArchivePool closes a pool to new reservations.
+func ArchivePool(ctx context.Context, m *extension.MethodContext, in api.PoolRef) (api.Pool, error) {
 	if in.Name == defaultPool {
 		return api.Pool{}, &api.Error{Code: api.CodeConflict, Message: "the default pool cannot be archived: reservations without a pool use it"}
 	}
 	if _, err := m.Tx.Exec(ctx, `UPDATE mesh.pools SET archived_at = mesh.mesh_now() WHERE name = $1 AND archived_at IS NULL`, in.Name); err != nil {
 		return api.Pool{}, fmt.Errorf("archive pool %s: %w", in.Name, err)
 	}
-	return c.propagatePoolChange(ctx, m, in.Name)
+	return propagatePoolChange(ctx, m, in.Name)
 }
 
 // poolForReservation returns the requested pool. It fails if the pool is archived or belongs to another

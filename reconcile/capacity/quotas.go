@@ -104,25 +104,29 @@ func validateQuotaLimits(in api.Quota) error {
 	return nil
 }
 
-func listQuotas(ctx context.Context, c *extension.MethodContext, _ api.None) (api.QuotaListOut, error) {
-	out := api.QuotaListOut{Quotas: []api.Quota{}}
-	rows, err := c.Tx.Query(ctx, `SELECT tenant, limits FROM mesh.quotas ORDER BY tenant`)
+// Quotas returns every tenant's quota and current use.
+func Quotas(ctx context.Context, tx pgx.Tx) ([]api.Quota, error) {
+	out := []api.Quota{}
+	rows, err := tx.Query(ctx, `SELECT tenant, limits FROM mesh.quotas ORDER BY tenant`)
 	if err != nil {
 		return out, fmt.Errorf("read quotas: %w", err)
 	}
 	quotas, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (q api.Quota, err error) { return q, row.Scan(&q.Tenant, &q.Limits) })
 	for _, q := range quotas {
-		if q.Used, err = reservedTotals(ctx, c.Tx, q.Tenant); err != nil {
+		if q.Used, err = reservedTotals(ctx, tx, q.Tenant); err != nil {
 			break
 		}
-		out.Quotas = append(out.Quotas, q)
+		out = append(out, q)
 	}
 	return out, err
 }
 
-// setQuota replaces a tenant's quota, or removes it if the request has no limits. Booked reservations are
+// SetQuota replaces a tenant's quota, or removes it if the request has no limits. Booked reservations are
 // not affected.
-func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (api.Quota, error) {
+func SetQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (api.Quota, error) {
+	if err := validateQuotaLimits(in); err != nil {
+		return in, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
+	}
 	sql, args := `DELETE FROM mesh.quotas WHERE tenant = $1`, []any{in.Tenant}
 	if len(in.Limits) > 0 {
 		sql = `INSERT INTO mesh.quotas (tenant, limits) VALUES ($1, $2) ON CONFLICT (tenant) DO UPDATE SET limits = excluded.limits`

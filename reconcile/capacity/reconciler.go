@@ -72,7 +72,9 @@ WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pi
 	for _, step := range steps {
 		failed = append(failed, c.forEachReservation(ctx, run, began, step.do, step.query, step.args...))
 	}
-	failed = append(failed, run.Tx(ctx, func(tx pgx.Tx) error { return scheduleNextReconcile(ctx, run.Context, tx) }))
+	failed = append(failed, run.Tx(ctx, func(tx pgx.Tx) error {
+		return errors.Join(recomposeAfterPrewarmedBuild(ctx, run.Context, tx), scheduleNextReconcile(ctx, run.Context, tx))
+	}))
 	return extension.Done, errors.Join(failed...)
 }
 
@@ -360,7 +362,7 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 	if err != nil || len(bound) == 0 {
 		return nil, err
 	}
-	all, err := c.readPoolNodes(ctx, tx, "")
+	all, err := readPoolNodes(ctx, tx, "")
 	nodes, destinations := slices.Clone(all), map[string]api.Instead{}
 	for i := range bound {
 		r := &bound[i]

@@ -78,9 +78,13 @@ WHERE r.module = $1 AND r.replica AND r.pool = $2 AND r.ended_at IS NULL ORDER B
 // newReplica returns the reservation for a new replica. It copies the requirements and settings of the first
 // existing replica, if any, and then overrides them with the values in spec.
 func newReplica(existing []reservation, spec replicaSpec) reservation {
-	r := reservation{Reservation: api.Reservation{Module: spec.Module}, replica: true}
+	r := reservation{Reservation: api.Reservation{Module: spec.Module}, replica: true, predictable: spec.predictable}
 	if len(existing) > 0 {
 		r.Wanted, r.assignment = existing[0].Wanted, existing[0].assignment
+		r.heal = existing[0].heal && !spec.replace
+	}
+	if spec.Heal != nil {
+		r.heal = *spec.Heal
 	}
 	if spec.Wanted != nil {
 		r.Wanted = *spec.Wanted
@@ -98,6 +102,17 @@ func (c *Capacity) putPlacement(ctx context.Context, m *extension.MethodContext,
 	return c.syncReplicas(ctx, m, replicaSpec{PlaceIn: in})
 }
 
+// Update implements [extension.Placer].
+func (c *Capacity) Update(ctx context.Context, m *extension.MethodContext, in api.PlaceIn) (api.PlaceOut, error) {
+	if err := validatePlacement(in); err != nil {
+		return api.PlaceOut{}, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
+	}
+	if err := errors.Join(inventory.LockAssignments(ctx, m.Tx), checkPlacementNamesExist(ctx, m.Tx, in)); err != nil {
+		return api.PlaceOut{}, err
+	}
+	return c.syncReplicas(ctx, m, replicaSpec{PlaceIn: in, predictable: true})
+}
+
 // Place creates or replaces a module's placement in a pool. Unlike putPlacement, it replaces the settings,
 // bindings and pin instead of merging them.
 func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in api.PlaceIn) (api.PlaceOut, error) {
@@ -107,13 +122,14 @@ func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return api.PlaceOut{}, err
 	}
-	return c.syncReplicas(ctx, &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{in, true})
+	return c.syncReplicas(ctx, &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{PlaceIn: in, replace: true})
 }
 
 // Placements lists the modules whose nodes the scheduler chooses, with one entry per module and pool.
 func (c *Capacity) Placements(ctx context.Context, q extension.Queryer) ([]api.PlaceIn, error) {
 	rows, err := q.Query(ctx, `
-SELECT DISTINCT ON (r.module, r.pool) r.module, r.pool, r.tenant, r.wanted, r.starts_at > mesh.mesh_now(), count(*) OVER (PARTITION BY r.module, r.pool),
+SELECT DISTINCT ON (r.module, r.pool) r.module, r.pool, r.tenant, r.wanted, nullif(r.heal, false),
+  r.starts_at > mesh.mesh_now(), count(*) OVER (PARTITION BY r.module, r.pool),
   CASE WHEN a.node IS NULL THEN r.assignment
     ELSE jsonb_build_object('settings', a.settings, 'bindings', a.bindings, 'at', a.pinned, 'rolledBack', a.rolled_back) END
 FROM mesh.reservations r LEFT JOIN mesh.allocations l ON l.reservation = r.id
@@ -126,7 +142,7 @@ WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL
 		in.Wanted, in.Replicas = &api.Wanted{}, new(int)
 		var later bool
 		var as api.Assignment
-		err = row.Scan(&in.Module, &in.Pool, &in.Tenant, in.Wanted, &later, in.Replicas, &as)
+		err = row.Scan(&in.Module, &in.Pool, &in.Tenant, in.Wanted, &in.Heal, &later, in.Replicas, &as)
 		if in.Settings, in.Bindings = as.Settings, as.Bindings; as.RolledBack == "" { // include the pinned manifest only if the user chose it, not if a rollback set it
 			in.At = as.At
 		}
@@ -145,7 +161,8 @@ WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL
 // replicaSpec is the desired state of a module's replicas.
 type replicaSpec struct {
 	api.PlaceIn
-	replace bool // overwrite the existing settings, bindings and pin, instead of merging the requested ones into them
+	replace     bool // overwrite the existing settings, bindings and pin, instead of merging the requested ones into them
+	predictable bool // see [extension.Placer]
 }
 
 // syncReplicas creates, updates and removes a module's replicas in a pool to match spec. The caller must hold
@@ -189,6 +206,11 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	if existing, err = c.scaleDown(ctx, m, existing, next, wanted); err != nil {
 		return out, err
 	}
+	if spec.Wanted != nil && wanted == len(existing) {
+		if err := checkStartCanBeDelayed(existing, spec.Wanted.From, m.Clock.Now()); err != nil {
+			return out, err
+		}
+	}
 	for i := range existing {
 		r := &existing[i]
 		if err := c.updateReplica(ctx, m, r, next.Wanted, spec); err != nil {
@@ -203,7 +225,19 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 		}
 		out.Reservations = append(out.Reservations, r.Reservation)
 	}
-	return out, nil
+	return out, setHealPolicy(ctx, m, next)
+}
+
+// checkStartCanBeDelayed refuses a future start time that would apply to no replica.
+func checkStartCanBeDelayed(replicas []reservation, from, now time.Time) error {
+	if len(replicas) == 0 || !from.After(now) || slices.ContainsFunc(replicas, func(r reservation) bool { return r.State != api.ReservationBound }) {
+		return nil
+	}
+	module := replicas[0].Module
+	return &api.Error{
+		Code: api.CodeConflict, Message: "from: all replicas of " + module + " have already started",
+		Remedy: "raise --replicas to add some that start later, or remove them first: mesh place " + module + " --replicas 0",
+	}
 }
 
 // endReplicasOnManualNodes releases a module's reservations on the nodes listed in manual, and returns the
@@ -311,7 +345,7 @@ func (in replicaSpec) applyToAssignment(a api.Assignment) api.Assignment {
 // there if the node meets the new requirements. Updating such a replica fails if no node meets them.
 func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext, r *reservation, wanted api.Wanted, in replicaSpec) error {
 	assignment, starts := in.applyToAssignment(r.assignment), r.starts
-	if now := m.Clock.Now(); starts.After(now) { // not started yet, so the start time can change
+	if now := m.Clock.Now(); starts.After(now) || r.State != api.ReservationBound && wanted.From.After(now) { // not started yet, so the start time can change
 		next := reservation{Reservation: api.Reservation{Wanted: wanted}}
 		next.setStartTime(now)
 		starts = next.starts

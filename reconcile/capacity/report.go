@@ -7,12 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -111,46 +109,4 @@ ON CONFLICT (image, node) DO UPDATE SET ready = true`, node, images)
 func hasImageCacheTable(ctx context.Context, tx pgx.Tx) (exists bool, err error) {
 	err = tx.QueryRow(ctx, `SELECT to_regclass('mesh.node_image_cache') IS NOT NULL`).Scan(&exists)
 	return exists, err
-}
-
-// prewarmImagesSection returns the part of a node's declaration that lists the images to pull in advance.
-func prewarmImagesSection(ctx context.Context, ext *extension.Context, node extension.Node) (s extension.Section, err error) {
-	err = ext.Transact(ctx, func(tx pgx.Tx) error {
-		s.Site.CacheImages, err = imagesToPrewarm(ctx, tx, node)
-		return err
-	})
-	return s, err
-}
-
-// imagesToPrewarm returns the images that a node should pull in advance, according to the policies of its
-// pools. A module name in a policy expands to that module's images.
-func imagesToPrewarm(ctx context.Context, tx pgx.Tx, node extension.Node) ([]string, error) {
-	pools, err := readPools(ctx, tx, `WHERE archived_at IS NULL AND policy ? $1 ORDER BY name`, api.PolicyPrewarmImages)
-	if err != nil || len(pools) == 0 {
-		return nil, err
-	}
-	nodes, err := readNodes(ctx, tx, []string{node.Name})
-	if err != nil || len(nodes) == 0 {
-		return nil, err
-	}
-	var images []string
-	for _, p := range pools {
-		var wanted []string
-		if !p.contains(nodes[0]) || json.Unmarshal(p.Policy[api.PolicyPrewarmImages], &wanted) != nil {
-			continue
-		}
-		for _, entry := range wanted {
-			if !namePattern.MatchString(entry) {
-				images = append(images, entry)
-				continue
-			}
-			needs, _, err := loadRequirements(ctx, tx, entry, "")
-			if err != nil {
-				return nil, err
-			}
-			images = append(images, needs.images...)
-		}
-	}
-	slices.Sort(images)
-	return slices.Compact(images), nil
 }

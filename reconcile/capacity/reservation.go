@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"slices"
 	"strings"
@@ -30,6 +31,7 @@ type reservation struct {
 	api.Reservation
 	replica    bool           // counts towards the module's replica count
 	assignment api.Assignment // the module's settings, bindings and pin; kept when the module moves to another node
+	heal       bool           // if the replica loses its node, it is deployed elsewhere without a push
 	demand     map[string]int64
 	seed       int64 // seeds the random choice among the best nodes
 	starts     time.Time
@@ -39,8 +41,10 @@ type reservation struct {
 	// background is true if a reconciler is choosing the reservation's nodes, and false during an API call. A
 	// reconciler may use node data cached by another transaction.
 	background bool
-	loadedPool *pool // nil if the pool has not been read yet
-	unsaved    bool  // the row has not been inserted yet
+	// predictable is true if the nodes must be chosen immediately, and the same way in a dry run.
+	predictable bool
+	loadedPool  *pool // nil if the pool has not been read yet
+	unsaved     bool  // the row has not been inserted yet
 }
 
 // period returns the time range that the reservation covers.
@@ -176,6 +180,9 @@ func newRandomID() string { return strings.ToLower(rand.Text()[:10]) }
 func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	now := ext.Clock.Now()
 	r.ID, r.Created, r.searchStarted, r.seed = newRandomID(), now, time.Now(), int64(c.config.Seed()>>1)
+	if r.predictable {
+		r.seed = int64(crc32.ChecksumIEEE([]byte(r.Module)))
+	}
 	r.Wanted.Pool = poolNameOrDefault(r.Wanted)
 	r.setStartTime(now)
 	r.starts, r.Wanted.To = r.starts.Truncate(time.Microsecond), r.Wanted.To.Truncate(time.Microsecond) // truncate to the precision that PostgreSQL stores
@@ -197,7 +204,7 @@ func (c *Capacity) createReservation(ctx context.Context, ext *extension.Context
 		}
 	}
 	r.State = api.ReservationPending
-	if c.config.Placer == PlacerPoolLease && r.Wanted.Gang == 0 {
+	if c.config.Placer == PlacerPoolLease && r.Wanted.Gang == 0 && !r.predictable {
 		r.State = api.ReservationQueued
 	}
 	r.unsaved = true

@@ -141,11 +141,14 @@ func (c *composer) composeModule(placed Placed) {
 
 func (c *composer) addModule(name, digest string, resources []schema.Resource) {
 	c.digests[name] = digest
-	if len(resources) > 0 {
-		c.groups[name] = resources
-	}
 	for _, resource := range resources {
 		c.owners.addResource(name, resource)
+	}
+	if slices.Contains(c.input.Mesh.Stopped, name) {
+		resources = WithoutWorkloads(resources)
+	}
+	if len(resources) > 0 {
+		c.groups[name] = resources
 	}
 }
 

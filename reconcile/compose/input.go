@@ -52,6 +52,7 @@ type Mesh struct {
 	Assignments []Assignment
 	Manifests   map[string]Manifest // newest manifest of each module, keyed by module name
 	InUse       []InUse
+	Stopped     []string // modules that stay assigned but run nothing
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]
 }

@@ -26,6 +26,8 @@ type Ports struct {
 	Inventory Inventory
 	// Capacity manages reservations on nodes.
 	Capacity Capacity
+	// Placer changes a module's replicas.
+	Placer Placer
 	// Devices books the devices that modules claim.
 	Devices Devices
 	// Secrets stores values that must not appear in the database as plain text.

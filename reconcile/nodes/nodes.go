@@ -5,6 +5,7 @@ package nodes
 import (
 	"context"
 	"embed"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -66,10 +67,14 @@ func updateNodeHealth(ctx context.Context, c *extension.Context, tx pgx.Tx, repo
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("read the stored health status for node %s: %w", report.Node, err)
 	}
+	var machine schema.Machine
+	_ = json.Unmarshal(report.Inventory[schema.InventoryMachine], &machine) // older hosts report no session
 	_, err = tx.Exec(ctx, `
-INSERT INTO mesh.node_health (node, healthy, cause) VALUES ($1, $2, left($3, 2000))
-ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.cause, silent = false, silent_since = NULL, heard = excluded.heard`,
-		report.Node, current.healthy, current.cause)
+INSERT INTO mesh.node_health AS h (node, healthy, cause, session) VALUES ($1, $2, left($3, 2000), $4)
+ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.cause, silent = false, silent_since = NULL,
+  heard = excluded.heard, session = excluded.session,
+  resumed_at = CASE WHEN h.session <> $4 OR h.heard < excluded.heard - $5::interval THEN excluded.heard ELSE h.resumed_at END`,
+		report.Node, current.healthy, current.cause, machine.Session, reportOverdue)
 	if err != nil {
 		return fmt.Errorf("store the health status for node %s: %w", report.Node, err)
 	}

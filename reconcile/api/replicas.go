@@ -1,0 +1,37 @@
+package api
+
+import "time"
+
+// UnreachableAfter is how old a node's last report may be before its replicas stop counting as ready. It allows
+// for two missed reports.
+const UnreachableAfter = 35 * time.Second
+
+// ModuleReplicas compares the replicas that a module should have with what its nodes report.
+type ModuleReplicas struct {
+	Module  string    `json:"module"`
+	Ready   int       `json:"ready"`             // replicas that are healthy on a reachable node
+	Wanted  int       `json:"wanted"`            // assignments, plus replicas that are waiting for a node; 0 if stopped
+	Stopped bool      `json:"stopped,omitempty"` // an operator stopped the module
+	Heal    bool      `json:"heal,omitempty"`    // lost replicas are replaced automatically
+	Nodes   []Replica `json:"nodes"`
+}
+
+// Replica is the state of a module on one node.
+type Replica struct {
+	Node     string `json:"node,omitempty"`     // empty while the replica is waiting for a node
+	State    string `json:"state"`              // ready, starting, failing, pending, unreachable, unplaced or stopped
+	Manifest string `json:"manifest,omitempty"` // digest of the manifest that the node runs
+	Restarts int    `json:"restarts,omitempty"`
+	Message  string `json:"message,omitempty"`
+}
+
+// The states of a [Replica].
+const (
+	ReplicaReady       = "ready"
+	ReplicaStarting    = "starting"
+	ReplicaFailing     = "failing"
+	ReplicaPending     = "pending" // assigned, but not deployed
+	ReplicaUnreachable = "unreachable"
+	ReplicaUnplaced    = "unplaced"
+	ReplicaStopped     = "stopped"
+)

@@ -1,0 +1,24 @@
+package compose
+
+import (
+	"slices"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// WithoutWorkloads returns the resources that a stopped module keeps: all but its containers, services and jobs.
+func WithoutWorkloads(resources []schema.Resource) []schema.Resource {
+	var kept []schema.Resource
+	removed := map[string]bool{}
+	for _, r := range resources {
+		if r.RunsImage() || r.Type == schema.TypeService {
+			removed[r.ID] = true
+		} else {
+			kept = append(kept, r)
+		}
+	}
+	for i := range kept {
+		kept[i].After = slices.DeleteFunc(slices.Clone(kept[i].After), func(id string) bool { return removed[id] })
+	}
+	return kept
+}
