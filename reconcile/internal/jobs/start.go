@@ -1,0 +1,92 @@
+package jobs
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// reportGrace is how long after a job's timeout its node may take to report the outcome.
+const reportGrace = 2 * time.Minute
+
+// Request describes a run to [Start].
+type Request struct {
+	Key  string // optional idempotency key, unique in the mesh
+	Job  string // <module>/<job>
+	Node string
+	// Resources holds the module's resources as composed for Node, including the job. They need not have been
+	// pushed. Resources of other modules are ignored.
+	Resources []schema.Resource
+	Trigger   string // such as [api.TriggerRelease]
+	By        string
+	// WakeKind and WakeKey name work to enqueue in the transaction that ends the run. They are optional.
+	WakeKind, WakeKey string
+}
+
+// Start creates a run. If a run with the request's key exists, Start returns its current state instead.
+//
+// The run waits for earlier runs of the same job, starts at most once, and always ends, if necessary as
+// [api.JobUnknown].
+func Start(ctx context.Context, c *extension.Context, tx pgx.Tx, r Request) (api.JobRun, error) {
+	if err := lockJob(ctx, tx, r.Job); err != nil {
+		return api.JobRun{}, err
+	}
+	existing, err := queryRuns(ctx, tx, `WHERE key = $1`, r.Key)
+	if err != nil {
+		return api.JobRun{}, err
+	}
+	if len(existing) > 0 {
+		return existing[0], nil
+	}
+	in, err := r.payload()
+	if err != nil {
+		return api.JobRun{}, err
+	}
+	module, job, _ := strings.Cut(r.Job, "/")
+	maxDuration := in.Job.JobTimeout() + time.Duration(in.Job.StopTimeout)*time.Second + reportGrace
+	run, err := scanRun(tx.QueryRow(ctx, `
+INSERT INTO mesh.job_runs (id, key, module, job, node, trigger, requested_by, wake_kind, wake_key, payload, max_duration)
+VALUES ($1, nullif($2, ''), $3, $4, $5, $6, $7, $8, $9, $10, $11) RETURNING `+runColumns,
+		in.Run, r.Key, module, job, r.Node, r.Trigger, r.By, r.WakeKind, r.WakeKey, in, maxDuration))
+	if err != nil {
+		return run, fmt.Errorf("create a run of job %s: %w", r.Job, err)
+	}
+	return run, c.Work.Enqueue(ctx, tx, workAdvance, r.Job, time.Time{})
+}
+
+func (r Request) payload() (command.StartJobIn, error) {
+	in := command.StartJobIn{Run: strings.ToLower(rand.Text()[:12])}
+	at := slices.IndexFunc(r.Resources, func(job schema.Resource) bool { return job.ID == r.Job && job.Type == schema.TypeJob })
+	if at < 0 {
+		return in, fmt.Errorf("start job %s: it is not among the resources composed for node %s", r.Job, r.Node)
+	}
+	in.Job = r.Resources[at]
+	for _, resource := range r.Resources {
+		if resource.Path != "" && schema.ModuleOf(resource.ID) == schema.ModuleOf(r.Job) {
+			in.Paths = append(in.Paths, resource)
+		}
+	}
+	return in, nil
+}
+
+// ReleaseJobs returns the IDs of a module's release jobs in the order in which they must run. The resources
+// must be in a declaration's order.
+func ReleaseJobs(module string, resources []schema.Resource) []string {
+	var ids []string
+	for _, r := range resources {
+		if r.When == schema.WhenRelease && schema.ModuleOf(r.ID) == module {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
+}

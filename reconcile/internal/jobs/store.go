@@ -1,0 +1,48 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+const runColumns = `id, module, job, node, trigger, requested_by, state, exit_code, message, created_at, started_at, ended_at`
+
+// scanRun scans runColumns, followed by any further columns.
+func scanRun(row pgx.Row, further ...any) (r api.JobRun, err error) {
+	var started, ended pgtype.Timestamptz
+	columns := []any{&r.ID, &r.Module, &r.Job, &r.Node, &r.Trigger, &r.By, &r.State, &r.ExitCode, &r.Message, &r.Created, &started, &ended}
+	err = row.Scan(append(columns, further...)...)
+	r.Started, r.Ended = started.Time, ended.Time
+	return r, err
+}
+
+func queryRuns(ctx context.Context, q extension.Queryer, clauses string, args ...any) ([]api.JobRun, error) {
+	rows, err := q.Query(ctx, `SELECT `+runColumns+` FROM mesh.job_runs `+clauses, args...)
+	if err != nil {
+		return nil, fmt.Errorf("list job runs: %w", err)
+	}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.JobRun, error) { return scanRun(row) })
+}
+
+// Get returns a run.
+func Get(ctx context.Context, q extension.Queryer, id string) (api.JobRun, error) {
+	run, err := scanRun(q.QueryRow(ctx, `SELECT `+runColumns+` FROM mesh.job_runs WHERE id = $1`, id))
+	if err != nil {
+		return run, fmt.Errorf("read job run %s: %w", id, err)
+	}
+	return run, nil
+}
+
+// lockJob serialises the transactions that change the runs of a job, given as <module>/<job>.
+func lockJob(ctx context.Context, tx pgx.Tx, job string) error {
+	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtextextended('mesh.job/' || $1, 0))`, job); err != nil {
+		return fmt.Errorf("lock job %s: %w", job, err)
+	}
+	return nil
+}
