@@ -19,12 +19,12 @@ type Module struct {
 
 // OfModule returns the graph vertex for a parsed module.json.
 func OfModule(m *schema.Module) Module {
-	return Module{Name: m.Name, Provides: m.Provides, Requires: m.Requires}
+	return Module{Name: m.Name, Provides: m.Provides, Requires: schema.Requirements(m.Requires, m.Resources)}
 }
 
 // OfManifest returns the graph vertex for a built module.
 func OfManifest(m *schema.Manifest) Module {
-	return Module{Name: m.Module, Provides: m.Provides, Requires: m.Requires}
+	return Module{Name: m.Module, Provides: m.Provides, Requires: schema.Requirements(m.Requires, m.Resources)}
 }
 
 // Graph is an immutable dependency graph of modules.

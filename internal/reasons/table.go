@@ -130,6 +130,8 @@ var HeldBack = Group{
 		{"Unresolved", "a requirement has no provider", "build and assign a provider; mesh graph MODULE"},
 		{"Ambiguous", "a requirement has several providers", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
 		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},
+		{"HostNameTaken", "another module has the host name of a route", "use another host name, or mesh route share HOST MODULE MODULE"},
+		{"RouteInvalid", "a route is invalid once its settings are expanded", "correct the route in module.json, or the setting that it uses"},
 		{"ClaimHeld", "another module on the node holds the same claim or published port", "mesh unassign the other module, or publish another port"},
 		{
 			"DeviceUnavailable", "the devices that the module claims are missing, held by others or beyond its tenant's quota",

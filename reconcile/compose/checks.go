@@ -111,7 +111,7 @@ func (c *composer) qualifyResource(module string, resource schema.Resource, file
 	if resource.After = slices.Compact(after); len(resource.After) == 0 {
 		resource.After = nil
 	}
-	return resource
+	return c.connectToIngress(resource)
 }
 
 // checkCompatibility checks a manifest against the node's schema version, capabilities, platform and existing

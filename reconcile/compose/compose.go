@@ -45,6 +45,7 @@ type composer struct {
 	claims             map[string]string
 	groups             map[string][]schema.Resource // composed resources, keyed by module name
 	depends            map[string][]string          // for each module, the modules on this node that provide its requirements
+	routes             []RouteClaim                 // of the modules composed so far
 	digests            map[string]string
 	usesPrivateAddress map[string]bool // IDs of the resources that use ${node.private-address}
 	blocked            []api.Blocked
@@ -123,7 +124,7 @@ func (c *composer) composeModule(placed Placed) {
 	}
 	resources, blocked := c.buildResources(placed)
 	if len(blocked) == 0 {
-		blocked = c.owners.findConflicts(name, resources)
+		blocked = append(c.owners.findConflicts(name, resources), c.checkRoutes(name, resources)...)
 	}
 	if len(blocked) > 0 {
 		c.blocked = append(c.blocked, blocked...)
@@ -141,6 +142,7 @@ func (c *composer) composeModule(placed Placed) {
 
 func (c *composer) addModule(name, digest string, resources []schema.Resource) {
 	c.digests[name] = digest
+	c.routes = append(c.routes, routeClaims(name, resources)...)
 	for _, resource := range resources {
 		c.owners.addResource(name, resource)
 	}

@@ -52,7 +52,8 @@ type Mesh struct {
 	Assignments []Assignment
 	Manifests   map[string]Manifest // newest manifest of each module, keyed by module name
 	InUse       []InUse
-	Stopped     []string // modules that stay assigned but run nothing
+	Stopped     []string            // modules that stay assigned but run nothing
+	HostNames   map[string]HostName // the host names that are routed or shared
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]
 }

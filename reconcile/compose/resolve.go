@@ -67,7 +67,7 @@ func Resolve(mesh Mesh, node string) Resolution {
 	var out Resolution
 	for _, name := range slices.Sorted(maps.Keys(r.assignments)) {
 		placed := Placed{Assignment: r.assignments[name], Brought: r.dependencies[name], Bindings: map[string]Binding{}}
-		for _, requirement := range r.manifestFor(placed.Assignment).Requires {
+		for _, requirement := range r.requirementsOf(placed.Assignment) {
 			binding, blocked := r.chooseProviderForRequirement(placed.Assignment, requirement.Name)
 			switch {
 			case binding != nil:
@@ -97,9 +97,9 @@ func newResolver(mesh Mesh, node string) *resolver {
 	return r
 }
 
-func (r *resolver) manifestFor(a Assignment) schema.Manifest {
+func (r *resolver) requirementsOf(a Assignment) []schema.Requirement {
 	manifest, _ := r.mesh.Manifest(a)
-	return manifest.Document
+	return schema.Requirements(manifest.Document.Requires, manifest.Document.Resources)
 }
 
 func (b Binding) providerName() string {
@@ -116,7 +116,7 @@ func (r *resolver) addDependencies() {
 	for {
 		add := map[string]bool{}
 		for _, assignment := range r.assignments {
-			for _, requirement := range r.manifestFor(assignment).Requires {
+			for _, requirement := range r.requirementsOf(assignment) {
 				module := r.dependencyToAdd(assignment, requirement)
 				// If the provider module is already assigned, keep that assignment, even if it is pinned to a
 				// version that does not offer the required provision.
@@ -259,6 +259,9 @@ func (r *resolver) explainUnmetRequirement(assignment Assignment, provision stri
 		return explainAmbiguousRequirement(assignment, provision, known, known[0]+"@"+r.node)
 	}
 	remedy := fmt.Sprintf("build and assign a module that provides %s", provision)
+	if provision == schema.IngressProvision {
+		remedy = "routes need the module ingress: mesh build --behind"
+	}
 	if provisions := r.mesh.Manifests[provision].Document.Provides; len(provisions) > 0 {
 		remedy = fmt.Sprintf("%s is a module; require its provision %s instead", provision, provisions[0].Name)
 	}

@@ -123,6 +123,9 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 		if err := validateAssignment(mesh, node, manifest, in); err != nil {
 			return out, err
 		}
+		if err := checkAssignedRoutes(mesh, manifest, assignment, origin); err != nil {
+			return out, err
+		}
 	}
 	if err := PutAssignment(ctx, tx, assignment); err != nil {
 		return out, err

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Origins record who created an assignment: an operator, the scheduler, the installer or dependency
@@ -127,6 +128,10 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 		}
 		needed := map[string]bool{}
 		for _, node := range mesh.Nodes {
+			// The ingress stays until an operator removes it, because DNS may still point at the node.
+			if mesh.IsIngress(schema.IngressModule, node.Name) {
+				needed[schema.IngressModule+"@"+node.Name] = true
+			}
 			for _, placed := range compose.Resolve(mesh, node.Name).Modules {
 				for _, binding := range placed.Bindings {
 					if binding.Module != placed.Assignment.Module {

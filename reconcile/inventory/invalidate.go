@@ -44,6 +44,7 @@ func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 func InvalidateUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
 	err := scheduleRecomposeByQuery(ctx, c, tx, providedSQL+`
 SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consumersSQL+`(SELECT name FROM provided))
+  OR EXISTS (SELECT FROM provided WHERE name = '`+schema.IngressProvision+`') AND module IN (`+routedModulesSQL+`)
   OR EXISTS (SELECT FROM provided WHERE name = $2) AND module IN (`+nodeListUsersSQL+` AND module IN (
     SELECT module FROM mesh.assignments WHERE node IN (SELECT node FROM mesh.assignments WHERE module = ANY($1))))`, []string{module}, compose.PrivateNetwork)
 	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // rerun the scheduler: a reservation may be waiting for the module's build

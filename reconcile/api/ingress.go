@@ -1,0 +1,116 @@
+package api
+
+import "time"
+
+// API methods for routes and their certificates.
+var (
+	RouteList  = Call[None, RouteListOut]{"routes", "list", "mesh:routes:read", Query}
+	RouteShare = Call[SharedHost, None]{"routes", "share", "mesh:routes:share", Mutation}
+
+	CertificateList   = Call[None, CertificateListOut]{"certificates", "list", "mesh:certificates:read", Query}
+	CertificateCA     = Call[None, CertificateCAOut]{"certificates", "ca", "mesh:certificates:read", Query}
+	CertificatePut    = Call[CertificatePutIn, Certificate]{"certificates", "put", "mesh:certificates:write", Mutation}
+	CertificateRemove = Call[CertificateRef, None]{"certificates", "remove", "mesh:certificates:write", Mutation}
+	CertificateRenew  = Call[CertificateRef, None]{"certificates", "renew", "mesh:certificates:write", Mutation}
+	CertificateACME   = Call[CertificateACMEIn, None]{"certificates", "acme", "mesh:certificates:write", Mutation}
+)
+
+// RouteListOut lists the deployed routes, sorted by host and path, and the ingresses that serve them.
+type RouteListOut struct {
+	Routes      []Route      `json:"routes"`
+	Ingresses   []Ingress    `json:"ingresses"`
+	SharedHosts []SharedHost `json:"sharedHosts"`
+}
+
+// Route is a deployed route and the nodes that have its container.
+type Route struct {
+	Host        string   `json:"host"`
+	Path        string   `json:"path"`
+	Module      string   `json:"module"`
+	Port        int      `json:"port,omitempty"`
+	Redirect    string   `json:"redirect,omitempty"`
+	Nodes       []string `json:"nodes"`
+	Certificate string   `json:"certificate,omitempty"` // the [Certificate.Source] of the certificate in use
+}
+
+// Ingress is a node that accepts requests for all routes.
+type Ingress struct {
+	Node    string `json:"node"`
+	Address string `json:"address"` // host:port for HTTPS
+	Current bool   `json:"current"` // it has confirmed the current routes and certificates
+}
+
+// SharedHost lets the listed modules, and no others, route different paths of a host name. An empty list ends the sharing.
+type SharedHost struct {
+	Host    string   `json:"host"`
+	Modules []string `json:"modules"`
+}
+
+// The values of [Certificate.Source].
+const (
+	CertificateFromMesh     = "mesh"
+	CertificateFromACME     = "acme"
+	CertificateFromOperator = "supplied"
+)
+
+// Certificate describes a certificate for route hosts.
+type Certificate struct {
+	Name    string    `json:"name"` // the host name, or the name under which an operator supplied it
+	Source  string    `json:"source"`
+	Hosts   []string  `json:"hosts"`
+	Expires time.Time `json:"expires"`
+	Renews  time.Time `json:"renews,omitzero"` // zero if Mesh does not renew it
+}
+
+// CertificateOrder is an ACME order that is pending or has failed.
+type CertificateOrder struct {
+	Host  string    `json:"host"`
+	Error string    `json:"error,omitempty"` // of the last attempt
+	Retry time.Time `json:"retry,omitzero"`
+}
+
+// CertificateListOut lists the certificates in use and all supplied ones.
+type CertificateListOut struct {
+	Certificates []Certificate      `json:"certificates"`
+	Orders       []CertificateOrder `json:"orders"`
+	ACME         *ACME              `json:"acme,omitempty"`
+}
+
+// CertificateCAOut holds the CA that issues certificates of source [CertificateFromMesh].
+type CertificateCAOut struct {
+	PEM string `json:"pem"`
+}
+
+// CertificateRef identifies a certificate by its [Certificate.Name].
+type CertificateRef struct {
+	Name string `json:"name"`
+}
+
+// CertificatePutIn supplies a PEM certificate chain, leaf first, and its PEM private key.
+type CertificatePutIn struct {
+	Name  string `json:"name"`
+	Chain string `json:"chain"`
+	Key   string `json:"key"`
+}
+
+// ACME configures the CA from which the controller orders certificates. Setting it accepts that CA's terms of service.
+type ACME struct {
+	Directory string   `json:"directory"`
+	Email     string   `json:"email,omitempty"`
+	CA        string   `json:"ca,omitempty"`     // PEM roots of the directory's own HTTPS server; default: the system's
+	Except    []string `json:"except,omitempty"` // domains for which, with their subdomains, nothing is ordered
+}
+
+// CertificateACMEIn replaces the ACME configuration. A nil ACME stops ordering.
+type CertificateACMEIn struct {
+	ACME *ACME `json:"acme,omitempty"`
+	// EABKeyID and EABKey (base64url) are the external account binding that some CAs require for registration.
+	EABKeyID string `json:"eabKeyId,omitempty"`
+	EABKey   string `json:"eabKey,omitempty"`
+}
+
+// IngressSettings holds the operators' decisions about routes and certificates, without secrets.
+type IngressSettings struct {
+	ACME        *ACME        `json:"acme,omitempty"`
+	SharedHosts []SharedHost `json:"sharedHosts,omitempty"`
+}

@@ -1,0 +1,172 @@
+package compose
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Reason codes for a module that is held back because of a route.
+const (
+	HostNameTaken = "HostNameTaken" // another module has the route's host name
+	RouteInvalid  = "RouteInvalid"  // the route is invalid once its settings are expanded
+)
+
+// RouteClaim records that a module routes a path of a host name.
+type RouteClaim struct{ Module, Host, Path string }
+
+// HostName describes who uses a host name, and who may.
+type HostName struct {
+	Claims     []RouteClaim // the routes that have been pushed
+	SharedWith []string     // the modules between which an operator has shared it
+}
+
+// CheckRouteClaim returns why a module may not have a route, or nil if it may. pending lists routes that are about to
+// be pushed. A module always keeps the routes that it has.
+func (m Mesh) CheckRouteClaim(claim RouteClaim, pending []RouteClaim) *api.Blocked {
+	name := m.HostNames[claim.Host]
+	if slices.Contains(name.Claims, claim) {
+		return nil
+	}
+	taken := func(owners ...string) *api.Blocked {
+		return &api.Blocked{
+			Module: claim.Module, Reason: HostNameTaken,
+			Message: fmt.Sprintf("host name %s belongs to %s", claim.Host, strings.Join(owners, ", ")),
+			Remedy: fmt.Sprintf("use another host name, or route different paths and run: mesh route share %s %s %s",
+				claim.Host, strings.Join(owners, " "), claim.Module),
+		}
+	}
+	shared := slices.Contains(name.SharedWith, claim.Module)
+	if len(name.SharedWith) > 0 && !shared {
+		return taken(name.SharedWith...)
+	}
+	for _, other := range slices.Concat(name.Claims, pending) {
+		switch {
+		case other.Host != claim.Host || other.Module == claim.Module:
+		case !shared:
+			return taken(other.Module)
+		case other.Path == claim.Path:
+			return &api.Blocked{
+				Module: claim.Module, Reason: HostNameTaken,
+				Message: fmt.Sprintf("%s%s is already routed to %s", claim.Host, claim.Path, other.Module),
+				Remedy:  `give one of the two routes another "path"`,
+			}
+		}
+	}
+	return nil
+}
+
+// CheckRoutes returns the reasons for which an assignment's routes would hold its module back. It skips routes whose
+// references cannot be expanded yet.
+func CheckRoutes(mesh Mesh, a Assignment) []api.Blocked {
+	manifest, _ := mesh.Manifest(a)
+	settings, _ := resolveSettings(manifest.Document.Settings, a.Settings)
+	c := newComposer(Input{Mesh: mesh.Indexed(), Node: a.Node})
+	expander := referenceExpander{composer: c, module: a.Module, document: manifest.Document, settings: settings}
+	var resources []schema.Resource
+	for _, declared := range manifest.Document.Resources {
+		if expanded, blocked := expander.expandResource(schema.Resource{ID: declared.ID, Routes: declared.Routes}); blocked == nil {
+			resources = append(resources, expanded)
+		}
+	}
+	return c.checkRoutes(a.Module, resources)
+}
+
+// checkRoutes validates a module's expanded routes, and checks that their host names are available to it.
+func (c *composer) checkRoutes(module string, resources []schema.Resource) []api.Blocked {
+	var blocked []api.Blocked
+	seen := map[RouteClaim]bool{}
+	for _, resource := range resources {
+		for _, route := range resource.Routes {
+			claim := RouteClaim{module, route.Host, route.Prefix()}
+			if err := checkExpandedRoute(route, seen[claim]); err != nil {
+				blocked = append(blocked, api.Blocked{
+					Module: module, Reason: RouteInvalid, Message: fmt.Sprintf("route of %s: %v", resource.ID, err),
+					Remedy: "correct the route in module.json, or the setting that it uses",
+				})
+			} else if taken := c.input.Mesh.CheckRouteClaim(claim, c.routes); taken != nil {
+				blocked = append(blocked, *taken)
+			}
+			seen[claim] = true
+		}
+	}
+	return slices.Compact(blocked)
+}
+
+func checkExpandedRoute(route schema.Route, duplicate bool) error {
+	switch {
+	case duplicate:
+		return fmt.Errorf("%s%s is routed twice", route.Host, route.Prefix())
+	case strings.HasSuffix(route.Host, ".mesh.invalid"):
+		return fmt.Errorf("%s is reserved for connections between ingresses", route.Host)
+	case route.Port == 0 && route.Redirect == "":
+		return fmt.Errorf("the redirect of %s is empty", route.Host)
+	}
+	return route.Check()
+}
+
+func routeClaims(module string, resources []schema.Resource) []RouteClaim {
+	var claims []RouteClaim
+	for _, resource := range resources {
+		for _, route := range resource.Routes {
+			claims = append(claims, RouteClaim{module, route.Host, route.Prefix()})
+		}
+	}
+	return claims
+}
+
+// connectToIngress orders a routed container after the ingress, and lets the ingress hand over to its successor. The
+// ingress's module.json cannot ask for that itself, because catalogues that predate the field must be able to read it.
+func (c *composer) connectToIngress(resource schema.Resource) schema.Resource {
+	if len(resource.Routes) > 0 {
+		resource.After = slices.Sorted(slices.Values(append([]string{schema.IngressService}, resource.After...)))
+	}
+	if resource.ID == schema.IngressService && c.input.Mesh.IsIngress(schema.IngressModule, c.node.Name) {
+		resource.Handover = true
+	}
+	return resource
+}
+
+// IsIngress reports whether a module is Mesh's ingress, as opposed to another module that happens to have its name.
+func (m Mesh) IsIngress(module, node string) bool {
+	_, provides := m.findProvision(module, node, schema.IngressProvision)
+	return provides
+}
+
+// StopFirstWarnings warns about routed containers that must stop before their replacements can start. before is nil
+// for a node's first push.
+func StopFirstWarnings(before, after *schema.Declaration) []api.PlanWarning {
+	if before == nil || !schema.HasRoutes(after.Resources) {
+		return nil
+	}
+	replaced := map[string]bool{}
+	for _, change := range Diff(before, after) {
+		replaced[change.Resource] = change.Interrupts
+	}
+	var warnings []api.PlanWarning
+	for _, resource := range after.Resources {
+		if reason := stopFirstReason(resource); reason != "" && len(resource.Routes) > 0 && replaced[resource.ID] {
+			warnings = append(warnings, api.PlanWarning{
+				Module: schema.ModuleOf(resource.ID),
+				Message: fmt.Sprintf("%s stops before its replacement starts, because it %s; "+
+					"meanwhile the ingress holds requests or sends them to another replica", resource.ID, reason),
+			})
+		}
+	}
+	return warnings
+}
+
+func stopFirstReason(r schema.Resource) string {
+	switch {
+	case len(r.Ports) > 0:
+		return "publishes a host port"
+	case slices.Contains(r.Networks, "host"):
+		return "uses the node's network"
+	case slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly }):
+		return "has a writable mount"
+	}
+	return ""
+}

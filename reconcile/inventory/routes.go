@@ -1,0 +1,178 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// routedModulesSQL selects the modules that have a route, and therefore require the ingress.
+const routedModulesSQL = `SELECT module FROM mesh.placed_manifests WHERE document @? '$.resources[*].routes'`
+
+// declaredRoutesSQL defines the CTE "declared" from the list of declaredRoute in $1.
+const declaredRoutesSQL = `
+WITH declared (module, host, path, route) AS (
+  SELECT r->>'Module', r->>'Host', r->>'Path', r->'Route' FROM jsonb_array_elements($1) r)`
+
+type declaredRoute struct {
+	compose.RouteClaim
+	Route schema.Route
+}
+
+// RecordRoutes stores the routes of a declaration that is being pushed, which gives their host names to their modules.
+// It returns an [api.Error] if another module has taken one since the declaration was composed. Routes that the
+// declaration drops remain until [ReleaseRoutes], because the node may roll back to them.
+func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) error {
+	routes := []declaredRoute{}
+	for _, resource := range pushed.Resources {
+		for _, route := range resource.Routes {
+			claim := compose.RouteClaim{Module: schema.ModuleOf(resource.ID), Host: route.Host, Path: route.Prefix()}
+			routes = append(routes, declaredRoute{claim, route})
+		}
+	}
+	if err := checkNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
+		return err
+	}
+	_, err := tx.Exec(ctx, declaredRoutesSQL+`, removed AS (
+  UPDATE mesh.routes SET removed_in = $3
+  WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared))
+INSERT INTO mesh.routes AS r (node, module, host, path, route) SELECT $2, module, host, path, route FROM declared
+ON CONFLICT (node, module, host, path) DO UPDATE SET route = excluded.route, removed_in = NULL
+WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL`, routes, pushed.Node, pushed.Generation)
+	if err != nil {
+		return fmt.Errorf("store the routes of node %s: %w", pushed.Node, err)
+	}
+	return nil
+}
+
+// checkNewRoutes locks the host names of the routes that no node has yet, and checks that they are available.
+func checkNewRoutes(ctx context.Context, tx pgx.Tx, node string, routes []declaredRoute) error {
+	if len(routes) == 0 {
+		return nil
+	}
+	locked, err := tx.Exec(ctx, declaredRoutesSQL+`
+SELECT pg_advisory_xact_lock(hashtext('host name'), hashtext(host)) FROM declared
+WHERE (module, host, path) NOT IN (SELECT module, host, path FROM mesh.routes) ORDER BY host`, routes)
+	if err != nil {
+		return fmt.Errorf("lock the host names of node %s: %w", node, err)
+	}
+	if locked.RowsAffected() == 0 {
+		return nil
+	}
+	mesh, err := MeshOf(ctx, tx, node)
+	if err != nil {
+		return err
+	}
+	for _, route := range routes {
+		if taken := mesh.CheckRouteClaim(route.RouteClaim, nil); taken != nil {
+			return routeError(*taken)
+		}
+	}
+	return nil
+}
+
+// checkAssignedRoutes refuses an assignment with an invalid route or another module's host name. The scheduler may
+// still move a module that serves routes, because its deployed release is not affected.
+func checkAssignedRoutes(mesh compose.Mesh, manifest compose.Manifest, a api.Assignment, origin string) error {
+	blocked := compose.CheckRoutes(mesh, compose.Assignment{Module: a.Module, Node: a.Node, Settings: a.Settings, Pinned: &manifest})
+	if len(blocked) == 0 {
+		return nil
+	}
+	for _, name := range mesh.HostNames {
+		if origin == OriginPlacer && slices.ContainsFunc(name.Claims, func(c compose.RouteClaim) bool { return c.Module == a.Module }) {
+			return nil
+		}
+	}
+	return routeError(blocked[0])
+}
+
+func routeError(b api.Blocked) error {
+	return &api.Error{Code: api.CodeConflict, Message: "module " + b.Module + ": " + b.Message, Remedy: b.Remedy}
+}
+
+// ReleaseRoutes deletes the dropped routes that a node no longer serves according to its report, and reports whether
+// there were any.
+func ReleaseRoutes(ctx context.Context, tx pgx.Tx, report schema.Report) (bool, error) {
+	finished, rolledBack := report.Applied, []string{}
+	if report.Outcome != "" && report.Refused == 0 && len(report.Resources) > 0 {
+		finished = report.Seen
+	}
+	for _, status := range report.Resources {
+		if strings.HasPrefix(status.Message, "rolled back: ") {
+			rolledBack = append(rolledBack, schema.ModuleOf(status.ID))
+		}
+	}
+	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.routes WHERE node = $1 AND removed_in <= $2 AND module <> ALL($3)`,
+		report.Node, finished, rolledBack)
+	if err != nil {
+		return false, fmt.Errorf("release the old routes of node %s: %w", report.Node, err)
+	}
+	return deleted.RowsAffected() > 0, nil
+}
+
+// ReleaseRoutesOfSilentNodes deletes the dropped routes of nodes that have stopped reporting.
+func ReleaseRoutesOfSilentNodes(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `
+DELETE FROM mesh.routes WHERE removed_in IS NOT NULL
+  AND node NOT IN (SELECT node FROM mesh.reports WHERE received_at > mesh.mesh_now() - $1::interval)`, api.SilentAfter)
+	if err != nil {
+		return fmt.Errorf("release the old routes of silent nodes: %w", err)
+	}
+	return nil
+}
+
+// InvalidateRouted schedules new declarations for the nodes that are assigned a module with routes.
+func InvalidateRouted(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	return scheduleRecomposeByQuery(ctx, c, tx, `SELECT DISTINCT node FROM mesh.assignments WHERE module IN (`+routedModulesSQL+`)`)
+}
+
+// ShareHost replaces the list of modules that may use a host name.
+func ShareHost(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SharedHost) error {
+	err := schema.CheckHostName(in.Host)
+	if err != nil {
+		return invalidInputError("%v", err)
+	}
+	for _, module := range in.Modules {
+		if !namePattern.MatchString(module) {
+			return invalidInputError("module name %q must match %s", module, namePattern)
+		}
+	}
+	if len(in.Modules) == 0 {
+		_, err = tx.Exec(ctx, `DELETE FROM mesh.shared_hosts WHERE host = $1`, in.Host)
+	} else {
+		_, err = tx.Exec(ctx, `INSERT INTO mesh.shared_hosts (host, modules) VALUES ($1, $2) ON CONFLICT (host) DO UPDATE SET modules = $2`,
+			in.Host, slices.Compact(slices.Sorted(slices.Values(in.Modules))))
+	}
+	if err != nil {
+		return fmt.Errorf("share host name %s: %w", in.Host, err)
+	}
+	return InvalidateRouted(ctx, c, tx)
+}
+
+// SharedHosts lists the shared host names in alphabetical order.
+func SharedHosts(ctx context.Context, q Queryer) ([]api.SharedHost, error) {
+	rows, err := q.Query(ctx, `SELECT host, modules FROM mesh.shared_hosts ORDER BY host`)
+	if err != nil {
+		return nil, fmt.Errorf("list shared host names: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.SharedHost])
+}
+
+func readHostNames(ctx context.Context, q Queryer) (names map[string]compose.HostName, err error) {
+	err = q.QueryRow(ctx, `
+SELECT jsonb_object_agg(host, jsonb_build_object('Claims', claims, 'SharedWith', modules)) FROM (
+  SELECT host, jsonb_agg(DISTINCT jsonb_build_object('Module', module, 'Host', host, 'Path', path)) AS claims
+  FROM mesh.routes GROUP BY host) pushed FULL JOIN mesh.shared_hosts USING (host)`).Scan(&names)
+	if err != nil {
+		return nil, fmt.Errorf("list the owners of host names: %w", err)
+	}
+	return names, nil
+}
