@@ -32,6 +32,8 @@ type ReleaseIn struct {
 	Place *PlaceIn `json:"place,omitempty"`
 	// Stopped, if set, stops or starts the module in the same transaction.
 	Stopped *bool `json:"stopped,omitempty"`
+	// Nodes limits a [ReleaseScale] to adding and removing replicas on these nodes.
+	Nodes []string `json:"nodes,omitempty"`
 	// To is the ID of the release that a rollback returns to. Zero selects the previous version.
 	To int64 `json:"to,omitempty"`
 	// Retry allows a release that failed before.
@@ -48,6 +50,7 @@ type ReleaseWorkflow struct {
 	Kind   string // [ReleaseDeploy], the default, or [ReleaseScale]
 	By     string
 	Reason string
+	Nodes  []string // see [ReleaseIn.Nodes]
 }
 
 // ReleasePlan lists the steps that a release would take. It has none if the module is up to date or blocked.
@@ -95,8 +98,7 @@ type ReleaseStep struct {
 	State      string   `json:"state"`
 	Message    string   `json:"message,omitempty"`
 	Generation int64    `json:"generation,omitempty"`
-	Run        string   `json:"run,omitempty"` // ID of the job's run
-	Log        string   `json:"log,omitempty"` // the end of a failed job's output
+	Run        string   `json:"run,omitempty"` // ID of the job's run, for [JobLog]
 }
 
 // String describes the step for display.
@@ -139,7 +141,9 @@ type Release struct {
 	Reason   string        `json:"reason,omitempty"`
 	State    string        `json:"state"`
 	Message  string        `json:"message,omitempty"`
-	Steps    []ReleaseStep `json:"steps"`    // empty while queued; a failure appends restore steps
+	Steps    []ReleaseStep `json:"steps"`          // empty while queued; a failure appends restore steps
+	URLs     []string      `json:"urls,omitempty"` // where the module is served
+	Warnings []string      `json:"warnings,omitempty"`
 	Revision int64         `json:"revision"` // increases with every change
 	Created  time.Time     `json:"created"`
 	Finished time.Time     `json:"finished,omitzero"`

@@ -34,7 +34,7 @@ type Ports struct {
 	Secrets Secrets
 	// PKI issues join tokens.
 	PKI PKI
-	// Workflows is reserved for running long procedures. No built-in extension provides or calls it yet.
+	// Workflows runs releases; see [api.WorkflowRelease].
 	Workflows Workflows
 	// Usage is reserved for recording tenants' resource usage. No built-in extension provides or calls it.
 	Usage Usage
