@@ -107,7 +107,7 @@ func TestFieldTablesMatchCUEDefinitions(t *testing.T) {
 		for _, kind := range resourceTypes {
 			n := &jsonNode{kind: '{', children: []*jsonNode{{kind: '"', key: "type", text: kind}}}
 			fields := slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, kind), resourceFields[kind])
-			if doc == documentManifest && kind == TypeContainer {
+			if doc == documentManifest && (kind == TypeContainer || kind == TypeJob) {
 				fields = append(fields, "secrets") // the CUE container definition allows "secrets" in manifests too, because declarations use the same definition
 			}
 			checkFields(definitionNameFor(n, shapes()[doc].fields["resources"].elem, doc), fields)
