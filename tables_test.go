@@ -24,7 +24,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/events", "outbox"},
 	{"reconcile/iam", "authz_projection operators"},
 	{"reconcile/tenancy", ""},
-	{"reconcile/inventory", "catalogue.sources"},
+	{"reconcile/inventory", "catalogue.repositories catalogue.sources"},
 	{"reconcile/nodes", "nodes"},
 	{"reconcile/secrets", "assignments nodes"},
 	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes"},

@@ -72,6 +72,10 @@ func (r *buildRun) artifactSecrets(s plan.Step) (map[string][]byte, error) {
 	granted := map[string][]byte{}
 	for _, name := range s.Artifact.Secrets {
 		value, ok := r.access.Secrets[name]
+		if !ok && r.job.Environment != "" {
+			remedy := fmt.Sprintf("mesh repo secret set %s %s --env %s --file FILE", r.result.Repository, name, r.job.Environment)
+			return nil, fault.Failed(ReasonSecretMissing, remedy, "environment %s has no build secret %s", r.job.Environment, name)
+		}
 		if !ok {
 			return nil, fault.Failed(ReasonSecretMissing, fmt.Sprintf("mesh repo secret set %s %s --file FILE", r.result.Repository, name),
 				"the repository has no build secret %s", name)

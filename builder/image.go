@@ -116,6 +116,9 @@ func (r *buildRun) configureBuildKitSpec(s plan.Step, spec *buildkit.Spec) (err 
 		spec.Platforms = []string{platform}
 	}
 	spec.Scope, spec.NoCache = r.job.Repository, r.job.NoCache || r.job.Verify
+	if r.job.Environment != "" {
+		spec.Scope += " " + r.job.Environment
+	}
 	spec.Memory, spec.CPUs = r.builder.Limits.Memory, r.builder.Limits.CPUs
 	spec.Log = func(line string) { r.logf(s.Name, "%s", line) }
 	if spec.Secrets, err = r.artifactSecrets(s); err != nil {

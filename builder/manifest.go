@@ -76,6 +76,7 @@ func (r *buildRun) verifyArtifactsAndAssembleManifest(ctx context.Context) error
 	}
 	manifest, err := assembleManifest(r.module, schema.Source{
 		Repository: r.result.Repository, Path: r.path, Ref: r.clone.Ref, Commit: r.clone.Commit, Tree: r.result.Tree,
+		Environment: r.job.Environment,
 	}, r.recipe, built)
 	if err != nil {
 		return err

@@ -190,10 +190,9 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	if r.module, err = schema.ParseModule(file, data); err != nil {
 		return fault.Failed(ReasonInvalidModule, "run mesh module check to find such errors before committing", "%w", err)
 	}
-	if r.job.Module != "" && r.module.Name != r.job.Module {
-		r.logf("", "module.json names the module %s, but the job names it %s", r.module.Name, r.job.Module)
+	if err := r.nameModule(); err != nil {
+		return err
 	}
-	r.result.Module = r.module.Name
 	if err := r.moduleWithClonedFiles().CheckInputs(); err != nil {
 		return err
 	}
@@ -213,6 +212,22 @@ func (r *buildRun) readModule(ctx context.Context) error {
 	}
 	r.logf("", "module %s, tree %s, recipe %s", r.module.Name, r.result.Tree, r.recipe)
 	return r.skipIfUnchanged(ctx)
+}
+
+// nameModule determines the name to publish the module under. An environment gets only the name in its job;
+// otherwise a commit pushed after the request could publish to another module's registry repository.
+func (r *buildRun) nameModule() error {
+	name, err := schema.NameInEnvironment(r.module.Name, r.job.Environment)
+	switch {
+	case err != nil:
+		return fault.Failed(ReasonInvalidModule, "", "%w", err)
+	case r.job.Environment != "" && name != r.job.Module:
+		return fault.Refused(ReasonInvalidModule, "mesh repo refresh, then build "+name, "module %s was renamed to %s", r.job.Module, name)
+	case r.job.Module != "" && name != r.job.Module:
+		r.logf("", "module.json names the module %s, but the job names it %s", name, r.job.Module)
+	}
+	r.module.Name, r.result.Module = name, name
+	return nil
 }
 
 // skipIfUnchanged finishes the build early if the current manifest was built from the same tree and recipe,

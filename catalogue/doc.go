@@ -23,6 +23,12 @@
 // over, so a module keeps its identity when it moves. Without a claimant the row is only marked
 // "removed". An unreadable repository or a deleted branch changes no source.
 //
+// # Environments
+//
+// An environment is polled like a repository, with its repository's credential, and its modules are
+// named NAME-ENVIRONMENT. A name never moves into or out of an environment. A preview rule lists the
+// branches instead, and creates or removes an environment for each that matches its pattern.
+//
 // # mesh.json
 //
 // A mesh.json at the root of a repository specifies which modules run on which nodes. Write access

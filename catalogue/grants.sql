@@ -11,6 +11,9 @@ BEGIN
       catalogue.request_suspend_repository(text, bool), catalogue.request_decide_repository(text, bool),
       catalogue.request_secret_version(), catalogue.request_set_secret(text, text, text, bigint, jsonb),
       catalogue.request_remove_secret(text, text), catalogue.request_register_recipient(text, bytea),
-      catalogue.request_unregister_recipient(text) TO mesh_controller;
+      catalogue.request_unregister_recipient(text), catalogue.request_put_environment(bigint, text, text, bigint, int, int),
+      catalogue.request_remove_environment(bigint, bool), catalogue.request_start_deleting_environment(bigint),
+      catalogue.request_forget_environment(bigint), catalogue.request_allow_environment(bigint, text[], text[]),
+      catalogue.request_auto_repository(bigint, text) TO mesh_controller;
   END IF;
 END $$;

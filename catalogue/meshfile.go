@@ -23,7 +23,7 @@ type meshFile struct {
 // is unused, and a malicious file could be slow to parse.
 func readMeshFile(repo repository, snapshot *source.Snapshot) (meshFile, error) {
 	found, err := snapshot.MeshFile()
-	if err != nil || found == nil {
+	if err != nil || found == nil || repo.Environment != "" {
 		return meshFile{}, err
 	}
 	if !repo.Decides {

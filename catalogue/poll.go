@@ -74,6 +74,9 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 	if err != nil {
 		return s.recordPollFailure(ctx, repo, err)
 	}
+	if repo.Environment == previewRule {
+		return s.pollPreviewRule(ctx, repo, auth, limits)
+	}
 	head, err := s.lookUpRemoteHead(ctx, repo, auth, limits)
 	if err != nil {
 		return s.recordPollFailure(ctx, repo, err)
@@ -100,7 +103,7 @@ func (s *Service) lookUpRemoteHead(ctx context.Context, repo repository, auth *g
 	defer releaseSemaphore(limits.lsRemote)
 	ctx, cancel := context.WithTimeout(ctx, s.config.AskTimeout)
 	defer cancel()
-	return s.git.LsRemote(ctx, repo.URL, repo.Ref, auth)
+	return s.git.LsRemote(ctx, repo.remote(), repo.Ref, auth)
 }
 
 // shouldUpdateLastChecked reports whether a poll that found no change should update the repository's
@@ -148,7 +151,7 @@ func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, aut
 	defer releaseSemaphore(limits.fetch)
 	bounded, cancel := context.WithTimeout(ctx, s.config.FetchTimeout)
 	defer cancel()
-	snapshot, err := s.git.Fetch(bounded, repo.URL, repo.Ref, auth)
+	snapshot, err := s.git.Fetch(bounded, repo.remote(), repo.Ref, auth)
 	if err != nil {
 		return err
 	}
@@ -206,7 +209,7 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 			return c, err
 		}
 		s.metrics.parsed.Inc()
-		read := parseModuleFile(snapshot, f)
+		read := parseModuleFile(snapshot, f, repo.Environment)
 		read.Same = repo.Reader == readerVersion && trees[read.Path] == read.Tree
 		c.files = append(c.files, read)
 		if read.Same {
@@ -228,7 +231,7 @@ func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *sou
 
 // parseModuleFile reads and validates one module.json. Errors go into the result's Error field, so that the
 // commit's other modules are still recorded.
-func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
+func parseModuleFile(snapshot *source.Snapshot, f source.File, environment string) moduleFile {
 	r := moduleFile{Path: quotePathIfInvalidUTF8(f.Path), Tree: f.Tree, Blob: f.Blob}
 	name := path.Join(r.Path, source.FileName)
 	if f.Problem != "" {
@@ -246,7 +249,11 @@ func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
 	}
 	module, err := schema.ParseModule(name, data)
 	if err != nil {
-		r.Module, r.Error = guessModuleName(data), sanitizeForTextColumn(err.Error())
+		r.Module, r.Error = guessModuleName(data, environment), sanitizeForTextColumn(err.Error())
+		return r
+	}
+	if module.Name, err = schema.NameInEnvironment(module.Name, environment); err != nil {
+		r.Module, r.Error = guessModuleName(data, environment), name+": "+err.Error()
 		return r
 	}
 	if r.Tree, err = git.SourceHash(snapshot.Objects, snapshot.Tree, f.Tree, module.Inputs); err != nil {
@@ -260,7 +267,7 @@ func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
 		err = checkStorableJSON(document)
 	}
 	if err != nil {
-		r.Module, r.Error = guessModuleName(data), name+": "+err.Error()
+		r.Module, r.Error = module.Name, name+": "+err.Error()
 		return r
 	}
 	r.Module, r.Document = module.Name, document
@@ -268,12 +275,15 @@ func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
 }
 
 // guessModuleName extracts a display name from an invalid module.json, or returns "".
-func guessModuleName(data []byte) string {
+func guessModuleName(data []byte, environment string) string {
 	var named struct {
 		Name string `json:"name"`
 	}
 	if json.Unmarshal(data, &named) != nil || len(named.Name) > 63 {
 		return ""
+	}
+	if named.Name != "" && environment != "" {
+		named.Name += "-" + environment
 	}
 	return sanitizeForTextColumn(named.Name)
 }

@@ -16,7 +16,7 @@ import (
 
 // readerVersion is the version of the rules for finding and validating module.json files. Increment it when
 // those rules change, so that every repository is read again.
-const readerVersion = 2
+const readerVersion = 3
 
 // changeRetention is how long the events in catalogue.changes are retained. A consumer that has missed older
 // events must read the current state from the other catalogue tables.
@@ -28,7 +28,7 @@ const stateNew = "new"
 // repository is a row of catalogue.repositories.
 type repository struct {
 	ID          int64
-	URL         string
+	URL         string // see [SourceKey]
 	Ref         string
 	Watch       string
 	State       string
@@ -42,15 +42,18 @@ type repository struct {
 	Suspended   bool
 	Removed     bool
 	Decides     bool // this repository's mesh.json defines the desired state of the mesh
+	Environment string
+	Parent      int64 // ID of an environment's repository, or 0
 }
 
 const repositoryColumns = `id, url, ref, watch, state, message, coalesce(head_ref, ''), coalesce(commit, ''), reader,
-  coalesce(last_checked, 'epoch'), coalesce(last_success, 'epoch'), coalesce(refresh_requested, 'epoch'), suspended, removed, decides`
+  coalesce(last_checked, 'epoch'), coalesce(last_success, 'epoch'), coalesce(refresh_requested, 'epoch'), suspended, removed, decides,
+  environment, coalesce(parent_id, 0)`
 
 func scanRepository(r pgx.Row) (repository, error) {
 	var x repository
 	err := r.Scan(&x.ID, &x.URL, &x.Ref, &x.Watch, &x.State, &x.Message, &x.HeadRef, &x.Commit, &x.Reader,
-		&x.LastChecked, &x.LastSuccess, &x.Refresh, &x.Suspended, &x.Removed, &x.Decides)
+		&x.LastChecked, &x.LastSuccess, &x.Refresh, &x.Suspended, &x.Removed, &x.Decides, &x.Environment, &x.Parent)
 	return x, err
 }
 

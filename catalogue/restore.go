@@ -12,7 +12,8 @@ import (
 // have write access to the catalogue's tables.
 func RewriteRepositoryURLs(ctx context.Context, tx pgx.Tx, oldPrefix, newPrefix string) error {
 	_, err := tx.Exec(ctx, `
-UPDATE catalogue.repositories SET url = $2 || substr(url, length($1) + 1) WHERE starts_with(url, $1)`, oldPrefix, newPrefix)
+UPDATE catalogue.repositories SET url = overlay(url, $2::text, strpos(url, $1::text), length($1))
+WHERE starts_with(url, $1) OR strpos(url, ' of ' || $1) > 0`, oldPrefix, newPrefix)
 	if err != nil {
 		return fmt.Errorf("update repository URLs: %w", err)
 	}

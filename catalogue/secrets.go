@@ -21,7 +21,7 @@ func (s *Service) loadCredential(ctx context.Context, repo repository) (*git.Cre
 SELECT coalesce(v.recipient, ''), coalesce(v.info, ''), coalesce(v.data, '')
 FROM catalogue.secrets c
 LEFT JOIN catalogue.sealed v ON v.repository_id = c.repository_id AND v.purpose = c.purpose AND v.recipient = $3
-WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredential, s.config.Key.Fingerprint).
+WHERE c.repository_id = $1 AND c.purpose = $2`, repo.credentialOwner(), pki.RepositoryCredential, s.config.Key.Fingerprint).
 		Scan(&sealed.Recipient, &sealed.Info, &sealed.Data)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
@@ -33,7 +33,7 @@ WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredentia
 		return nil, git.Errorf(git.AuthenticationFailed, "%s: credential is not sealed to this catalogue's new key; set the credential again", repo.URL)
 	}
 	var c git.Credential
-	plaintext, err := pki.OpenRepository(s.config.Key.private, pki.RepositoryCredential, repo.URL, sealed)
+	plaintext, err := pki.OpenRepository(s.config.Key.private, pki.RepositoryCredential, repo.remote(), sealed)
 	if err != nil || json.Unmarshal(plaintext, &c) != nil {
 		return nil, git.Errorf(git.AuthenticationFailed, "%s: cannot decrypt credential; set the credential again", repo.URL)
 	}

@@ -365,6 +365,6 @@ func directoryToWatch(r repository) string {
 	if r.Watch != "" {
 		return r.Watch
 	}
-	directory, _ := giturl.Local(r.URL)
+	directory, _ := giturl.Local(r.remote())
 	return directory
 }

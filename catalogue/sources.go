@@ -237,9 +237,10 @@ func (p *sourceChangePlanner) resolveNameOwner(name string, rows []*sourceRow) {
 		}
 	}
 	slices.SortFunc(claims, func(a, b *sourceRow) int { return p.compareCandidatesForModuleName(holder, a, b) })
-	if (holder == nil || holder.State == StateRemoved) && len(claims) > 0 {
-		successor := claims[0]
-		claims = claims[1:]
+	next := slices.IndexFunc(claims, func(claim *sourceRow) bool { return claim.mayInheritName(holder) })
+	if (holder == nil || holder.State == StateRemoved) && next >= 0 {
+		successor := claims[next]
+		claims = slices.Delete(claims, next, next+1)
 		if holder != nil {
 			p.deleteRow(holder)
 			if holder.Repository != successor.Repository || holder.Path != successor.Path {

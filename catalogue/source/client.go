@@ -53,6 +53,13 @@ func (c *Client) LsRemote(ctx context.Context, address, ref string, credential *
 	return head, err
 }
 
+// Branches lists the branches of the repository at address; see [git.Client.Branches].
+func (c *Client) Branches(ctx context.Context, address string, credential *git.Credential) ([]string, error) {
+	branches, err := c.git.Branches(ctx, address, credential)
+	c.metrics.lsRemote.WithLabelValues(metricLabelForError(err)).Inc()
+	return branches, err
+}
+
 // Fetch fetches the commit that ref points to; see [git.Client.Fetch]. The caller must close the snapshot.
 func (c *Client) Fetch(ctx context.Context, address, ref string, credential *git.Credential) (*Snapshot, error) {
 	commit, err := c.git.Fetch(ctx, address, ref, credential)

@@ -24,7 +24,7 @@ var declared = []struct {
 	{Builds, []struct{ file, name string }{
 		{"builder/clone/errors.go", "ReasonLocal"}, {"builder/plan/plan.go", "ReasonInvalidModule"}, {"builder/compile/compile.go", "ReasonNotLocked"},
 		{"builder/failure.go", "ReasonMalformedJob"}, {"reconcile/builds/cancel.go", "reasonCancelled"}, {"schema/build.go", "ReasonBaseNotPublished"},
-		{"reconcile/builds/features.go", "reasonOutdated"},
+		{"reconcile/builds/features.go", "reasonOutdated"}, {"reconcile/builds/isolation.go", "reasonNotAllowed"},
 	}},
 	{HeldBack, []struct{ file, name string }{{"reconcile/compose/reasons.go", "NotBuilt"}}},
 	{Nodes, []struct{ file, name string }{{"reconcile/delivery/state.go", "NeverPushed"}}},

@@ -91,6 +91,7 @@ var Builds = Group{
 		{"BuildKitUnavailable", "the builder cannot reach buildkitd, or it stopped during the build", "mesh logs builder/buildkit, then build again"},
 		{"BuildNetworkOff", "the build needs a network, and the builder's is turned off", "mesh assign builder --node NODE --set network=on, then push"},
 		{"BuilderOutdated", "no connected builder supports a field or option that the build uses", "mesh build builder, then push its node"},
+		{"NotAllowed", "the module's environment lacks a permission, or was removed", "change module.json, or run mesh env allow"},
 		{"BuildSecretMissing", "the artifact names a build secret that its repository does not have", "mesh repo secret set URL NAME"},
 		{"BuildOutOfMemory", "a step exceeded the builder's memory limit", "raise the builder's memory setting"},
 		{"BaseNotPublished", "a base or toolchain image from another module is not published yet", "mesh build that module, then mesh build MODULE"},
@@ -144,6 +145,7 @@ var HeldBack = Group{
 		{"PlatformMissing", "the module was not built for the node's platform", "build it on a machine with the node's platform"},
 		{"ArtifactKeyword", "the manifest was built by an older release that did not resolve artifacts", "mesh build MODULE"},
 		{"SchemaTooNew", "the node's host does not support the manifest's schema or one of its fields", "mesh assign host --node NODE, then push"},
+		{"NotAllowed", "the module's environment lacks a permission, or was removed", "change module.json, or run mesh env allow"},
 		{"DependencyCycle", "the module's resources have a dependency cycle", `correct "after" in module.json, and commit`},
 	},
 }

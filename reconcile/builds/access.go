@@ -15,12 +15,12 @@ import (
 // sealBuildAccess encrypts the access data for a repository's builds: registry logins, mirrors, build secrets
 // and node addresses. It returns one encrypted copy per builder, or nil if there is no such data. The copies
 // are recreated for every build job, so newly added builders are included.
-func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, url string) (map[string]schema.Sealed, error) {
+func (b *Builds) sealBuildAccess(ctx context.Context, q inventory.Queryer, job schema.Job) (map[string]schema.Sealed, error) {
 	access, err := b.loadRegistryLoginsAndMirrors(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	if access.Secrets, err = b.decryptBuildSecrets(ctx, q, url); err != nil {
+	if access.Secrets, err = b.decryptBuildSecrets(ctx, q, secretOwner(job)); err != nil {
 		return nil, err
 	}
 	// List the nodes' addresses, so that builders can stop builds from connecting to them. A builder always
@@ -46,7 +46,7 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 	var node string
 	var key []byte
 	_, err = pgx.ForEachRow(rows, []any{&node, &key}, func() (err error) {
-		sealed[node], err = pki.SealRepository(key, pki.BuildAccess, url, 1, plaintext)
+		sealed[node], err = pki.SealRepository(key, pki.BuildAccess, job.Repository, 1, plaintext)
 		return err
 	})
 	return sealed, err

@@ -30,10 +30,7 @@ func (b *Builds) apiMethodsForBuildSecrets() []extension.Method {
 		extension.Handle(api.BuildSecretRemove, requireRepositoryPermission(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
 		extension.Handle(api.BuildSecretList, requireRepositoryPermission(func(in api.RepositoryRef) string { return in.URL }),
 			func(ctx context.Context, c *extension.MethodContext, in api.RepositoryRef) (out api.BuildSecretsOut, err error) {
-				id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
-				if err == nil {
-					out.Secrets, err = listBuildSecrets(ctx, c.Tx, id)
-				}
+				out.Secrets, err = listRepositoryBuildSecrets(ctx, c.Tx, in.URL)
 				return out, err
 			}),
 	}
@@ -74,7 +71,7 @@ func (b *Builds) setBuildSecret(ctx context.Context, c *extension.MethodContext,
 	if len(in.Value) == 0 || len(in.Value) > maxSecretBytes {
 		return none, invalidInputError("secret %s must have between 1 byte and %d KiB", in.Name, maxSecretBytes>>10)
 	}
-	id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
+	id, err := configurableID(ctx, c.Tx, in.URL, in.Environment)
 	if err != nil {
 		return none, err
 	}
@@ -95,7 +92,7 @@ RETURNING (SELECT coalesce(sum(o.size), 0) FROM mesh.build_secrets o WHERE o.rep
 }
 
 func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodContext, in api.BuildSecretRef) (none api.None, _ error) {
-	id, err := requireWatchedRepositoryID(ctx, c.Tx, in.URL)
+	id, err := configurableID(ctx, c.Tx, in.URL, in.Environment)
 	if err != nil {
 		return none, err
 	}
@@ -126,8 +123,30 @@ func removeAllBuildSecrets(ctx context.Context, tx pgx.Tx, url string) error {
 	return nil
 }
 
-func listBuildSecrets(ctx context.Context, q inventory.Queryer, repository int64) ([]api.BuildSecret, error) {
-	rows, err := q.Query(ctx, `SELECT name, set_by, set_at, '' FROM mesh.build_secrets WHERE repository_id = $1 ORDER BY name`, repository)
+// listRepositoryBuildSecrets lists the build secrets of a repository and of its environments.
+func listRepositoryBuildSecrets(ctx context.Context, q inventory.Queryer, url string) ([]api.BuildSecret, error) {
+	id, err := requireWatchedRepositoryID(ctx, q, url)
+	if err != nil {
+		return nil, err
+	}
+	environments, err := inventory.Environments(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	ids := []int64{id}
+	for _, environment := range environments {
+		if environment.URL == url {
+			ids = append(ids, environment.ID)
+		}
+	}
+	return listBuildSecrets(ctx, q, ids...)
+}
+
+func listBuildSecrets(ctx context.Context, q inventory.Queryer, repositories ...int64) ([]api.BuildSecret, error) {
+	// An older catalogue has no environment column, so it is read through to_jsonb.
+	rows, err := q.Query(ctx, `
+SELECT s.name, s.set_by, s.set_at, coalesce(to_jsonb(r)->>'environment', '')
+FROM mesh.build_secrets s JOIN catalogue.repositories r ON r.id = s.repository_id WHERE r.id = ANY($1) ORDER BY 4, 1`, repositories)
 	if err != nil {
 		return nil, fmt.Errorf("list build secrets: %w", err)
 	}
@@ -137,7 +156,7 @@ func listBuildSecrets(ctx context.Context, q inventory.Queryer, repository int64
 // decryptBuildSecrets returns the values of a repository's build secrets, keyed by name.
 func (b *Builds) decryptBuildSecrets(ctx context.Context, q inventory.Queryer, url string) (map[string][]byte, error) {
 	id, err := repositoryID(ctx, q, url)
-	if err != nil {
+	if err != nil || id == 0 {
 		return nil, err
 	}
 	granted, err := listBuildSecrets(ctx, q, id)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -59,6 +60,9 @@ func builderUpgradeCommand(nodes ...string) string {
 // builders reject.
 func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) ([]string, error) {
 	var required []string
+	if job.Environment != "" {
+		required = append(required, "environments")
+	}
 	if job.NoCache {
 		required = append(required, "--no-cache")
 	}
@@ -68,7 +72,8 @@ func requiredBuilderFeatures(ctx context.Context, q inventory.Queryer, job schem
 	var module schema.Module
 	err := q.QueryRow(ctx, `
 SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
-WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`, job.Repository, job.Ref, job.Path).Scan(&module)
+WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
+		catalogue.SourceKey(job.Repository, job.Environment), job.Ref, job.Path).Scan(&module)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return nil, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
 	}

@@ -21,6 +21,7 @@ import (
 // moduleBuildState combines a module's source, current manifest, last build and assignments.
 type moduleBuildState struct {
 	name, repository, path, ref string
+	environment                 string
 	source                      catalogue.SourceFacts
 	problem                     string // error that the catalogue found in the source
 	seen                        time.Time
@@ -87,6 +88,7 @@ func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleI
 		m := index.getOrCreate(name)
 		m.recipe = recipe.ForRebuild(&row.Document, toolchains)
 		source := row.Document.Source
+		m.refuseTakenName(source)
 		m.manifest = &catalogue.ManifestFacts{
 			Digest: row.Digest, Commit: source.Commit, Tree: source.Tree,
 			Recipe: row.Document.Recipe, Moved: upstreamTagsChangedSinceBuild(row, upstreams), Lost: row.Lost,
@@ -122,15 +124,18 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 	if err != nil {
 		return fmt.Errorf("read module sources from the catalogue: %w", err)
 	}
-	var name, url, ref, path, problem string
+	var name, key, ref, path, problem string
 	var holder, suspended bool
 	var source catalogue.SourceFacts
 	var document []byte
 	var seen time.Time
 	_, err = pgx.ForEachRow(rows, []any{
-		&name, &holder, &url, &ref, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen,
+		&name, &holder, &key, &ref, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen,
 	}, func() error {
-		index.refs[url] = ref
+		url, environment := catalogue.SplitSourceKey(key)
+		if environment == "" {
+			index.refs[url] = ref
+		}
 		m := index.getOrCreate(name)
 		if m.source.State != "" {
 			// Two source directories declare this module name. Keep the one that the catalogue chose, and
@@ -141,6 +146,7 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 			return nil
 		}
 		m.repository, m.path, m.ref, m.source, m.problem, m.seen = url, path, ref, source, problem, seen
+		m.environment = environment
 		if suspended {
 			m.source.Suspended = "its repository is suspended and is not polled"
 		}
@@ -195,7 +201,7 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 func (b *Builds) moduleStatus(m *moduleBuildState) api.ModuleStatus {
 	status := api.ModuleStatus{
 		Module: m.name, Repository: m.repository, Path: m.path, Commit: m.source.Commit, Tree: m.source.Tree,
-		Error: m.problem, Nodes: m.nodes, Seen: m.seen, Published: m.recorded, Suspended: m.source.Suspended,
+		Error: m.problem, Nodes: m.nodes, Seen: m.seen, Published: m.recorded, Suspended: m.source.Suspended, Environment: m.environment,
 	}
 	if m.manifest != nil {
 		status.Digest, status.BuiltFrom = m.manifest.Digest, m.manifest.Commit

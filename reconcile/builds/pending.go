@@ -20,8 +20,8 @@ type pendingBuild struct {
 	started time.Time
 }
 
-// lockPendingBuilds returns the pending builds with the job's repository, path and ref, oldest first. It
-// takes a lock so that two concurrent requests cannot both see no pending build and queue duplicates.
+// lockPendingBuilds returns the pending builds with the job's repository, path, ref and environment, oldest first.
+// It takes a lock so that two concurrent requests cannot both see no pending build and queue duplicates.
 func lockPendingBuilds(ctx context.Context, tx pgx.Tx, job schema.Job) ([]pendingBuild, error) {
 	source := job.Repository + "\n" + job.Path + "\n" + job.Ref
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtextextended('build ' || $1, 0))`, source); err != nil {
@@ -29,7 +29,8 @@ func lockPendingBuilds(ctx context.Context, tx pgx.Tx, job schema.Job) ([]pendin
 	}
 	rows, err := tx.Query(ctx, `
 SELECT id, job, started_at FROM mesh.builds
-WHERE outcome = '' AND cancelled_at IS NULL AND repository = $1 AND path = $2 AND ref = $3 ORDER BY requested_at, id`, job.Repository, job.Path, job.Ref)
+WHERE outcome = '' AND cancelled_at IS NULL AND repository = $1 AND path = $2 AND ref = $3
+  AND coalesce(job->>'environment', '') = $4 ORDER BY requested_at, id`, job.Repository, job.Path, job.Ref, job.Environment)
 	if err != nil {
 		return nil, fmt.Errorf("list pending builds: %w", err)
 	}
@@ -89,7 +90,8 @@ func (b *Builds) cancelOlderPendingBuilds(ctx context.Context, c *extension.Cont
 	}
 	rows, err := tx.Query(ctx, `
 SELECT o.id FROM mesh.builds o JOIN mesh.builds n ON n.id = $1
-WHERE o.outcome = '' AND o.repository = n.repository AND o.path = n.path AND o.ref = n.ref AND o.requested_at < $2 AND o.id <> n.id`, result.ID, requested)
+WHERE o.outcome = '' AND o.repository = n.repository AND o.path = n.path AND o.ref = n.ref AND o.requested_at < $2 AND o.id <> n.id
+  AND o.job->'environment' IS NOT DISTINCT FROM n.job->'environment'`, result.ID, requested)
 	if err != nil {
 		return fmt.Errorf("list older pending builds to cancel: %w", err)
 	}

@@ -42,7 +42,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		return extension.SyncAgain, nil
 	}
 	job.Credentials = credentials
-	if job.Access, err = b.sealBuildAccess(ctx, run.Store, job.Repository); err != nil {
+	if job.Access, err = b.sealBuildAccess(ctx, run.Store, job); err != nil {
 		return "", err
 	}
 	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job); err != nil || !ready {

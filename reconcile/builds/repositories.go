@@ -147,17 +147,18 @@ func Repositories(ctx context.Context, q inventory.Queryer) ([]api.Repository, e
 }
 
 func queryRepositories(ctx context.Context, q inventory.Queryer, url string) ([]api.Repository, error) {
+	// An older catalogue has no auto and parent_id columns, so they are read through to_jsonb.
 	rows, err := q.Query(ctx, `
 SELECT url, ref, watch, CASE WHEN suspended THEN '`+api.RepositorySuspended+`' ELSE state END, message, coalesce(commit, ''),
-  modules, last_checked, last_success
-FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY url`, url)
+  modules, last_checked, last_success, coalesce(to_jsonb(r)->>'auto', '')
+FROM catalogue.repositories r WHERE NOT removed AND to_jsonb(r)->>'parent_id' IS NULL AND ($1 = '' OR url = $1) ORDER BY url`, url)
 	if err != nil {
 		return nil, fmt.Errorf("list watched repositories: %w", err)
 	}
 	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.Repository, error) {
 		var r api.Repository
 		var checked, success *time.Time
-		err := row.Scan(&r.URL, &r.Ref, &r.Watch, &r.State, &r.Message, &r.Commit, &r.Modules, &checked, &success)
+		err := row.Scan(&r.URL, &r.Ref, &r.Watch, &r.State, &r.Message, &r.Commit, &r.Modules, &checked, &success, &r.Auto)
 		if checked != nil {
 			r.LastChecked = *checked
 		}

@@ -152,7 +152,7 @@ func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJo
 	job := plannedJob{
 		Job: schema.Job{
 			Schema: schema.Version, ID: newBuildID(), Repository: m.repository, Path: m.path, Ref: m.ref,
-			Module: m.name, Recipe: recipe.Version,
+			Module: m.name, Recipe: recipe.Version, Environment: m.environment,
 		},
 		recipe: m.recipe, commit: m.source.Commit, tree: m.source.Tree, seen: m.seen,
 	}
@@ -171,7 +171,7 @@ func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJo
 // The Git ref defaults to the one that the catalogue watches.
 func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, platforms []string) plannedJob {
 	for _, module := range facts.modules {
-		if module.repository != in.Repository || module.path != in.Path {
+		if module.repository != in.Repository || module.path != in.Path || module.environment != "" {
 			continue
 		}
 		job := b.jobForModule(module, platforms)

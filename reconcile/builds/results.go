@@ -120,8 +120,9 @@ func (b *Builds) failBuild(ctx context.Context, tx pgx.Tx, id string, cause sche
 func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, builder string, result schema.Result) error {
 	var repository, path, outcome string
 	var requested time.Time
-	err := tx.QueryRow(ctx, `SELECT repository, path, outcome, requested_at FROM mesh.builds WHERE id = $1 FOR UPDATE`, result.ID).
-		Scan(&repository, &path, &outcome, &requested)
+	var job schema.Job
+	err := tx.QueryRow(ctx, `SELECT repository, path, outcome, requested_at, job FROM mesh.builds WHERE id = $1 FOR UPDATE`, result.ID).
+		Scan(&repository, &path, &outcome, &requested, &job)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return fmt.Errorf("%w: build %s was never requested", errRefused, result.ID)
@@ -141,6 +142,9 @@ func (b *Builds) Record(ctx context.Context, c *extension.Context, tx pgx.Tx, bu
 	}
 	if m := result.Manifest; m != nil && (m.Source.Repository != repository || m.Source.Path != path || m.Module != result.Module) {
 		return fmt.Errorf("%w: the manifest of build %s does not match the requested source", errRefused, result.ID)
+	}
+	if err := enforcePermissions(ctx, tx, job, &result); err != nil {
+		return err
 	}
 	if err := addCancelReason(ctx, tx, &result); err != nil {
 		return err
@@ -238,7 +242,7 @@ func (b *Builds) isBuiltFromModuleDirectory(ctx context.Context, tx pgx.Tx, resu
 		return false, err
 	}
 	if m := f.modules[result.Module]; m != nil {
-		return m.repository == result.Repository && m.path == result.Path, nil
+		return m.repository == result.Repository && m.path == result.Path && m.environment == result.Manifest.Source.Environment, nil
 	}
 	source := existing.Document.Source
 	return !exists || source.Repository == result.Repository && source.Path == result.Path, nil

@@ -59,7 +59,10 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	if blocked = append(blocked, missing...); len(blocked) > 0 {
 		return nil, blocked
 	}
-	v := referenceExpander{module: name, document: manifest.Document, composer: c, settings: settings, bindings: placed.Bindings, sealedValues: sealedValues}
+	v := referenceExpander{
+		module: name, document: manifest.Document, composer: c, settings: settings, given: placed.Assignment.Settings,
+		bindings: placed.Bindings, sealedValues: sealedValues,
+	}
 	out := make([]schema.Resource, 0, len(manifest.Document.Resources)+len(files))
 	for _, resource := range manifest.Document.Resources {
 		v.resource = name + "/" + resource.ID
@@ -72,6 +75,9 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	}
 	if len(blocked) > 0 {
 		return nil, blocked
+	}
+	if problem := v.confineToEnvironment(out); problem != nil {
+		return nil, []api.Blocked{*problem}
 	}
 	for i := range files {
 		files[i].Path, _ = v.expandReferences(files[i].Path)

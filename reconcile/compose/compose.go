@@ -97,9 +97,10 @@ func (c *composer) sortByConflictPrecedence(modules []Placed) []Placed {
 			continue
 		}
 		manifest, _ := c.input.Mesh.Manifest(placed.Assignment)
+		settings, _ := resolveSettings(manifest.Document.Settings, placed.Assignment.Settings)
 		for _, resource := range manifest.Document.Resources {
 			for _, port := range resource.Ports {
-				if portOwners[port.Published()] != name {
+				if port, _ = resolveHostPort(port, settings); portOwners[port.Published()] != name {
 					rank[name] = 1
 				}
 			}

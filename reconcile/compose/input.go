@@ -54,6 +54,8 @@ type Mesh struct {
 	InUse       []InUse
 	Stopped     []string            // modules that stay assigned but run nothing
 	HostNames   map[string]HostName // the host names that are routed or shared
+	// Environments holds the environment of each module that belongs to one.
+	Environments map[string]api.Environment
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]
 }

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"strings"
@@ -46,17 +47,19 @@ func occupiesFilesystemPath(resource schema.Resource) bool {
 // declaration.
 func (p *pathAndPortOwners) findConflicts(module string, resources []schema.Resource) []api.Blocked {
 	var blocked []api.Blocked
+	ownPorts := map[schema.Port]string{} // settings can give two of the module's ports the same number
 	tentative := pathAndPortOwners{owned: p.owned[:len(p.owned):len(p.owned)]}
 	for _, resource := range resources {
 		for _, port := range resource.Ports {
 			port = port.Published()
-			if holder := p.ports[port]; holder != "" {
+			if holder := cmp.Or(p.ports[port], ownPorts[port]); holder != "" {
 				blocked = append(blocked, api.Blocked{
 					Module: module, Reason: ClaimHeld,
 					Message: fmt.Sprintf("resource %s publishes port %d/%s, which %s already uses", resource.ID, port.Host, port.Protocol, holder),
-					Remedy:  "change one of the host ports in module.json, then build and push",
+					Remedy:  "change one of the host ports, in its setting or in module.json",
 				})
 			}
+			ownPorts[port] = resource.ID
 		}
 		if !occupiesFilesystemPath(resource) {
 			continue

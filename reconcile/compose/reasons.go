@@ -18,5 +18,6 @@ const (
 	PlatformMissing   = "PlatformMissing"   // not built for the node's platform
 	ArtifactKeyword   = "ArtifactKeyword"   // a resource in the manifest still refers to an artifact by name; the module must be rebuilt
 	SchemaTooNew      = "SchemaTooNew"      // the node's host is too old for the manifest
+	NotAllowed        = "NotAllowed"        // the module's environment lacks a permission, or was removed
 	DependencyCycle   = "DependencyCycle"   // the module's resources depend on each other in a cycle
 )

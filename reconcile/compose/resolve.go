@@ -148,31 +148,32 @@ func (r *resolver) dependencyToAdd(assignment Assignment, requirement schema.Req
 		}
 		return module
 	}
-	if requirement.Optional || len(r.candidateProviders(requirement.Name)) > 0 {
+	if requirement.Optional || len(r.candidateProviders(assignment.Module, requirement.Name)) > 0 {
 		return ""
 	}
-	if known := r.mesh.index.possibleProviders[requirement.Name]; len(known) == 1 {
+	if known := r.mesh.possibleProvidersFor(assignment.Module, requirement.Name); len(known) == 1 {
 		return known[0]
 	}
 	return ""
 }
 
-// candidateProviders returns the existing providers that this node could use for a provision. It returns the
+// candidateProviders returns the existing providers that consumer could use for a provision. It returns the
 // first of these groups that is not empty:
 //  1. The single provider that all nodes must use, such as the active registry.
 //  2. Providers that serve only this node.
 //  3. Providers that any node may use.
-func (r *resolver) candidateProviders(provision string) []Binding {
+func (r *resolver) candidateProviders(consumer, provision string) []Binding {
 	if used := r.meshWideProvider(provision); used != nil {
 		return []Binding{*used}
 	}
+	outOfScope := func(b Binding) bool { return !r.mesh.mayProvide(b.Module, consumer, provision) }
 	var local []Binding
 	for _, module := range slices.Sorted(maps.Keys(r.assignments)) {
 		if declared, ok := r.mesh.findProvision(module, r.node, provision); ok && declared.Scope != scopeMesh {
 			local = append(local, r.mesh.index.newBinding(module, r.node, declared))
 		}
 	}
-	if len(local) > 0 {
+	if local = slices.DeleteFunc(local, outOfScope); len(local) > 0 {
 		return local
 	}
 	all := slices.Clone(r.mesh.index.providers[provision])
@@ -181,7 +182,7 @@ func (r *resolver) candidateProviders(provision string) []Binding {
 			all = append(all, r.mesh.index.newBinding(module, r.node, declared))
 		}
 	}
-	return all
+	return slices.DeleteFunc(all, outOfScope)
 }
 
 // meshWideProvider returns the provider that the whole mesh must use for a provision (see [InUse]), or nil if
@@ -199,7 +200,7 @@ func (r *resolver) chooseProviderForRequirement(assignment Assignment, provision
 	if bound, ok := assignment.Bindings[provision]; ok {
 		return r.resolveExplicitBinding(assignment, provision, bound)
 	}
-	candidates := r.candidateProviders(provision)
+	candidates := r.candidateProviders(assignment.Module, provision)
 	switch len(candidates) {
 	case 1:
 		return &candidates[0], nil
@@ -255,7 +256,7 @@ func (r *resolver) resolveExplicitBinding(assignment Assignment, provision, boun
 }
 
 func (r *resolver) explainUnmetRequirement(assignment Assignment, provision string) *api.Blocked {
-	if known := r.mesh.index.possibleProviders[provision]; len(known) > 1 {
+	if known := r.mesh.possibleProvidersFor(assignment.Module, provision); len(known) > 1 {
 		return explainAmbiguousRequirement(assignment, provision, known, known[0]+"@"+r.node)
 	}
 	remedy := fmt.Sprintf("build and assign a module that provides %s", provision)

@@ -46,7 +46,7 @@ func (m Mesh) CheckRouteClaim(claim RouteClaim, pending []RouteClaim) *api.Block
 	for _, other := range slices.Concat(name.Claims, pending) {
 		switch {
 		case other.Host != claim.Host || other.Module == claim.Module:
-		case !shared:
+		case !shared && (m.Scope(claim.Module) == "" || m.Scope(claim.Module) != m.Scope(other.Module)):
 			return taken(other.Module)
 		case other.Path == claim.Path:
 			return &api.Blocked{
@@ -65,7 +65,7 @@ func CheckRoutes(mesh Mesh, a Assignment) []api.Blocked {
 	manifest, _ := mesh.Manifest(a)
 	settings, _ := resolveSettings(manifest.Document.Settings, a.Settings)
 	c := newComposer(Input{Mesh: mesh.Indexed(), Node: a.Node})
-	expander := referenceExpander{composer: c, module: a.Module, document: manifest.Document, settings: settings}
+	expander := referenceExpander{composer: c, module: a.Module, document: manifest.Document, settings: settings, given: a.Settings}
 	var resources []schema.Resource
 	for _, declared := range manifest.Document.Resources {
 		if expanded, blocked := expander.expandResource(schema.Resource{ID: declared.ID, Routes: declared.Routes}); blocked == nil {

@@ -20,6 +20,7 @@ type referenceExpander struct {
 	resource string // qualified ID of the resource being expanded
 	document schema.Manifest
 	settings map[string]string
+	given    map[string]string // the settings that an operator has set
 	bindings map[string]Binding
 	// sealedValues are the module's secrets and credentials, by [schema.Reference.SecretKey].
 	sealedValues map[string]schema.Sealed
@@ -126,6 +127,10 @@ func (e referenceExpander) expandResource(resource schema.Resource) (schema.Reso
 	for i := range out.Files {
 		out.Files[i].Content = resource.Files[i].Content
 		blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Files[i].Content).Elem(), content))
+	}
+	blocked = cmp.Or(blocked, e.expandHostPorts(out.Ports))
+	for i, route := range out.Routes {
+		out.Routes[i].Host = e.environmentHost(resource.Routes[i].Host, route.Host)
 	}
 	for i := range out.Mounts {
 		out.Mounts[i].Disposable = false // omit this controller-only flag, so that changing it does not recreate the container

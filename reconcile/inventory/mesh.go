@@ -65,6 +65,9 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	for module, row := range manifests {
 		mesh.Manifests[module] = compose.Manifest{Digest: row.Digest, Document: row.Document}
 	}
+	if err := addEnvironments(ctx, q, &mesh); err != nil {
+		return mesh, err
+	}
 	assignments, err := loadAssignments(mesh)
 	if err != nil {
 		return mesh, err

@@ -1,0 +1,84 @@
+package isolation
+
+import (
+	"net"
+	"net/url"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// freeProvisions are those that an environment may require without permission. Any other could be
+// production's cache or the mesh's own registry, or could add a privileged dependency to the node.
+var freeProvisions = []string{"postgresql"}
+
+// ManifestUses returns the uses that do not depend on settings or on the node.
+func ManifestUses(m schema.Manifest) []Use {
+	uses := fieldUses(reflect.ValueOf(m), "")
+	for _, requirement := range m.Requires {
+		if !slices.Contains(freeProvisions, requirement.Name) {
+			uses = append(uses, ProvisionUse(requirement.Name))
+		}
+	}
+	for _, r := range m.Resources {
+		uses = append(uses, valueUses(r)...)
+		if slices.ContainsFunc(r.Ports, func(p schema.Port) bool { return p.HostSetting == "" }) {
+			uses = append(uses, Use{placeIn(r, "ports.host without a setting"), HostPorts})
+		}
+	}
+	return uses
+}
+
+// ProvisionUse describes the use of a provision that is shared with production.
+func ProvisionUse(name string) Use { return Use{"the provision " + name, Requires + name} }
+
+// ExpandedUses returns the uses of a resource whose references have been expanded for the node at nodeAddress.
+func ExpandedUses(r schema.Resource, nodeAddress string) []Use {
+	uses := valueUses(r)
+	if r.RunsImage() && r.Health != nil && !checksOnlyItself(r, nodeAddress) {
+		uses = append(uses, Use{placeIn(r, "health with an address other than its own published port"), HostNetwork})
+	}
+	return uses
+}
+
+// valueUses checks the fields in which only some values are restricted.
+func valueUses(r schema.Resource) (uses []Use) {
+	add := func(used bool, field, permission string) {
+		if used {
+			uses = append(uses, Use{placeIn(r, field), permission})
+		}
+	}
+	add(slices.Contains(r.Networks, "host"), `networks "host"`, HostNetwork)
+	for _, option := range r.SecurityOptions {
+		harmless := []string{"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"}
+		add(!slices.Contains(harmless, option), "security-options", Privileged)
+	}
+	for _, file := range r.Files { // these are stored on the node's file system
+		mode, _ := strconv.ParseUint(file.Mode, 8, 32)
+		add(mode > 0o777, "files.mode above 0777", Privileged)
+	}
+	return uses
+}
+
+// checksOnlyItself reports whether a container's health check stays with that container. The host runs checks
+// from the node's network, where it could reach services that listen only on loopback.
+func checksOnlyItself(r schema.Resource, nodeAddress string) bool {
+	address := r.Health.TCP
+	switch {
+	case r.Health.HTTP != "":
+		u, err := url.Parse(r.Health.HTTP)
+		if err != nil {
+			return false
+		}
+		address = u.Host
+	case address == "":
+		return r.Health.Path == "" || strings.HasPrefix(r.Health.Path, "/")
+	}
+	host, port, _ := net.SplitHostPort(address)
+	return slices.Contains([]string{"127.0.0.1", "localhost", nodeAddress}, host) && slices.ContainsFunc(r.Ports, func(p schema.Port) bool {
+		return p.Published().Protocol == "tcp" && strconv.Itoa(p.Published().Host) == port
+	})
+}
