@@ -44,9 +44,8 @@ type Response struct {
 	PID       int    `json:"pid"`
 	Accepting bool   `json:"accepting,omitempty"`
 	Error     string `json:"error,omitempty"`
-	// Addresses and FDs are parallel lists of the sockets returned for [OpListeners]. The receiver must close the FDs.
-	Addresses []string `json:"addresses,omitempty"`
-	FDs       []int    `json:"-"`
+	// FDs are the sockets returned for [OpListeners]. The receiver must close them.
+	FDs []int `json:"-"`
 }
 
 // Broadcast sends a request to all running ingress processes at once, and returns the successful responses.

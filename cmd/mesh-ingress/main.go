@@ -1,0 +1,102 @@
+// Command mesh-ingress is the reverse proxy that serves a mesh's routes. The host runs it as the module ingress.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/ingress"
+	"github.com/mesh-control/mesh/internal/ingress/control"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	if err := rootCommand().ExecuteContext(ctx); err != nil {
+		fmt.Fprintln(os.Stderr, "mesh-ingress:", err)
+		os.Exit(1)
+	}
+}
+
+type options struct {
+	ingress.Config
+	trustedProxies     string
+	accessLog, verbose bool
+}
+
+func rootCommand() *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:   "mesh-ingress",
+		Short: "Serve the mesh's routes over HTTP and HTTPS",
+		Long: "Serve the mesh's routes over HTTP and HTTPS.\n\n" +
+			"A second process with the same --dir shares the listeners of the first, which SIGTERM then stops gracefully.",
+		Example:           "  mesh-ingress --http :8080 --https :8443",
+		Args:              cobra.NoArgs,
+		SilenceUsage:      true,
+		SilenceErrors:     true,
+		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
+		RunE:              func(cmd *cobra.Command, _ []string) error { return run(cmd.Context(), o) },
+	}
+	cmd.PersistentFlags().StringVar(&o.Dir, "dir", control.Dir, "directory in which the host stores routes and certificates")
+	flags := cmd.Flags()
+	flags.StringVar(&o.HTTP, "http", ":80", "host:port for HTTP")
+	flags.StringVar(&o.HTTPS, "https", ":443", "host:port for HTTPS and for other nodes")
+	flags.StringVar(&o.Metrics, "metrics", "", "host:port for /metrics, /healthz and /readyz, without authentication")
+	flags.StringVar(&o.trustedProxies, "trusted-proxies", "", "comma-separated addresses or networks whose X-Forwarded headers are kept")
+	flags.BoolVar(&o.AllowHTTP, "allow-http", false, "serve routes over HTTP instead of redirecting to HTTPS")
+	flags.BoolVar(&o.accessLog, "access-log", true, "print a JSON line for each request")
+	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log at debug level, which includes failed TLS handshakes")
+	cmd.AddCommand(&cobra.Command{
+		Use:     "check",
+		Short:   "Check that an ingress is accepting connections",
+		Example: "  mesh-ingress check --dir " + control.Dir,
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return control.Client{Dir: o.Dir}.Ready(cmd.Context(), 0) },
+	})
+	return cmd
+}
+
+func run(ctx context.Context, o options) (err error) {
+	if o.TrustedProxies, err = parseNetworks(o.trustedProxies); err != nil {
+		return fmt.Errorf("--trusted-proxies: %w", err)
+	}
+	level := slog.LevelInfo
+	if o.verbose {
+		level = slog.LevelDebug
+	}
+	o.Log = slog.New(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
+	if o.accessLog {
+		o.AccessLog = os.Stdout
+	}
+	server, err := ingress.Start(ctx, o.Config)
+	if err != nil {
+		return err
+	}
+	<-ctx.Done()
+	o.Log.Info("ingress is draining its connections")
+	server.Shutdown()
+	return nil
+}
+
+func parseNetworks(list string) ([]netip.Prefix, error) {
+	var networks []netip.Prefix
+	for text := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
+		if address, err := netip.ParseAddr(text); err == nil {
+			networks = append(networks, netip.PrefixFrom(address, address.BitLen()))
+		} else if network, err := netip.ParsePrefix(text); err == nil {
+			networks = append(networks, network)
+		} else {
+			return nil, fmt.Errorf("%q is not an IP address or a network such as 10.0.0.0/8", text)
+		}
+	}
+	return networks, nil
+}

@@ -1,0 +1,101 @@
+package ingress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+)
+
+// backend is a local container. It has its own connection pools, so no connection outlives it.
+type backend struct {
+	control.Backend
+	http1, http2 func() *http.Transport // created on first use
+
+	mu          sync.Mutex
+	requests    int
+	drained     context.Context // nil until the backend is retired
+	markDrained context.CancelFunc
+}
+
+func newBackend(spec control.Backend, t timeouts) *backend {
+	b := &backend{Backend: spec}
+	b.http1 = sync.OnceValue(func() *http.Transport { return newTransport(b.dial, false, t) })
+	b.http2 = sync.OnceValue(func() *http.Transport { return newTransport(b.dial, true, t) })
+	return b
+}
+
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+func newTransport(dial dialFunc, h2c bool, t timeouts) *http.Transport {
+	transport := &http.Transport{
+		DialContext:            dial,
+		DisableCompression:     true,
+		MaxIdleConnsPerHost:    maxIdleBackend,
+		IdleConnTimeout:        backendIdleTimeout,
+		MaxResponseHeaderBytes: maxHeaderBytes,
+	}
+	if h2c {
+		transport.Protocols = unencryptedHTTP2() // without a timeout: a gRPC stream sends headers with its first message
+	} else {
+		transport.ResponseHeaderTimeout = t.response
+	}
+	return transport
+}
+
+func (r replica) transport() *http.Transport {
+	if r.h2c {
+		return r.http2()
+	}
+	return r.http1()
+}
+
+func (b *backend) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if !b.Running() {
+		return nil, fmt.Errorf("%w: the container of %s has stopped", errNoReplica, b.ID)
+	}
+	conn, err := (&net.Dialer{Timeout: backendDialTimeout}).DialContext(ctx, network, address)
+	// Check again, because the address can change hands while the connection attempt is being repeated.
+	if err == nil && !b.Running() {
+		conn.Close()
+		err = errors.New("the container stopped while connecting")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", errNoReplica, b.ID, err)
+	}
+	return conn, nil
+}
+
+// acquire reports whether the backend accepts a request. If so, the caller must call release.
+func (b *backend) acquire() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.drained != nil || b.Address == "" {
+		return false
+	}
+	b.requests++
+	return true
+}
+
+func (b *backend) release() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.requests--; b.requests == 0 && b.drained != nil {
+		b.markDrained()
+	}
+}
+
+// retire refuses new requests. b.drained is done when those in progress have finished, or after the timeout.
+func (b *backend) retire(timeout time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.drained, b.markDrained = context.WithTimeout(context.Background(), timeout)
+	if b.requests == 0 {
+		b.markDrained()
+	}
+}

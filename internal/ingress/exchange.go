@@ -1,0 +1,90 @@
+package ingress
+
+import (
+	"bufio"
+	"net"
+	"net/http"
+	"time"
+)
+
+// exchange is the state of one request. It wraps the ResponseWriter to observe the response.
+type exchange struct {
+	http.ResponseWriter
+	server   *Server
+	request  *http.Request
+	start    time.Time
+	origin   origin
+	snapshot *snapshot
+	route    *route  // nil if none matches
+	upload   *upload // nil without a request body
+
+	backend  *backend // acquired, and released when the response ends
+	upstream string   // the address or node that was tried last
+	repeated bool
+	released bool
+
+	status int
+	bytes  int64
+	err    error
+}
+
+type exchangeKey struct{}
+
+func exchangeOf(r *http.Request) *exchange { return r.Context().Value(exchangeKey{}).(*exchange) }
+
+func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
+
+func (x *exchange) WriteHeader(status int) {
+	if status >= http.StatusOK {
+		x.status = status
+		header := x.Header()
+		if x.request.ProtoMajor == 1 && (x.server.draining.Err() != nil || x.upload.unfinished()) {
+			header.Set("Connection", "close")
+		}
+		if header["Content-Type"] == nil {
+			header["Content-Type"] = nil // the key's presence stops net/http from guessing a type
+		}
+	}
+	x.ResponseWriter.WriteHeader(status)
+}
+
+func (x *exchange) Write(p []byte) (int, error) {
+	n, err := x.ResponseWriter.Write(p)
+	x.bytes += int64(n)
+	return n, err
+}
+
+// Hijack is called for a protocol upgrade. Draining does not wait for such connections, since they need never end.
+func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	x.status = http.StatusSwitchingProtocols
+	x.release()
+	return http.NewResponseController(x.ResponseWriter).Hijack()
+}
+
+func (x *exchange) release() {
+	if x.released {
+		return
+	}
+	x.released = true
+	if x.backend != nil {
+		x.backend.release()
+	}
+	x.server.requestFinished()
+}
+
+func (x *exchange) finish() {
+	elapsed := time.Since(x.start)
+	x.upload.finish()
+	x.server.metrics.observe(x.module(), x.status, elapsed)
+	if x.server.accessLog != nil {
+		x.server.accessLog.record(x, elapsed)
+	}
+	x.release()
+}
+
+func (x *exchange) module() string {
+	if x.route == nil {
+		return ""
+	}
+	return x.route.module
+}

@@ -1,0 +1,142 @@
+package ingress
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+var (
+	// errNoReplica marks the failures after which a request can safely go to another replica.
+	errNoReplica = errors.New("no healthy replica")
+	errHeld      = fmt.Errorf("%w: the container is being replaced", errNoReplica)
+	errQueueFull = fmt.Errorf("%w: %d requests are already waiting", errNoReplica, maxWaiting)
+)
+
+// failover is the reverse proxy's transport. It tries a route's replicas in rounds until one accepts the request.
+type failover struct{}
+
+func (failover) RoundTrip(out *http.Request) (*http.Response, error) {
+	x := exchangeOf(out)
+	for misses := 0; ; {
+		response, err := x.tryReplicas(out)
+		if !errors.Is(err, errNoReplica) {
+			return response, err
+		}
+		if !errors.Is(err, errHeld) && x.snapshot == x.server.inputs.current.Load() {
+			misses++
+		}
+		if misses == minRounds || time.Since(x.start) > x.server.config.timeouts.hold {
+			return nil, err
+		}
+		if err := x.awaitNextRound(out.Context()); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// tryReplicas tries the local replicas, then the peers. If none accepts, it returns errHeld or else the first refusal.
+func (x *exchange) tryReplicas(out *http.Request) (*http.Response, error) {
+	var refusal error
+	refused := func(err error) bool {
+		if errors.Is(err, errHeld) || refusal == nil {
+			refusal = err
+		}
+		return errors.Is(err, errNoReplica)
+	}
+	for _, replica := range x.route.local {
+		if response, err := x.tryLocal(out, replica); !refused(err) {
+			return response, err
+		}
+	}
+	for _, peer := range x.snapshot.peers.candidates(x.route.nodes) {
+		if response, err := x.tryPeer(out, peer); !refused(err) {
+			return response, err
+		}
+	}
+	return nil, cmp.Or(refusal, errNoReplica)
+}
+
+func (x *exchange) tryLocal(out *http.Request, replica replica) (*http.Response, error) {
+	if replica.Held {
+		return nil, errHeld
+	}
+	if !replica.acquire() {
+		return nil, errNoReplica
+	}
+	x.upstream = replica.address
+	response, err := x.send(out, replica.transport(), replica.address, replica.dialect)
+	if err != nil {
+		replica.release()
+		return nil, err
+	}
+	x.backend = replica.backend
+	return response, nil
+}
+
+func (x *exchange) tryPeer(out *http.Request, p *peer) (*http.Response, error) {
+	upgrade := out.Header.Get("Upgrade") != ""
+	// The incoming request's context has no client trace, which is meant for the request inside the tunnel.
+	tunnel, err := x.snapshot.peers.openTunnel(x.request.Context(), p, x.route, upgrade, x.server.config.timeouts.peer)
+	if err != nil {
+		return nil, err
+	}
+	x.upstream = p.Node
+	x.server.metrics.forwarded.WithLabelValues(p.Node).Inc()
+	return x.send(out, tunnel.transport(x.server.config.timeouts), p.Address, tunnel.dialect)
+}
+
+// send makes one attempt. It leaves out unchanged for the next.
+func (x *exchange) send(out *http.Request, transport http.RoundTripper, address string, d dialect) (*http.Response, error) {
+	attempt := *out
+	attempt.URL = new(*x.request.URL) // with the original query: ReverseProxy drops parameters that Go cannot parse
+	attempt.URL.Scheme, attempt.URL.Host = "http", address
+	attempt.Body = x.upload.body()
+	if d.stripPath && x.route.prefix != "" {
+		stripPrefix(attempt.URL, x.route.prefix)
+		attempt.Header = out.Header.Clone()
+		attempt.Header.Set("X-Forwarded-Prefix", (&url.URL{Path: x.route.prefix}).EscapedPath())
+	}
+	response, err := transport.RoundTrip(&attempt)
+	if err != nil && !errors.Is(err, errNoReplica) && !isTimeout(err) && isSafe(out) && !x.repeated {
+		x.repeated = true // only once, in case this request is what crashes the replicas
+		err = fmt.Errorf("%w: %w", errNoReplica, err)
+	}
+	return response, err
+}
+
+// isSafe reports whether a request may be repeated even if a replica has received it.
+func isSafe(r *http.Request) bool {
+	return r.Body == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+}
+
+func isTimeout(err error) bool {
+	netErr, ok := errors.AsType[net.Error](err)
+	return ok && netErr.Timeout()
+}
+
+// awaitNextRound waits until the inputs change or it is time to ask the peers again, and then matches the route again.
+func (x *exchange) awaitNextRound(ctx context.Context) error {
+	defer x.server.waiting.Add(-1)
+	if x.server.waiting.Add(1) > maxWaiting {
+		return errQueueFull
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-x.snapshot.superseded:
+	case <-time.After(retryInterval):
+	}
+	x.snapshot = x.server.inputs.current.Load()
+	route := x.snapshot.routes.match(x.route.Host, x.request.URL.Path)
+	if route == nil {
+		return fmt.Errorf("%w: the route was removed", errNoReplica)
+	}
+	x.route = route
+	return nil
+}

@@ -1,0 +1,50 @@
+package ingress
+
+import (
+	"time"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+)
+
+// The limits and timeouts in this file are documented in docs/guides/ingress.md.
+const (
+	maxConnections  = 20_000 // per listener
+	maxHeaderBytes  = 64 << 10
+	maxStreams      = 250 // per HTTP/2 connection
+	maxWaiting      = 4096
+	maxBufferedBody = 8 << 10
+	maxIdleBackend  = 512 // connections per backend port
+	maxUnlisted     = 4   // peers to try besides those that the table lists for a route
+	tunnelWindow    = 256 << 10
+
+	clientIdleTimeout  = 3 * time.Minute
+	backendDialTimeout = 5 * time.Second
+	// A POST fails if the backend closes an idle connection just as it is reused, so the ingress must close first.
+	// Some application servers wait only two seconds.
+	backendIdleTimeout = time.Second
+	peerPingTimeout    = 5 * time.Second
+	peerPenalty        = 10 * time.Second // how long an unreachable peer is tried last
+	retryInterval      = 100 * time.Millisecond
+	minRounds          = 3 // attempts on every replica before a 503
+)
+
+// timeouts holds the durations that tests shorten.
+type timeouts struct {
+	header   time.Duration // for the TLS handshake, and for the request's headers
+	stall    time.Duration // without progress in an upload or a download
+	response time.Duration // from the end of a request to the response's headers
+	hold     time.Duration // for a held backend to return
+	peer     time.Duration // for a peer to open a tunnel
+	drain    time.Duration
+	quiet    time.Duration // without a request, before a stopping ingress closes idle connections
+}
+
+var defaultTimeouts = timeouts{
+	header:   10 * time.Second,
+	stall:    time.Minute,
+	response: 5 * time.Minute,
+	hold:     time.Minute,
+	peer:     2 * time.Second,
+	drain:    control.DrainTimeout,
+	quiet:    5 * time.Second,
+}

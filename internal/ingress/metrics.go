@@ -1,0 +1,54 @@
+package ingress
+
+import (
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mesh-control/mesh/internal/listen"
+)
+
+// metrics has no label whose value a client chooses, so clients cannot grow it.
+type metrics struct {
+	registry    *prometheus.Registry
+	requests    *prometheus.CounterVec
+	duration    *prometheus.HistogramVec
+	forwarded   *prometheus.CounterVec
+	droppedLogs prometheus.Counter
+}
+
+func newMetrics(s *Server) *metrics {
+	m := &metrics{
+		registry: listen.NewMetrics(),
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "mesh_ingress_requests_total", Help: "Finished requests.",
+		}, []string{"module", "code"}),
+		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "mesh_ingress_request_seconds", Help: "Duration of requests, except upgraded connections.",
+		}, []string{"module"}),
+		forwarded: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "mesh_ingress_forwarded_total", Help: "Requests sent to another node.",
+		}, []string{"node"}),
+		droppedLogs: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "mesh_ingress_access_log_dropped_total", Help: "Access log lines that were not written.",
+		}),
+	}
+	gauge := func(opts prometheus.GaugeOpts, value func() int64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(opts, func() float64 { return float64(value()) })
+	}
+	m.registry.MustRegister(m.requests, m.duration, m.forwarded, m.droppedLogs,
+		gauge(prometheus.GaugeOpts{Name: "mesh_ingress_connections", Help: "Open client and peer connections."}, s.openConnections),
+		gauge(prometheus.GaugeOpts{Name: "mesh_ingress_active_requests", Help: "Requests in progress."}, s.active.Load),
+		gauge(prometheus.GaugeOpts{Name: "mesh_ingress_waiting_requests", Help: "Requests waiting for a replica."}, s.waiting.Load),
+	)
+	return m
+}
+
+func (m *metrics) observe(module string, status int, elapsed time.Duration) {
+	m.requests.WithLabelValues(module, strconv.Itoa(status)).Inc()
+	if status != http.StatusSwitchingProtocols {
+		m.duration.WithLabelValues(module).Observe(elapsed.Seconds())
+	}
+}

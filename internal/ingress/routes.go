@@ -1,0 +1,116 @@
+package ingress
+
+import (
+	"net"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+)
+
+// route is a host name and path prefix, with the places that serve it.
+type route struct {
+	control.Route
+	prefix string // without a trailing slash, so empty for the root
+	module string
+	nodes  []string
+	local  []replica // newest first; there are two while a route moves between containers
+}
+
+// replica is a port of a local backend.
+type replica struct {
+	*backend
+	dialect
+	address string
+}
+
+// dialect is the form in which a replica expects requests. Replicas of one route can differ during a release.
+type dialect struct{ h2c, stripPath bool }
+
+func dialectOf(r control.Route) dialect {
+	return dialect{h2c: r.Protocol == "h2c", stripPath: r.StripPath}
+}
+
+// routes maps each host name to its routes, longest prefix first.
+type routes map[string][]*route
+
+func buildRoutes(mesh []control.MeshRoute, backends []*backend) routes {
+	all := make(routes, len(mesh))
+	for _, spec := range mesh {
+		r := all.put(spec.Route, spec.Module)
+		r.nodes = append(r.nodes, spec.Nodes...)
+	}
+	for _, b := range backends {
+		module, _, _ := strings.Cut(b.ID, "/")
+		for _, spec := range b.Routes {
+			if r := all.put(spec, module); spec.Redirect == "" {
+				r.local = slices.Insert(r.local, 0, replica{b, dialectOf(spec), net.JoinHostPort(b.Address, strconv.Itoa(spec.Port))})
+			}
+		}
+	}
+	for _, list := range all {
+		slices.SortFunc(list, func(a, b *route) int { return len(b.prefix) - len(a.prefix) })
+	}
+	return all
+}
+
+// put adds a route, or updates the one with the same host and prefix.
+func (all routes) put(spec control.Route, module string) *route {
+	prefix := strings.TrimSuffix(path.Clean("/"+spec.Path), "/")
+	r := all.exact(spec.Host, prefix)
+	if r == nil {
+		r = &route{prefix: prefix}
+		all[spec.Host] = append(all[spec.Host], r)
+	}
+	r.Route, r.module = spec, module
+	return r
+}
+
+func (all routes) exact(host, prefix string) *route {
+	for _, r := range all[host] {
+		if r.prefix == prefix {
+			return r
+		}
+	}
+	return nil
+}
+
+// match returns the route with the longest prefix of whole path segments, or nil.
+func (all routes) match(host, path string) *route {
+	for _, r := range all[host] {
+		if rest, ok := strings.CutPrefix(path, r.prefix); ok && (rest == "" || rest[0] == '/') {
+			return r
+		}
+	}
+	return nil
+}
+
+// ambiguous reports whether a backend that resolves ".." could see a path outside the prefix that was matched.
+func (all routes) ambiguous(host, path string) bool {
+	climbs := strings.Contains(path, "/../") || strings.HasSuffix(path, "/..")
+	return climbs && slices.ContainsFunc(all[host], func(r *route) bool { return r.prefix != "" })
+}
+
+// hostName returns the name in a Host header, in the form that routes use.
+func hostName(header string) string {
+	name, _, _ := strings.Cut(header, ":")
+	return strings.ToLower(strings.TrimSuffix(name, "."))
+}
+
+// stripPrefix removes a matched prefix from u, and keeps the client's escaping of the rest.
+func stripPrefix(u *url.URL, prefix string) {
+	escaped := u.EscapedPath()
+	for range len(prefix) {
+		if escaped[0] == '%' {
+			escaped = escaped[2:]
+		}
+		escaped = escaped[1:]
+	}
+	u.Path, u.RawPath = u.Path[len(prefix):], ""
+	if strings.HasPrefix(escaped, "/") {
+		u.RawPath = escaped
+	}
+}

@@ -1,0 +1,91 @@
+package ingress
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+)
+
+func (s *Server) tlsConfig() *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12,
+		NextProtos: []string{"h2", "http/1.1"},
+		CipherSuites: []uint16{ // for TLS 1.2: those that HTTP/2 permits
+			tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+			tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+			tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+		},
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return s.inputs.current.Load().certificates.lookup(hello.ServerName)
+		},
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			if hello.ServerName == control.PeerName {
+				return s.inputs.current.Load().peers.tls, nil
+			}
+			return nil, nil
+		},
+	}
+}
+
+// certificates maps host names to functions that parse a certificate on first use. A reload is therefore cheap, and a
+// damaged certificate affects only its own hosts.
+type certificates map[string]func() (*tls.Certificate, error)
+
+func indexCertificates(list []control.Certificate, log *slog.Logger) certificates {
+	index := make(certificates, len(list))
+	for _, c := range list {
+		parse := sync.OnceValues(func() (*tls.Certificate, error) {
+			pair, err := tls.X509KeyPair([]byte(c.Chain), []byte(c.Key))
+			if err != nil {
+				log.Error("failed to load a certificate", "hosts", c.Hosts, "error", err)
+				return nil, err
+			}
+			pair.Leaf = nil // large, and not needed for handshakes
+			return &pair, nil
+		})
+		for _, host := range c.Hosts {
+			index[strings.ToLower(host)] = parse
+		}
+	}
+	return index
+}
+
+// lookup returns nil for an unknown host, which crypto/tls reports to the client as "unrecognized name".
+func (c certificates) lookup(host string) (*tls.Certificate, error) {
+	host = strings.ToLower(host)
+	if parse := c[host]; parse != nil {
+		return parse()
+	}
+	_, parent, _ := strings.Cut(host, ".")
+	if parse := c["*."+parent]; parse != nil {
+		return parse()
+	}
+	return nil, nil
+}
+
+// peerTLSConfig returns the configuration for both ends of a connection between ingresses.
+func peerTLSConfig(identity control.Certificate, ca string) (*tls.Config, error) {
+	pair, err := tls.X509KeyPair([]byte(identity.Chain), []byte(identity.Key))
+	if err != nil {
+		return nil, fmt.Errorf("load the peer identity: %w", err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(ca)) {
+		return nil, errors.New("load the peer CA: no PEM certificate found")
+	}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, ServerName: control.PeerName, SessionTicketsDisabled: true,
+		Certificates: []tls.Certificate{pair}, RootCAs: roots, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert,
+	}, nil
+}
+
+// isPeer reports whether the client is an ingress. The name matters, because the CA also issues other certificates.
+func isPeer(state tls.ConnectionState) bool {
+	return len(state.VerifiedChains) > 0 && state.VerifiedChains[0][0].VerifyHostname(control.PeerName) == nil
+}

@@ -1,0 +1,185 @@
+package ingress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// A tunnel is an HTTP/2 stream to a peer, which joins it to a new connection to a local replica. It carries one request.
+// The peer answers 200 only when it has that connection, so until then the request can safely go elsewhere.
+//
+// Ingresses of different versions must agree on these names, and on the query parameters host, prefix and upgrade.
+const (
+	tunnelPath      = "/tunnel"
+	headerH2C       = "Mesh-H2c"
+	headerStripPath = "Mesh-Strip-Path"
+	statusHeld      = http.StatusLocked
+)
+
+var errPeerRestarting = errors.New("the ingress is restarting")
+
+// tunnel is the calling end of a tunnel.
+type tunnel struct {
+	io.ReadCloser
+	dialect
+	out    *io.PipeWriter
+	cancel context.CancelFunc
+}
+
+// openTunnel connects to a replica on p. Its errors match errNoReplica. The tunnel is closed when ctx is done.
+func (ps *peers) openTunnel(ctx context.Context, p *peer, r *route, upgrade bool, timeout time.Duration) (*tunnel, error) {
+	streamCtx, cancel := context.WithCancel(ctx)
+	body, out := io.Pipe()
+	context.AfterFunc(streamCtx, func() { out.CloseWithError(net.ErrClosed) })
+	query := url.Values{"host": {r.Host}, "prefix": {r.prefix}, "upgrade": {strconv.FormatBool(upgrade)}}
+	request := &http.Request{
+		Method: http.MethodPost, Header: http.Header{}, Body: body, ContentLength: -1,
+		URL: &url.URL{Scheme: "https", Host: p.Address, Path: tunnelPath, RawQuery: query.Encode()},
+	}
+	// Without GetBody, the transport may retry on a new connection with the pipe that it has already closed.
+	request.GetBody = func() (io.ReadCloser, error) { return nil, errPeerRestarting }
+	timer := time.AfterFunc(timeout, cancel)
+	response, err := ps.transport.RoundTrip(request.WithContext(streamCtx))
+	if !timer.Stop() {
+		err = os.ErrDeadlineExceeded
+	}
+	if err != nil {
+		cancel()
+		if ctx.Err() == nil && !errors.Is(err, errPeerRestarting) {
+			p.failedAt.Store(new(time.Now()))
+		}
+		return nil, fmt.Errorf("%w: node %s: %w", errNoReplica, p.Node, err)
+	}
+	if response.StatusCode != http.StatusOK {
+		cancel()
+		response.Body.Close()
+		if response.StatusCode == statusHeld {
+			return nil, errHeld
+		}
+		return nil, errNoReplica
+	}
+	d := dialect{h2c: response.Header.Get(headerH2C) == "true", stripPath: response.Header.Get(headerStripPath) == "true"}
+	return &tunnel{ReadCloser: response.Body, dialect: d, out: out, cancel: cancel}, nil
+}
+
+// transport returns a transport that sends one request through the tunnel.
+func (t *tunnel) transport(timeouts timeouts) *http.Transport {
+	unused := make(chan net.Conn, 1)
+	unused <- t
+	close(unused)
+	transport := newTransport(func(context.Context, string, string) (net.Conn, error) {
+		if conn, ok := <-unused; ok {
+			return conn, nil
+		}
+		return nil, errors.New("the replica refused the request")
+	}, t.h2c, timeouts)
+	transport.DisableKeepAlives = true
+	return transport
+}
+
+// Write leaves it to Read to report a closed tunnel, so that a response to an unfinished upload still arrives.
+func (t *tunnel) Write(p []byte) (int, error) {
+	_, _ = t.out.Write(p)
+	return len(p), nil
+}
+
+func (t *tunnel) CloseWrite() error { return t.out.Close() }
+
+func (t *tunnel) Close() error {
+	t.cancel()
+	return t.ReadCloser.Close()
+}
+
+func (*tunnel) LocalAddr() net.Addr              { return &net.TCPAddr{} }
+func (*tunnel) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
+func (*tunnel) SetDeadline(time.Time) error      { return os.ErrNoDeadline }
+func (*tunnel) SetReadDeadline(time.Time) error  { return os.ErrNoDeadline }
+func (*tunnel) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }
+
+// handleTunnel serves an authenticated peer. It uses only local replicas, so requests cannot loop.
+func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	route := s.inputs.current.Load().routes.exact(query.Get("host"), query.Get("prefix"))
+	if route == nil || r.URL.Path != tunnelPath {
+		w.WriteHeader(http.StatusNotFound)
+		return
+	}
+	status := http.StatusServiceUnavailable
+	for _, replica := range route.local {
+		if replica.Held {
+			status = statusHeld
+		} else if s.tunnelTo(replica, w, r, query.Get("upgrade") == "true") {
+			return
+		}
+	}
+	w.WriteHeader(status)
+}
+
+// tunnelTo relays a tunnel until it ends. It returns false, without writing to w, if the replica is unavailable.
+func (s *Server) tunnelTo(replica replica, w http.ResponseWriter, r *http.Request, upgrade bool) bool {
+	if !replica.acquire() {
+		return false
+	}
+	s.active.Add(1)
+	release := sync.OnceFunc(func() {
+		replica.release()
+		s.requestFinished()
+	})
+	defer release()
+	conn, err := replica.dial(r.Context(), "tcp", replica.address)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(r.Context(), func() { conn.Close() })()
+	w.Header().Set(headerH2C, strconv.FormatBool(replica.h2c))
+	w.Header().Set(headerStripPath, strconv.FormatBool(replica.stripPath))
+	tcp, out := conn.(*net.TCPConn), flushWriter{w}
+	_, _ = out.Write(nil) // sends the headers; a failure cancels the request's context
+	go func() {
+		if relay(tcp, r.Body) == nil {
+			_ = tcp.CloseWrite()
+		}
+	}()
+	if !upgrade {
+		_ = tcp.SetLinger(0) // with a connection per request, TIME_WAIT would use up the local ports
+	} else if relayStatus(out, tcp) == "HTTP/1.1 101" {
+		release()
+	}
+	if relay(out, tcp) != nil {
+		panic(http.ErrAbortHandler) // resets the stream, so that a truncated response does not look complete
+	}
+	return true
+}
+
+// relayStatus copies the protocol version and status code of an HTTP/1 response, and returns them.
+func relayStatus(to io.Writer, from io.Reader) string {
+	status := make([]byte, len("HTTP/1.1 200"))
+	n, _ := io.ReadFull(from, status)
+	_, _ = to.Write(status[:n])
+	return string(status[:n])
+}
+
+func relay(to io.Writer, from io.Reader) error {
+	buffer := copyBuffers.Get()
+	defer copyBuffers.Put(buffer)
+	// Hide ReadFrom and WriteTo, which would allocate buffers of their own.
+	_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, buffer)
+	return err
+}
+
+type flushWriter struct{ w http.ResponseWriter }
+
+func (f flushWriter) Write(p []byte) (int, error) {
+	n, err := f.w.Write(p)
+	return n, errors.Join(err, http.NewResponseController(f.w).Flush())
+}
