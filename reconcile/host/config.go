@@ -111,7 +111,7 @@ const (
 	PointUnpacked    Point = "unpacked"     // an archive is unpacked but its symlink is not switched
 	PointArchive     Point = "archive"      // an archive's symlink is switched to the new version, but the host has not yet saved that fact
 	PointCreated     Point = "created"      // the new container is created and the old one still runs
-	PointSetAside    Point = "set-aside"    // the old container is stopped and the new one is not renamed yet
+	PointSetAside    Point = "set-aside"    // the old container is set aside and the new one is not renamed yet
 	PointStarted     Point = "started"      // the new container runs but has not passed its health check
 	PointHeld        Point = "held"         // a service's process exists, but its pid is not yet saved to disk
 	PointRecorded    Point = "recorded"     // a service's pid is saved to disk, but the process has not yet executed the service's program
@@ -124,7 +124,13 @@ const (
 	PointSettled     Point = "settled"      // all steps are done but the outcome is not recorded
 )
 
-// Points lists all fault injection points.
+// Fault injection points that only containers with routes reach.
+const (
+	PointSwitched Point = "switched" // the new container gets the requests, but its version is not yet recorded as working
+	PointDrained  Point = "drained"  // a container has finished its requests, but is not yet stopped
+)
+
+// Points lists the fault injection points of a module without routes.
 var Points = []Point{
 	PointAccepted, PointStaged, PointFile, PointUnpacked, PointArchive, PointCreated, PointSetAside,
 	PointStarted, PointHeld, PointRecorded, PointService, PointProved, PointCommitted, PointRollingBack,

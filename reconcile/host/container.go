@@ -19,7 +19,7 @@ func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w Desi
 	case step.Action == Start:
 		id, err = u.startOrRecreateContainer(ctx, w, current)
 	case step.Action == Restart:
-		err = u.engine.Restart(ctx, id)
+		err = u.restartContainer(ctx, current)
 	case previous.Labels[engine.LabelSpec] == w.Spec:
 		id, err = previous.ID, u.restoreContainer(ctx, previous)
 	default:
@@ -47,8 +47,14 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 	if u.release.hasIdenticalResource(w) || c.Labels[engine.LabelHealthcheck] == "" {
 		c.Healthcheck = nil // skip the image's HEALTHCHECK if this version has worked before or an older mesh-host created the container
 	}
-	inspect := func() (runState, error) { return u.inspectContainerState(ctx, id) }
-	u.startHealthCheck(u.active, w, func() error { return u.awaitHealth(w, u.paths.healthCheckFor(w, c), id, inspect) }, tail)
+	wait := u.newHealthWait(w, c)
+	wait.onHealthy = u.ready[w.ID].fire
+	u.startHealthCheck(u.active, w, func() error {
+		if len(w.Routes) > 0 {
+			return u.awaitRoutedContainer(ctx, w, wait)
+		}
+		return u.awaitHealth(w, wait)
+	}, tail)
 	return nil
 }
 
@@ -95,35 +101,51 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w DesiredResource, 
 }
 
 // freeContainerName moves a resource's current container out of the way, so that a new container can use the
-// same name. If the current container is the last working version, it is stopped and renamed ("set aside")
-// for a possible rollback. Otherwise it is removed.
+// same name. If the current container is the last working version, it is renamed ("set aside") for a
+// possible rollback. Otherwise it is removed.
 func (u *moduleUpdate) freeContainerName(ctx context.Context, resource string) error {
 	c, exists := u.snapshot.containers[resource]
-	if !exists {
-		return nil
+	previous, hasPrevious := u.snapshot.previous[resource]
+	if exists && u.canRollBack() && u.release.findResource(resource).Spec == c.Labels[engine.LabelSpec] {
+		if hasPrevious {
+			if err := u.stopAndRemoveContainer(ctx, previous); err != nil {
+				return err
+			}
+		}
+		if err := u.suspendUnlessServing(ctx, c); err != nil {
+			return err
+		}
+		return u.engine.Rename(ctx, c.ID, engine.PreviousName(u.cfg.Node, resource))
 	}
-	if !u.canRollBack() || u.release.findResource(resource).Spec != c.Labels[engine.LabelSpec] {
-		return u.stopAndRemoveContainer(ctx, c)
-	}
-	if stale, ok := u.snapshot.previous[resource]; ok {
-		if err := u.engine.Remove(ctx, stale.ID); err != nil {
+	if exists {
+		if err := u.stopAndRemoveContainer(ctx, c); err != nil {
 			return err
 		}
 	}
+	if previous.Running() { // left serving by an interrupted update, but this version may be unable to run beside it
+		return u.suspendUnlessServing(ctx, previous)
+	}
+	return nil
+}
+
+// suspendUnlessServing stops a container that is kept for rollback, unless it can serve its routes during the update.
+func (u *moduleUpdate) suspendUnlessServing(ctx context.Context, c engine.Container) error {
+	if u.keepsServing(c) {
+		return nil
+	}
+	u.drainContainer(ctx, c)
 	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
-		u.updateState(func(s *state) { s.Suspended[resource] = true })
+		u.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
 	}
 	// Clear the old container's restart policy first, or an engine restart would start it alongside its
 	// replacement.
-	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.engine.Stop(ctx, c.ID)); err != nil {
-		return err
-	}
-	return u.engine.Rename(ctx, c.ID, engine.PreviousName(u.cfg.Node, resource))
+	return errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.engine.Stop(ctx, c.ID))
 }
 
-// stopAndRemoveContainer stops a container gracefully and removes it. A container that was never healthy and
+// stopAndRemoveContainer drains, stops and removes a container. A container that was never healthy and
 // has no writable mount is killed instead, because it has no data to save.
 func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Container) error {
+	u.drainContainer(ctx, c)
 	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
 		_ = u.engine.Stop(ctx, c.ID) // if this fails, Remove kills the container
@@ -187,7 +209,7 @@ func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, 
 // cleanUpContainers removes the module's leftover containers, which an update created under a temporary
 // ".next" name. If removeOtherVersions is set, it also removes the containers of the module's other versions.
 //
-// It then deletes unused container files, and limits access to secret files to the containers that remain.
+// It then limits the ingress's backends, container files and access to secret files to the containers that remain.
 func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersions bool) (err error) {
 	all := u.snapshot.allContainers()
 	if len(u.steps) > 0 {
@@ -212,6 +234,7 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 			remaining = append(remaining, c)
 		}
 	}
+	u.syncBackends(ctx, remaining)
 	return errors.Join(u.pruneContainerFiles(u.module, remaining), u.grantContainersSecretAccess(ctx, remaining))
 }
 

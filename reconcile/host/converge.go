@@ -3,6 +3,8 @@ package host
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -54,13 +56,14 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	if err := h.handOverToDeclaredBinary(ctx, p); err != nil {
 		return "", "", err
 	}
-	outcome, cause = p.overallOutcome()
+	outcome, cause = p.summarizeFailures(p.allFailures())
 	h.mu.Lock()
 	if current.Err() == nil {
 		h.failures = p.failures
 	}
 	h.mu.Unlock()
 	h.refreshStatuses(current) // refresh first, so that the outcome is reported with up-to-date resource statuses
+	p.recordModuleOutcomes(slices.Collect(maps.Keys(p.updates))...)
 	h.recordOutcome(*d, outcome, cause)
 	return outcome, cause, nil
 }

@@ -32,8 +32,14 @@ type DesiredResource struct {
 	unsealed map[string][]byte // plaintext of Secrets; in memory only
 }
 
-// resolveResources unseals the secrets of declared resources and hashes their definitions.
+// withoutJobs returns the resources that a reconcile pass applies. Jobs run only on command.
+func withoutJobs(resources []schema.Resource) []schema.Resource {
+	return slices.DeleteFunc(slices.Clone(resources), func(r schema.Resource) bool { return r.Type == schema.TypeJob })
+}
+
+// resolveResources unseals the secrets of declared resources and hashes their definitions. It omits jobs.
 func (h *Host) resolveResources(resources []schema.Resource) []DesiredResource {
+	resources = withoutJobs(resources)
 	p := newPathResolver(h.layout, resources)
 	all := make([]DesiredResource, len(resources))
 	files := map[string][]byte{} // declared content, by declared path

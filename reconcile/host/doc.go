@@ -8,8 +8,10 @@
 //	plan     compare declared and observed state, without side effects ([Plan])
 //	stage    pull images by digest, download and unpack archives, unseal secrets in memory
 //	switch   activate resources in dependency order: rename a file or an archive's symlink into
-//	         place, or set the old container aside (stop and rename it) and start the new one
+//	         place, or set the old container aside (rename it, and stop it unless it can keep
+//	         serving its routes) and start the new one
 //	check    wait for each container and service to stay up and pass its health check, if any
+//	route    switch the ingress to the module's new containers
 //	commit   record each module's new version as working, or roll the whole module back to its previous one
 //	upgrade  exit if the declaration specifies a different host binary (package succession)
 //	report   publish the outcome and resource statuses, on change and periodically ([Host.Report])
@@ -30,6 +32,8 @@
 //	update.go                 one module's steps and commit
 //	release.go, rollback.go   a module's last working version, and rolling back to it
 //	container.go, service.go  replacing containers and services; see also runonce.go
+//	traffic.go, backends.go   switching and draining the containers behind the ingress
+//	monitor.go, repairs.go    following containers between passes, and reporting repairs
 //	definition.go             a container's env, files and volumes, for the engine
 //	secrets.go, redact.go     unsealing and redacting secrets
 //	handover.go, upgrade.go   upgrading the host itself

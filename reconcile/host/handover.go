@@ -39,7 +39,7 @@ func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) e
 	if next.Digest == h.cfg.Program.Digest {
 		return nil
 	}
-	if _, failed := p.lookupFailure(w.ID); failed {
+	if _, failed := p.lookupFailure(w.ID); failed || h.snapshotState().Held[w.ID].Attempt != "" {
 		return nil
 	}
 	record := succession.Read(h.layout.State)

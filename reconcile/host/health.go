@@ -16,19 +16,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
 
 const (
-	probeTimeout = 3 * time.Second
-	// requiredSamples is how many consecutive polls must find a new container or service running before it
-	// counts as started.
-	requiredSamples = 5
-	sampleInterval  = 300 * time.Millisecond
-
+	probeTimeout    = 3 * time.Second
 	defaultWindow   = 30 * time.Second
 	defaultInterval = 10 * time.Second
 )
@@ -37,23 +30,29 @@ const (
 type prober struct {
 	engine     *engine.Engine
 	httpClient *http.Client
+	h2c        *http.Transport // for containers that speak HTTP/2 without TLS
 }
 
 // newProber returns a prober. It skips certificate verification, because probes send nothing confidential.
 func newProber(e *engine.Engine) *prober {
-	return &prober{engine: e, httpClient: &http.Client{
+	h2c := &http.Transport{DisableKeepAlives: true, Protocols: new(http.Protocols)}
+	h2c.Protocols.SetUnencryptedHTTP2(true)
+	return &prober{engine: e, h2c: h2c, httpClient: &http.Client{
 		//nolint:gosec // health probes send nothing confidential
 		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
 	}}
 }
 
-// probe runs a health check once. container is the container's id, or "" for a service.
-func (p *prober) probe(ctx context.Context, health schema.Health, container string) error {
+// runCheck runs a health check once. container is the container's id, or "" for a service.
+func (p *prober) runCheck(ctx context.Context, health *healthCheck, container string) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(health.Timeout), probeTimeout))
 	defer cancel()
+	if err := p.probeRoutePorts(ctx, health, container); err != nil {
+		return err
+	}
 	switch {
 	case health.HTTP != "":
-		return p.probeURL(ctx, health)
+		return p.probeURL(ctx, health.Health)
 	case health.Path != "":
 		return p.probeContainerHTTPPath(ctx, health, container)
 	case health.TCP != "":
@@ -68,9 +67,30 @@ func (p *prober) probe(ctx context.Context, health schema.Health, container stri
 		}
 		return nil
 	case len(health.Exec) > 0:
-		return runHealthCheckCommand(ctx, health.Exec)
+		return runHealthCheckCommand(ctx, health.Exec, health.mainPID)
 	}
-	return errors.New("health check: one of http, tcp or exec is required")
+	return nil
+}
+
+// probeRoutePorts checks that the ingress can connect to the container. It skips the port that "path" checks anyway.
+func (p *prober) probeRoutePorts(ctx context.Context, health *healthCheck, container string) error {
+	ports := slices.DeleteFunc(routePorts(health.routes), func(port int) bool { return health.Path != "" && port == health.Port })
+	if len(ports) == 0 {
+		return nil
+	}
+	c, err := p.engine.Inspect(ctx, container)
+	if err != nil {
+		return fmt.Errorf("health check: %w", err)
+	}
+	if c.Address == "" {
+		return errors.New(`the container has routes but no network address; check its "networks"`)
+	}
+	for _, port := range ports {
+		if err := probeTCP(ctx, net.JoinHostPort(c.Address, strconv.Itoa(port)), false); err != nil {
+			return fmt.Errorf(`%w; the application must listen on 0.0.0.0:%d, the "port" of its route`, err, port)
+		}
+	}
+	return nil
 }
 
 // proxyCloseWait is how long an engine's port proxy may take to close a connection that it cannot forward.
@@ -102,8 +122,9 @@ func probeTCP(ctx context.Context, address string, viaPortProxy bool) error {
 
 // runHealthCheckCommand runs a health check command on the machine. It kills the command's process group when ctx is
 // done, and does not wait for children that keep the output open.
-func runHealthCheckCommand(ctx context.Context, args []string) error {
+func runHealthCheckCommand(ctx context.Context, args []string, mainPID int) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), "MAINPID="+strconv.Itoa(mainPID))
 	out := &prefixWriter{remaining: 200}
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -154,7 +175,7 @@ func (p *prober) probeURL(ctx context.Context, health schema.Health) error {
 
 // probeContainerHTTPPath sends an HTTP GET for health.Path to the container's IP address. It does not follow
 // redirects, because they usually point to the application's public address.
-func (p *prober) probeContainerHTTPPath(ctx context.Context, health schema.Health, container string) error {
+func (p *prober) probeContainerHTTPPath(ctx context.Context, health *healthCheck, container string) error {
 	c, err := p.engine.Inspect(ctx, container)
 	switch {
 	case err != nil:
@@ -170,7 +191,11 @@ func (p *prober) probeContainerHTTPPath(ctx context.Context, health schema.Healt
 		return fmt.Errorf("health check: build HTTP request: %w", err)
 	}
 	request.Host = "localhost:" + port // web frameworks that validate the Host header accept localhost
-	response, err := p.httpClient.Transport.RoundTrip(request)
+	transport := p.httpClient.Transport
+	if slices.ContainsFunc(health.routes, func(r schema.Route) bool { return r.Port == health.Port && r.Protocol == schema.ProtocolH2C }) {
+		transport = p.h2c
+	}
+	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("health check: GET %s: %w", health.Path, err)
 	}
@@ -179,101 +204,4 @@ func (p *prober) probeContainerHTTPPath(ctx context.Context, health schema.Healt
 		return nil
 	}
 	return fmt.Errorf("health check: GET %s on port %s returned %s", health.Path, port, response.Status)
-}
-
-// runState is the process state of a container or service.
-type runState struct {
-	running    bool
-	ended      bool // exited, and its restart policy does not restart it
-	exitCode   *int
-	restarts   int
-	startError string
-}
-
-// startupTiming holds the time at which the host began waiting for a container or service to become healthy,
-// and the grace period during which crashes are tolerated.
-type startupTiming struct {
-	since time.Time
-	grace time.Duration
-}
-
-// waitHealthy waits for a newly started container or service to become stable. The process must stay up for
-// requiredSamples consecutive polls. If it has a health check, the check must also pass within the startup
-// timeout.
-//
-// onHealthy is called as soon as the check passes, so that dependent resources can start early. waitHealthy
-// can still fail afterwards.
-func (p *prober) waitHealthy(
-	ctx context.Context, health *healthCheck, start startupTiming, container string, inspect func() (runState, error), onHealthy func(),
-) error {
-	first, err := inspect()
-	if err != nil {
-		return err
-	}
-	var probeErr error
-	up, healthy, restarts := 0, false, first.restarts
-	for {
-		now, err := inspect()
-		if err != nil {
-			return err
-		}
-		if up++; !now.running || now.restarts != restarts {
-			up, healthy, restarts = 0, false, now.restarts
-		}
-		inGrace := time.Since(start.since) < start.grace
-		if inGrace {
-			first.restarts = now.restarts
-		}
-		switch done, err := checkProcessExitAndRestarts(now, first, health != nil || inGrace); {
-		case err != nil:
-			return err
-		case done:
-			return nil
-		}
-		if health != nil && now.running && !healthy {
-			if probeErr = p.probe(ctx, health.Health, container); probeErr == nil {
-				healthy = true
-				onHealthy()
-			}
-		}
-		if up >= requiredSamples && (healthy || health == nil) {
-			return nil
-		}
-		if health != nil && !healthy && !inGrace && time.Since(start.since) > health.startupTimeout() {
-			if probeErr == nil {
-				probeErr = errors.New("process does not stay up")
-			}
-			return fmt.Errorf("not healthy within %s: %w", max(health.startupTimeout(), start.grace), probeErr)
-		}
-		if !backoff.Sleep(ctx, sampleInterval) {
-			return ctx.Err()
-		}
-	}
-}
-
-// checkProcessExitAndRestarts reports whether a process has exited successfully. It returns an error if the
-// process has failed or restarted too often. With allowRestarts, "too often" means a crash loop. Otherwise it
-// means any restart since the first observation.
-func checkProcessExitAndRestarts(now, first runState, allowRestarts bool) (done bool, err error) {
-	restarts := now.restarts - first.restarts
-	switch {
-	case now.startError != "":
-		return false, errors.New(now.startError)
-	case now.ended && now.exitCode != nil && *now.exitCode != 0:
-		return false, fmt.Errorf("exited with code %d", *now.exitCode)
-	case now.ended:
-		return true, nil
-	case restarts >= services.LoopRestarts, restarts > 0 && !allowRestarts:
-		return false, fmt.Errorf("process keeps restarting%s", exitCodeSuffix(now.exitCode))
-	case !now.running && !allowRestarts:
-		return false, fmt.Errorf("process does not stay up%s", exitCodeSuffix(now.exitCode))
-	}
-	return false, nil
-}
-
-func exitCodeSuffix(code *int) string {
-	if code == nil {
-		return ""
-	}
-	return fmt.Sprintf(", last exit code %d", *code)
 }

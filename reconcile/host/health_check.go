@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +27,13 @@ type healthCheck struct {
 	// retries is how many times in a row the image's HEALTHCHECK must fail to make the container unhealthy.
 	// It is 0 for a check that the module declares.
 	retries int
+	routes  []schema.Route // their ports must accept connections too
+	mainPID int            // a service's newest process, which its check must tell from a predecessor
 }
+
+func hasProbe(h schema.Health) bool { return h.HTTP+h.TCP+h.Path != "" || len(h.Exec) > 0 }
+
+func (c *healthCheck) interval() time.Duration { return cmp.Or(seconds(c.Interval), defaultInterval) }
 
 func (c *healthCheck) startupTimeout() time.Duration { return cmp.Or(seconds(c.Window), defaultWindow) }
 
@@ -37,6 +44,28 @@ func ceilSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.
 // healthCheckFor returns the health check of resource w, or nil if it has none. c is the resource's
 // container, or the zero value for a service.
 func (p pathResolver) healthCheckFor(w DesiredResource, c engine.Container) *healthCheck {
+	check := p.declaredOrImageCheck(w, c)
+	if len(routePorts(w.Routes)) > 0 {
+		if check == nil {
+			check = &healthCheck{Health: *cmp.Or(w.Health, &schema.Health{})}
+		}
+		check.routes = w.Routes
+	}
+	return check
+}
+
+// routePorts returns the distinct container ports of routes, in order.
+func routePorts(routes []schema.Route) []int {
+	var ports []int
+	for _, route := range routes {
+		if route.Port != 0 && !slices.Contains(ports, route.Port) {
+			ports = append(ports, route.Port)
+		}
+	}
+	return ports
+}
+
+func (p pathResolver) declaredOrImageCheck(w DesiredResource, c engine.Container) *healthCheck {
 	var check healthCheck
 	if w.Health != nil {
 		check.Health = *w.Health
@@ -44,10 +73,10 @@ func (p pathResolver) healthCheckFor(w DesiredResource, c engine.Container) *hea
 	switch {
 	case check.Disable, w.RunOnce:
 		return nil
-	case check.HTTP+check.TCP+check.Path == "" && len(check.Exec) == 0:
+	case !hasProbe(check.Health):
 		return healthCheckFromImage(check.Health, c.Healthcheck)
 	case check.Path != "":
-		check.Port = cmp.Or(check.Port, defaultHealthPort(w.Ports, c.Exposed))
+		check.Port = cmp.Or(check.Port, cmp.Or(routePorts(w.Routes)...), defaultHealthPort(w.Ports, c.Exposed))
 	case w.Type == schema.TypeService:
 		check.Exec = nil
 		for _, word := range w.Health.Exec {
@@ -109,14 +138,14 @@ func (h *Host) imageHealthcheck(ctx context.Context, w DesiredResource, image en
 //
 // A newer declaration can interrupt the wait, but does not reset the deadline. Otherwise frequent pushes
 // could keep an unhealthy resource from timing out and being rolled back.
-func (u *moduleUpdate) awaitHealth(w DesiredResource, check *healthCheck, container string, inspect func() (runState, error)) error {
-	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
-	start := startupTiming{since: since.(time.Time), grace: u.startupGrace(w)}
-	err := u.prober.waitHealthy(u.active, check, start, container, inspect, u.ready[w.ID].fire)
+func (u *moduleUpdate) awaitHealth(w DesiredResource, wait healthWait) error {
+	since, _ := u.waitingSince.LoadOrStore(w.ID, wait.since)
+	wait.since, wait.grace = since.(time.Time), u.startupGrace(w)
+	err := u.prober.waitHealthy(u.active, wait)
 	if err == nil || u.current.Err() == nil {
 		u.waitingSince.Delete(w.ID)
 	}
-	if err == nil && check != nil {
+	if err == nil && wait.check != nil {
 		u.recordHealthCheckResult(w.ID, nil)
 	}
 	return err

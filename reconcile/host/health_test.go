@@ -47,10 +47,10 @@ func TestTCPProbeFailsIfContainerClosesConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			check := schema.Health{TCP: startTCPServer(t, c.serve)}
-			if err := newProber(nil).probe(t.Context(), check, "a-container"); (err == nil) != c.healthy {
+			if err := newProber(nil).runCheck(t.Context(), &healthCheck{Health: check}, "a-container"); (err == nil) != c.healthy {
 				t.Errorf("container probe = %v, want healthy = %t", err, c.healthy)
 			}
-			if err := newProber(nil).probe(t.Context(), check, ""); err != nil {
+			if err := newProber(nil).runCheck(t.Context(), &healthCheck{Health: check}, ""); err != nil {
 				t.Errorf("service probe = %v, want nil", err)
 			}
 		})
@@ -79,7 +79,7 @@ func TestHTTPProbeStatusCodes(t *testing.T) {
 		{"500", []int{200, 401}, false},
 	} {
 		check := schema.Health{HTTP: server.URL + "/" + c.code, Status: c.status}
-		if err := newProber(nil).probe(t.Context(), check, ""); (err == nil) != c.healthy {
+		if err := newProber(nil).runCheck(t.Context(), &healthCheck{Health: check}, ""); (err == nil) != c.healthy {
 			t.Errorf("status %s, accepting %v: probe = %v, want healthy = %t", c.code, c.status, err, c.healthy)
 		}
 	}

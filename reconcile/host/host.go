@@ -42,6 +42,7 @@ type Host struct {
 	passDue        chan struct{} // starts a reconcile pass without waiting for backoff; signalled on a new declaration or engine reconnect
 	machineChanged chan struct{} // a container or service changed state
 	reportDue      chan struct{} // requests a report
+	monitorDue     chan struct{} // wakes the container monitors
 	machineLock    chan struct{} // semaphore held by the reconcile pass or command that is changing the machine
 
 	broker        atomic.Pointer[bus.Conn] // nil before Run, or if no broker is configured
@@ -63,6 +64,7 @@ type Host struct {
 	volumes     []schema.Volume    // volumes for the next report; nil if they could not be listed
 	failures    map[string]resourceFailure
 	statuses    []schema.ResourceStatus
+	readiness   map[string]bool // by module
 	health      map[string]probeResult
 	restarts    map[string]restartHistory
 	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
@@ -92,7 +94,8 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 	h := &Host{
 		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
 		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
-		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1),
+		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1),
+		monitorDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1),
 		failures: map[string]resourceFailure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
 	}
 	if err := h.loadStateAndOpenSubsystems(); err != nil {
@@ -120,10 +123,10 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 		h.log.Warn("stored declaration is damaged; making no changes until the next one arrives", "error", err)
 	}
 	if d := h.declaration; d != nil && (d.Epoch > h.state.Epoch || d.Epoch == h.state.Epoch && d.Generation > h.state.Seen) {
-		h.state.startGeneration(d.Epoch, d.Generation)
+		h.state.startGeneration(*d)
 	}
 	if h.cfg.Epoch > h.state.Epoch {
-		h.state.startGeneration(h.cfg.Epoch, 0)
+		h.state.startGeneration(schema.Declaration{Epoch: h.cfg.Epoch})
 	}
 	if h.releases, err = openLastGoodStore(h.layout, h.state.TracksReleases); err != nil {
 		return err
@@ -224,7 +227,7 @@ func (h *Host) Accept(name string, data []byte) error {
 	h.updateState(func(s *state) {
 		h.declaration = &d
 		if !s.isCurrent(d) {
-			s.startGeneration(d.Epoch, d.Generation)
+			s.startGeneration(d)
 			h.interruptReconcilePass()
 		}
 	})
@@ -284,6 +287,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer h.canUpgrade.Store(false)
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.watchEngineEvents(ctx) })
+	wg.Go(func() { h.monitorContainers(ctx) })
 	stopControl, err := h.serveControlSocket()
 	if err != nil {
 		return err
@@ -356,7 +360,6 @@ func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, 
 		case <-timeout:
 			return false
 		case <-h.passDue:
-			debounceEvents(ctx)
 			return true
 		case <-h.machineChanged:
 			debounceEvents(ctx)
@@ -373,13 +376,16 @@ func debounceEvents(ctx context.Context) {
 	backoff.Sleep(ctx, 100*time.Millisecond)
 }
 
-// watchEngineEvents wakes the main loop whenever one of the host's containers starts or stops.
+// watchEngineEvents wakes the main loop and the monitors whenever one of the host's containers starts or stops.
 func (h *Host) watchEngineEvents(ctx context.Context) {
 	if h.engine == nil {
 		return
 	}
 	for ctx.Err() == nil {
-		err := h.engine.Events(ctx, h.ownerLabels(), h.notifyMachineChanged)
+		err := h.engine.Events(ctx, h.ownerLabels(), func() {
+			h.notifyMachineChanged()
+			trySignal(h.monitorDue)
+		})
 		if ctx.Err() != nil {
 			return
 		}

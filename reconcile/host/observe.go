@@ -62,7 +62,7 @@ func (h *Host) observeMachine(ctx context.Context, wanted []DesiredResource) (ma
 	for id, status := range s.services {
 		s.observed.Items[id] = Item{
 			Type: schema.TypeService, Spec: status.Spec, Trigger: status.Trigger, Made: true,
-			Running: status.Running, Ended: status.Ended, Unproven: status.Fallback != nil,
+			Running: status.Running, Ended: status.Ended, Unproven: status.Fallback != nil || status.HandingOver,
 		}
 	}
 	s.engineErr = h.observeContainers(ctx, &s)

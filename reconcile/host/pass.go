@@ -33,6 +33,7 @@ type reconcilePass struct {
 	paths       pathResolver
 	snapshot    machineSnapshot
 	steps       []Step
+	partial     bool // the pass runs within another, and covers only some modules
 
 	// current is cancelled when a newer declaration arrives. Use it only for waits, such as waiting for a
 	// health check. Do not use it for changes to the machine, which must not be interrupted halfway.
@@ -93,7 +94,10 @@ func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context,
 	}
 	for _, module := range modules {
 		u := p.updates[module]
-		p.running.Go(func() { u.run(ctx) })
+		p.running.Go(func() {
+			u.run(ctx)
+			u.reportEarly()
+		})
 		<-u.yielded.done
 	}
 }
@@ -119,6 +123,7 @@ func (p *reconcilePass) orderedModules() []string {
 // updateSelectedModules updates the given modules and waits for them. It discards the planned steps of all
 // other modules.
 func (p *reconcilePass) updateSelectedModules(ctx, untilSuperseded context.Context, modules ...string) {
+	p.partial = true
 	excluded := func(id string) bool { return !slices.Contains(modules, schema.ModuleOf(id)) }
 	p.steps = slices.DeleteFunc(p.steps, func(step Step) bool { return excluded(step.ID) })
 	p.snapshot.leftovers = slices.DeleteFunc(p.snapshot.leftovers, func(c engine.Container) bool { return excluded(c.Resource()) })
@@ -266,44 +271,54 @@ func (h *Host) markHealthPending(w DesiredResource, step Step) {
 }
 
 // markResourceRolledBack records that this version of resource w failed and was rolled back. The host will
-// not retry it until the next push.
+// not retry it until a push changes its attemptID.
 func (p *reconcilePass) markResourceRolledBack(w DesiredResource, f resourceFailure) {
+	attempt := attemptID(p.declaration, schema.ModuleOf(w.ID))
 	f.rolledBack = true
 	p.recordFailure(w.ID, f)
 	p.updateState(func(s *state) {
-		s.Held[w.ID] = blockedDefinition{Spec: w.Spec, Cause: f.cause, Notice: f.secondary}
+		s.Held[w.ID] = blockedDefinition{Spec: w.Spec, Cause: f.cause, Notice: f.secondary, Attempt: attempt}
 		delete(s.Unproven, w.ID)
 	})
 }
 
-// overallOutcome summarises the reconcile pass. The outcome is "applied" if no resource failed, "rolled-back"
-// if every failed resource was rolled back, and "failed" otherwise. cause describes the first failure in
-// declaration order.
-func (p *reconcilePass) overallOutcome() (overallOutcome, cause string) {
-	failures, held := maps.Clone(p.failures), p.snapshotState().Held
+// allFailures returns the failures of this pass, and those of earlier passes that must not be retried.
+func (p *reconcilePass) allFailures() map[string]resourceFailure {
+	held := p.snapshotState().Held
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	failures := maps.Clone(p.failures)
 	for _, w := range p.wanted {
 		if entry, isHeld := held[w.ID]; isHeld && entry.Spec == w.Spec && failures[w.ID].cause == "" {
 			failures[w.ID] = resourceFailure{cause: entry.Cause, rolledBack: true, secondary: entry.Notice}
 		}
 	}
+	return failures
+}
+
+// summarizeFailures returns "applied" if no resource failed, "rolled-back" if every failed resource was rolled
+// back, and "failed" otherwise. cause describes the first failure in declaration order, preferably a primary one.
+func (p *reconcilePass) summarizeFailures(failures map[string]resourceFailure) (outcome, cause string) {
+	var anyCause string
 	var ids []string
 	for _, r := range p.declaration.Resources {
 		ids = append(ids, r.ID)
 	}
-	overallOutcome = OutcomeApplied
+	outcome = OutcomeApplied
 	for _, id := range append(ids, slices.Sorted(maps.Keys(failures))...) { // include undeclared resources, whose removal may have failed
 		f, failed := failures[id]
 		if !failed {
 			continue
 		}
+		anyCause = cmp.Or(anyCause, id+": "+f.cause)
 		if !f.secondary {
 			cause = cmp.Or(cause, id+": "+f.cause)
 		}
 		if !f.rolledBack {
-			overallOutcome = OutcomeFailed
-		} else if overallOutcome == OutcomeApplied {
-			overallOutcome = OutcomeRolledBack
+			outcome = OutcomeFailed
+		} else if outcome == OutcomeApplied {
+			outcome = OutcomeRolledBack
 		}
 	}
-	return overallOutcome, cause
+	return outcome, cmp.Or(cause, anyCause)
 }

@@ -117,7 +117,7 @@ func (h *Host) pulledImages(ctx context.Context) []string {
 func declaredImages(d schema.Declaration) []string {
 	images := append([]string{}, d.Site.CacheImages...)
 	for _, r := range d.Resources {
-		if r.Type == schema.TypeContainer {
+		if r.RunsImage() {
 			images = append(images, r.Image)
 		}
 	}

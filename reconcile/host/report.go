@@ -1,9 +1,9 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
 	"runtime"
 	"slices"
@@ -59,20 +59,20 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	for _, w := range wanted {
 		statuses = append(statuses, h.resourceStatus(ctx, w, s, checks[w.ID]))
 	}
-	for _, r := range d.Resources {
+	for _, r := range withoutJobs(d.Resources) {
 		if _, ok := findResourceByID(wanted, r.ID); !ok { // the module was rolled back to a version without this resource
 			missing := schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}
 			statuses = append(statuses, h.withReconcileResult(missing, DesiredResource{Resource: r}, Item{}))
 		}
 	}
-	volumes := h.volumesForReport(ctx, s)
+	volumes, readiness := h.volumesForReport(ctx, s), h.moduleReadiness(*d, statuses, s)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if ctx.Err() != nil || h.declaration.Epoch != d.Epoch || h.declaration.Generation != d.Generation {
 		return
 	}
-	if !reflect.DeepEqual(h.statuses, statuses) || !reflect.DeepEqual(h.volumes, volumes) {
-		h.statuses, h.volumes = statuses, volumes
+	if !reflect.DeepEqual(h.statuses, statuses) || !reflect.DeepEqual(h.volumes, volumes) || !maps.Equal(h.readiness, readiness) {
+		h.statuses, h.volumes, h.readiness = statuses, volumes, readiness
 		trySignal(h.reportDue)
 	}
 }
@@ -91,15 +91,15 @@ func (h *Host) runDueHealthChecks(ctx context.Context, wanted []DesiredResource,
 		if check == nil || !item.Running {
 			continue
 		}
-		checks[w.ID] = check
+		checks[w.ID], check.mainPID = check, s.services[w.ID].Pid
 		h.mu.Lock()
 		result := h.health[w.ID]
 		h.mu.Unlock()
-		if time.Since(result.at) < cmp.Or(seconds(check.Interval), defaultInterval) && result.healthy(check) {
+		if time.Since(result.at) < check.interval() && result.healthy(check) {
 			continue
 		}
 		probing.Go(func() {
-			if err := h.prober.probe(ctx, check.Health, c.ID); ctx.Err() == nil {
+			if err := h.prober.runCheck(ctx, check, c.ID); ctx.Err() == nil {
 				h.recordHealthCheckResult(w.ID, err)
 			}
 		})
@@ -115,11 +115,15 @@ func (m probeResult) healthy(check *healthCheck) bool {
 func (h *Host) recordHealthCheckResult(id string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	result := probeResult{at: time.Now(), passed: true}
-	if err != nil {
-		result.err, result.passed, result.failures = err, h.health[id].passed, h.health[id].failures+1
+	h.health[id] = h.health[id].followedBy(err)
+}
+
+// followedBy returns the result after one more check, which returned err.
+func (m probeResult) followedBy(err error) probeResult {
+	if err == nil {
+		return probeResult{at: time.Now(), passed: true}
 	}
-	h.health[id] = result
+	return probeResult{at: time.Now(), err: err, passed: m.passed, failures: m.failures + 1}
 }
 
 func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineSnapshot, check *healthCheck) schema.ResourceStatus {
@@ -287,6 +291,10 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	if manifests := h.releases.manifestDigests(h.state.Held); len(manifests) > 0 || h.state.Outcome != "" && h.statuses != nil {
 		setInventory(&r, schema.InventoryReleases, manifests)
 	}
+	setInventory(&r, schema.InventoryModules, h.moduleStatuses())
+	if len(h.state.Repairs) > 0 {
+		setInventory(&r, schema.InventoryRepairs, h.state.Repairs)
+	}
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)
 	}
@@ -300,7 +308,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 func Summary(r schema.Report) string {
 	running := 0
 	for _, resource := range r.Resources {
-		if resource.Phase == PhaseRunning || resource.Phase == PhaseApplied || resource.Phase == PhaseStopped {
+		if resource.Ready() {
 			running++
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -71,34 +72,40 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 }
 
 func (p *reconcilePass) restartResource(ctx context.Context, w DesiredResource) error {
-	container := p.snapshot.containers[w.ID].ID
-	inspect := func() (runState, error) { return p.inspectContainerState(ctx, container) }
-	switch w.Type {
-	case schema.TypeContainer:
-		if container == "" {
-			return nothingToRestartError(w)
-		}
-		if err := p.engine.Restart(ctx, container); err != nil {
-			return err
-		}
-	case schema.TypeService:
-		before, runs := p.snapshot.services[w.ID]
-		if !runs {
-			return nothingToRestartError(w)
-		}
-		if err := p.supervisor.Start(w.ID, before.Spec, before.Trigger, before.Program, before.Fallback); err != nil {
-			return err
-		}
-		inspect = func() (runState, error) { return p.inspectServiceState(w.ID) }
+	if w.Type == schema.TypeService {
+		return p.restartService(ctx, w)
 	}
-	err := p.prober.waitHealthy(ctx, p.paths.healthCheckFor(w, p.snapshot.containers[w.ID]), startupTiming{since: time.Now()}, container, inspect, func() {})
-	switch {
-	case err == nil:
-		return nil
-	case container != "":
-		return withLogTail(err, p.secrets.redactSecrets(w.ID, p.engine.Tail(ctx, container, tailLines)))
+	c, exists := p.snapshot.containers[w.ID]
+	if !exists {
+		return nothingToRestartError(w)
 	}
-	return withLogTail(err, p.secrets.redactSecrets(w.ID, p.supervisor.Tail(w.ID)))
+	if released := p.releases.findResource(w.ID); released.Spec == c.Labels[engine.LabelSpec] {
+		w.Routes = released.Resource.Routes // the declared routes may belong to an update that is not applied yet
+	}
+	if err := p.restartContainer(ctx, c); err != nil {
+		return err
+	}
+	wait := p.newHealthWait(w, c)
+	wait.onHealthy = func() { p.logIngressError(w.ID, p.routeTo(ctx, w.Resource, c.ID)) }
+	if err := p.prober.waitHealthy(ctx, wait); err != nil {
+		return withLogTail(err, p.secrets.redactSecrets(w.ID, p.engine.Tail(ctx, c.ID, tailLines)))
+	}
+	return p.routeTo(ctx, w.Resource, c.ID)
+}
+
+func (p *reconcilePass) restartService(ctx context.Context, w DesiredResource) error {
+	before, exists := p.snapshot.services[w.ID]
+	if !exists {
+		return nothingToRestartError(w)
+	}
+	w.Spec, w.Trigger = before.Spec, before.Trigger
+	if err := p.startService(w, before.Program); err != nil {
+		return err
+	}
+	if err := p.prober.waitHealthy(ctx, p.newHealthWait(w, engine.Container{})); err != nil {
+		return withLogTail(err, p.secrets.redactSecrets(w.ID, p.supervisor.Tail(w.ID)))
+	}
+	return p.supervisor.Proved(w.ID)
 }
 
 func nothingToRestartError(w DesiredResource) error {

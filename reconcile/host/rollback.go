@@ -8,11 +8,20 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// rollbackReason records why a module's update failed. Until the next push, the host keeps the module at its
-// last working version instead of the declared one.
+// rollbackReason records why a module's update failed. The host keeps the module at its last working
+// version until a push changes its attemptID.
 type rollbackReason struct {
 	Resource string `json:"resource"`
 	Cause    string `json:"cause"`
+	Attempt  string `json:"attempt,omitempty"`
+}
+
+// attemptID identifies an attempt to update a module. It changes with the module's resources and when an operator
+// asks for a retry, but not with other modules.
+func attemptID(d schema.Declaration, module string) string {
+	resources := slices.DeleteFunc(slices.Clone(d.Resources), func(r schema.Resource) bool { return schema.ModuleOf(r.ID) != module })
+	data, _ := schema.Canonical([]any{d.Modules[module], d.Retries[module], resources}) // cannot fail: d was hashed when it was verified
+	return schema.Digest(data)
 }
 
 // rolledBackModules returns the modules that were rolled back while applying d, with the reason for each.
@@ -68,10 +77,11 @@ func withModuleRolledBack(declaredResources []schema.Resource, module string, la
 // rollBack restores the module's last working version after a failed update.
 //
 // An update that failed early, for example while pulling an image, is retried in the next reconcile pass. An
-// update that had begun to change a container or service is retried only after the next push.
+// update that had begun to change a container or service is retried only when its attemptID changes.
 func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	if u.touched {
 		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
+		reason.Attempt = attemptID(u.declaration, u.module)
 		u.updateState(func(s *state) {
 			if s.isCurrent(u.declaration) {
 				s.RolledBack[u.module] = reason

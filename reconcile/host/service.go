@@ -18,19 +18,28 @@ func (u *moduleUpdate) applyServiceStep(step Step, w DesiredResource) error {
 	// the snapshot was taken.
 	before, now := u.snapshot.services[w.ID], u.supervisor.Status()[w.ID]
 	if step.Action != Start || !before.Running && !before.Ended && !now.Running {
-		if err := u.supervisor.Start(w.ID, w.Spec, w.Trigger, u.serviceProgram(w.Resource), nil); err != nil {
+		if err := u.startService(w, u.serviceProgram(w.Resource)); err != nil {
 			return err
 		}
 		u.callFaultInjectionHook(PointService)
 	}
-	inspect := func() (runState, error) { return u.inspectServiceState(w.ID) }
+	wait := u.newHealthWait(w, engine.Container{})
+	wait.onHealthy = u.ready[w.ID].fire
 	u.startHealthCheck(u.active, w, func() error {
-		if err := u.awaitHealth(w, u.paths.healthCheckFor(w, engine.Container{}), "", inspect); err != nil {
+		if err := u.awaitHealth(w, wait); err != nil {
 			return err
 		}
-		return u.supervisor.Proved(w.ID) // discards any rollback version that an older mesh-host saved for this service
+		return u.supervisor.Proved(w.ID)
 	}, func() string { return u.supervisor.Tail(w.ID) })
 	return nil
+}
+
+// startService starts a new process for w. With "handover", the old process runs until the new one is healthy.
+func (h *Host) startService(w DesiredResource, program services.Program) error {
+	if w.Handover {
+		return h.supervisor.HandOver(w.ID, w.Spec, w.Trigger, program)
+	}
+	return h.supervisor.Start(w.ID, w.Spec, w.Trigger, program, nil)
 }
 
 // servicePath gives services the same PATH as a login shell.
@@ -63,7 +72,7 @@ func (h *Host) inspectServiceState(id string) (runState, error) {
 }
 
 func serviceRunState(s services.Status) runState {
-	v := runState{running: s.Running, ended: s.Ended, exitCode: s.LastExit, restarts: s.Restarts}
+	v := runState{running: s.Running, ended: s.Ended, exitCode: s.LastExit, restarts: s.Restarts, pid: s.Pid}
 	if s.Err != nil {
 		v.startError = s.Err.Error()
 	}

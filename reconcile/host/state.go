@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/clock"
@@ -35,8 +36,7 @@ type state struct {
 	// Stopped records when each container was last stopped manually. The host restarts such containers, and
 	// mentions the stop in its reports.
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
-	// RolledBack maps a module's name to the reason its update was rolled back. It covers only the current
-	// declaration.
+	// RolledBack maps a module's name to the reason its update was rolled back.
 	RolledBack map[string]rollbackReason `json:"rolledBack,omitempty"`
 	// Suspended lists the old containers that the host stopped during an update and kept for rollback. A
 	// rollback must restart these, but not containers that exited by themselves.
@@ -47,6 +47,10 @@ type state struct {
 	// FailedRuns is the set of run-once containers that failed while the current declaration was being
 	// applied.
 	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
+	// Modules holds each module's outcome for the current declaration.
+	Modules map[string]schema.ModuleStatus `json:"modules,omitempty"`
+	// Repairs lists the latest repairs, oldest first.
+	Repairs []schema.Repair `json:"repairs,omitempty"`
 	// TracksReleases is false if an older mesh-host wrote this state, as happens after a downgrade. Older
 	// hosts do not record each module's last working version, so those records may then be stale. The current
 	// host always saves true.
@@ -59,6 +63,7 @@ func (s *state) clone() state {
 	c.Held, c.Unproven, c.Stopped = cloneMap(s.Held), cloneMap(s.Unproven), cloneMap(s.Stopped)
 	c.RolledBack, c.Suspended = cloneMap(s.RolledBack), cloneMap(s.Suspended)
 	c.Completed, c.FailedRuns = cloneMap(s.Completed), cloneMap(s.FailedRuns)
+	c.Modules, c.Repairs = cloneMap(s.Modules), slices.Clone(s.Repairs)
 	return c
 }
 
@@ -74,29 +79,32 @@ func (s *state) isCurrent(d schema.Declaration) bool {
 }
 
 // startGeneration records that a new declaration has arrived, and clears the results of the previous
-// declaration. Generation numbers start again in each epoch, so a new epoch also resets the applied
-// generation.
-func (s *state) startGeneration(epoch, generation int64) {
-	if epoch != s.Epoch {
+// declaration, except for the rollbacks that d does not retry. Generation numbers start again in each epoch, so a
+// new epoch also resets the applied generation.
+func (s *state) startGeneration(d schema.Declaration) {
+	if d.Epoch != s.Epoch {
 		s.Applied, s.AppliedHash = 0, ""
 	}
-	s.Epoch, s.Seen = epoch, generation
+	s.Epoch, s.Seen = d.Epoch, d.Generation
 	s.Outcome, s.Cause, s.Refused, s.RefusedCause = "", "", 0, ""
-	clear(s.Held)
+	retries := func(module, attempt string) bool { return d.Retries == nil || attempt != attemptID(d, module) }
+	maps.DeleteFunc(s.Held, func(id string, b blockedDefinition) bool { return retries(schema.ModuleOf(id), b.Attempt) })
+	maps.DeleteFunc(s.RolledBack, func(module string, r rollbackReason) bool { return retries(module, r.Attempt) })
 	clear(s.Stopped)
-	clear(s.RolledBack)
+	clear(s.Modules)
 	clear(s.FailedRuns)
 }
 
 // blockedDefinition identifies a version of a resource that failed to apply. The host does not retry that
-// version until the next push.
+// version until a push changes its attemptID.
 //
 // The host creates this record only for the archive that contains the mesh-host binary. Other failures are
 // tracked per module. State saved by an older mesh-host may also contain these records.
 type blockedDefinition struct {
-	Spec   string `json:"spec"`
-	Cause  string `json:"cause"`
-	Notice bool   `json:"notice,omitempty"` // rolled back because another resource failed
+	Spec    string `json:"spec"`
+	Cause   string `json:"cause"`
+	Notice  bool   `json:"notice,omitempty"` // rolled back because another resource failed
+	Attempt string `json:"attempt,omitempty"`
 }
 
 // ownedResource is the record of a resource that this host created.

@@ -31,6 +31,7 @@ type moduleUpdate struct {
 	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
 	retry        atomic.Bool                    // the engine became unreachable, so retry instead of rolling back
 	healthChecks sync.WaitGroup
+	standby      sync.Map                 // maps a resource id to the new container that is to take over its routes
 	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
 	yielded      *oneShotEvent            // fires when the next module's update may start
 	finished     *oneShotEvent
@@ -153,6 +154,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 		}
 	}
 	u.yielded.fire()
+	u.switchTraffic(ctx)
 	u.healthChecks.Wait()
 	switch reason := u.reason.Load(); {
 	case u.current.Err() != nil, u.retry.Load(): // superseded, or the engine is unreachable: the next reconcile pass resumes the update
@@ -185,6 +187,8 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 	}
 	if err != nil {
 		u.failResource(w.ID, err)
+	} else if u.isRepair(step, w) {
+		u.recordRepair(step)
 	}
 	if err != nil || !isContainerOrService(w.Type) {
 		ready.fire()

@@ -90,6 +90,7 @@ type Container struct {
 
 	User        string // as configured or taken from the image; "" is root
 	Address     string // the container's IP address as seen from the node; "" if it has no network or is not running
+	PID         int    // the main process; 0 if the container is not running
 	Exposed     []int  // TCP ports, sorted
 	Mounts      []Mount
 	Healthcheck *Healthcheck // the HEALTHCHECK of the container's image; nil if there is none
@@ -217,6 +218,7 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 		if c.Status == "stopped" { // Podman reports "stopped" between a container's exit and its cleanup; Docker calls that "exited"
 			c.Status = "exited"
 		}
+		c.PID = in.State.Pid
 		c.Started, _ = time.Parse(time.RFC3339Nano, in.State.StartedAt)
 		c.Finished, _ = time.Parse(time.RFC3339Nano, in.State.FinishedAt)
 	}

@@ -76,7 +76,7 @@ func isLauncher(pid int) bool {
 // them again. Their command lines are unknown until the next reconcile pass calls [Supervisor.Describe].
 func (s *Supervisor) adoptUnrecordedServices() {
 	for id, r := range findRunningServices(s.config.State) {
-		if known := s.units[id]; known != nil && known.proc != nil {
+		if known := s.units[id]; known != nil && (known.proc != nil || known.record.handingOver()) {
 			continue
 		}
 		s.config.Log.Warn("adopting a running service whose record is lost", "resource", id, "pid", r.Pid)

@@ -77,7 +77,8 @@ type serviceRecord struct {
 	Ended    bool   `json:"ended,omitempty"` // exited, and its restart policy does not restart it
 	// Fallback is the version to restore if this one fails its health check. It is nil once the check has
 	// passed.
-	Fallback *Fallback `json:"fallback,omitempty"`
+	Fallback     *Fallback     `json:"fallback,omitempty"`
+	Predecessors []predecessor `json:"predecessors,omitempty"`
 }
 
 // Fallback is an earlier version of a service.
@@ -124,6 +125,7 @@ type Status struct {
 	Since         time.Time
 	Pid           int
 	Fallback      *Fallback
+	HandingOver   bool // an earlier process still runs; see [Supervisor.HandOver]
 }
 
 // Open returns a Supervisor that has adopted the services recorded in the state directory.
@@ -157,7 +159,11 @@ func Open(config Config) (*Supervisor, error) {
 func (s *Supervisor) adoptService(r serviceRecord) {
 	u := &supervisedService{record: r}
 	s.units[r.ID] = u
-	if r.Boot != bootID() || r.Pid == 0 {
+	if r.Boot != bootID() {
+		u.record.Predecessors = nil
+		return
+	}
+	if r.Pid == 0 {
 		return
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
@@ -183,10 +189,14 @@ func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallba
 		return err
 	}
 	s.Stop(id)
-	u := &supervisedService{record: serviceRecord{ID: id, Spec: spec, Trigger: trigger, Program: p, Fallback: fallback}}
+	return s.startService(serviceRecord{ID: id, Spec: spec, Trigger: trigger, Program: p, Fallback: fallback})
+}
+
+func (s *Supervisor) startService(record serviceRecord) error {
+	u := &supervisedService{record: record}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.units[id] = u
+	s.units[record.ID] = u
 	if err := s.launchService(u); err != nil {
 		u.err = err
 		return errors.Join(err, s.saveServiceRecord(u))
@@ -246,15 +256,16 @@ func (s *Supervisor) registerWithSystemd(r serviceRecord) {
 }
 
 // Proved must be called once a service has passed its health check. It discards the service's previous
-// version, which was kept for rollback.
+// version, which was kept for rollback, and stops the processes that [Supervisor.HandOver] left running.
 func (s *Supervisor) Proved(id string) error {
+	s.stopPredecessors(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.units[id]
-	if u == nil || u.record.Fallback == nil {
+	if u == nil || u.record.Fallback == nil && u.record.Predecessors == nil {
 		return nil
 	}
-	u.record.Fallback = nil
+	u.record.Fallback, u.record.Predecessors = nil, nil
 	return s.saveServiceRecord(u)
 }
 
@@ -329,15 +340,11 @@ func (s *Supervisor) recordExitAndDecideRestart(u *supervisedService, code int) 
 // Stop terminates a service's process group and waits for the service to exit. The supervisor keeps the
 // service's saved state until [Supervisor.Remove] is called.
 func (s *Supervisor) Stop(id string) {
-	s.mu.Lock()
-	u := s.units[id]
-	s.mu.Unlock()
-	if u == nil || u.stop == nil {
+	s.stopPredecessors(id)
+	u := s.stopSupervising(id)
+	if u == nil {
 		return
 	}
-	// Stop supervising first, or the service would be restarted.
-	u.stop()
-	<-u.stopped
 	s.mu.Lock()
 	proc := u.proc
 	signal, timeout := u.record.Program.stopSignalAndTimeout()
@@ -348,6 +355,18 @@ func (s *Supervisor) Stop(id string) {
 	s.mu.Lock()
 	u.proc, u.record.Pid, u.stop = nil, 0, nil
 	s.mu.Unlock()
+}
+
+// stopSupervising keeps a service from being restarted. It returns the service, or nil if there is none.
+func (s *Supervisor) stopSupervising(id string) *supervisedService {
+	s.mu.Lock()
+	u := s.units[id]
+	s.mu.Unlock()
+	if u != nil && u.stop != nil {
+		u.stop()
+		<-u.stopped
+	}
+	return u
 }
 
 // stopSignalAndTimeout returns the signal that stops the program and the time to wait before killing it. The
@@ -406,7 +425,7 @@ func (s *Supervisor) Status() map[string]Status {
 			Spec: u.record.Spec, Trigger: u.record.Trigger, Program: u.record.Program,
 			Running: u.proc != nil, Ended: u.record.Ended, Looping: Looping(u.restartTimes), Err: u.err,
 			Restarts: u.record.Restarts, LastExit: u.record.LastExit,
-			Since: time.Unix(u.record.Since, 0), Pid: u.record.Pid, Fallback: u.record.Fallback,
+			Since: time.Unix(u.record.Since, 0), Pid: u.record.Pid, Fallback: u.record.Fallback, HandingOver: u.record.handingOver(),
 		}
 	}
 	return all

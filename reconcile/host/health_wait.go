@@ -1,0 +1,156 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/services"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	// A new container or service counts as started once requiredSamples consecutive polls, over at least
+	// requiredUptime, have found it running.
+	requiredSamples = 5
+	requiredUptime  = (requiredSamples - 1) * sampleInterval
+	sampleInterval  = 300 * time.Millisecond
+)
+
+// startupPollInterval returns the pause between the health checks of a process that has not passed one yet. It grows
+// with the process's age, so that a quick start is noticed quickly and a slow one is not slowed further.
+func startupPollInterval(age time.Duration) time.Duration {
+	return min(max(age/10, 20*time.Millisecond), sampleInterval)
+}
+
+// runState is the process state of a container or service.
+type runState struct {
+	running    bool
+	ended      bool // exited, and its restart policy does not restart it
+	exitCode   *int
+	restarts   int
+	startError string
+	pid        int // set only for a service
+}
+
+// healthWait describes the wait for a newly started container or service.
+type healthWait struct {
+	check     *healthCheck // nil if there is none
+	container string       // "" for a service
+	inspect   func(context.Context) (runState, error)
+	since     time.Time     // when the host began waiting
+	grace     time.Duration // how long crashes are tolerated
+	// mustStayUp counts the required uptime from the passed check, and tolerates no crash after it. It is for a
+	// process that takes over from one that still works.
+	mustStayUp bool
+	// onHealthy, if set, is called as soon as the check passes. The wait can still fail afterwards.
+	onHealthy func()
+}
+
+// newHealthWait returns a wait that starts now. c is w's container, or the zero value for a service.
+func (p *reconcilePass) newHealthWait(w DesiredResource, c engine.Container) healthWait {
+	inspect := func(ctx context.Context) (runState, error) {
+		if w.Type == schema.TypeService {
+			return p.inspectServiceState(w.ID)
+		}
+		return p.inspectContainerState(ctx, c.ID)
+	}
+	return healthWait{check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, since: time.Now(), mustStayUp: w.Handover}
+}
+
+// uptime tracks how long a process has run without interruption.
+type uptime struct {
+	since    time.Time
+	samples  int
+	restarts int
+	healthy  bool
+}
+
+func (u uptime) stable() bool {
+	return u.samples >= requiredSamples && time.Since(u.since) >= requiredUptime
+}
+
+// waitHealthy waits until a process has stayed up and passed its health check, if it has one.
+func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
+	first, err := wait.inspect(ctx)
+	up := uptime{since: time.Now(), restarts: first.restarts}
+	var probeErr error
+	for now := first; err == nil; now, err = wait.inspect(ctx) {
+		if up.samples++; !now.running || now.restarts != up.restarts {
+			if up.healthy && wait.mustStayUp {
+				return fmt.Errorf("process exited after passing its health check%s", exitCodeSuffix(now.exitCode))
+			}
+			up = uptime{since: time.Now(), restarts: now.restarts}
+		}
+		inGrace := time.Since(wait.since) < wait.grace
+		if inGrace {
+			first.restarts = now.restarts
+		}
+		if done, err := checkProcessExitAndRestarts(now, first, wait.check != nil || inGrace); done || err != nil {
+			return err
+		}
+		if wait.check != nil && now.running && !up.healthy {
+			probeErr = p.probeStartingProcess(ctx, wait, now.pid, &up)
+		}
+		pause := sampleInterval
+		if wait.check != nil && !up.healthy {
+			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit {
+				return fmt.Errorf("not healthy within %s: %w", limit, cmp.Or(probeErr, errors.New("process does not stay up")))
+			}
+			pause = startupPollInterval(time.Since(wait.since))
+		} else if up.stable() {
+			return nil
+		}
+		if !backoff.Sleep(ctx, pause) {
+			return ctx.Err()
+		}
+	}
+	return err
+}
+
+// probeStartingProcess runs the health check once, and records a success in up.
+func (p *prober) probeStartingProcess(ctx context.Context, wait healthWait, pid int, up *uptime) error {
+	wait.check.mainPID = pid
+	if err := p.runCheck(ctx, wait.check, wait.container); err != nil {
+		return err
+	}
+	up.healthy = true
+	if wait.mustStayUp {
+		up.since = time.Now()
+	}
+	if wait.onHealthy != nil {
+		wait.onHealthy()
+	}
+	return nil
+}
+
+// checkProcessExitAndRestarts reports whether a process has exited successfully. It returns an error if the
+// process has failed or restarted too often. With allowRestarts, "too often" means a crash loop. Otherwise it
+// means any restart since the first observation.
+func checkProcessExitAndRestarts(now, first runState, allowRestarts bool) (done bool, err error) {
+	restarts := now.restarts - first.restarts
+	switch {
+	case now.startError != "":
+		return false, errors.New(now.startError)
+	case now.ended && now.exitCode != nil && *now.exitCode != 0:
+		return false, fmt.Errorf("exited with code %d", *now.exitCode)
+	case now.ended:
+		return true, nil
+	case restarts >= services.LoopRestarts, restarts > 0 && !allowRestarts:
+		return false, fmt.Errorf("process keeps restarting%s", exitCodeSuffix(now.exitCode))
+	case !now.running && !allowRestarts:
+		return false, fmt.Errorf("process does not stay up%s", exitCodeSuffix(now.exitCode))
+	}
+	return false, nil
+}
+
+func exitCodeSuffix(code *int) string {
+	if code == nil {
+		return ""
+	}
+	return fmt.Sprintf(", last exit code %d", *code)
+}

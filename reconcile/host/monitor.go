@@ -1,0 +1,221 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	// failuresToWithdraw is how many checks in a row must fail before a container gets no more requests.
+	failuresToWithdraw = 3
+	// recheckInterval is the time between the checks of a container whose last check failed.
+	recheckInterval = time.Second
+)
+
+// monitorContainers runs a containerMonitor for each resource that needs one, until ctx is done.
+func (h *Host) monitorContainers(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	wakeUps := map[string]chan struct{}{}
+	for h.engine != nil && ctx.Err() == nil {
+		wanted := h.monitoredResources()
+		for id, wake := range wakeUps {
+			if wanted[id] {
+				trySignal(wake)
+			} else {
+				close(wake)
+				delete(wakeUps, id)
+			}
+		}
+		for id := range wanted {
+			if wakeUps[id] == nil {
+				m, wake := &containerMonitor{Host: h, id: id}, make(chan struct{}, 1)
+				wakeUps[id] = wake
+				running.Go(func() { m.run(ctx, wake) })
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-h.monitorDue:
+		}
+	}
+}
+
+func (h *Host) monitoredResources() map[string]bool {
+	ids := map[string]bool{}
+	for id := range h.backends() {
+		ids[id] = true
+	}
+	for _, r := range h.releases.allResources() {
+		if r.Health != nil && r.Health.RestartAfter > 0 {
+			ids[r.ID] = true
+		}
+	}
+	return ids
+}
+
+// containerMonitor follows one resource's container, independently of reconcile passes, which can take minutes. It
+// keeps the backend's address and availability current, and enforces "restart-after". Only a pass chooses the container.
+type containerMonitor struct {
+	*Host
+	id        string
+	process   processHealth
+	downSince time.Time // when the container was first found unavailable; zero while it is available
+}
+
+// processHealth is the history of health checks since a container last started.
+type processHealth struct {
+	probeResult
+	started      time.Time
+	failingSince time.Time
+}
+
+func (p *processHealth) record(err error) {
+	if p.failures == 0 {
+		p.failingSince = time.Now()
+	}
+	p.probeResult = p.followedBy(err)
+}
+
+func (p *processHealth) available(check *healthCheck) bool {
+	return p.passed && p.failures < cmp.Or(check.retries, failuresToWithdraw)
+}
+
+func (p *processHealth) starting(check *healthCheck) bool {
+	return !p.passed && time.Since(p.started) < check.startupTimeout()
+}
+
+// needsRestart reports whether "restart-after" is reached. The quicker checks after a failure do not bring that forward.
+func (p *processHealth) needsRestart(check *healthCheck) bool {
+	return check.RestartAfter > 0 && p.failures >= check.RestartAfter && !p.starting(check) &&
+		p.at.Sub(p.failingSince)/check.interval() >= time.Duration(check.RestartAfter-1)
+}
+
+func (p *processHealth) nextCheck(check *healthCheck) time.Time {
+	switch {
+	case p.starting(check):
+		return p.at.Add(startupPollInterval(p.at.Sub(p.started)))
+	case p.failures > 0:
+		return p.at.Add(recheckInterval)
+	}
+	return p.at.Add(check.interval())
+}
+
+// run polls when a check is due or wake is signalled, until wake is closed or ctx is done.
+func (m *containerMonitor) run(ctx context.Context, wake <-chan struct{}) {
+	for open := true; open && ctx.Err() == nil; {
+		select {
+		case <-time.After(m.poll(ctx)):
+		case _, open = <-wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// poll inspects the container, acts on its health, and returns the time until the next poll.
+func (m *containerMonitor) poll(ctx context.Context) time.Duration {
+	backend := m.backends()[m.id]
+	c, err := m.engine.Inspect(ctx, cmp.Or(backend.Container, engine.Name(m.cfg.Node, m.id)))
+	if err != nil && !errors.Is(err, engine.ErrNotFound) {
+		return recheckInterval // containers can outlive their engine, so leave the backend alone
+	}
+	check := m.checkFor(c)
+	if !c.Running() || !c.Carries(m.ownerLabels()) {
+		m.process = processHealth{}
+		m.updateBackend(ctx, backend, c, check)
+		return recheckInterval
+	}
+	if !c.Started.Equal(m.process.started) {
+		m.process = processHealth{started: c.Started}
+	}
+	if !m.process.passed && isServing(backend) && backend.PID == c.PID {
+		m.process.record(nil) // a reconcile pass or an earlier host process has checked it
+	}
+	if !time.Now().Before(m.process.nextCheck(check)) {
+		m.runCheck(ctx, c, check)
+	}
+	m.updateBackend(ctx, backend, c, check)
+	if m.process.needsRestart(check) {
+		m.restartUnhealthy(ctx, c, check)
+	}
+	return time.Until(m.process.nextCheck(check))
+}
+
+// checkFor returns the health check of the version that c runs. It is empty, and always passes, if there is none.
+func (m *containerMonitor) checkFor(c engine.Container) *healthCheck {
+	released := m.releases.findResource(m.id)
+	r := released.Resource
+	if d := m.currentDeclaration(); d != nil && released.Spec != c.Labels[engine.LabelSpec] {
+		for _, declared := range d.Resources {
+			if declared.ID == m.id && declared.Type == schema.TypeContainer {
+				r = declared
+			}
+		}
+	}
+	return cmp.Or(pathResolver{}.healthCheckFor(DesiredResource{Resource: r}, c), &healthCheck{})
+}
+
+func (m *containerMonitor) runCheck(ctx context.Context, c engine.Container, check *healthCheck) {
+	err := m.prober.runCheck(ctx, check, c.ID)
+	if ctx.Err() != nil {
+		return
+	}
+	changed := (err == nil) != (m.process.err == nil)
+	m.process.record(err)
+	if !c.Previous {
+		m.recordHealthCheckResult(m.id, err)
+	}
+	if changed {
+		m.notifyMachineChanged()
+	}
+}
+
+// updateBackend gives the backend the container's address if it is available. While the container restarts, the
+// ingress holds requests, for at most one startup timeout.
+func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Backend, c engine.Container, check *healthCheck) {
+	if stored.Container == "" { // the resource has no routes, or a reconcile pass is replacing its container
+		return
+	}
+	b := control.Backend{ID: stored.ID, Container: stored.Container, Routes: stored.Routes}
+	if m.process.available(check) {
+		b.Address, b.PID, m.downSince = c.Address, c.PID, time.Time{}
+	} else {
+		m.downSince = cmp.Or(m.downSince, time.Now())
+		b.Held = !m.process.passed && time.Since(m.downSince) < check.startupTimeout()
+	}
+	if b.Address == stored.Address && b.PID == stored.PID && b.Held == stored.Held && stored.Running() {
+		return
+	}
+	m.logIngressError(m.id, m.ingressClient().SwitchIf(ctx, b, func(now control.Backend) bool { return reflect.DeepEqual(now, stored) }))
+	m.notifyMachineChanged()
+}
+
+// restartUnhealthy restarts c, unless a pass or command is changing the machine. The next failed check tries again.
+func (m *containerMonitor) restartUnhealthy(ctx context.Context, c engine.Container, check *healthCheck) {
+	select {
+	case m.machineLock <- struct{}{}:
+		defer func() { <-m.machineLock }()
+	default:
+		return
+	}
+	if now, err := m.engine.Inspect(ctx, c.ID); err != nil || !now.Running() || !now.Started.Equal(c.Started) {
+		return
+	}
+	cause := fmt.Sprintf("unhealthy (restart-after is %d): %s", check.RestartAfter, m.process.err)
+	m.process, m.downSince = processHealth{}, time.Time{}
+	m.updateBackend(ctx, m.backends()[m.id], c, check)
+	if err := m.engine.Restart(ctx, c.ID); err != nil {
+		m.log.Warn("failed to restart an unhealthy container", "resource", m.id, "error", err)
+		return
+	}
+	m.recordRepair(Step{ID: m.id, Action: Restart, Reason: cause})
+}

@@ -1,0 +1,122 @@
+package host
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// keepsServing reports whether old, a container of the last working version, can serve its routes until the update
+// has succeeded.
+func (u *moduleUpdate) keepsServing(old engine.Container) bool {
+	released := u.release.findResource(old.Resource()).Resource
+	next, declared := findResourceByID(u.resources, old.Resource())
+	if !old.Running() || !canOverlap(released) || declared && !canOverlap(next.Resource) {
+		return false
+	}
+	// The image may add volumes that the declaration does not show.
+	return !slices.ContainsFunc(old.Mounts, func(m engine.Mount) bool { return m.Volume != "" && m.Writable })
+}
+
+// canOverlap reports whether r has routes, and needs nothing that two containers cannot share.
+func canOverlap(r schema.Resource) bool {
+	return len(r.Routes) > 0 && len(r.Ports) == 0 && len(r.Devices) == 0 && !slices.Contains(r.Networks, "host") &&
+		!slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly })
+}
+
+// awaitRoutedContainer waits until a container with routes is healthy. If another container serves the routes, the new
+// one is left on standby for switchTraffic. Otherwise it gets the requests at once.
+func (u *moduleUpdate) awaitRoutedContainer(ctx context.Context, w DesiredResource, wait healthWait) error {
+	current := u.backends()[w.ID]
+	if !isServing(current) || current.Container == wait.container {
+		wait.onHealthy = func() {
+			u.logIngressError(w.ID, u.routeTo(ctx, w.Resource, wait.container))
+			u.ready[w.ID].fire()
+		}
+		if err := u.awaitHealth(w, wait); err != nil {
+			return err
+		}
+		return u.routeTo(ctx, w.Resource, wait.container)
+	}
+	u.standby.Store(w.ID, wait.container)
+	wait.mustStayUp = true
+	if wait.check == nil || !hasProbe(wait.check.Health) {
+		wait.onHealthy = nil // an open port proves little, so wait until the container has also stayed up
+	}
+	return u.awaitHealth(w, wait)
+}
+
+// switchTraffic waits until all of the module's resources are ready, then routes requests to the containers on standby.
+func (u *moduleUpdate) switchTraffic(ctx context.Context) {
+	for _, w := range u.resources {
+		if ready := u.ready[w.ID]; ready != nil {
+			select {
+			case <-ready.done:
+			case <-u.active.Done():
+			}
+		}
+	}
+	for _, w := range u.resources {
+		container, onStandby := u.standby.Load(w.ID)
+		if _, failed := u.lookupFailure(w.ID); !onStandby || failed || u.active.Err() != nil {
+			continue
+		}
+		if err := u.routeTo(ctx, w.Resource, container.(string)); err != nil {
+			u.failResource(w.ID, err)
+		}
+		u.callFaultInjectionHook(PointSwitched)
+	}
+}
+
+// drainContainer returns when c gets no new requests and has finished those in progress.
+func (u *moduleUpdate) drainContainer(ctx context.Context, c engine.Container) {
+	id, ingress := c.Resource(), u.ingressClient()
+	backend, routed := u.backends()[id]
+	switch {
+	case !routed:
+		return
+	case backend.Container != c.ID, u.switchBack(ctx, c):
+		u.logIngressError(id, ingress.Drain(ctx, id))
+	case len(u.resources) == 0:
+		u.logIngressError(id, ingress.Remove(ctx, id))
+	default:
+		u.logIngressError(id, ingress.Hold(ctx, id))
+	}
+	u.callFaultInjectionHook(PointDrained)
+}
+
+// switchBack returns c's requests to the container of the last working version, and reports whether that still runs.
+func (u *moduleUpdate) switchBack(ctx context.Context, c engine.Container) bool {
+	previous, released := u.snapshot.previous[c.Resource()], u.release.findResource(c.Resource())
+	if !previous.Running() || previous.ID == c.ID || previous.Labels[engine.LabelSpec] != released.Spec {
+		return false
+	}
+	return len(released.Resource.Routes) > 0 && u.routeTo(ctx, released.Resource, previous.ID) == nil
+}
+
+// syncBackends repairs the module's backends at the end of its update. A backend that is missing or has lost its
+// container is given the resource's current one, which the monitor admits once it is healthy.
+func (u *moduleUpdate) syncBackends(ctx context.Context, containers []engine.Container) {
+	defer trySignal(u.monitorDue)
+	backends := u.backends()
+	hasContainer := func(id string) bool {
+		return slices.ContainsFunc(containers, func(c engine.Container) bool { return c.ID == backends[id].Container })
+	}
+	for _, w := range u.resources {
+		if len(w.Routes) == 0 || hasContainer(w.ID) {
+			continue
+		}
+		b := newBackend(w.Resource, "")
+		if i := slices.IndexFunc(containers, func(c engine.Container) bool { return c.Resource() == w.ID && !c.Previous }); i >= 0 {
+			b.Container, b.Held = containers[i].ID, backends[w.ID].Held
+		}
+		u.logIngressError(w.ID, u.ingressClient().Switch(ctx, b))
+	}
+	for id := range backends {
+		if w, _ := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && len(w.Routes) == 0 && !hasContainer(id) {
+			u.logIngressError(id, u.ingressClient().Remove(ctx, id))
+		}
+	}
+}
