@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -57,10 +58,13 @@ func rootCommand() *cobra.Command {
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log at debug level, which includes failed TLS handshakes")
 	cmd.AddCommand(&cobra.Command{
 		Use:     "check",
-		Short:   "Check that an ingress is accepting connections",
+		Short:   "Check that an ingress, or the process $MAINPID if set, is accepting connections",
 		Example: "  mesh-ingress check --dir " + control.Dir,
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return control.Client{Dir: o.Dir}.Ready(cmd.Context(), 0) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			pid, _ := strconv.Atoi(os.Getenv("MAINPID"))
+			return control.Client{Dir: o.Dir}.Ready(cmd.Context(), pid)
+		},
 	})
 	return cmd
 }

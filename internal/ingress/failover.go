@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -28,7 +29,7 @@ func (failover) RoundTrip(out *http.Request) (*http.Response, error) {
 		if !errors.Is(err, errNoReplica) {
 			return response, err
 		}
-		if !errors.Is(err, errHeld) && x.snapshot == x.server.inputs.current.Load() {
+		if !errors.Is(err, errHeld) && !x.expectsRepair() && !x.outdated() {
 			misses++
 		}
 		if misses == minRounds || time.Since(x.start) > x.server.config.timeouts.hold {
@@ -39,6 +40,14 @@ func (failover) RoundTrip(out *http.Request) (*http.Response, error) {
 		}
 	}
 }
+
+// expectsRepair reports whether a local replica that should have accepted the request may be about to restart.
+func (x *exchange) expectsRepair() bool {
+	return time.Since(x.start) < x.server.config.timeouts.crash &&
+		slices.ContainsFunc(x.route.local, func(r replica) bool { return r.Address != "" })
+}
+
+func (x *exchange) outdated() bool { return x.snapshot != x.server.inputs.current.Load() }
 
 // tryReplicas tries the local replicas, then the peers. If none accepts, it returns errHeld or else the first refusal.
 func (x *exchange) tryReplicas(out *http.Request) (*http.Response, error) {
@@ -123,7 +132,7 @@ func isTimeout(err error) bool {
 // awaitNextRound waits until the inputs change or it is time to ask the peers again, and then matches the route again.
 func (x *exchange) awaitNextRound(ctx context.Context) error {
 	defer x.server.waiting.Add(-1)
-	if x.server.waiting.Add(1) > maxWaiting {
+	if x.server.waiting.Add(1) > maxWaiting && !x.outdated() {
 		return errQueueFull
 	}
 	select {

@@ -34,6 +34,7 @@ type timeouts struct {
 	stall    time.Duration // without progress in an upload or a download
 	response time.Duration // from the end of a request to the response's headers
 	hold     time.Duration // for a held backend to return
+	crash    time.Duration // for the host to notice that a backend has crashed, and hold it
 	peer     time.Duration // for a peer to open a tunnel
 	drain    time.Duration
 	quiet    time.Duration // without a request, before a stopping ingress closes idle connections
@@ -44,6 +45,7 @@ var defaultTimeouts = timeouts{
 	stall:    time.Minute,
 	response: 5 * time.Minute,
 	hold:     time.Minute,
+	crash:    3 * time.Second,
 	peer:     2 * time.Second,
 	drain:    control.DrainTimeout,
 	quiet:    5 * time.Second,

@@ -96,6 +96,11 @@ func Start(ctx context.Context, config Config) (*Server, error) {
 	return s, nil
 }
 
+// Addresses returns the addresses of the HTTP and HTTPS listeners.
+func (s *Server) Addresses() (plain, secure string) {
+	return s.http.Addr().String(), s.https.Addr().String()
+}
+
 func (s *Server) serve(l net.Listener) {
 	server := s.newHTTPServer(http.HandlerFunc(s.handleRequest))
 	switch l {
