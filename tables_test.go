@@ -27,7 +27,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/inventory", "catalogue.repositories catalogue.sources"},
 	{"reconcile/nodes", "nodes"},
 	{"reconcile/secrets", "assignments nodes"},
-	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes"},
+	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes reports"},
 	{"reconcile/builds", `assignments nodes refused_messages reports catalogue.hooks catalogue.instances catalogue.mesh_files
 		catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.sources`},
 	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports"},
@@ -35,7 +35,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/registries", "nodes registries"},
 	{"reconcile/state", "nodes"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
-	{"reconcile/internal/status", "declarations"},
+	{"reconcile/internal/status", "declarations reports"},
 	{"reconcile", "declarations"},
 	{"reconcile/simulator", "work"},
 	{"bench/queue", "work"},

@@ -85,6 +85,7 @@ func (c *Capacity) Extension() extension.Extension {
 	}
 	reconcilers := []extension.Reconciler{
 		{Name: extension.PlaceKind, ShardBy: extension.ShardNone, Run: c.reconcileReservations},
+		{Name: healKind, ShardBy: extension.ShardNone, Run: c.healLostReplicas},
 		{Name: "capacity.usage", ShardBy: extension.ShardNone, Run: recordAllUsage, Periodic: all(5 * time.Minute)},
 		{Name: "capacity.rollup", ShardBy: extension.ShardNone, Run: rollUpUsage, Periodic: all(5 * time.Minute)},
 	}
@@ -109,7 +110,8 @@ func (c *Capacity) Extension() extension.Extension {
 		SelfCheck:      checkPendingReservations,
 		Start: func(ctx context.Context, ext *extension.Context) error { // recheck device bookings and reservations after downtime
 			return ext.Transact(ctx, func(tx pgx.Tx) error {
-				return errors.Join(recomposeNodesWithDeviceClaims(ctx, ext, tx, ""), scheduleReconcile(ctx, ext, tx, time.Time{}))
+				return errors.Join(
+					recomposeNodesWithDeviceClaims(ctx, ext, tx, ""), scheduleReconcile(ctx, ext, tx, time.Time{}), scheduleHeal(ctx, ext, tx))
 			})
 		},
 		Catalog: extension.Catalog{

@@ -201,9 +201,6 @@ WHERE l.id = b.allocation AND d.id = b.atom AND l.reservation = $1 AND d.class =
 
 // repairReservation tries to move a broken reservation to another node. A reservation is broken if it has
 // lost its node, a device or its module's assignment.
-//
-// The reservation stays in place if its module is stateful. It also stays if no other node fits and the
-// module may still be running.
 func (c *Capacity) repairReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
 	still, err := queryStrings(ctx, tx, needsRepairSQL+` AND r.id = $2`, rescheduleAfter, r.ID)
 	if err != nil || len(still) == 0 {
@@ -219,12 +216,31 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 	if err != nil {
 		return fmt.Errorf("check the health of the nodes booked by reservation %s: %w", r.ID, err)
 	}
+	return c.relocateReservation(ctx, ext, tx, r, node, problem)
+}
+
+// relocateReservation moves a reservation off node. problem describes what is wrong with the node, and is empty if the
+// node or the assignment no longer exists.
+//
+// The reservation stays in place if its module is stateful. It also stays if no other node fits and the
+// module may still be running.
+func (c *Capacity) relocateReservation(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
 	stateful, err := r.isStateful(ctx, tx)
 	if err != nil {
 		return err
 	}
 	if stateful {
 		return c.keepStatefulModuleOnNode(ctx, ext, tx, r, node, problem)
+	}
+	var avoid map[string]string
+	if r.heal && problem != "" {
+		var obstacle string
+		if avoid, obstacle, err = healConstraints(ctx, tx, r.Module, node); err != nil {
+			return err
+		}
+		if obstacle != "" {
+			return r.transitionTo(ctx, ext, tx, r.State, node+" "+problem+", and "+obstacle)
+		}
 	}
 	before := *r
 	savepoint, err := tx.Begin(ctx)
@@ -234,7 +250,7 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 	if err := c.vacateNodes(ctx, ext, savepoint, r); err != nil {
 		return err
 	}
-	if err := c.placeReservation(ctx, ext, savepoint, r, nil); err != nil {
+	if err := c.placeReservation(ctx, ext, savepoint, r, avoid); err != nil {
 		return err
 	}
 	if r.State == api.ReservationPending && problem != "" && r.Module != "" {
@@ -243,7 +259,10 @@ WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', proble
 		}
 		return before.transitionTo(ctx, ext, tx, before.State, node+" "+problem+", and "+r.Reason)
 	}
-	return savepoint.Commit(ctx)
+	if err := savepoint.Commit(ctx); err != nil {
+		return err
+	}
+	return announceMove(ctx, ext, tx, r, node)
 }
 
 // keepStatefulModuleOnNode leaves a reservation on the node that holds its module's data. problem describes

@@ -79,6 +79,9 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.Context) (a
 	if status.Nodes, err = s.Delivery.Nodes(ctx, c.Store, nil, c.Clock.Now()); err != nil {
 		return status, err
 	}
+	if status.Replicas, err = countReplicas(ctx, c, status); err != nil {
+		return status, err
+	}
 	if status.Builders, err = s.Builds.Builders(ctx, c.Store); err != nil {
 		return status, err
 	}

@@ -1,0 +1,30 @@
+package capacity
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// ScheduledReplica is the scheduler's view of one replica.
+type ScheduledReplica struct {
+	Module string
+	Node   string // empty unless the module is assigned there
+	Reason string // why the replica has no node, or cannot leave an unusable one
+	Heal   bool
+}
+
+// ScheduledReplicas lists the replicas whose start time has passed, sorted by module.
+func ScheduledReplicas(ctx context.Context, q extension.Queryer) ([]ScheduledReplica, error) {
+	rows, err := q.Query(ctx, `
+SELECT r.module, coalesce(a.node, ''), r.reason, r.heal FROM mesh.reservations r
+LEFT JOIN mesh.allocations l ON l.reservation = r.id LEFT JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module
+WHERE r.module <> '' AND r.ended_at IS NULL AND (r.state = 'bound' OR r.starts_at <= mesh.mesh_now()) ORDER BY r.module, r.created_at, r.id`)
+	if err != nil {
+		return nil, fmt.Errorf("list scheduled replicas: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[ScheduledReplica])
+}
