@@ -49,6 +49,18 @@ func silentExit(code int) error {
 	return &exitError{code: code}
 }
 
+// isSilentExit reports whether err only carries the exit code of a failure that was already printed.
+func isSilentExit(err error) bool {
+	var exit *exitError
+	return errors.As(err, &exit) && exit.message == ""
+}
+
+// hasErrorCode reports whether the controller returned an error with the given code.
+func hasErrorCode(err error, code string) bool {
+	var problem *api.Error
+	return errors.As(err, &problem) && problem.Code == code
+}
+
 // reportError prints err, if any, and returns the process exit code.
 func (a *app) reportError(ctx context.Context, err error) int {
 	if err == nil {
@@ -65,13 +77,13 @@ func (a *app) reportError(ctx context.Context, err error) int {
 		a.printError("interrupted")
 		return exitInterrupted
 	}
+	if errors.Is(err, apiclient.ErrUnreachable) { // checked first, because a dial timeout also matches DeadlineExceeded
+		a.printError(err.Error(), "is the controller running? check with mesh-host status on its node")
+		return exitUnreachable
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		a.printError("timed out; the operation continues in the background", "mesh status shows its progress")
 		return exitTimeout
-	}
-	if errors.Is(err, apiclient.ErrUnreachable) {
-		a.printError(err.Error(), "is the controller running? check with mesh-host status on its node")
-		return exitUnreachable
 	}
 	var problem *api.Error
 	if errors.As(err, &problem) {

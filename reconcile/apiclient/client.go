@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -89,6 +90,17 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // ErrUnreachable is wrapped by errors for calls that received no complete response.
 var ErrUnreachable = errors.New("the controller did not answer")
 
+// connectError is an [ErrUnreachable] for a request that was not sent, because no connection could be made in time.
+type connectError struct {
+	address string
+	cause   error
+}
+
+func (e *connectError) Error() string {
+	return fmt.Sprintf("cannot reach the controller at %s: %v", e.address, e.cause)
+}
+func (e *connectError) Unwrap() []error { return []error{ErrUnreachable, e.cause} }
+
 // Post sends body to the method at path and returns the response body. The error is an [*api.Error] if the
 // controller reported one, or wraps [ErrUnreachable] if it did not respond.
 func (c *Client) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
@@ -152,6 +164,11 @@ func (c *Client) postAndReadResponse(ctx context.Context, path string, body []by
 
 // Fetch is like [Client.Post] but streams a response of any size and does not retry.
 func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCloser, error) {
+	var connecting atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { connecting.Store(ctx.Err() == nil) },
+		GotConn: func(httptrace.GotConnInfo) { connecting.Store(false) },
+	})
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("create request to controller at %s: %w", c.url, err)
@@ -160,6 +177,9 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 	request.Header.Set("Content-Type", "application/json")
 	response, err := c.http.Do(request)
 	if err != nil {
+		if connecting.Load() && !errors.Is(ctx.Err(), context.Canceled) {
+			return nil, &connectError{c.url + c.proxyHint, err}
+		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
