@@ -69,8 +69,9 @@ func (a *app) rootCommand() *cobra.Command {
 	}
 	add("look", a.statusCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
 		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(),
-		a.auditCommand(), a.exportCommand(), a.capacityCommand())
-	add("change", a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
+		a.auditCommand(), a.exportCommand(), a.capacityCommand(), a.releaseHistoryCommand())
+	add("change", a.deployCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
+		a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
 		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.volumeCommand(),
 		a.secretCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
@@ -234,12 +235,17 @@ func (a *app) withClient(cmd *cobra.Command, fn func(ctx context.Context, client
 // otherwise.
 func callAndPrint[In, Out any](a *app, cmd *cobra.Command, call api.Call[In, Out], in In, printText func(Out)) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-		out, err := call.Do(ctx, client, in)
-		if err != nil {
-			return err
-		}
-		return a.printResult(out, func() { printText(out) })
+		return printCall(ctx, a, client, call, in, printText)
 	})
+}
+
+// printCall is like callAndPrint, for a caller that already has a client.
+func printCall[In, Out any](ctx context.Context, a *app, client api.Caller, call api.Call[In, Out], in In, printText func(Out)) error {
+	out, err := call.Do(ctx, client, in)
+	if err != nil {
+		return err
+	}
+	return a.printResult(out, func() { printText(out) })
 }
 
 // reconnectTimeout limits how long an unreachable controller is retried. A push that upgrades the controller

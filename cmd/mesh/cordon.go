@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (a *app) cordonCommand() *cobra.Command {
@@ -39,33 +40,43 @@ func (a *app) uncordonCommand() *cobra.Command {
 		Use:   "uncordon NODE",
 		Short: "Allow new assignments to a node again, and restore the modules that 'mesh node drain' removed",
 		Long: "Allow new assignments to a node. Modules that a drain removed are reassigned with their\n" +
-			"settings, bindings and user-supplied secrets. The resulting plan is shown and then pushed.\n\n" + exitHelp,
+			"settings, bindings and user-supplied secrets. The resulting plan is shown and then pushed. Replicas\n" +
+			"that were waiting for a node start with the version that is already deployed.\n\n" + exitHelp,
 		Example: "  mesh node uncordon n2",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				out, err := api.NodeUncordon.Do(ctx, client, api.NodeRef{Node: args[0]})
-				if err != nil {
-					return err
-				}
-				if len(out.Back) == 0 {
-					return a.printDone("%s is uncordoned; mesh push --behind starts any replicas that were waiting for it", args[0])
-				}
-				fmt.Fprintf(a.stderr, "%s is uncordoned; restored modules: %s\n", args[0], strings.Join(out.Back, ", "))
-				for _, note := range out.Notes {
-					fmt.Fprintln(a.stderr, "note: "+note)
-				}
-				err = a.planAndPush(ctx, client, api.PlanIn{Nodes: args}, waveOptions{})
-				if declined := (*exitError)(nil); errors.As(err, &declined) && declined.declined {
-					return &exitError{
-						code: declined.code, message: "the restored modules of " + args[0] + " are not pushed yet",
-						hints: []string{"run mesh push " + args[0]},
-					}
-				}
-				return err
-			})
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.uncordonNode(ctx, client, args[0]) })
 		},
 	}
+}
+
+func (a *app) uncordonNode(ctx context.Context, client *apiclient.Client, node string) error {
+	waiting, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{State: api.ReservationPending})
+	if err != nil && !hasErrorCode(err, api.CodeForbidden) {
+		return err
+	}
+	out, err := api.NodeUncordon.Do(ctx, client, api.NodeRef{Node: node})
+	if err != nil {
+		return err
+	}
+	if err := a.startWaitingReplicas(ctx, client, node, waiting.Reservations); err != nil {
+		fmt.Fprintf(a.stderr, "%s is uncordoned; mesh plan %[1]s shows what is not running there yet\n", node)
+		return err
+	}
+	if len(out.Back) == 0 {
+		return a.printDone("%s is uncordoned", node)
+	}
+	fmt.Fprintf(a.stderr, "%s is uncordoned; restored modules: %s\n", node, strings.Join(out.Back, ", "))
+	for _, note := range out.Notes {
+		fmt.Fprintln(a.stderr, "note: "+note)
+	}
+	err = a.planAndPush(ctx, client, api.PlanIn{Nodes: []string{node}}, waveOptions{})
+	if declined := (*exitError)(nil); errors.As(err, &declined) && declined.declined {
+		return &exitError{
+			code: declined.code, message: "the restored modules of " + node + " are not pushed yet", hints: []string{"run mesh push " + node},
+		}
+	}
+	return err
 }
 
 func (a *app) drainCommand() *cobra.Command {
@@ -78,8 +89,8 @@ func (a *app) drainCommand() *cobra.Command {
 			"stops until 'mesh node uncordon' restores it. Data stays on the machine, and the mesh retains\n" +
 			"user-supplied secrets.\n\n" +
 			"A module stays on the node if the mesh or another node depends on it. Stateful modules scheduled\n" +
-			"by 'mesh place' also stay, unless you pass --relocate-stateful. If any module stays, the exit code\n" +
-			"is 4.\n\n" + exitHelp,
+			"by 'mesh place' also stay, unless you pass --relocate-stateful. The ingress stays to forward\n" +
+			"requests. If any other module stays, the exit code is 4.\n\n" + exitHelp,
 		Example: "  mesh node drain n2 --reason \"kernel upgrade\"",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -112,6 +123,11 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 	if before, err = a.excludeUnpushableNodes(before, nil, false); err != nil {
 		return err
 	}
+	_, err = api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Limit: 1})
+	canRelease := !errors.Is(explainMissingReleases(err), errNoReleases)
+	if canRelease { // the destinations get only the moved replicas
+		before.Nodes = slices.DeleteFunc(before.Nodes, func(n api.NodePlan) bool { return n.Node != in.Node })
+	}
 	err = a.confirmPlan(ctx, func() {
 		a.printDrainPlan(plan)
 		if slices.ContainsFunc(before.Nodes, func(n api.NodePlan) bool { return n.Behind }) {
@@ -126,21 +142,35 @@ func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.No
 	if plan, err = api.NodeDrain.Do(ctx, client, in); err != nil {
 		return err
 	}
-	after, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: plan.Involved()})
-	if err != nil {
+	if err := a.deliverDrain(ctx, client, plan, canRelease); err != nil {
 		return err
 	}
-	// A moved replica needs new credentials for the services it uses, such as a database. Push to those
-	// services' nodes first, so that the credentials work by the time the replica starts.
-	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return countNewGrants(y) - countNewGrants(x) })
-	if err := a.pushWaves(ctx, client, after, 1); err != nil {
-		return err
-	}
-	if stay := len(plan.Modules) - len(in.Modules); stay > 0 {
-		a.printError(fmt.Sprintf("%s could not be removed from %s", pluralize(stay, "module"), in.Node))
+	stay := slices.DeleteFunc(plan.Modules, func(m api.DrainedModule) bool { return m.Stays == "" || m.Module == schema.IngressModule })
+	if len(stay) > 0 {
+		a.printError(fmt.Sprintf("%s could not be removed from %s", pluralize(len(stay), "module"), in.Node))
 		return silentExit(exitPartly)
 	}
 	return nil
+}
+
+// deliverDrain moves the replicas and then pushes the drained node. With a controller that cannot release single modules,
+// it pushes the destinations instead.
+func (a *app) deliverDrain(ctx context.Context, client *apiclient.Client, plan api.DrainPlan, canRelease bool) error {
+	nodes := plan.Involved()
+	if canRelease {
+		if err := a.evacuateReplicas(ctx, client, plan); err != nil {
+			fmt.Fprintf(a.stderr, "%s is cordoned, but not drained yet; mesh node drain %[1]s resumes\n", plan.Node)
+			return err
+		}
+		nodes = []string{plan.Node}
+	}
+	after, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: nodes})
+	if err != nil {
+		return err
+	}
+	// A moved replica's new logins must exist by the time it starts.
+	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return countNewGrants(y) - countNewGrants(x) })
+	return a.pushWaves(ctx, client, after, 1)
 }
 
 func countNewGrants(plan api.NodePlan) (n int) {

@@ -123,16 +123,13 @@ func parseTimeOrOffset(text string) (time.Time, error) {
 }
 
 func (a *app) placeCommand() *cobra.Command {
-	in := api.PlaceIn{}
-	var w requirementFlags
-	var settings, bindings []string
+	var flags placementFlags
 	var explain bool
-	var replicas int
 	command := &cobra.Command{
 		Use:   "place MODULE [--replicas N] [--where LABEL=VALUE] [--spread LABEL]",
 		Short: "Schedule a module's replicas on suitable nodes; the next push deploys them",
 		Long: "Schedule a module's replicas on suitable nodes, and reschedule them when nodes leave. A node runs\n" +
-			"at most one replica of a module. Deploy the result with 'mesh push --behind'.\n\n" +
+			"at most one replica of a module. Deploy the result with 'mesh deploy' or 'mesh push --behind'.\n\n" +
 			"Run the command again to change the replica count, settings or requirements. Replicas that still\n" +
 			"fit are not moved. Requirement flags such as --cpu and --where are replaced as a set: specifying\n" +
 			"one resets the others.\n\n" +
@@ -142,22 +139,8 @@ func (a *app) placeCommand() *cobra.Command {
 			"  mesh place shop --cpu 2 --memory 4G --explain",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in.Module = args[0]
-			var err error
-			if w.anyFlagGiven(cmd) {
-				wanted, err := w.parseRequirements()
-				if err != nil {
-					return err
-				}
-				in.Wanted = &wanted
-			}
-			if cmd.Flags().Changed("replicas") {
-				in.Replicas = &replicas
-			}
-			if in.Settings, err = parseNameValuePairs("--set", settings); err != nil {
-				return err
-			}
-			if in.Bindings, err = parseNameValuePairs("--bind", bindings); err != nil {
+			in, err := flags.parse(cmd, args[0])
+			if err != nil {
 				return err
 			}
 			if explain {
@@ -166,19 +149,7 @@ func (a *app) placeCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.PlacementPut, in, func(out api.PlaceOut) { a.printPlacementResult(in, out) })
 		},
 	}
-	w.addFlagsToCommand(command, true)
-	addRelocateFlag(command, &in.RelocateStateful)
-	command.Flags().IntVar(&replicas, "replicas", 0,
-		"number of replicas to run; 0 removes them all (if omitted, a new placement gets 1 and an existing placement keeps its count)")
-	command.Flags().StringVar(&in.Tenant, "tenant", "", "tenant that owns the replicas; cannot be changed later")
-	command.Flags().StringVar(&in.Pool, "pool", "",
-		"node pool to run the replicas in (see 'mesh pool ls'); a module has a separate replica count in each pool")
-	command.Flags().StringArrayVar(&settings, "set", nil, "set a module setting, as NAME=VALUE; may be repeated")
-	command.Flags().StringArrayVar(&bindings, "bind", nil,
-		"choose the module and node that provide a required service, as PROVISION=MODULE@NODE; may be repeated")
-	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "name of a setting or binding to reset to its default; may be repeated")
-	command.Flags().StringVar(&in.At, "at", "", "pin the module to one built version, by manifest digest or digest prefix (see 'mesh builds --module MODULE')")
-	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin set by --at, so that the module uses its newest manifest")
+	flags.addTo(command)
 	command.Flags().BoolVar(&explain, "explain", false,
 		"show which nodes could run a replica and how the scheduler scores them, without changing anything")
 	return command
@@ -214,6 +185,9 @@ func (a *app) printPlacementResult(in api.PlaceIn, out api.PlaceOut) {
 			where += " --pool " + in.Pool
 		}
 		fmt.Fprintf(a.stdout, "  pending replicas are placed as soon as they fit; mesh place %s --explain shows the result for each node\n", where)
+	}
+	if in.Heal != nil && *in.Heal && len(out.Reservations) > 0 {
+		fmt.Fprintln(a.stdout, "the heal policy is on: a lost replica is replaced automatically, unless it is stateful")
 	}
 	if len(out.ByHand) > 0 {
 		fmt.Fprintf(a.stdout, "%s stays on %s as a manual assignment, which is not counted as a replica; mesh unassign %s --node %s removes it\n",

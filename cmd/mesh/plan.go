@@ -15,28 +15,52 @@ import (
 
 func (a *app) planCommand() *cobra.Command {
 	var exitCode bool
+	var module moduleFlag
 	command := &cobra.Command{
-		Use:     "plan [NODE…]",
-		Short:   "Show what a push would change on the given nodes, or on all nodes with pending changes",
-		Example: "  mesh plan\n  mesh plan n1 --exit-code",
+		Use:     "plan [NODE…] | plan MODULE",
+		Short:   "Show what a push would change on nodes, or what deploying a module's last build would do",
+		Example: "  mesh plan\n  mesh plan n1 --exit-code\n  mesh plan shop",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := module.checkArgs(args); err != nil {
+				return err
+			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: args, Behind: len(args) == 0})
-				if err != nil {
-					return err
+				forNodes := func() error { return a.planNodes(ctx, client, args, exitCode) }
+				if len(args) != 1 {
+					return forNodes()
 				}
-				if err := a.printResult(plan, func() { a.printPlan(plan) }); err != nil {
-					return err
-				}
-				if exitCode && pushWouldChangeNodes(plan, len(args) > 0) {
-					return silentExit(exitBehind)
-				}
-				return nil
+				return module.dispatch(ctx, client, args[0], forNodes, func() error { return a.planModule(ctx, client, args[0], exitCode) })
 			})
 		},
 	}
+	module.addTo(command)
 	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit with code 3 if a push would change anything")
 	return command
+}
+
+// planNodes prints the plan for the named nodes or, without names, for all nodes that are behind.
+func (a *app) planNodes(ctx context.Context, client *apiclient.Client, nodes []string, exitCode bool) error {
+	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: nodes, Behind: len(nodes) == 0})
+	if err != nil {
+		return err
+	}
+	err = a.printResult(plan, func() { a.printPlan(plan) })
+	if err == nil && exitCode && pushWouldChangeNodes(plan, len(nodes) > 0) {
+		return silentExit(exitBehind)
+	}
+	return err
+}
+
+func (a *app) planModule(ctx context.Context, client *apiclient.Client, module string, exitCode bool) error {
+	plan, err := api.ReleasePreview.Do(ctx, client, api.ReleaseIn{Module: module})
+	if err != nil {
+		return explainMissingReleases(err)
+	}
+	err = a.printResult(plan, func() { a.printReleasePlan(plan, true) })
+	if err == nil && exitCode && len(plan.Steps)+len(plan.Blocked) > 0 {
+		return silentExit(exitBehind)
+	}
+	return err
 }
 
 // pushWouldChangeNodes reports whether pushing the plan would change any node. A non-empty plan is not
@@ -59,15 +83,18 @@ func (a *app) printPlan(plan api.PlanOut) {
 	}
 	for _, node := range plan.Nodes {
 		fmt.Fprintln(a.stdout, planTitle(node))
-		for _, change := range node.Changes {
-			line := fmt.Sprintf("  %s %-9s %-9s %s  %s", actionSymbols[change.Action], change.Action,
-				change.Type, change.Resource, shortHashes(change.Detail))
-			fmt.Fprintln(a.stdout, strings.TrimRight(line, " "))
-		}
+		a.printChanges("  ", node.Changes)
 		for _, module := range slices.Sorted(maps.Keys(node.Pins)) {
 			fmt.Fprintf(a.stdout, "  = %s is %s\n", module, node.Pins[module])
 		}
 		a.printPlanWarnings(node)
+	}
+}
+
+func (a *app) printChanges(indent string, changes []api.Change) {
+	for _, c := range changes {
+		line := fmt.Sprintf("%s%s %-9s %-9s %s  %s", indent, actionSymbols[c.Action], c.Action, c.Type, c.Resource, shortHashes(c.Detail))
+		fmt.Fprintln(a.stdout, strings.TrimRight(line, " "))
 	}
 }
 

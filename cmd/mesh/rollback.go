@@ -14,24 +14,32 @@ import (
 
 func (a *app) rollbackCommand() *cobra.Command {
 	var in api.RollbackIn
+	var module moduleFlag
 	command := &cobra.Command{
-		Use:   "rollback NODE [--to GENERATION]",
-		Short: "Roll a node back to the modules and settings of an earlier push",
-		Long: "Restore the modules, manifests, settings and bindings of a node's earlier generation. Secrets\n" +
+		Use:   "rollback MODULE [--to RELEASE] | rollback NODE [--to GENERATION]",
+		Short: "Roll a module back to an earlier release, or a node to an earlier push",
+		Long: "Return a module to the manifest and settings of an earlier release, one replica at a time. Release\n" +
+			"jobs, such as migrations, are neither undone nor run again.\n\n" +
+			"Or restore the modules, manifests, settings and bindings of a node's earlier generation. Secrets\n" +
 			"keep their current values. The plan is shown first, and exactly that plan is pushed as a new\n" +
 			"generation. A rolled-back module stays on the earlier manifest until a newer one is built.\n\n" + exitHelp,
-		Example: "  mesh rollback n1\n  mesh rollback n1 --to 12",
+		Example: "  mesh rollback shop\n  mesh rollback n1 --to 12",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Node = args[0]
 			if cmd.Flags().Changed("to") && in.To < 1 {
-				return usageError("--to %d: generations start at 1", in.To)
+				return usageError("--to %d: releases and generations start at 1", in.To)
 			}
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.rollBackNode(ctx, client, in) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return module.dispatch(ctx, client, args[0], func() error { return a.rollBackNode(ctx, client, in) }, func() error {
+					return a.release(ctx, client, api.ReleaseIn{Module: args[0], Kind: api.ReleaseRollback, To: in.To}, "roll back "+args[0]+"?", false)
+				})
+			})
 		},
 	}
+	module.addTo(command)
 	command.Flags().Int64Var(&in.To, "to", 0,
-		"generation to restore, from 'mesh node history' (default: the latest applied generation that differs from the current one)")
+		"release or generation to restore, from 'mesh history' (default: the latest successful one that differs from the current one)")
 	return command
 }
 

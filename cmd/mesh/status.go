@@ -17,15 +17,28 @@ import (
 )
 
 func (a *app) statusCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "status",
-		Short:   "Show the state of all nodes, modules, repositories and builders",
-		Example: "  mesh status",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return callAndPrint(a, cmd, api.SystemStatus, api.None{}, a.printStatus)
+	var module moduleFlag
+	command := &cobra.Command{
+		Use:     "status [MODULE | NODE]",
+		Short:   "Show the state of the whole mesh, of a module's replicas or of a node",
+		Example: "  mesh status\n  mesh status shop",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := module.checkArgs(args); err != nil {
+				return err
+			}
+			if len(args) == 0 {
+				return callAndPrint(a, cmd, api.SystemStatus, api.None{}, a.printStatus)
+			}
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return module.dispatch(ctx, client, args[0],
+					func() error { return printCall(ctx, a, client, api.NodeShow, api.NodeRef{Node: args[0]}, a.printNode) },
+					func() error { return a.showModuleStatus(ctx, client, args[0]) })
+			})
 		},
 	}
+	module.addTo(command)
+	return command
 }
 
 func (a *app) printStatus(status api.Status) {
@@ -35,10 +48,11 @@ func (a *app) printStatus(status api.Status) {
 	fmt.Fprintln(a.stdout)
 	rows := make([][]string, 0, len(status.Modules))
 	for _, m := range status.Modules {
-		state, note := moduleState(m, status.Nodes)
-		rows = append(rows, []string{m.Module, state, shortID(m.Digest), shortID(m.BuiltFrom), orDash(strings.Join(m.Nodes, ",")), note})
+		state, note := moduleStateWithReplicas(status, m)
+		ready := formatReady(replicasOf(status, m.Module))
+		rows = append(rows, []string{m.Module, state, ready, shortID(m.Digest), shortID(m.BuiltFrom), orDash(strings.Join(m.Nodes, ",")), note})
 	}
-	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
+	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "READY", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)
 	a.printRepositories(status.Repositories)
 	a.printMeshJSONDifferences(status.State)

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // planDrain returns the effect of a drain on each module of a node. Modules placed by the scheduler move to
@@ -108,6 +109,7 @@ func exemptEssentialModulesFromDrain(mesh compose.Mesh, node string, reasonsToSt
 			reasonsToStay[module], required[module] = "the mesh has no other "+module, true
 		}
 	}
+	reasonsToStay[schema.IngressModule], required[schema.IngressModule] = "it forwards requests to the other nodes", true
 	for _, used := range mesh.InUse {
 		if used.Node == node {
 			reasonsToStay[used.Module], required[used.Module] = "the whole mesh uses it; switch to another with mesh registry move", true

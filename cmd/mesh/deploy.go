@@ -1,0 +1,168 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// deployOptions holds the flags of `mesh deploy`.
+type deployOptions struct {
+	release                       api.ReleaseIn
+	noBuild, logs, detach, cancel bool
+}
+
+func (a *app) deployCommand() *cobra.Command {
+	var options deployOptions
+	var placement placementFlags
+	command := &cobra.Command{
+		Use:   "deploy MODULE [--replicas N] [--set NAME=VALUE]",
+		Short: "Build a module's newest commit and release it, one replica at a time",
+		Long: "Build the module if it is behind, show the plan and release it: providers first, then release jobs,\n" +
+			"then one replica at a time. A failure returns all replicas to the previous release. Pending changes\n" +
+			"to other modules stay pending. A module that is not assigned to any node gets one replica.\n\n" +
+			"The controller runs the release, so it continues if you interrupt this command. Run the command\n" +
+			"again to follow it. The placement flags are those of 'mesh place'.\n\n" + exitHelp,
+		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop -y\n  mesh deploy shop --cancel",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			options.release.Module = args[0]
+			if placement.anyGiven() {
+				place, err := placement.parse(cmd, args[0])
+				if err != nil {
+					return err
+				}
+				options.release.Place = &place
+			}
+			if options.cancel && (options.release.Place != nil || options.release.Retry) {
+				return usageError("--cancel cannot be combined with --retry or placement flags")
+			}
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if options.cancel {
+					return a.cancelReleases(ctx, client, args[0], options.detach)
+				}
+				return a.deploy(ctx, client, options)
+			})
+		},
+	}
+	placement.addTo(command)
+	flags := command.Flags()
+	flags.BoolVar(&options.release.Retry, "retry", false, "try again although the same source and settings failed to deploy before")
+	flags.BoolVar(&options.noBuild, "no-build", false, "release the last build without checking the repository for new commits")
+	flags.BoolVar(&options.logs, "logs", false, "print the full build log in addition to progress messages")
+	flags.BoolVar(&options.detach, "detach", false, "return as soon as the release has started")
+	flags.BoolVar(&options.cancel, "cancel", false, "cancel the module's unfinished releases and restore the replicas that they changed")
+	return command
+}
+
+func (a *app) deploy(ctx context.Context, client *apiclient.Client, options deployOptions) error {
+	in := options.release
+	if !options.detach {
+		if err := a.awaitActiveReleases(ctx, client, in.Module); err != nil {
+			return err
+		}
+	}
+	var err error
+	if in.Place, err = completePlacement(ctx, client, in.Module, in.Place); err != nil {
+		return err
+	}
+	if pinned := in.Place != nil && in.Place.At != ""; !options.noBuild && !pinned {
+		if err := a.buildForDeploy(ctx, client, in.Module, options.logs); err != nil {
+			return err
+		}
+	}
+	return a.release(ctx, client, in, "deploy "+in.Module+"?", options.detach)
+}
+
+// completePlacement returns the placement change for a release, or nil if none is needed. A module that runs nowhere gets
+// the default placement. A requested change applies to the pool and tenant of the existing replicas.
+func completePlacement(ctx context.Context, client *apiclient.Client, module string, place *api.PlaceIn) (*api.PlaceIn, error) {
+	assignments, err := api.AssignmentList.Do(ctx, client, api.None{})
+	if err != nil {
+		return nil, err
+	}
+	assigned := slices.IndexFunc(assignments.Assignments, func(a api.Assignment) bool { return a.Module == module })
+	if place == nil && assigned >= 0 || place != nil && place.Pool != "" {
+		return place, nil
+	}
+	list, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{Module: module})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(list.Reservations) == 0 && assigned >= 0:
+		node := assignments.Assignments[assigned].Node
+		return nil, &exitError{code: exitFailed, message: module + " is assigned to " + node + " directly, so it has no placement to change", hints: []string{
+			fmt.Sprintf("change its nodes or settings with mesh assign %s --node NODE, then run mesh deploy %[1]s", module),
+			fmt.Sprintf("to let the scheduler choose the nodes, first run mesh unassign %s --node %s", module, node),
+		}}
+	case len(list.Reservations) == 0 && place == nil:
+		return &api.PlaceIn{Module: module}, nil
+	case len(list.Reservations) == 0 || place == nil:
+		return place, nil
+	}
+	return place, inheritPool(place, list.Reservations)
+}
+
+func inheritPool(place *api.PlaceIn, replicas []api.Reservation) error {
+	var pools []string
+	for _, replica := range replicas {
+		if !slices.Contains(pools, replica.Wanted.Pool) {
+			pools = append(pools, replica.Wanted.Pool)
+		}
+	}
+	if len(pools) > 1 {
+		return usageError("%s has replicas in the pools %s: choose one with --pool", place.Module, strings.Join(pools, ", "))
+	}
+	place.Pool = pools[0]
+	if place.Tenant == "" {
+		place.Tenant = replicas[0].Wanted.Tenant
+	}
+	return nil
+}
+
+// awaitActiveReleases follows a module's unfinished releases to their end, so that the next plan starts from their result.
+func (a *app) awaitActiveReleases(ctx context.Context, client *apiclient.Client, module string) error {
+	active, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Active: true})
+	if err != nil {
+		return explainMissingReleases(err)
+	}
+	for _, release := range slices.Backward(active.Releases) {
+		fmt.Fprintf(a.stderr, "following release %d, which %s started %s\n", release.ID, release.By, timeAgo(release.Created))
+		if release, err = a.followRelease(ctx, client, release); err != nil {
+			return err
+		}
+		fmt.Fprintln(a.stderr, describeRelease(release))
+	}
+	return nil
+}
+
+func (a *app) cancelReleases(ctx context.Context, client *apiclient.Client, module string, detach bool) error {
+	active, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Active: true})
+	if err != nil {
+		return explainMissingReleases(err)
+	}
+	if len(active.Releases) == 0 {
+		return &exitError{code: exitFailed, message: module + " has no unfinished release", hints: []string{"mesh history " + module}}
+	}
+	what := pluralize(len(active.Releases), "release") + " of " + module
+	if err := a.confirm(ctx, "cancel "+what+"?"); err != nil {
+		return err
+	}
+	for _, release := range active.Releases { // newest first, so that no queued release starts meanwhile
+		if _, err := api.ReleaseCancel.Do(ctx, client, api.ReleaseRef{ID: release.ID}); err != nil {
+			return err
+		}
+	}
+	if !detach {
+		if err := a.awaitActiveReleases(ctx, client, module); err != nil {
+			return err
+		}
+	}
+	return a.printDone("cancelled %s", what)
+}

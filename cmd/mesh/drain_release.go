@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// evacuateReplicas releases each scheduled module that still runs on a drained node. A release prepares the providers and
+// starts the replacement before it removes the old replica.
+//
+// It goes by what the node runs rather than by the plan, so that repeating a failed or interrupted drain resumes it.
+func (a *app) evacuateReplicas(ctx context.Context, client *apiclient.Client, plan api.DrainPlan) error {
+	shown, err := api.NodeShow.Do(ctx, client, api.NodeRef{Node: plan.Node})
+	if err != nil {
+		return err
+	}
+	confirmed := a.withProgressOutput()
+	confirmed.yes = true
+	for _, module := range shown.Node.Modules {
+		if module.Told == "" {
+			continue
+		}
+		list, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{Module: module.Module})
+		if err != nil {
+			return err
+		}
+		nodes := evacuationNodes(plan, module.Module, list.Reservations)
+		if nodes == nil {
+			continue
+		}
+		in := api.ReleaseIn{Module: module.Module, Kind: api.ReleaseScale, Nodes: nodes, Retry: true, Reason: "drain " + plan.Node}
+		if err := confirmed.release(ctx, client, in, "", false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// evacuationNodes returns the nodes that take part in moving a module off the drained node, or nil if it is not moved.
+func evacuationNodes(plan api.DrainPlan, module string, replicas []api.Reservation) []string {
+	if len(replicas) == 0 {
+		return nil
+	}
+	nodes := []string{plan.Node}
+	for _, m := range plan.Modules {
+		switch {
+		case m.Module != module:
+		case m.Stays != "":
+			return nil
+		case m.To != "":
+			return append(nodes, m.To)
+		default:
+			return nodes
+		}
+	}
+	for _, replica := range replicas { // an earlier drain chose the destination
+		for _, allocation := range replica.Allocations {
+			nodes = append(nodes, allocation.Node)
+		}
+	}
+	return nodes
+}
+
+// startWaitingReplicas deploys the replicas that were waiting for a node and that the scheduler has now placed on it.
+func (a *app) startWaitingReplicas(ctx context.Context, client *apiclient.Client, node string, waiting []api.Reservation) error {
+	if len(waiting) == 0 {
+		return nil
+	}
+	if _, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: []string{node}}); err != nil { // waits for the scheduler
+		return err
+	}
+	placed, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{Node: node, State: api.ReservationBound})
+	if err != nil {
+		return err
+	}
+	var failures []error
+	for _, replica := range placed.Reservations {
+		if !slices.ContainsFunc(waiting, func(r api.Reservation) bool { return r.ID == replica.ID }) {
+			continue
+		}
+		in := api.ReleaseIn{Module: replica.Module, Kind: api.ReleaseScale, Nodes: []string{node}, Reason: "uncordon " + node}
+		err := a.withProgressOutput().release(ctx, client, in, "start "+in.Module+" on "+node+"?", false)
+		if exit := (*exitError)(nil); errors.As(err, &exit) && (exit.declined || exit.code == exitBlocked) || errors.Is(err, errNoReleases) {
+			fmt.Fprintf(a.stderr, "%s was not started on %s (%v); mesh deploy %[1]s starts it\n", in.Module, node, err)
+			continue
+		}
+		failures = append(failures, err)
+	}
+	return errors.Join(failures...)
+}

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) releaseHistoryCommand() *cobra.Command {
+	var module moduleFlag
+	var limit int
+	command := &cobra.Command{
+		Use:     "history MODULE | history NODE",
+		Short:   "List a module's releases or the pushes to a node",
+		Example: "  mesh history shop\n  mesh history n1 --limit 5",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if limit < 1 {
+				return usageError("--limit %d: must be at least 1", limit)
+			}
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return module.dispatch(ctx, client, args[0], func() error {
+					in := api.NodeHistoryIn{Node: args[0], Limit: limit}
+					return printCall(ctx, a, client, api.NodeHistory, in, func(out api.NodeHistoryOut) { a.printHistory(out.Generations) })
+				}, func() error {
+					in := api.ReleaseListIn{Module: args[0], Limit: limit}
+					return explainMissingReleases(printCall(ctx, a, client, api.ReleaseList, in, a.printReleases))
+				})
+			})
+		},
+	}
+	module.addTo(command)
+	command.Flags().IntVar(&limit, "limit", 20, "number of recent entries to list")
+	return command
+}
+
+func (a *app) printReleases(out api.ReleaseListOut) {
+	rows := make([][]string, len(out.Releases))
+	for i, r := range out.Releases {
+		id := "-"
+		if r.ID != 0 {
+			id = strconv.FormatInt(r.ID, 10)
+		}
+		rows[i] = []string{id, timeAgo(r.Created), r.By, r.Kind, shortID(r.Manifest), r.State, cmp.Or(firstLine(r.Message), r.Reason, "-")}
+	}
+	printTable(a.stdout, "this module has never been deployed", []string{"RELEASE", "STARTED", "BY", "KIND", "MANIFEST", "STATE", "NOTE"}, rows)
+}

@@ -1,0 +1,202 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// release plans a release, asks for confirmation, starts it and prints its result.
+func (a *app) release(ctx context.Context, client *apiclient.Client, in api.ReleaseIn, question string, detach bool) error {
+	plan, err := api.ReleasePreview.Do(ctx, client, in)
+	if err != nil {
+		return explainMissingReleases(err)
+	}
+	if err := refuseBlockedRelease(plan); err != nil {
+		return err
+	}
+	if len(plan.Steps) == 0 && in.Place == nil && in.Stopped == nil {
+		unchanged := api.Release{Module: in.Module, Kind: plan.Kind, Manifest: plan.Manifest, State: api.ReleaseSucceeded, Steps: plan.Steps}
+		return a.printResult(unchanged, func() { a.printReleasePlan(plan, false) })
+	}
+	if err := a.confirmPlan(ctx, func() { a.printReleasePlan(plan, !a.yes) }, question); err != nil {
+		return err
+	}
+	if !a.yes { // nobody reviews the plan with -y, so concurrent deploys queue instead of conflicting
+		in.Hash = plan.Hash
+	}
+	release, err := api.ReleaseStart.Do(ctx, client, in)
+	if err == nil && !detach {
+		release, err = a.followRelease(ctx, client, release)
+	}
+	if err != nil {
+		return err
+	}
+	return a.reportRelease(release)
+}
+
+var errNoReleases = &exitError{
+	code: exitFailed, message: "the controller is too old to release single modules",
+	hints: []string{"upgrade the mesh, or use mesh build --behind and mesh push --behind"},
+}
+
+// explainMissingReleases replaces an older controller's "unknown method" error with errNoReleases.
+func explainMissingReleases(err error) error {
+	if hasErrorCode(err, api.CodeNotFound) && strings.Contains(err.Error(), api.ReleaseList.Group+"/") {
+		return errNoReleases
+	}
+	return err
+}
+
+// refuseBlockedRelease returns an error if the plan cannot start, or if none of its replicas has a node.
+func refuseBlockedRelease(plan api.ReleasePlan) error {
+	blocked := plan.Blocked
+	if waiting := unplacedReplicas(plan); len(blocked) == 0 && len(waiting) > 0 && len(plan.Nodes) == 0 {
+		blocked = []api.Blocked{{Message: waiting[0].Reason, Remedy: "mesh place " + plan.Module + " --explain"}}
+	}
+	if len(blocked) == 0 {
+		return nil
+	}
+	var messages, hints []string
+	for _, b := range blocked {
+		if !slices.Contains(messages, b.Message) { // every node may have the same problem
+			messages, hints = append(messages, b.Message), append(hints, b.Remedy)
+		}
+	}
+	return &exitError{code: exitBlocked, message: plan.Module + " is held back: " + strings.Join(messages, "; "), hints: slices.Compact(hints)}
+}
+
+func unplacedReplicas(plan api.ReleasePlan) []api.Reservation {
+	if plan.Placed == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(plan.Placed.Reservations), func(r api.Reservation) bool { return len(r.Allocations) > 0 })
+}
+
+// printReleasePlan prints a release's steps and warnings. With details, it includes each changed resource.
+func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
+	version, nodes := shortID(plan.Manifest), cmp.Or(strings.Join(plan.Nodes, ", "), "no node")
+	if plan.Previous != "" && plan.Previous != plan.Manifest {
+		version = shortID(plan.Previous) + " → " + version
+	}
+	switch {
+	case len(plan.Steps) > 0:
+		fmt.Fprintf(a.stdout, "%s: %s on %s\n", plan.Module, version, nodes)
+	case len(plan.Blocked) > 0: // printed with the warnings
+	case len(plan.Nodes) == 0:
+		fmt.Fprintf(a.stdout, "%s is not assigned to any node\n", plan.Module)
+	default:
+		fmt.Fprintf(a.stdout, "%s is up to date: %s on %s\n", plan.Module, version, nodes)
+	}
+	for i, step := range plan.Steps {
+		fmt.Fprintf(a.stdout, "  %d. %s\n", i+1, step)
+		if details {
+			a.printChanges("     ", step.Changes)
+		}
+	}
+	if waiting := unplacedReplicas(plan); len(waiting) > 0 {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{
+			Message: fmt.Sprintf("no node for %d of %d replicas: %s", len(waiting), len(plan.Placed.Reservations), waiting[0].Reason),
+			Remedy:  "a node runs at most one replica of a module; deploy again when more nodes fit",
+		})
+	}
+	a.printPlanWarnings(api.NodePlan{Warnings: plan.Warnings, Blocked: plan.Blocked})
+}
+
+// followRelease prints a release's progress until it is done.
+func (a *app) followRelease(ctx context.Context, client *apiclient.Client, release api.Release) (api.Release, error) {
+	printed := map[int]string{}
+	for lastOutput := time.Now(); ; {
+		for i, step := range release.Steps {
+			line := describeStep(step)
+			if line == printed[i] {
+				continue
+			}
+			printed[i], lastOutput = line, time.Now()
+			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), line)
+			if step.Run != "" && step.State == api.StepFailed {
+				a.printFailedJobLog(ctx, client, step)
+			}
+		}
+		if release.Done() {
+			return release, nil
+		}
+		if time.Since(lastOutput) > stillRunningInterval {
+			lastOutput = time.Now()
+			fmt.Fprintf(a.stderr, "  %s  %s\n", lastOutput.Format(time.TimeOnly), describeRelease(release))
+		}
+		err := a.retryWhileUnavailable(ctx, func() error {
+			next, err := api.ReleaseWatch.Do(ctx, client, api.ReleaseWatchIn{ID: release.ID, After: release.Revision})
+			if err == nil {
+				release = next
+			}
+			return err
+		})
+		if err != nil {
+			fmt.Fprintf(a.stderr, "release %d continues; mesh status %s shows it, and mesh deploy %[2]s --cancel cancels it\n", release.ID, release.Module)
+			return release, err
+		}
+	}
+}
+
+// describeStep returns a step's progress line, or "" if the step has not started.
+func describeStep(step api.ReleaseStep) string {
+	if step.State == api.StepPending || step.State == api.StepSkipped {
+		return ""
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", step, step.State, firstLine(step.Message)), ": ")
+}
+
+func describeRelease(release api.Release) string {
+	return strings.TrimSuffix(fmt.Sprintf("release %d of %s: %s: %s", release.ID, release.Module, release.State, shortHashes(release.Message)), ": ")
+}
+
+// reportRelease prints a release's result and returns an error that carries the exit code.
+func (a *app) reportRelease(release api.Release) error {
+	if release.Done() && release.State != api.ReleaseSucceeded {
+		return errors.Join(a.printResult(release, func() {}), &exitError{
+			code: exitPartly, message: describeRelease(release), hints: []string{"mesh status " + release.Module + " shows what runs now"},
+		})
+	}
+	return a.printResult(release, func() {
+		fmt.Fprintln(a.stdout, describeRelease(release))
+		for _, warning := range release.Warnings {
+			fmt.Fprintln(a.stdout, "  warning: "+warning)
+		}
+		for _, url := range release.URLs {
+			fmt.Fprintln(a.stdout, "  "+url)
+		}
+	})
+}
+
+// withProgressOutput returns an app for an intermediate operation. With -o json it prints text to standard error, so that
+// standard output holds only the final result.
+func (a *app) withProgressOutput() *app {
+	intermediate := *a
+	if a.output == "json" {
+		intermediate.output, intermediate.stdout = "table", a.stderr
+	}
+	return &intermediate
+}
+
+func (a *app) printFailedJobLog(ctx context.Context, client *apiclient.Client, step api.ReleaseStep) {
+	log, err := api.JobLog.Do(ctx, client, api.JobLogIn{JobRunRef: api.JobRunRef{Module: schema.ModuleOf(step.Job), ID: step.Run}})
+	if err != nil {
+		fmt.Fprintf(a.stderr, "cannot read the log of %s: %v\n", step.Job, err)
+		return
+	}
+	if log.Cut {
+		fmt.Fprintln(a.stderr, "    (earlier output is no longer stored)")
+	}
+	for line := range strings.Lines(log.Text) {
+		fmt.Fprintln(a.stderr, "    | "+strings.TrimSuffix(line, "\n"))
+	}
+}

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// moduleFlag is the --module flag of the commands whose argument names a node or a module.
+type moduleFlag bool
+
+func (f *moduleFlag) addTo(command *cobra.Command) {
+	command.Flags().BoolVar((*bool)(f), "module", false, "treat the name as a module's, even if a node has the same name")
+}
+
+func (f *moduleFlag) checkArgs(args []string) error {
+	if *f && len(args) != 1 {
+		return usageError("--module requires the name of exactly one module")
+	}
+	return nil
+}
+
+// dispatch calls forNode, or forModule if the flag is set or only a module has the name. If there is no such node, forNode
+// must fail with a not-found error before it has any effect.
+func (f *moduleFlag) dispatch(ctx context.Context, client *apiclient.Client, name string, forNode, forModule func() error) error {
+	if *f {
+		return forModule()
+	}
+	err := forNode()
+	if !hasErrorCode(err, api.CodeNotFound) || err.Error() != api.NoNode(name).Error() {
+		return err
+	}
+	modules, listErr := listModulesByName(ctx, client)
+	if listErr != nil {
+		return err
+	}
+	if _, found := modules[name]; found {
+		return forModule()
+	}
+	return &api.Error{
+		Code: api.CodeNotFound, Message: "node " + name + " not found, and no module has that name",
+		Remedy: "mesh node ls lists the nodes, and mesh status the modules",
+	}
+}
