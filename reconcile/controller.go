@@ -29,6 +29,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/fleet"
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/status"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -80,7 +81,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	id := "controller-" + strings.ToLower(rand.Text()[:12])
 	inventoryExt := inventory.New(inventory.Config{
 		Bus: c.bus, Admin: config.Admin, Account: config.brokerAccount(), Joining: config.joinInfo(), Log: c.log,
-		Topics: map[string]inventory.Topic{command.Topic: dispatch.HandleResponse},
+		Topics: map[string]inventory.Topic{command.Topic: dispatch.HandleResponse, command.JobTopic: jobs.HandleStatus},
 	})
 	capacityExt, err := capacity.New(capacity.Config{Placer: config.Placer, Weights: config.Scheduler.Weights, TopN: config.Scheduler.TopN})
 	if err != nil {
@@ -110,7 +111,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
 		certificatesExtension(config),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
-		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(),
+		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), jobs.Extension(),
 		history.Extension(history.Default), state.Extension(),
 		backup.New(backup.Config{
 			Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,

@@ -17,8 +17,7 @@ var (
 const (
 	// JobTopic is the last segment of the routing key of a [JobStatus]: report.<node>.job.
 	JobTopic = "job"
-	// JobStartTimeout is how long after the expiry of [StartJob] a host may still start the container. It
-	// leaves time to pull the image.
+	// JobStartTimeout is how long a node may take to receive a run, pull its image and start it.
 	JobStartTimeout = 15 * time.Minute
 	// MaxJobLog is the number of bytes that are kept from the end of a run's output.
 	MaxJobLog = 256 << 10
@@ -28,6 +27,8 @@ const (
 type StartJobIn struct {
 	Run string          `json:"run"`
 	Job schema.Resource `json:"job"`
+	// StartBy is the time after which the host reports a failure instead of starting the run.
+	StartBy time.Time `json:"startBy"`
 	// Paths holds the module's files, archives and directories, which the job may mount.
 	Paths []schema.Resource `json:"paths,omitempty"`
 	// Registry is a [schema.ArtifactStore], for a host whose declaration has none.

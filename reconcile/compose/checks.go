@@ -89,7 +89,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 			Message: "dependency cycle between resources: " + strings.Join(cyclic, ", "),
 		}}
 	}
-	return out, c.checkHostSupport(name, out)
+	return out, append(c.checkSchedules(name, out), c.checkHostSupport(name, out)...)
 }
 
 // qualifyResource prefixes the resource's ID and dependencies with the module name. It also makes containers

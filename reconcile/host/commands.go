@@ -13,6 +13,10 @@ import (
 // consumeCommands runs the one-off commands that the controller sends, until ctx is done.
 func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.ownerLabels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redactSecrets}
+	jobs := h.startJobRunner(ctx, func(ctx context.Context, status command.JobStatus) error {
+		return h.publishSigned(ctx, conn, command.JobTopic, status.Run, status)
+	})
+	defer jobs.running.Wait()
 	var runner *commands.Runner
 	collect := func(ctx context.Context, _ command.Order) (any, error) {
 		return h.collectSupportBundle(ctx, machine, runner.Journal)
@@ -24,13 +28,15 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
 			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
 			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},
+			commands.Handler{Kind: command.StartJob, Do: jobs.handleStart},
+			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},
 			commands.Handler{Kind: command.Collect, Do: collect},
 			commands.Handler{Kind: command.Upgrade, Do: h.prepareUpgrade, Leave: h.requestRestart, Back: h.verifyUpgrade},
 		),
 		Refuse: h.cfg.Refuse, Settings: h.layout.ConfigFile(),
 		Log: h.log,
 		Say: func(ctx context.Context, answer command.Answer) error {
-			return h.publishCommandResponse(ctx, conn, answer)
+			return h.publishSigned(ctx, conn, command.Topic, answer.ID, answer)
 		},
 	})
 	if err != nil {
@@ -52,13 +58,13 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	}
 }
 
-func (h *Host) publishCommandResponse(ctx context.Context, conn *bus.Conn, answer command.Answer) error {
-	body, err := json.Marshal(answer)
+func (h *Host) publishSigned(ctx context.Context, conn *bus.Conn, topic, id string, message any) error {
+	body, err := json.Marshal(message)
 	if err != nil {
 		return err
 	}
 	return conn.Publish(ctx, bus.Message{
-		Exchange: bus.Answers, Key: bus.KeyReport(h.cfg.Node) + "." + command.Topic, CorrelationID: answer.ID, Type: "answer", Body: body,
+		Exchange: bus.Answers, Key: bus.KeyReport(h.cfg.Node) + "." + topic, CorrelationID: id, Type: "answer", Body: body,
 		Headers: map[string]any{command.SignatureHeader: command.Attest(h.identity.Signing, h.cfg.Node, body)},
 	})
 }

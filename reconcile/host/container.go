@@ -203,7 +203,8 @@ func (h *Host) startWithDeclaredRestartPolicy(ctx context.Context, c engine.Cont
 func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, error) {
 	labels := u.ownerLabels()
 	labels[engine.LabelModule] = u.module
-	return u.engine.List(ctx, labels)
+	all, err := u.engine.List(ctx, labels)
+	return slices.DeleteFunc(all, engine.Container.IsJob), err
 }
 
 // cleanUpContainers removes the module's leftover containers, which an update created under a temporary

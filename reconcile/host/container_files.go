@@ -25,6 +25,9 @@ const containerFilesPath = "/var/lib/mesh/host.files"
 // containerFileSourcePath returns the path on the node of a file that is mounted into container w. index is
 // the file's position in the container's "files" list.
 func (h *Host) containerFileSourcePath(w DesiredResource, index int) string {
+	if w.run != "" {
+		return filepath.Join(h.layout.Path(jobFilesPath), w.run, strconv.Itoa(index))
+	}
 	version := fmt.Sprintf("%s.%.16s", w.ID, strings.TrimPrefix(w.Spec, "sha256:"))
 	return filepath.Join(h.layout.Path(containerFilesPath), version, strconv.Itoa(index))
 }

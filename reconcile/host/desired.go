@@ -30,6 +30,7 @@ type DesiredResource struct {
 	Err error
 
 	unsealed map[string][]byte // plaintext of Secrets; in memory only
+	run      string            // for a job: the ID of the run
 }
 
 // withoutJobs returns the resources that a reconcile pass applies. Jobs run only on command.

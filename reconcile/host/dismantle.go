@@ -52,7 +52,7 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 	}
 	observed := machineSnapshot{containers: map[string]engine.Container{}}
 	for _, c := range found {
-		if !c.Next && !observed.containers[c.Resource()].Previous {
+		if !c.Next && !c.IsJob() && !observed.containers[c.Resource()].Previous {
 			observed.containers[c.Resource()] = c
 		}
 	}

@@ -101,6 +101,7 @@ func (h *Host) observeContainers(ctx context.Context, s *machineSnapshot) error 
 	}
 	for _, c := range found {
 		switch {
+		case c.IsJob(): // managed by the job runner
 		case c.Next:
 			s.leftovers = append(s.leftovers, c)
 		case c.Previous:

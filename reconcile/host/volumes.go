@@ -27,6 +27,9 @@ func imageVolumeName(resource, target string) string { return path.Base(resource
 // imageVolumeMounts returns a volume mount for each of the image's VOLUME paths. It skips paths where the
 // container r already has a mount, file or tmpfs.
 func imageVolumeMounts(r schema.Resource, image engine.Image) []schema.Mount {
+	if r.Type == schema.TypeJob {
+		return nil // the engine creates anonymous volumes, which are removed with the run
+	}
 	covered := map[string]bool{}
 	for _, m := range r.Mounts {
 		covered[path.Clean(m.Target)] = true

@@ -21,7 +21,7 @@ var builtInRoles = []api.Role{
 	}},
 	{Name: "deployer", Summary: "build, assign, push and restart modules", BuiltIn: true, Actions: []string{
 		"mesh:*:read", "mesh:repositories:refresh", "mesh:builds:*", "mesh:assignments:write", "mesh:delivery:push", "mesh:rollouts:write",
-		"mesh:nodes:cordon", "mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel",
+		"mesh:nodes:cordon", "mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel", "mesh:jobs:*",
 	}},
 }
 

@@ -79,6 +79,9 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 }
 
 func (d Definition) networkAliases() []string {
+	if d.Resource.Type == schema.TypeJob {
+		return nil // a job must not receive connections that are meant for its module
+	}
 	names := append([]string{d.Labels[LabelID]}, d.Resource.Aliases...)
 	if !d.NoModuleAlias {
 		names = append(names, d.Labels[LabelModule])

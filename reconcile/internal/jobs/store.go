@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -45,4 +46,27 @@ func lockJob(ctx context.Context, tx pgx.Tx, job string) error {
 		return fmt.Errorf("lock job %s: %w", job, err)
 	}
 	return nil
+}
+
+// lockRun locks a run's job. The returned run was read before the lock, so its state may be stale.
+func lockRun(ctx context.Context, tx pgx.Tx, id string) (api.JobRun, error) {
+	run, err := Get(ctx, tx, id)
+	if err != nil {
+		return run, err
+	}
+	return run, lockJob(ctx, tx, jobOf(run))
+}
+
+// lockActiveRuns locks a job and returns its runs that have not ended, oldest first.
+func lockActiveRuns(ctx context.Context, tx pgx.Tx, job string) ([]api.JobRun, error) {
+	if err := lockJob(ctx, tx, job); err != nil {
+		return nil, err
+	}
+	return queryRuns(ctx, tx, `WHERE ended_at IS NULL AND module || '/' || job = $1 ORDER BY position`, job)
+}
+
+func jobOf(run api.JobRun) string { return run.Module + "/" + run.Job }
+
+func nullIfZero(t time.Time) pgtype.Timestamptz {
+	return pgtype.Timestamptz{Time: t, Valid: !t.IsZero()}
 }

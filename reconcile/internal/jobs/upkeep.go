@@ -1,0 +1,82 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Limits of the history.
+const (
+	runsPerJob = 100
+	maxRunAge  = 90 * 24 * time.Hour
+)
+
+// pruneRuns counts skipped runs and each trigger separately, so that they cannot displace each other.
+func pruneRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	deleted, err := tx.Exec(ctx, `
+DELETE FROM mesh.job_runs WHERE id IN (
+  SELECT id FROM (
+    SELECT id, created_at, row_number() OVER (PARTITION BY module, job, trigger, state = 'skipped' ORDER BY position DESC) AS place
+    FROM mesh.job_runs WHERE ended_at IS NOT NULL) AS ended
+  WHERE place > $1 OR created_at < mesh.mesh_now() - $2::interval LIMIT $3)`, runsPerJob, maxRunAge, limits.Batch)
+	if err != nil {
+		return false, fmt.Errorf("delete old job runs: %w", err)
+	}
+	return deleted.RowsAffected() == int64(limits.Batch), nil
+}
+
+func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+	return extension.QueryReferences(ctx, q, `SELECT '', payload::text, 'declared', '' FROM mesh.job_runs WHERE ended_at IS NULL`)
+}
+
+// abandonRuns ends the runs that were active at the time of a backup and restarts the schedules from the
+// present. Anything that was due then may have run since.
+func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+	_, err := tx.Exec(ctx, `
+WITH forgotten AS (DELETE FROM mesh.job_schedules)
+UPDATE mesh.job_runs SET state = $1, message = $2, payload = NULL, ended_at = mesh.mesh_now() WHERE ended_at IS NULL`,
+		api.JobUnknown, "the mesh was restored from a backup taken during the run")
+	if err != nil {
+		return fmt.Errorf("end job runs after the restore: %w", err)
+	}
+	return nil
+}
+
+// checkSchedules reports the scheduled jobs that are overdue or whose last run did not succeed.
+func checkSchedules(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+	rows, err := c.Store.Query(ctx, `
+SELECT s.job, s.next_at < mesh.mesh_now() - $1::interval, coalesce((
+  SELECT state FROM mesh.job_runs r
+  WHERE r.module = split_part(s.job, '/', 1) AND r.job = split_part(s.job, '/', 2)
+    AND ended_at IS NOT NULL AND state NOT IN ('skipped', 'cancelled')
+  ORDER BY position DESC LIMIT 1), 'succeeded')
+FROM mesh.job_schedules s ORDER BY s.job`, connectTimeout)
+	if err != nil {
+		return nil, fmt.Errorf("check scheduled jobs: %w", err)
+	}
+	var findings []api.Finding
+	var job, last string
+	var overdue bool
+	_, err = pgx.ForEachRow(rows, []any{&job, &overdue, &last}, func() error {
+		if overdue {
+			findings = append(findings, api.Finding{
+				Check: "jobs.overdue", Severity: extension.SeverityWarning,
+				Message: "scheduled job " + job + " is overdue", Fix: "check that one of its nodes is online: mesh node ls",
+			})
+		}
+		if last != api.JobSucceeded {
+			findings = append(findings, api.Finding{
+				Check: "jobs.failed", Severity: extension.SeverityWarning,
+				Message: "the last run of scheduled job " + job + " ended as " + last, Fix: "mesh job logs " + job,
+			})
+		}
+		return nil
+	})
+	return findings, err
+}
