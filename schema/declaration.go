@@ -112,4 +112,8 @@ type Grant struct {
 	Password  string            `json:"password"`
 	Database  string            `json:"database,omitempty"`
 	Wishes    map[string]string `json:"wishes,omitempty"`
+	// Owner and Create are set only in a shared grant; see [AcceptsSharedGrants]. Owner is the module that the
+	// database belongs to. Create is [CreateFirst], [CreateAlways] or [CreateNever].
+	Owner  string `json:"owner,omitempty"`
+	Create string `json:"create,omitempty"`
 }

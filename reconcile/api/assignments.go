@@ -15,6 +15,8 @@ type AssignIn struct {
 	At       string            `json:"at,omitempty"`       // manifest digest, or unique prefix, to pin the module to
 	Latest   bool              `json:"latest,omitempty"`   // remove the pin and follow the newest manifest
 	Cordoned bool              `json:"cordoned,omitempty"` // assign even if the node is cordoned
+	// Shares names, for each provision, another module whose database all replicas use. "" selects the module's own.
+	Shares map[string]string `json:"shares,omitempty"`
 }
 
 // AssignOut is the response to assigning a module to a node. Notes lists any dependencies that were added and

@@ -54,6 +54,7 @@ type PlaceIn struct {
 	Unset    []string          `json:"unset,omitempty"`    // settings and bindings to reset to their defaults
 	At       string            `json:"at,omitempty"`       // manifest digest, or unique prefix, to pin the module to
 	Latest   bool              `json:"latest,omitempty"`   // remove the pin and follow the newest manifest
+	Shares   map[string]string `json:"shares,omitempty"`   // see [AssignIn.Shares]
 	// RelocateStateful lets a stateful module start on another node without its data.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 	// Heal sets whether a lost stateless replica is deployed on another node without a push. Nil keeps the policy.

@@ -3,7 +3,7 @@ package api
 import "time"
 
 // SecretGiveIn sets the value of a module's secret on a node. The value is sent once, over TLS, and sealed
-// before it is stored.
+// before it is stored. Node is empty for a shared secret.
 type SecretGiveIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
@@ -13,7 +13,7 @@ type SecretGiveIn struct {
 
 // SecretRotateIn selects the secret to rotate. Name is one of the module's own secrets, or a service that the
 // module requires, such as postgresql. In the second case, the module's credential for that service is
-// rotated.
+// rotated. An empty Node selects all of the module's nodes.
 type SecretRotateIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
@@ -26,6 +26,7 @@ type SecretRotateOut struct {
 }
 
 // SecretInfo describes a secret without its value. Origin is "generated" or "given" (set by an operator).
+// Node is empty for a shared secret.
 //
 // Provider is set only for a credential to another module's service. It has the form module@node, such as
 // postgres@n1. Name is then the name of the service.

@@ -1,0 +1,51 @@
+package api
+
+// Methods for the databases that providers store for modules.
+var (
+	DatabaseList = Call[None, DatabaseListOut]{"databases", "list", "mesh:databases:read", Query}
+	DatabaseUse  = Call[DatabaseUseIn, DatabaseUseOut]{"databases", "use", "mesh:databases:use", Mutation}
+	// DatabaseDrop returns when the providers have deleted the data. It is safe to repeat.
+	DatabaseDrop = Call[DatabaseDropIn, DatabaseDropOut]{"databases", "drop", "mesh:databases:drop", Mutation}
+)
+
+// Database is the data that a provider stores for a module.
+type Database struct {
+	Module    string   `json:"module"` // the owner
+	Provision string   `json:"provision"`
+	Provider  string   `json:"provider"` // module@node
+	Name      string   `json:"name"`
+	Users     []string `json:"users,omitempty"` // replicas that have a login for it, as module@node; set only by [DatabaseList]
+}
+
+// DatabaseListOut lists databases by module.
+type DatabaseListOut struct {
+	Databases []Database `json:"databases"`
+}
+
+// DatabaseUseIn chooses the database for all replicas of a module. No data is copied or deleted.
+type DatabaseUseIn struct {
+	Module    string `json:"module"`
+	Provision string `json:"provision,omitempty"` // required if the module has logins for several provisions
+	Provider  string `json:"provider,omitempty"`  // module@node; the default is the database's present provider
+	Name      string `json:"name,omitempty"`      // required if the module has several databases
+	Empty     bool   `json:"empty,omitempty"`     // allow the provider to create the database if it does not exist
+	// Alongside retains the module's databases on other providers. Each replica then needs a binding.
+	Alongside bool `json:"alongside,omitempty"`
+}
+
+// DatabaseUseOut describes the result of [DatabaseUse].
+type DatabaseUseOut struct {
+	Database Database   `json:"database"`
+	Unused   []Database `json:"unused,omitempty"` // no longer tracked, but still on their providers
+}
+
+// DatabaseDropIn names an unassigned module whose own databases are to be deleted.
+type DatabaseDropIn struct {
+	Module string `json:"module"`
+}
+
+// DatabaseDropOut describes the result of [DatabaseDrop].
+type DatabaseDropOut struct {
+	Dropped []Database `json:"dropped,omitempty"`
+	Skipped []Database `json:"skipped,omitempty"` // their provider cannot delete databases, or its node has left the mesh
+}
