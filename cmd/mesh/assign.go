@@ -50,6 +50,7 @@ func (a *app) assignCommand() *cobra.Command {
 		},
 	}
 	addRequiredNodesFlag(command, &nodes)
+	addShareFlag(command, &in.Shares)
 	command.Flags().StringArrayVar(&settings, "set", nil, "set a module setting, as NAME=VALUE; may be repeated")
 	command.Flags().StringArrayVar(&bindings, "bind", nil,
 		"choose the module and node that provide a required service, as PROVISION=MODULE@NODE; may be repeated")

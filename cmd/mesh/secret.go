@@ -23,7 +23,7 @@ func (a *app) secretCommand() *cobra.Command {
 	in := api.SecretGiveIn{}
 	var file string
 	give := &cobra.Command{
-		Use:     "give MODULE NAME --node NODE [--file FILE]",
+		Use:     "give MODULE NAME [--node NODE] [--file FILE]",
 		Short:   "Set a module's secret from standard input or a file",
 		Example: "  mesh secret give shop api-key --node n1 --file api-key.txt",
 		Args:    cobra.ExactArgs(2),
@@ -39,11 +39,11 @@ func (a *app) secretCommand() *cobra.Command {
 					return err
 				}
 				warnTrailingNewline(a.stderr, value)
-				return a.printDone("secret %s of %s is sealed to %s", in.Name, in.Module, in.Node)
+				return a.printDone("secret %s of %s is sealed to %s", in.Name, in.Module, cmp.Or(in.Node, "all of its nodes"))
 			})
 		},
 	}
-	addRequiredNodeFlag(give, &in.Node)
+	addSingleNodeFlag(give, &in.Node, "name of the node; required unless the secret is shared")
 	give.Flags().StringVar(&file, "file", "", "read the secret's value from this file instead of standard input")
 	list := &cobra.Command{
 		Use:     "ls",
@@ -58,7 +58,7 @@ func (a *app) secretCommand() *cobra.Command {
 					if !s.Usable {
 						usable = "no, sealed to an older key"
 					}
-					rows = append(rows, []string{s.Node, s.Module, s.Name, s.Origin, cmp.Or(s.Provider, "-"), timeAgo(s.Made), usable})
+					rows = append(rows, []string{cmp.Or(s.Node, "(shared)"), s.Module, s.Name, s.Origin, cmp.Or(s.Provider, "-"), timeAgo(s.Made), usable})
 				}
 				printTable(a.stdout, "no secrets", []string{"NODE", "MODULE", "SECRET", "ORIGIN", "PROVIDER", "CREATED", "USABLE"}, rows)
 			})
@@ -71,18 +71,22 @@ func (a *app) secretCommand() *cobra.Command {
 func (a *app) secretRotateCommand() *cobra.Command {
 	in := api.SecretRotateIn{}
 	rotate := &cobra.Command{
-		Use:     "rotate MODULE NAME --node NODE",
+		Use:     "rotate MODULE NAME [--node NODE]",
 		Short:   "Regenerate a secret that the mesh generated; the next push deploys the new value",
-		Example: "  mesh secret rotate shop session-key --node n1",
+		Example: "  mesh secret rotate shop postgresql\n  mesh secret rotate shop session-key --node n1",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module, in.Name = args[0], args[1]
 			return callAndPrint(a, cmd, api.SecretRotate, in, func(out api.SecretRotateOut) {
-				fmt.Fprintf(a.stdout, "rotated secret %s of %s; deploy it with: mesh push %s\n", in.Name, in.Module, strings.Join(out.Nodes, " "))
+				next := "mesh deploy " + in.Module
+				if in.Node != "" {
+					next = "mesh push " + strings.Join(out.Nodes, " ")
+				}
+				fmt.Fprintf(a.stdout, "rotated secret %s of %s; deploy it with: %s\n", in.Name, in.Module, next)
 			})
 		},
 	}
-	addRequiredNodeFlag(rotate, &in.Node)
+	addSingleNodeFlag(rotate, &in.Node, "rotate only on this node (default: all of the module's nodes)")
 	return rotate
 }
 

@@ -130,6 +130,12 @@ var HeldBack = Group{
 		{"SecretNotUsable", "a secret is sealed to a key that the node no longer has", "mesh secret give MODULE NAME --node NODE"},
 		{"Unresolved", "a requirement has no provider", "build and assign a provider; mesh graph MODULE"},
 		{"Ambiguous", "a requirement has several providers", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
+		{
+			"DataElsewhere", "the module's database is on another provider, so it would get an empty one",
+			"restore that provider, or mesh database use MODULE --provider MODULE@NODE --empty",
+		},
+		{"DatabaseAmbiguous", "the module has several databases, and none belongs to this replica", "mesh database use MODULE NAME"},
+		{"SharingUnsupported", "the module's database is shared, but its provider accepts only per-node grants", "upgrade the provider"},
 		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},
 		{"HostNameTaken", "another module has the host name of a route", "use another host name, or mesh route share HOST MODULE MODULE"},
 		{"RouteInvalid", "a route is invalid once its settings are expanded", "correct the route in module.json, or the setting that it uses"},

@@ -52,8 +52,10 @@ type Mesh struct {
 	Assignments []Assignment
 	Manifests   map[string]Manifest // newest manifest of each module, keyed by module name
 	InUse       []InUse
-	Stopped     []string            // modules that stay assigned but run nothing
-	HostNames   map[string]HostName // the host names that are routed or shared
+	Databases   map[string][]Database        // keyed by the module that owns them
+	Shares      map[string]map[string]string // the module whose database a consumer uses, keyed by consumer and provision
+	Stopped     []string                     // modules that stay assigned but run nothing
+	HostNames   map[string]HostName          // the host names that are routed or shared
 	// Environments holds the environment of each module that belongs to one.
 	Environments map[string]api.Environment
 
@@ -110,6 +112,8 @@ type Grant struct {
 	Consumer     string
 	ConsumerNode string
 	Sealed       schema.Sealed
+	Serial       int  // see [schema.GrantID]
+	Replaced     bool // the consumer no longer gets this login, but may still be running with it
 }
 
 // Input is everything that determines a node's declaration.

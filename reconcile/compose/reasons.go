@@ -20,4 +20,8 @@ const (
 	SchemaTooNew      = "SchemaTooNew"      // the node's host is too old for the manifest
 	NotAllowed        = "NotAllowed"        // the module's environment lacks a permission, or was removed
 	DependencyCycle   = "DependencyCycle"   // the module's resources depend on each other in a cycle
+
+	DataElsewhere      = "DataElsewhere"      // the module would get an empty database, although it has one on another provider
+	DatabaseAmbiguous  = "DatabaseAmbiguous"  // the module has several databases, and none is this replica's
+	SharingUnsupported = "SharingUnsupported" // the module's database is shared, but the provider accepts only per-node grants
 )

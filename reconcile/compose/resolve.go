@@ -25,6 +25,7 @@ type Binding struct {
 	Port      int
 	Grants    string // directory in which the provider receives consumers' credentials; empty if it creates no accounts
 	Token     bool   // true if the provider accepts a token issued by the controller, so it need not be sent the credential
+	Access    Access // zero if the provider creates no accounts, or if [Placed.AwaitsDatabase]
 }
 
 // Placed describes one module on a node: its assignment, the provider chosen for each requirement, and any
@@ -54,7 +55,7 @@ func (r Resolution) Brought() []Assignment {
 
 // Resolve determines a node's modules and binds each requirement to the first of:
 //
-//  1. the assignment's explicit binding;
+//  1. the assignment's explicit binding, or else the provider that stores the module's database;
 //  2. the provider in use by the whole mesh (see [InUse]);
 //  3. a module on the same node;
 //  4. a mesh-scoped provider on any node;
@@ -68,12 +69,11 @@ func Resolve(mesh Mesh, node string) Resolution {
 	for _, name := range slices.Sorted(maps.Keys(r.assignments)) {
 		placed := Placed{Assignment: r.assignments[name], Brought: r.dependencies[name], Bindings: map[string]Binding{}}
 		for _, requirement := range r.requirementsOf(placed.Assignment) {
-			binding, blocked := r.chooseProviderForRequirement(placed.Assignment, requirement.Name)
-			switch {
-			case binding != nil:
+			binding, blocked := r.bindRequirement(placed.Assignment, requirement.Name)
+			if binding != nil {
 				placed.Bindings[requirement.Name] = *binding
-			case blocked.Reason == Unresolved && requirement.Optional:
-			default:
+			}
+			if blocked != nil && (blocked.Reason != Unresolved || !requirement.Optional) {
 				placed.Blocked = append(placed.Blocked, *blocked)
 			}
 		}
@@ -147,6 +147,12 @@ func (r *resolver) dependencyToAdd(assignment Assignment, requirement schema.Req
 			return ""
 		}
 		return module
+	}
+	if homes := r.mesh.dataHomes(assignment, requirement.Name); len(homes) > 0 {
+		if requirement.Optional || len(homes) > 1 || homes[0].Node != r.node || !r.mesh.canReturn(homes[0]) {
+			return ""
+		}
+		return homes[0].Provider
 	}
 	if requirement.Optional || len(r.candidateProviders(assignment.Module, requirement.Name)) > 0 {
 		return ""

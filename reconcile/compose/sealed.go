@@ -6,7 +6,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -48,7 +47,7 @@ func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (file
 	}
 	for _, provision := range CredentialsUsed(document) {
 		binding, bound := placed.Bindings[provision]
-		if !bound {
+		if !bound || placed.AwaitsDatabase() {
 			continue // no provider: either the requirement is optional, or the module has already been marked as blocked
 		}
 		file, problem := c.credentialFileResource(name, binding, document.Secrets[provision])
@@ -70,9 +69,12 @@ func (n Node) canUnseal(resource schema.Resource) bool {
 	return resource.Sealed == nil || resource.Sealed.Recipient == n.Fingerprint
 }
 
-// SetSecretCommand returns the `mesh` command with which an operator supplies the named secret.
+// SetSecretCommand returns the `mesh` command with which an operator supplies the named secret. node is
+// empty for a shared secret.
 func SetSecretCommand(module, name, node string) string {
 	switch {
+	case node == "":
+		return "mesh secret give " + module + " " + name
 	case module == "builder" && (name == "broker" || name == "key"):
 		return "mesh builder issue --node " + node
 	case module == "registry" && (name == "certificate" || name == "certificate-key" || name == "token-key"):
@@ -83,6 +85,9 @@ func SetSecretCommand(module, name, node string) string {
 
 func (c *composer) composeModuleSecretFile(module, name string, declared schema.OwnSecret) (schema.Resource, *api.Blocked) {
 	remedy := SetSecretCommand(module, name, c.node.Name)
+	if declared.Shared {
+		remedy = SetSecretCommand(module, name, "")
+	}
 	secret, ok := c.secrets[[2]string{module, name}]
 	if ok && declared.Given && !secret.Given {
 		ok = false // never use a generated value for a secret that an operator must supply
@@ -142,7 +147,7 @@ func (c *composer) credentialFileResource(module string, binding Binding, filePa
 }
 
 // consumerCredentialFiles returns the sealed files that give a provider module the credentials of its
-// consumers. There is one file per consumer, in the provider's "grants" directory.
+// consumers. There is one file per login, in the provider's "grants" directory.
 func (c *composer) consumerCredentialFiles(module string, document schema.Manifest) []schema.Resource {
 	directories := map[string]string{}
 	for _, provision := range document.Provides {
@@ -154,9 +159,11 @@ func (c *composer) consumerCredentialFiles(module string, document schema.Manife
 		if grant.Provider != module || directory == "" || grant.Sealed.Recipient != c.node.Fingerprint {
 			continue
 		}
-		id := module + grantPrefix + strings.Join([]string{grant.Provision, grant.Consumer, grant.ConsumerNode}, ".")
-		file := path.Join(directory, grant.Consumer+"."+grant.ConsumerNode+".json")
-		files = append(files, newSealedFileResource(id, file, grant.Sealed))
+		if (grant.Serial > 0 || grant.Replaced) && !schema.AcceptsSharedGrants(document.Resources, directory) {
+			continue
+		}
+		id := schema.GrantID{Provider: module, Provision: grant.Provision, Consumer: grant.Consumer, Node: grant.ConsumerNode, Serial: grant.Serial}
+		files = append(files, newSealedFileResource(id.String(), path.Join(directory, id.FileName()), grant.Sealed))
 	}
 	return files
 }

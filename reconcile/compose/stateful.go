@@ -34,6 +34,9 @@ func LocalData(document schema.Manifest) []string {
 			data = append(data, resource.Path)
 		}
 	}
+	for _, provision := range document.Provides {
+		data = slices.DeleteFunc(data, func(path string) bool { return path == schema.ReceiptsDirectory(provision.Grants) })
+	}
 	slices.Sort(data)
 	return slices.Compact(data)
 }

@@ -136,6 +136,13 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	}
 	added := []string{in.Module}
 	for _, a := range dependencies {
+		if a.Node != in.Node {
+			out.Notes = append(out.Notes, fmt.Sprintf("adds %s as a dependency on %s, where its data is", a.Module, a.Node))
+			if err := scheduleRecomposeOfAffectedNodes(ctx, c, tx, a.Node, a.Module); err != nil {
+				return out, err
+			}
+			continue
+		}
 		if err := validateAssignment(mesh, node, mesh.Manifests[a.Module], api.AssignIn{Module: a.Module, Node: a.Node}); err != nil {
 			return out, err
 		}

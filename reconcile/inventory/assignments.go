@@ -96,9 +96,10 @@ func LockAssignments(ctx context.Context, tx pgx.Tx) error {
 }
 
 // AddDependencies assigns the provider modules that a node's modules require but do not have yet. It returns
-// the updated mesh state (see [MeshOf]) and the new assignments.
+// the updated mesh state (see [MeshOf]) and the new assignments. A provider that stores a module's database
+// is assigned to the node that has the data.
 func AddDependencies(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh, added []compose.Assignment, err error) {
-	if mesh, err = MeshOf(ctx, tx, node); err != nil || len(compose.Resolve(mesh, node).Brought()) == 0 {
+	if mesh, err = MeshOf(ctx, tx, node); err != nil || len(missingDependencies(mesh, node)) == 0 {
 		return mesh, nil, err
 	}
 	if err = LockAssignments(ctx, tx); err != nil {
@@ -107,7 +108,7 @@ func AddDependencies(ctx context.Context, tx pgx.Tx, node string) (mesh compose.
 	if mesh, err = MeshOf(ctx, tx, node); err != nil {
 		return mesh, nil, err
 	}
-	added = compose.Resolve(mesh, node).Brought()
+	added = missingDependencies(mesh, node)
 	for _, a := range added {
 		if err = PutAssignment(ctx, tx, api.Assignment{Module: a.Module, Node: a.Node, Origin: OriginBrought}); err != nil {
 			return mesh, nil, err
@@ -115,6 +116,10 @@ func AddDependencies(ctx context.Context, tx pgx.Tx, node string) (mesh compose.
 	}
 	mesh, err = MeshOf(ctx, tx, node)
 	return mesh, added, err
+}
+
+func missingDependencies(mesh compose.Mesh, node string) []compose.Assignment {
+	return append(compose.Resolve(mesh, node).Brought(), mesh.AbsentProviders(node)...)
 }
 
 // removeUnusedDependencies removes automatically added assignments that no module requires any more, and
@@ -133,6 +138,7 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 				needed[schema.IngressModule+"@"+node.Name] = true
 			}
 			for _, placed := range compose.Resolve(mesh, node.Name).Modules {
+				keepProvidersOfBlockedModule(mesh, placed, needed)
 				for _, binding := range placed.Bindings {
 					if binding.Module != placed.Assignment.Module {
 						needed[binding.Module+"@"+binding.Node] = true

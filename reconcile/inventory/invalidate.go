@@ -72,6 +72,7 @@ func scheduleRecomposeOfAffectedNodes(ctx context.Context, c *extension.Context,
 //   - the given node itself
 //   - nodes that consume the modules' mesh-wide provisions
 //   - nodes whose providers issued credentials to the modules (omitted if secrets is nil)
+//   - nodes on which the modules store databases, and to which they may return
 //   - nodes whose ${module.nodes} list gains or loses a node or a private address
 func AffectedNodes(ctx context.Context, q Queryer, secrets extension.ModuleSecrets, node string, modules ...string) ([]string, error) {
 	var issuers []string
@@ -85,6 +86,7 @@ func AffectedNodes(ctx context.Context, q Queryer, secrets extension.ModuleSecre
 SELECT name FROM mesh.nodes WHERE name = $2
 UNION SELECT node FROM mesh.assignments WHERE module IN (`+consumersSQL+`(SELECT name FROM provided WHERE scope = 'mesh'))
 UNION SELECT unnest($4::text[])
+UNION SELECT node FROM mesh.databases WHERE provider = ANY($1) AND node IN (SELECT name FROM mesh.nodes)
 UNION SELECT node FROM mesh.assignments WHERE module IN (`+nodeListUsersSQL+` AND (module = ANY($1)
   OR module IN (SELECT module FROM mesh.assignments WHERE node = $2) AND EXISTS (SELECT FROM provided WHERE name = $3)))`,
 		modules, node, compose.PrivateNetwork, issuers)

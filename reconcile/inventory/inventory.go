@@ -114,6 +114,9 @@ func (i *Inventory) apiMethods() []extension.Method {
 			return api.None{}, i.deleteNodeAndBrokerAccounts(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeAbandon, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
+			if err := abandonDatabases(ctx, c.Tx, in.Node); err != nil {
+				return api.None{}, err
+			}
 			return api.None{}, i.deleteNodeAndBrokerAccounts(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeInvite, extension.Options{
@@ -146,13 +149,18 @@ func (i *Inventory) apiMethods() []extension.Method {
 			return drainNode(ctx, c.Context, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.AssignmentAdd, extension.Options{
-			Resources: extension.OnAll(func(in api.AssignIn) []extension.Resource { return iamResourcesForAssignment(in.Module, in.Node) }, "module", "node"),
+			Resources: extension.OnAll(func(in api.AssignIn) []extension.Resource {
+				return append(iamResourcesForAssignment(in.Module, in.Node), ShareResources(in.Shares)...)
+			}, "module", "node"),
 		}, func(ctx context.Context, c *mc, in api.AssignIn) (api.AssignOut, error) {
 			if c.Capacity != nil {
 				admission := c.Admission("", api.AssignmentAdd.Action, extension.Resource{Type: "module", ID: in.Module})
 				if err := c.Capacity.Admit(ctx, c.Tx, in.Module, in.Node, &admission); err != nil {
 					return api.AssignOut{}, err
 				}
+			}
+			if err := SetShares(ctx, c.Context, c.Tx, in.Module, in.Shares); err != nil {
+				return api.AssignOut{}, err
 			}
 			return assignModule(ctx, c.Context, c.Tx, in, OriginHand)
 		}),

@@ -68,6 +68,9 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	if err := addEnvironments(ctx, q, &mesh); err != nil {
 		return mesh, err
 	}
+	if err := LoadDatabases(ctx, q, &mesh); err != nil {
+		return mesh, err
+	}
 	assignments, err := loadAssignments(mesh)
 	if err != nil {
 		return mesh, err

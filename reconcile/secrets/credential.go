@@ -22,14 +22,16 @@ type credentialRow struct {
 	credential                      schema.Sealed
 	grant                           *schema.Sealed
 	version                         int
+	database                        string
 }
 
 func readCredential(ctx context.Context, tx pgx.Tx, consumer, node, provision string) (credentialRow, error) {
 	var r credentialRow
 	err := tx.QueryRow(ctx, `
-SELECT provider, provider_node, variant, landing, request, version FROM mesh.credentials
-WHERE consumer = $1 AND node = $2 AND provision = $3 FOR UPDATE`, consumer, node, provision).
-		Scan(&r.provider, &r.providerNode, &r.variant, &r.credential, &r.grant, &r.version)
+SELECT provider, provider_node, variant, landing, request, version, coalesce((SELECT database FROM mesh.logins l
+  WHERE (l.consumer, l.node, l.provision, l.request) = ($1, $2, $3, c.request)), '')
+FROM mesh.credentials c WHERE consumer = $1 AND node = $2 AND provision = $3 FOR UPDATE`, consumer, node, provision).
+		Scan(&r.provider, &r.providerNode, &r.variant, &r.credential, &r.grant, &r.version, &r.database)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return r, fmt.Errorf("read module %s's credential for provision %s on node %s: %w", consumer, provision, node, err)
 	}
@@ -52,27 +54,19 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 		return nil, err
 	}
 	variant := binding.Host + ":" + strconv.Itoa(binding.Port) + binding.Grants
-	same := before.provider == binding.Module && before.providerNode == binding.Node && before.variant == variant
+	same := before.provider == binding.Module && before.providerNode == binding.Node && before.variant == variant &&
+		before.database == binding.Access.Database
 	if same && before.credential.Recipient == recipient.fingerprint && before.grant != nil && before.grant.Recipient == provider.fingerprint {
 		return nil, nil
 	}
-	user, password := accountName(consumer, recipient.node), generateSecret()
-	credential := schema.Credential{Host: binding.Host, Port: binding.Port, User: user, Password: password, Database: user}
-	credential.URL = credential.ConnectionURL(binding.Provision)
-	grant := schema.Grant{
-		Schema: schema.Version, Consumer: consumer, Node: recipient.node, Provision: binding.Provision,
-		User: user, Password: password, Database: user,
-	}
-	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
-	if after.credential, err = s.sealAsJSON(recipient, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
-		return nil, err
-	}
-	name := "grant." + binding.Provision + "." + consumer + "." + recipient.node
-	sealed, err := s.sealAsJSON(provider, binding.Module, name, after.version, grant)
+	last, err := lastLoginVersion(ctx, tx, consumer, recipient.node, binding.Provision)
 	if err != nil {
 		return nil, err
 	}
-	after.grant = &sealed
+	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: max(before.version, last) + 1}
+	if err := s.sealNewLogin(&after, recipient, provider, consumer, binding); err != nil {
+		return nil, err
+	}
 	if err := upsertCredential(ctx, tx, consumer, recipient.node, binding.Provision, after); err != nil {
 		return nil, err
 	}
@@ -80,7 +74,28 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 	if before.providerNode != "" && before.providerNode != binding.Node {
 		changed = append(changed, before.providerNode)
 	}
-	return changed, nil
+	return changed, recordLogin(ctx, tx, consumer, recipient.node, binding.Provision, binding.Access)
+}
+
+// sealNewLogin generates a password, and sets the row's credential and grant. Each version of a shared login
+// has its own user name, so that it can be valid beside its predecessor.
+func (s *Secrets) sealNewLogin(row *credentialRow, recipient, provider recipientNode, consumer string, binding compose.Binding) (err error) {
+	grant := schema.Grant{
+		Schema: schema.Version, Consumer: consumer, Node: recipient.node, Provision: binding.Provision,
+		User: compose.AccountName(consumer, recipient.node, 0), Password: generateSecret(), Database: binding.Access.Database,
+	}
+	if binding.Access.Create != "" {
+		grant.User = compose.AccountName(consumer, recipient.node, row.version)
+		grant.Owner, grant.Create = binding.Access.Owner, binding.Access.Create
+	}
+	credential := schema.Credential{Host: binding.Host, Port: binding.Port, User: grant.User, Password: grant.Password, Database: grant.Database}
+	credential.URL = credential.ConnectionURL(binding.Provision)
+	if row.credential, err = s.sealAsJSON(recipient, consumer, "credential."+binding.Provision, row.version, credential); err != nil {
+		return err
+	}
+	sealed, err := s.sealAsJSON(provider, binding.Module, "grant."+binding.Provision+"."+consumer+"."+recipient.node, row.version, grant)
+	row.grant = &sealed
+	return err
 }
 
 // ensureRegistryCredential gives the consumer module a token for the active registry, unless its stored token

@@ -2,10 +2,12 @@
 // never stored.
 //
 // A module can declare secrets of its own. An operator supplies the value, or Mesh generates 32 random bytes
-// for each node.
+// for each node. A shared secret has one value, which is also stored encrypted under the controller's key.
 //
 // A credential lets a consumer module on one node use a provider module, such as a database. It is sealed
 // twice: as a [schema.Credential] for the consumer's node and as a [schema.Grant] for the provider's node.
+// A provider that accepts shared grants retains a replaced login until the consumer has stopped using it; see
+// [RecordPush].
 //
 // A node's key can change when the node rejoins. Sealing locks the node's row to make a concurrent rejoin
 // wait, so values sealed to the old key are never sent. Mesh regenerates a generated secret when the key or

@@ -36,54 +36,94 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 	if result.ArtifactStore, err = s.ensureHostRegistryConfig(ctx, tx, recipient); err != nil {
 		return result, err
 	}
-	nodesToRecompose := map[string]bool{}
-	usedCredentials, keyPairModules := map[string]bool{}, map[string]bool{}
+	adopted, err := adoptCredentials(ctx, tx)
+	if err == nil && adopted {
+		err = inventory.LoadDatabases(ctx, tx, &mesh)
+	}
+	if err != nil {
+		return result, err
+	}
+	n := nodeSecrets{Secrets: s, tx: tx, recipient: recipient, stale: map[string]bool{}, usedCredentials: map[string]bool{}}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
-		module := placed.Assignment.Module
 		manifest, _ := mesh.Manifest(placed.Assignment)
-		document := manifest.Document
-		for _, name := range slices.Sorted(maps.Keys(document.OwnSecrets)) {
-			if document.OwnSecrets[name].Given {
-				continue
-			}
-			changed, err := s.ensureGeneratedSecret(ctx, tx, recipient, module, name, document.OwnSecrets[name])
-			if err != nil {
+		for _, name := range slices.Sorted(maps.Keys(manifest.Document.OwnSecrets)) {
+			if err := n.ensureOwnSecret(ctx, placed.Assignment.Module, name, manifest.Document.OwnSecrets[name]); err != nil {
 				return result, err
 			}
-			if document.OwnSecrets[name].KeyPair == "" {
-				continue
-			}
-			keyPairModules[module] = true
-			if changed {
-				if err := inventory.HoldNodesOf(ctx, tx, module, nodesToRecompose); err != nil {
-					return result, err
-				}
-			}
 		}
-		for _, provision := range compose.CredentialsUsed(document) {
-			binding, bound := placed.Bindings[provision]
-			if !bound || !binding.Token && binding.Grants == "" {
-				continue
-			}
-			usedCredentials[module+" "+provision] = true
-			changed, err := s.ensureCredential(ctx, tx, recipient, module, binding)
-			if err != nil {
-				return result, err
-			}
-			for _, provider := range changed {
-				nodesToRecompose[provider] = true
-			}
+		if err := n.ensureCredentials(ctx, placed, manifest.Document); err != nil {
+			return result, err
 		}
 	}
-	if err := deleteUnusedCredentials(ctx, tx, node, usedCredentials, nodesToRecompose); err != nil {
+	if err := deleteUnusedCredentials(ctx, tx, node, n.usedCredentials, n.stale); err != nil {
 		return result, err
 	}
-	delete(nodesToRecompose, node)
-	result.Stale = slices.Sorted(maps.Keys(nodesToRecompose))
-	if result.PublicKeys, err = readPublicKeys(ctx, tx, slices.Sorted(maps.Keys(keyPairModules))); err != nil {
+	delete(n.stale, node)
+	result.Stale = slices.Sorted(maps.Keys(n.stale))
+	if result.PublicKeys, err = readPublicKeys(ctx, tx, n.keyPairModules); err != nil {
 		return result, err
 	}
-	return result, loadSealedSecretsInto(ctx, tx, node, &result)
+	err = loadSealedSecretsInto(ctx, tx, node, &result)
+	for _, shared := range n.shared { // a per-node value from before the secret was shared stays stored, for rollbacks
+		result.Secrets = slices.DeleteFunc(result.Secrets, func(s compose.Secret) bool { return s.Module == shared.Module && s.Name == shared.Name })
+		result.Secrets = append(result.Secrets, shared)
+	}
+	return result, err
+}
+
+// nodeSecrets is the state of one call to [Secrets.Ensure].
+type nodeSecrets struct {
+	*Secrets
+	tx              pgx.Tx
+	recipient       recipientNode
+	stale           map[string]bool // nodes to recompose
+	usedCredentials map[string]bool // keyed by "module provision"
+	keyPairModules  []string
+	shared          []compose.Secret
+}
+
+func (n *nodeSecrets) ensureOwnSecret(ctx context.Context, module, name string, declared schema.OwnSecret) error {
+	if declared.Shared {
+		secret, err := n.ensureSharedSecret(ctx, n.tx, n.recipient, module, name, declared.Given)
+		if secret != nil {
+			n.shared = append(n.shared, *secret)
+		}
+		return err
+	}
+	if declared.Given {
+		return nil
+	}
+	changed, err := n.ensureGeneratedSecret(ctx, n.tx, n.recipient, module, name, declared)
+	if err != nil || declared.KeyPair == "" {
+		return err
+	}
+	n.keyPairModules = append(n.keyPairModules, module)
+	if !changed {
+		return nil
+	}
+	return inventory.HoldNodesOf(ctx, n.tx, module, n.stale)
+}
+
+func (n *nodeSecrets) ensureCredentials(ctx context.Context, placed compose.Placed, document schema.Manifest) error {
+	module := placed.Assignment.Module
+	for _, provision := range compose.CredentialsUsed(document) {
+		binding := placed.Bindings[provision]
+		usable := binding.Token || binding.Access.Database != ""
+		if usable || placed.AwaitsDatabase() { // a module that is held back continues to run with its credential
+			n.usedCredentials[module+" "+provision] = true
+		}
+		if !usable {
+			continue
+		}
+		changed, err := n.ensureCredential(ctx, n.tx, n.recipient, module, binding)
+		if err != nil {
+			return err
+		}
+		for _, provider := range changed {
+			n.stale[provider] = true
+		}
+	}
+	return nil
 }
 
 // deleteUnusedCredentials deletes the node's credentials that are not in usedCredentials. It adds the nodes
@@ -139,21 +179,6 @@ WHERE node = $1 ORDER BY consumer, provision`, node)
 	if err != nil {
 		return fmt.Errorf("read credentials for the modules on node %s: %w", node, err)
 	}
-	rows, err = tx.Query(ctx, `
-SELECT provider, provision, consumer, node, request FROM mesh.credentials
-WHERE provider_node = $1 AND request IS NOT NULL
-  AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = consumer AND a.node = credentials.node)
-ORDER BY provider, consumer, node`, node)
-	if err != nil {
-		return fmt.Errorf("load consumer credentials for the provider modules on node %s: %w", node, err)
-	}
-	result.Grants, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Grant, error) {
-		var g compose.Grant
-		err := row.Scan(&g.Provider, &g.Provision, &g.Consumer, &g.ConsumerNode, &g.Sealed)
-		return g, err
-	})
-	if err != nil {
-		return fmt.Errorf("load the consumer credentials to deliver to provider modules on node %s: %w", node, err)
-	}
-	return nil
+	result.Grants, err = readGrants(ctx, tx, node)
+	return err
 }

@@ -3,6 +3,7 @@ package secrets
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -13,9 +14,47 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// rotateSecret generates a new value for a secret and encrypts it for every node that needs it. The nodes
-// receive it with the next push.
-func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretRotateIn) (api.SecretRotateOut, error) {
+// rotateSecret generates a new value for a secret, on one node or on all of the module's. The nodes receive
+// it with the next push.
+func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretRotateIn) (out api.SecretRotateOut, err error) {
+	if in.Node != "" {
+		return s.rotateOnNode(ctx, c, tx, in, false)
+	}
+	nodes := map[string]bool{}
+	if err := inventory.HoldNodesOf(ctx, tx, in.Module, nodes); err != nil {
+		return out, err
+	}
+	if len(nodes) == 0 {
+		return out, &api.Error{Code: api.CodeNotFound, Message: in.Module + " is not assigned to any node", Remedy: "mesh secret ls"}
+	}
+	// Ensure generates the new value of a shared secret for the first node that needs it.
+	_, err = tx.Exec(ctx, `DELETE FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3)`, in.Module, in.Name, OriginGenerated)
+	if err != nil {
+		return out, fmt.Errorf("rotate secret %s of module %s: %w", in.Name, in.Module, err)
+	}
+	for _, in.Node = range slices.Sorted(maps.Keys(nodes)) {
+		rotated, err := s.rotateOnNode(ctx, c, tx, in, true)
+		if err != nil {
+			return out, err
+		}
+		out.Nodes = append(out.Nodes, rotated.Nodes...)
+	}
+	slices.Sort(out.Nodes)
+	out.Nodes = slices.Compact(out.Nodes)
+	return out, nil
+}
+
+// sharedSecretError refuses to give or rotate a shared secret on one node.
+func sharedSecretError(verb, module, name string) error {
+	return &api.Error{
+		Code: api.CodeConflict, Message: fmt.Sprintf("secret %q of %s has one value on all nodes", name, module),
+		Remedy: fmt.Sprintf("omit --node: mesh secret %s %s %s", verb, module, name),
+	}
+}
+
+func (s *Secrets) rotateOnNode(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretRotateIn, allNodes bool,
+) (api.SecretRotateOut, error) {
 	out := api.SecretRotateOut{Nodes: []string{in.Node}}
 	mesh, err := inventory.MeshOf(ctx, tx, in.Node)
 	if err != nil {
@@ -31,10 +70,16 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 	binding, bound := modules[at].Bindings[in.Name]
 	switch {
 	case own && declared.Given:
+		if declared.Shared {
+			in.Node = ""
+		}
 		return out, &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("secret %q of %s is set by an operator and cannot be regenerated", in.Name, in.Module),
 			Remedy: compose.SetSecretCommand(in.Module, in.Name, in.Node),
 		}
+	case declared.Shared && !allNodes:
+		return out, sharedSecretError("rotate", in.Module, in.Name)
+	case declared.Shared:
 	case own:
 		// Clearing the recipient key's fingerprint makes Ensure regenerate the secret, as if the node's
 		// sealing key had changed.
@@ -47,6 +92,10 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 			Code:    api.CodeConflict,
 			Message: fmt.Sprintf("the credential of %s for %s is a signed token: rotating it would not revoke the old one", in.Module, in.Name),
 			Remedy:  "see docs/guides/secrets.md for the token's permissions",
+		}
+	case modules[at].AwaitsDatabase():
+		return out, &api.Error{
+			Code: api.CodeConflict, Message: in.Module + " is held back: " + api.Messages(modules[at].Blocked), Remedy: "mesh why " + in.Module + " " + in.Node,
 		}
 	case !bound || binding.Grants == "":
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has no password for %s on %s", in.Module, in.Name, in.Node), Remedy: "mesh secret ls"}

@@ -4,9 +4,7 @@ import (
 	"context"
 	"crypto/ecdh"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strconv"
@@ -74,15 +72,4 @@ func generateKeyPair() (private, public string, err error) {
 		return "", "", fmt.Errorf("generate key pair: %w", err)
 	}
 	return base64.StdEncoding.EncodeToString(key.Bytes()), base64.StdEncoding.EncodeToString(key.PublicKey().Bytes()), nil
-}
-
-// accountName returns "<consumer>_<node>", which a module uses as both its user name and its database name. A
-// name over PostgreSQL's limit of 63 bytes is truncated and ends in a hash.
-func accountName(consumer, node string) string {
-	name := consumer + "_" + node
-	if len(name) <= 63 {
-		return name
-	}
-	sum := sha256.Sum256([]byte(name))
-	return name[:46] + "_" + hex.EncodeToString(sum[:8])
 }

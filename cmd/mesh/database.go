@@ -1,0 +1,109 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) databaseCommand() *cobra.Command {
+	command := &cobra.Command{Use: "database", Short: "Manage the databases that providers store for modules"}
+	command.AddCommand(a.databaseListCommand(), a.databaseUseCommand(), a.databaseDropCommand())
+	return command
+}
+
+func (a *app) databaseListCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "ls",
+		Short:   "List databases with their providers and the replicas that use them",
+		Example: "  mesh database ls",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(a, cmd, api.DatabaseList, api.None{}, func(out api.DatabaseListOut) {
+				rows := make([][]string, 0, len(out.Databases))
+				for _, d := range out.Databases {
+					rows = append(rows, []string{d.Module, d.Name, d.Provision, d.Provider, cmp.Or(strings.Join(d.Users, ","), "-")})
+				}
+				printTable(a.stdout, "no databases", []string{"MODULE", "DATABASE", "PROVISION", "PROVIDER", "USED BY"}, rows)
+			})
+		},
+	}
+}
+
+func (a *app) databaseUseCommand() *cobra.Command {
+	in := api.DatabaseUseIn{}
+	command := &cobra.Command{
+		Use:   "use MODULE [NAME] [--provider MODULE@NODE] [--empty]",
+		Short: "Choose the database for all replicas of a module",
+		Long: "Choose the database for all replicas of a module; they switch at the next deploy or push. No data is\n" +
+			"copied or deleted. If the database does not exist, that deploy fails, unless you pass --empty.",
+		Example: "  mesh database use shop shop_n1\n  mesh database use shop --provider postgres@n2 --empty",
+		Args:    cobra.RangeArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if in.Module = args[0]; len(args) > 1 {
+				in.Name = args[1]
+			}
+			return callAndPrint(a, cmd, api.DatabaseUse, in, func(out api.DatabaseUseOut) {
+				fmt.Fprintf(a.stdout, "%s will use database %s on %s; switch with: mesh deploy %[1]s\n", in.Module, out.Database.Name, out.Database.Provider)
+				for _, d := range out.Unused {
+					fmt.Fprintf(a.stdout, "  database %s on %s will no longer be used; it is not deleted\n", d.Name, d.Provider)
+				}
+			})
+		},
+	}
+	flags := command.Flags()
+	flags.StringVar(&in.Provider, "provider", "", "provider that stores the database, as MODULE@NODE (default: its present provider)")
+	flags.StringVar(&in.Provision, "provision", "", "required service, such as postgresql; needed if the module has logins for several")
+	flags.BoolVar(&in.Empty, "empty", false, "create an empty database if it does not exist")
+	flags.BoolVar(&in.Alongside, "alongside", false, "also keep using the databases on other providers; each replica then needs --bind")
+	return command
+}
+
+func (a *app) databaseDropCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "drop MODULE",
+		Short:   "Delete an unassigned module's databases permanently",
+		Example: "  mesh database drop shop",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.dropDatabases(ctx, client, args[0])
+			})
+		},
+	}
+}
+
+func (a *app) dropDatabases(ctx context.Context, client *apiclient.Client, module string) error {
+	if err := a.confirm(ctx, "permanently delete the databases of "+module+"?"); err != nil {
+		return err
+	}
+	out, err := api.DatabaseDrop.Do(ctx, client, api.DatabaseDropIn{Module: module})
+	if err != nil {
+		return err
+	}
+	if len(out.Dropped)+len(out.Skipped) == 0 {
+		return &api.Error{Code: api.CodeNotFound, Message: module + " has no database of its own", Remedy: "mesh database ls"}
+	}
+	err = a.printResult(out, func() {
+		for _, d := range out.Dropped {
+			fmt.Fprintf(a.stdout, "deleted database %s on %s\n", d.Name, d.Provider)
+		}
+	})
+	for _, d := range out.Skipped {
+		err = errors.Join(err, fmt.Errorf("database %s was not deleted: %s has left the mesh or cannot delete databases", d.Name, d.Provider))
+	}
+	return err
+}
+
+// addShareFlag adds --share, which fills owners.
+func addShareFlag(command *cobra.Command, owners *map[string]string) {
+	command.Flags().StringToStringVar(owners, "share", nil,
+		"use another module's database on all nodes, as `PROVISION=MODULE`; PROVISION= returns to the module's own")
+}

@@ -1,0 +1,118 @@
+package host
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	receiptPollInterval = 20 * time.Millisecond
+	maxReceiptBytes     = 4 << 10
+)
+
+// awaitGrants waits until a provider module has created the login of each of its shared grants. Consumers
+// on this node start afterwards, and those on other nodes wait for the outcome.
+//
+// A refused grant fails without a rollback, which would revoke the logins of other consumers.
+func (u *moduleUpdate) awaitGrants() {
+	resources := make([]schema.Resource, len(u.resources))
+	for i, w := range u.resources {
+		resources[i] = w.Resource
+	}
+	superseded := schema.SupersededGrants(resources)
+	wait, cancel := context.WithTimeout(u.active, loginWindow)
+	defer cancel()
+	if u.snapshotState().Outcome != "" || u.anyStepFailed() {
+		cancel() // check without waiting, so that a broken provider does not delay every pass
+	}
+	for _, w := range u.resources {
+		id, ok := schema.ParseGrantID(w.ID)
+		if !ok || id.Serial == 0 || superseded[w.ID] {
+			continue
+		}
+		err := errors.New("the running version does not accept shared grants; upgrade it with mesh deploy " + u.module)
+		if schema.AcceptsSharedGrants(resources, path.Dir(w.Path)) {
+			err = awaitReceipt(wait, u.layout.Path(w.Path), w.Content)
+		}
+		if err != nil && u.active.Err() == nil {
+			u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error())})
+		}
+	}
+}
+
+// awaitReceipt waits for the provider's response to a file in its grants directory. It checks at least once.
+func awaitReceipt(ctx context.Context, file string, content []byte) error {
+	name, digest := path.Join(schema.ReceiptsDirectory(path.Dir(file)), path.Base(file)), schema.Digest(content)
+	for {
+		switch receipt := readReceipt(name); {
+		case receipt.Digest != digest:
+		case receipt.Error != "":
+			return errors.New("the provider refused: " + receipt.Error)
+		default:
+			return nil
+		}
+		if !backoff.Sleep(ctx, receiptPollInterval) {
+			return errors.New("the provider has not responded; see its logs")
+		}
+	}
+}
+
+// readReceipt returns the zero value if the file is missing or incomplete. A container writes the file, so it
+// may be a link or a pipe.
+func readReceipt(name string) (receipt schema.Receipt) {
+	file, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return receipt
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return receipt
+	}
+	if json.NewDecoder(io.LimitReader(file, maxReceiptBytes)).Decode(&receipt) != nil {
+		return schema.Receipt{}
+	}
+	return receipt
+}
+
+// handleDropDatabase passes a [schema.DropRequest] to a provider and waits for its receipt.
+func (h *Host) handleDropDatabase(ctx context.Context, order command.Order) (any, error) {
+	var in command.DropDatabaseIn
+	if err := command.Decode(order.Payload, &in); err != nil {
+		return nil, err
+	}
+	h.mu.Lock()
+	d := h.declaration
+	h.mu.Unlock()
+	if d == nil || !schema.AcceptsSharedGrants(d.Resources, in.Grants) {
+		return nil, fmt.Errorf("no provider on this node accepts shared grants in %s", in.Grants)
+	}
+	if strings.Contains(in.Database, "/") {
+		return nil, fmt.Errorf("invalid database name %q", in.Database)
+	}
+	expires := time.Now().Add(loginWindow)
+	ctx, cancel := context.WithDeadline(ctx, expires)
+	defer cancel()
+	content, err := json.Marshal(schema.DropRequest{Owner: in.Owner, Database: in.Database, Expires: expires.Unix()})
+	if err != nil {
+		return nil, err
+	}
+	file := h.layout.Path(path.Join(in.Grants, in.Database+".drop"))
+	if err := files.Write(file, content, 0o444, files.KeepOwner); err != nil {
+		return nil, err
+	}
+	defer os.Remove(file)
+	return nil, awaitReceipt(ctx, file, content)
+}

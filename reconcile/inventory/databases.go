@@ -1,0 +1,99 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// LoadDatabases sets mesh.Databases and mesh.Shares.
+func LoadDatabases(ctx context.Context, q Queryer, mesh *compose.Mesh) error {
+	rows, err := q.Query(ctx, `
+SELECT module, provision, provider, node, name, shared, chosen, created, node IN (SELECT node FROM mesh.cordoned_nodes)
+FROM mesh.databases ORDER BY module, provision, provider, node, name`)
+	if err != nil {
+		return fmt.Errorf("read the modules' databases: %w", err)
+	}
+	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[compose.Database])
+	if err != nil {
+		return fmt.Errorf("read the modules' databases: %w", err)
+	}
+	mesh.Databases = map[string][]compose.Database{}
+	for _, d := range all {
+		mesh.Databases[d.Module] = append(mesh.Databases[d.Module], d)
+	}
+	mesh.Shares, err = Shares(ctx, q)
+	return err
+}
+
+// RecordDatabase stores a database. If it is already recorded, only Shared can change, and only to true.
+func RecordDatabase(ctx context.Context, tx pgx.Tx, d compose.Database) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.databases AS d (module, provision, provider, node, name, shared, chosen, created) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
+ON CONFLICT (module, provision, provider, node, name) DO UPDATE SET shared = d.shared OR excluded.shared`,
+		d.Module, d.Provision, d.Provider, d.Node, d.Name, d.Shared, d.Chosen, d.Exists)
+	if err != nil {
+		return fmt.Errorf("record database %s of module %s: %w", d.Name, d.Module, err)
+	}
+	return nil
+}
+
+// ConfirmDatabase records that the provider has created a database.
+func ConfirmDatabase(ctx context.Context, tx pgx.Tx, d compose.Database) error {
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.databases SET created = true WHERE (module, provision, provider, node, name) = ($1, $2, $3, $4, $5) AND NOT created`,
+		d.Module, d.Provision, d.Provider, d.Node, d.Name)
+	if err != nil {
+		return fmt.Errorf("confirm database %s of module %s: %w", d.Name, d.Module, err)
+	}
+	return nil
+}
+
+// ForgetDatabase deletes the record of a database. It does not affect the data.
+func ForgetDatabase(ctx context.Context, tx pgx.Tx, d compose.Database) error {
+	_, err := tx.Exec(ctx, `DELETE FROM mesh.databases WHERE (module, provision, provider, node, name) = ($1, $2, $3, $4, $5)`,
+		d.Module, d.Provision, d.Provider, d.Node, d.Name)
+	if err != nil {
+		return fmt.Errorf("delete the record of database %s of module %s: %w", d.Name, d.Module, err)
+	}
+	return nil
+}
+
+// abandonDatabases lets the modules whose data is on a node start with empty databases. It skips a module
+// that also has a database elsewhere, because its replicas would switch to that one.
+func abandonDatabases(ctx context.Context, tx pgx.Tx, node string) error {
+	_, err := tx.Exec(ctx, `
+DELETE FROM mesh.databases WHERE node = $1 AND (module, provision) NOT IN (SELECT module, provision FROM mesh.databases WHERE node <> $1)`, node)
+	if err != nil {
+		return fmt.Errorf("delete the records of the databases on node %s: %w", node, err)
+	}
+	return nil
+}
+
+// keepProvidersOfBlockedModule adds the providers that store a blocked module's data to keepSet, as
+// "module@node". The module may be bound to none of them, but its previous version still runs.
+func keepProvidersOfBlockedModule(mesh compose.Mesh, placed compose.Placed, keepSet map[string]bool) {
+	if !placed.AwaitsDatabase() {
+		return
+	}
+	owners := []string{placed.Assignment.Module}
+	for _, owner := range mesh.Shares[placed.Assignment.Module] {
+		owners = append(owners, owner)
+	}
+	for _, owner := range owners {
+		for _, d := range mesh.Databases[owner] {
+			keepSet[d.Location()] = true
+		}
+	}
+}
+
+// InvalidateDatabaseUsers schedules new declarations for the nodes of a module, and of the modules that share
+// its databases.
+func InvalidateDatabaseUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
+	return scheduleRecomposeByQuery(ctx, c, tx, `
+SELECT DISTINCT node FROM mesh.assignments WHERE module = $1 OR module IN (SELECT module FROM mesh.database_shares WHERE owner = $1)`, module)
+}

@@ -1,0 +1,68 @@
+package secrets
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+func describeDatabase(d compose.Database) api.Database {
+	return api.Database{Module: d.Module, Provision: d.Provision, Provider: d.Location(), Name: d.Name}
+}
+
+func listDatabases(ctx context.Context, c *extension.MethodContext, _ api.None) (api.DatabaseListOut, error) {
+	rows, err := c.Tx.Query(ctx, `
+SELECT module, provision, provider || '@' || node, name, ARRAY(
+  SELECT consumer || '@' || l.node FROM mesh.logins l
+  WHERE (l.provision, l.provider, l.provider_node, l.database) = (d.provision, d.provider, d.node, d.name) AND `+isCurrentSQL+` ORDER BY 1)
+FROM mesh.databases d ORDER BY 1, 2, 3, 4`)
+	if err != nil {
+		return api.DatabaseListOut{}, fmt.Errorf("list databases: %w", err)
+	}
+	databases, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.Database])
+	if err != nil {
+		return api.DatabaseListOut{}, fmt.Errorf("list databases: %w", err)
+	}
+	return api.DatabaseListOut{Databases: databases}, nil
+}
+
+// checkDatabases reports the modules that have several databases on one provider.
+func checkDatabases(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+	mesh, err := inventory.Mesh(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	groups := map[string][]compose.Database{}
+	for _, databases := range mesh.Databases {
+		for _, d := range databases {
+			key := d.Module + " " + d.Provision + " " + d.Location()
+			groups[key] = append(groups[key], d)
+		}
+	}
+	var findings []api.Finding
+	for _, key := range slices.Sorted(maps.Keys(groups)) {
+		d := groups[key][0]
+		fix := "choose one for all replicas: mesh database use " + d.Module + " NAME"
+		switch {
+		case len(groups[key]) == 1:
+			continue
+		case mesh.SharedGrants(d.Provider, d.Node, d.Provision) != "":
+		case d.Provider == "postgres":
+			fix = "upgrade the provider with mesh deploy postgres, then " + fix
+		default:
+			continue // this provider is meant to have an account for each node
+		}
+		findings = append(findings, api.Finding{
+			Check: "databases.several", Severity: extension.SeverityWarning, Message: compose.DescribeDatabases(groups[key]), Fix: fix,
+		})
+	}
+	return findings, nil
+}

@@ -1,0 +1,129 @@
+package secrets
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// dropTimeout limits the wait for a provider to delete one database.
+const dropTimeout = 20 * time.Second
+
+// dropDatabases deletes an unassigned module's own databases. The provider also refuses while it has a grant
+// for the database, which protects replicas whose removal has not been pushed.
+func dropDatabases(ctx context.Context, c *extension.MethodContext, in api.DatabaseDropIn) (out api.DatabaseDropOut, err error) {
+	mesh, err := inventory.Mesh(ctx, c.Store)
+	if err != nil {
+		return out, err
+	}
+	if err := checkDroppable(mesh, in.Module); err != nil {
+		return out, err
+	}
+	for _, d := range mesh.Databases[in.Module] {
+		grants := mesh.SharedGrants(d.Provider, d.Node, d.Provision)
+		node := slices.IndexFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == d.Node })
+		switch {
+		case node < 0 || grants == "":
+			out.Skipped = append(out.Skipped, describeDatabase(d))
+			continue
+		case !slices.Contains(mesh.Nodes[node].Capabilities, schema.CapabilityReleases):
+			return out, &api.Error{
+				Code: api.CodeUnsupported, Message: "mesh-host on " + d.Node + " is too old to drop databases", Remedy: compose.UpgradeHost(d.Node),
+			}
+		}
+		if err := sendDrop(ctx, c, d, grants); err != nil {
+			return out, err
+		}
+		if err := c.Transact(ctx, func(tx pgx.Tx) error { return inventory.ForgetDatabase(ctx, tx, d) }); err != nil {
+			return out, err
+		}
+		out.Dropped = append(out.Dropped, describeDatabase(d))
+	}
+	return out, nil
+}
+
+func checkDroppable(mesh compose.Mesh, module string) error {
+	for _, d := range mesh.Databases[module] {
+		for _, a := range mesh.Assignments {
+			if cmp.Or(mesh.Shares[a.Module][d.Provision], a.Module) == module {
+				return &api.Error{
+					Code: api.CodeConflict, Message: fmt.Sprintf("cannot drop database %s: %s on %s uses it", d.Name, a.Module, a.Node),
+					Remedy: "remove " + a.Module + " from all nodes, then mesh push --behind",
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// sendDrop sends the command to the provider's host and waits for its result.
+func sendDrop(ctx context.Context, c *extension.MethodContext, d compose.Database, grants string) error {
+	watch := api.CommandWatchIn{IDs: make([]string, 1)}
+	err := c.Transact(ctx, func(tx pgx.Tx) (err error) {
+		watch.IDs[0], err = c.Commands.Enqueue(ctx, tx, extension.Command{
+			Node: d.Node, Kind: command.DropDatabase.Name, NotAfter: c.Clock.Now().Add(dropTimeout),
+			Payload: command.DropDatabaseIn{Grants: grants, Owner: d.Module, Database: d.Name},
+			By:      "extension secrets", // the caller's name in c.API, because only a command's sender may watch it
+		})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	failure := &api.Error{
+		Code: api.CodeUnavailable, Message: fmt.Sprintf("drop database %s on %s: ", d.Name, d.Location()),
+		Remedy: fmt.Sprintf("check that %s is assigned to %s, run mesh push %[2]s, and try again", d.Provider, d.Node),
+	}
+	ctx, cancel := c.Linger(ctx, dropTimeout)
+	defer cancel()
+	for {
+		out, err := api.CommandWatch.Do(ctx, c.API, watch)
+		switch {
+		case ctx.Err() != nil:
+			failure.Message += "timed out"
+			return failure
+		case err != nil:
+			return err
+		case len(out.Commands) == 0 || !out.Commands[0].Ended:
+			watch.Known = out.Known
+		case out.Commands[0].State == "succeeded":
+			return nil
+		default:
+			failure.Message += cmp.Or(out.Commands[0].Message, out.Commands[0].State)
+			return failure
+		}
+	}
+}
+
+// HasData reports whether a module of this name has left a database, a share or a secret, which a new module
+// with the name would inherit.
+func HasData(ctx context.Context, q extension.Queryer, module string) (found bool, err error) {
+	err = q.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.databases WHERE module = $1) OR EXISTS (SELECT FROM mesh.database_shares WHERE $1 IN (module, owner))
+  OR EXISTS (SELECT FROM mesh.secrets WHERE module = $1) OR EXISTS (SELECT FROM mesh.shared_secrets WHERE module = $1)`, module).Scan(&found)
+	if err != nil {
+		return false, fmt.Errorf("check for data of module %s: %w", module, err)
+	}
+	return found, nil
+}
+
+// DeleteModule deletes an unassigned module's own secrets, and its access to other modules' databases.
+// [api.DatabaseDrop] deletes its own databases.
+func DeleteModule(ctx context.Context, tx pgx.Tx, module string) error {
+	_, err := tx.Exec(ctx, `WITH own AS (DELETE FROM mesh.secrets WHERE module = $1) DELETE FROM mesh.shared_secrets WHERE module = $1`, module)
+	if err != nil {
+		return fmt.Errorf("delete the secrets of module %s: %w", module, err)
+	}
+	return inventory.DeleteShares(ctx, tx, module)
+}

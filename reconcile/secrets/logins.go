@@ -1,0 +1,119 @@
+package secrets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// isCurrentSQL is true if login l is its consumer's newest.
+const isCurrentSQL = `EXISTS (SELECT FROM mesh.credentials c
+  WHERE (c.consumer, c.node, c.provision, c.request) = (l.consumer, l.node, l.provision, l.request))`
+
+// isInUseSQL is true if the consumer of login l may be running with it.
+const isInUseSQL = `EXISTS (SELECT FROM mesh.pushed_logins p WHERE p.node = l.node AND l.credential_info = ANY(p.in_use))`
+
+// recordLogin copies the consumer's stored credential to mesh.logins.
+func recordLogin(ctx context.Context, tx pgx.Tx, consumer, node, provision string, access compose.Access) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.logins (consumer, node, provision, version, provider, provider_node, credential_info, request, owner, database, shared)
+SELECT consumer, node, provision, version, provider, provider_node, landing->>'info', request, $4, $5, $6
+FROM mesh.credentials WHERE (consumer, node, provision) = ($1, $2, $3)
+ON CONFLICT (consumer, node, provision, version) DO UPDATE SET provider = excluded.provider, provider_node = excluded.provider_node,
+  credential_info = excluded.credential_info, request = excluded.request, owner = excluded.owner, database = excluded.database,
+  shared = excluded.shared, made_at = excluded.made_at`, consumer, node, provision, access.Owner, access.Database, access.Create != "")
+	if err != nil {
+		return fmt.Errorf("record the %s login of module %s on node %s: %w", provision, consumer, node, err)
+	}
+	return nil
+}
+
+// lastLoginVersion returns the highest version that the consumer has had on the node, even if it has been
+// unassigned since.
+func lastLoginVersion(ctx context.Context, tx pgx.Tx, consumer, node, provision string) (version int, err error) {
+	err = tx.QueryRow(ctx, `SELECT coalesce(max(version), 0) FROM mesh.logins WHERE (consumer, node, provision) = ($1, $2, $3)`,
+		consumer, node, provision).Scan(&version)
+	if err != nil {
+		return 0, fmt.Errorf("read the %s logins of module %s on node %s: %w", provision, consumer, node, err)
+	}
+	return version, nil
+}
+
+// readGrants returns the grants for the providers on a node: each assigned consumer's newest login, and the
+// earlier ones that it may still be using. Per-node grants have one file name, so only the newest is returned.
+func readGrants(ctx context.Context, tx pgx.Tx, node string) ([]compose.Grant, error) {
+	rows, err := tx.Query(ctx, `
+SELECT DISTINCT ON (provider, provision, consumer, node, serial)
+  provider, provision, consumer, node, request, CASE WHEN shared THEN version ELSE 0 END AS serial, `+isCurrentSQL+` AS newest
+FROM mesh.logins l WHERE provider_node = $1 AND (`+isCurrentSQL+` OR `+isInUseSQL+`)
+  AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = l.consumer AND a.node = l.node)
+ORDER BY provider, provision, consumer, node, serial, newest DESC, version DESC`, node)
+	if err != nil {
+		return nil, fmt.Errorf("read the grants for the providers on node %s: %w", node, err)
+	}
+	grants, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (g compose.Grant, err error) {
+		var newest bool
+		err = row.Scan(&g.Provider, &g.Provision, &g.Consumer, &g.ConsumerNode, &g.Sealed, &g.Serial, &newest)
+		g.Replaced = !newest
+		return g, err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the grants for the providers on node %s: %w", node, err)
+	}
+	return grants, nil
+}
+
+// adoptCredentials records the logins and per-node databases of the credentials that an earlier release has
+// issued, and reports whether there were any. It assumes that all were pushed. A migration would not
+// suffice, because a controller that is rolled back issues more.
+func adoptCredentials(ctx context.Context, tx pgx.Tx) (bool, error) {
+	type credential struct{ Consumer, Node, Provision, Provider, ProviderNode, Info, GrantInfo string }
+	rows, err := tx.Query(ctx, `
+SELECT consumer, node, provision, provider, provider_node, landing->>'info', request->>'info' FROM mesh.credentials c
+WHERE request IS NOT NULL AND NOT EXISTS (SELECT FROM mesh.logins l
+  WHERE (c.consumer, c.node, c.provision, c.request) = (l.consumer, l.node, l.provision, l.request))
+ORDER BY consumer, node, provision`)
+	if err != nil {
+		return false, fmt.Errorf("list the credentials of earlier releases: %w", err)
+	}
+	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[credential])
+	if err != nil {
+		return false, fmt.Errorf("list the credentials of earlier releases: %w", err)
+	}
+	for _, c := range all {
+		name := compose.AccountName(c.Consumer, c.Node, 0)
+		database := compose.Database{Module: c.Consumer, Provision: c.Provision, Provider: c.Provider, Node: c.ProviderNode, Name: name}
+		// Lock the row and skip it if a concurrent transaction has replaced it with a shared login.
+		locked, err := tx.Exec(ctx, `SELECT FROM mesh.credentials WHERE node = $1 AND landing->>'info' = $2 FOR UPDATE`, c.Node, c.Info)
+		if err == nil && locked.RowsAffected() > 0 {
+			err = errors.Join(
+				recordLogin(ctx, tx, c.Consumer, c.Node, c.Provision, compose.Access{Owner: c.Consumer, Database: name}),
+				assumePushed(ctx, tx, c.Node, []string{c.Info}, []string{}),
+				assumePushed(ctx, tx, c.ProviderNode, []string{}, []string{c.GrantInfo}),
+				inventory.RecordDatabase(ctx, tx, database))
+		}
+		if err != nil {
+			return false, fmt.Errorf("adopt database %s: %w", name, err)
+		}
+	}
+	return len(all) > 0, nil
+}
+
+// pruneLogins deletes logins that are unused and were issued over 30 days ago.
+func pruneLogins(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	deleted, err := tx.Exec(ctx, `
+DELETE FROM mesh.logins WHERE ctid IN (SELECT ctid FROM mesh.logins l
+  WHERE made_at < mesh.mesh_now() - interval '30 days' AND NOT `+isCurrentSQL+` AND NOT `+isInUseSQL+`
+    AND NOT EXISTS (SELECT FROM mesh.pushed_logins p WHERE p.node = l.provider_node AND l.request->>'info' = ANY(p.grants))
+  LIMIT $1)`, limits.Batch)
+	if err != nil {
+		return false, fmt.Errorf("delete unused logins: %w", err)
+	}
+	return deleted.RowsAffected() == int64(limits.Batch), nil
+}

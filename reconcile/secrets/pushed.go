@@ -1,0 +1,109 @@
+package secrets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// RecordPush records the logins in a declaration that is being pushed. From now on, the database of each
+// grant may contain data, and each credential stays valid until the node applies a declaration without it.
+func RecordPush(ctx context.Context, tx pgx.Tx, d schema.Declaration) error {
+	credentials, grants := sealedLogins(d)
+	var before []string
+	err := tx.QueryRow(ctx, `
+WITH before AS (SELECT grants FROM mesh.pushed_logins WHERE node = $1)
+INSERT INTO mesh.pushed_logins AS p (node, epoch, generation, credentials, in_use, grants) VALUES ($1, $2, $3, $4, $4, $5)
+ON CONFLICT (node) DO UPDATE SET epoch = $2, generation = $3, credentials = $4, grants = $5,
+  in_use = ARRAY(SELECT DISTINCT unnest(p.in_use || excluded.in_use))
+RETURNING (SELECT grants FROM before)`, d.Node, d.Epoch, d.Generation, credentials, grants).Scan(&before)
+	if err != nil {
+		return fmt.Errorf("record the logins pushed to node %s: %w", d.Node, err)
+	}
+	added := slices.DeleteFunc(grants, func(info string) bool { return slices.Contains(before, info) })
+	return forEachDatabase(ctx, tx, `true`, d.Node, added, inventory.RecordDatabase)
+}
+
+// sealedLogins returns the infos that identify a declaration's sealed credentials and grants.
+func sealedLogins(d schema.Declaration) (credentials, grants []string) {
+	credentials, grants = []string{}, []string{}
+	for _, resource := range d.Resources {
+		for key, sealed := range resource.Secrets {
+			if strings.HasPrefix(key, string(schema.RefProvision)+".") {
+				credentials = append(credentials, sealed.Info)
+			}
+		}
+		switch _, isGrant := schema.ParseGrantID(resource.ID); {
+		case resource.Sealed == nil:
+		case isGrant:
+			grants = append(grants, resource.Sealed.Info)
+		case strings.Contains(resource.ID, "/credential."):
+			credentials = append(credentials, resource.Sealed.Info)
+		}
+	}
+	return credentials, grants
+}
+
+func assumePushed(ctx context.Context, tx pgx.Tx, node string, credentials, grants []string) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.pushed_logins AS p (node, credentials, in_use, grants) SELECT name, $2::text[], $2, $3::text[] FROM mesh.nodes WHERE name = $1
+ON CONFLICT (node) DO UPDATE SET credentials = p.credentials || $2, in_use = p.in_use || $2, grants = p.grants || $3`, node, credentials, grants)
+	return err
+}
+
+// recordApplied handles the first report in which a node has applied its last pushed declaration. The node's
+// earlier logins can now be revoked, and the databases of its grants exist.
+func recordApplied(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	var grants, providers []string
+	err := tx.QueryRow(ctx, `
+UPDATE mesh.pushed_logins SET generation = NULL, in_use = credentials WHERE (node, epoch, generation) = ($1, $2, $3)
+RETURNING grants, ARRAY(SELECT DISTINCT provider_node FROM mesh.logins l WHERE l.node = $1 AND NOT `+isCurrentSQL+`)`,
+		report.Node, report.Epoch, report.Applied).Scan(&grants, &providers)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("record the logins that node %s has applied: %w", report.Node, err)
+	}
+	if err := forEachDatabase(ctx, tx, isCurrentSQL, report.Node, grants, inventory.ConfirmDatabase); err != nil {
+		return err
+	}
+	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, providers)
+}
+
+// forEachDatabase calls store for the databases of the node's given grants whose logins meet an SQL condition.
+func forEachDatabase(
+	ctx context.Context, tx pgx.Tx, condition, node string, grants []string, store func(context.Context, pgx.Tx, compose.Database) error,
+) error {
+	if len(grants) == 0 {
+		return nil
+	}
+	rows, err := tx.Query(ctx, `
+SELECT DISTINCT owner, provision, provider, provider_node, database, shared FROM mesh.logins l
+WHERE provider_node = $1 AND request->>'info' = ANY($2) AND `+condition+` ORDER BY 1, 2, 3, 5`, node, grants)
+	if err != nil {
+		return fmt.Errorf("list the databases granted on node %s: %w", node, err)
+	}
+	databases, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (d compose.Database, err error) {
+		err = row.Scan(&d.Module, &d.Provision, &d.Provider, &d.Node, &d.Name, &d.Shared)
+		return d, err
+	})
+	if err != nil {
+		return fmt.Errorf("list the databases granted on node %s: %w", node, err)
+	}
+	for _, d := range databases {
+		if err := store(ctx, tx, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
