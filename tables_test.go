@@ -32,6 +32,7 @@ var tableLayers = []tableLayer{
 		catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.sources`},
 	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports"},
 	{"reconcile/dispatch", "declarations nodes reports"},
+	{"reconcile/internal/routing", "assignments declarations nodes reports routes"},
 	{"reconcile/registries", "nodes registries"},
 	{"reconcile/state", "nodes"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -148,7 +149,11 @@ func StopFirstWarnings(before, after *schema.Declaration) []api.PlanWarning {
 	}
 	var warnings []api.PlanWarning
 	for _, resource := range after.Resources {
-		if reason := stopFirstReason(resource); reason != "" && len(resource.Routes) > 0 && replaced[resource.ID] {
+		old := slices.IndexFunc(before.Resources, func(r schema.Resource) bool { return r.ID == resource.ID })
+		if old < 0 || len(resource.Routes) == 0 || !replaced[resource.ID] {
+			continue
+		}
+		if reason := cmp.Or(stopFirstReason(resource), stopFirstReason(before.Resources[old])); reason != "" {
 			warnings = append(warnings, api.PlanWarning{
 				Module: schema.ModuleOf(resource.ID),
 				Message: fmt.Sprintf("%s stops before its replacement starts, because it %s; "+
@@ -163,6 +168,8 @@ func stopFirstReason(r schema.Resource) string {
 	switch {
 	case len(r.Ports) > 0:
 		return "publishes a host port"
+	case len(r.Devices) > 0:
+		return "uses a device"
 	case slices.Contains(r.Networks, "host"):
 		return "uses the node's network"
 	case slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly }):

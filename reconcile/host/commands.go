@@ -31,6 +31,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.StartJob, Do: jobs.handleStart},
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},
 			commands.Handler{Kind: command.DropDatabase, Do: h.handleDropDatabase},
+			commands.Handler{Kind: command.IngressTable, Do: h.handleIngressTable},
 			commands.Handler{Kind: command.Collect, Do: collect},
 			commands.Handler{Kind: command.Upgrade, Do: h.prepareUpgrade, Leave: h.requestRestart, Back: h.verifyUpgrade},
 		),

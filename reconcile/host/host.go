@@ -35,6 +35,7 @@ type Host struct {
 	supervisor     *services.Supervisor
 	owned          *ownedResourceStore
 	releases       *lastGoodStore
+	ingressTable   ingressTable
 	adopted        *adoptedVolumes
 	store          *artifactStore
 	prober         *prober

@@ -295,6 +295,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	if len(h.state.Repairs) > 0 {
 		setInventory(&r, schema.InventoryRepairs, h.state.Repairs)
 	}
+	h.reportIngress(&r)
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)
 	}

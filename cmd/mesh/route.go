@@ -1,0 +1,67 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func (a *app) routeCommand() *cobra.Command {
+	command := &cobra.Command{Use: "route", Short: "List routes and share host names between modules"}
+	command.AddCommand(&cobra.Command{
+		Use:     "ls",
+		Short:   "List the deployed routes and the ingresses that serve them",
+		Example: "  mesh route ls",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(a, cmd, api.RouteList, api.None{}, a.printRoutes)
+		},
+	}, &cobra.Command{
+		Use:     "share HOST MODULE...",
+		Short:   "Allow these modules, and no others, to route different paths of a host name",
+		Example: "  mesh route share example.org site api",
+		Args:    cobra.MinimumNArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return callAndPrint(a, cmd, api.RouteShare, api.SharedHost{Host: args[0], Modules: args[1:]}, func(api.None) {
+				fmt.Fprintf(a.stdout, "%s can be routed by %s\n", args[0], strings.Join(args[1:], ", "))
+			})
+		},
+	}, &cobra.Command{
+		Use:     "unshare HOST",
+		Short:   "Stop sharing a host name; deployed routes keep working",
+		Example: "  mesh route unshare example.org",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return callAndPrint(a, cmd, api.RouteShare, api.SharedHost{Host: args[0], Modules: []string{}}, func(api.None) {
+				fmt.Fprintf(a.stdout, "%s is not shared; its deployed routes keep working\n", args[0])
+			})
+		},
+	})
+	return command
+}
+
+func (a *app) printRoutes(out api.RouteListOut) {
+	rows := make([][]string, 0, len(out.Routes))
+	for _, r := range out.Routes {
+		target := cmp.Or(r.Redirect, fmt.Sprintf("port %d", r.Port))
+		rows = append(rows, []string{r.Host + r.Path, r.Module, target, strings.Join(r.Nodes, ","), orDash(r.Certificate)})
+	}
+	printTable(a.stdout, "no routes", []string{"ROUTE", "MODULE", "TARGET", "NODES", "CERTIFICATE"}, rows)
+	for _, shared := range out.SharedHosts {
+		fmt.Fprintf(a.stdout, "%s is shared by %s\n", shared.Host, strings.Join(shared.Modules, ", "))
+	}
+	rows = nil
+	for _, i := range out.Ingresses {
+		state := "outdated"
+		if i.Current {
+			state = "current"
+		}
+		rows = append(rows, []string{i.Node, i.Address, state})
+	}
+	fmt.Fprintln(a.stdout)
+	printTable(a.stdout, "no node runs the ingress", []string{"INGRESS", "ADDRESS", "ROUTES"}, rows)
+}

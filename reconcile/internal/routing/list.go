@@ -1,0 +1,61 @@
+package routing
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func listRoutes(ctx context.Context, c *extension.MethodContext, _ api.None) (api.RouteListOut, error) {
+	out := api.RouteListOut{Routes: []api.Route{}, Ingresses: []api.Ingress{}}
+	s, err := readState(ctx, c.Tx)
+	if err != nil {
+		return out, err
+	}
+	for _, r := range s.routes {
+		out.Routes = append(out.Routes, api.Route{
+			Host: r.Host, Path: schema.Route(r.Route).Prefix(), Module: r.Module, Port: r.Port, Redirect: r.Redirect, Nodes: r.Nodes,
+			Certificate: s.certificateFor(r.Host).source,
+		})
+	}
+	for _, i := range s.ingresses {
+		out.Ingresses = append(out.Ingresses, api.Ingress{Node: i.node, Address: i.httpsAddress(), Current: s.isCurrent(i)})
+	}
+	out.SharedHosts, err = inventory.SharedHosts(ctx, c.Tx)
+	return out, err
+}
+
+func listCertificates(ctx context.Context, c *extension.MethodContext, _ api.None) (api.CertificateListOut, error) {
+	s, err := readState(ctx, c.Tx)
+	if err != nil {
+		return api.CertificateListOut{}, err
+	}
+	out := api.CertificateListOut{Certificates: []api.Certificate{}, Orders: []api.CertificateOrder{}, ACME: s.account.settings}
+	for _, cert := range s.listedCertificates() {
+		described := cert.describe()
+		if s.renews(cert) {
+			described.Renews = cert.renewAt
+		}
+		out.Certificates = append(out.Certificates, described)
+	}
+	for _, host := range s.hosts() {
+		if s.needsOrder(host) {
+			out.Orders = append(out.Orders, api.CertificateOrder{Host: host, Error: s.orders[host].failure, Retry: s.orders[host].retryAt})
+		}
+	}
+	return out, nil
+}
+
+// listedCertificates returns the issued certificates that are in use, and all supplied ones.
+func (s *meshState) listedCertificates() []certificate {
+	issued := slices.DeleteFunc(s.served(), func(c certificate) bool { return c.source == api.CertificateFromOperator })
+	return append(issued, s.supplied...)
+}
+
+func (c certificate) describe() api.Certificate {
+	return api.Certificate{Name: c.name, Source: c.source, Hosts: c.hosts, Expires: c.expires}
+}

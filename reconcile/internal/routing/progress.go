@@ -1,0 +1,89 @@
+package routing
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// ReadyTimeout is how long to wait for [Progress]. It allows for an ACME order that a controller restart interrupted.
+const ReadyTimeout = 5 * time.Minute
+
+// Readiness describes how far a module's routes have spread.
+type Readiness struct {
+	Waiting  string   // what is still awaited; empty when the routes are ready
+	Warnings []string // problems that waiting will not solve
+	URLs     []string
+}
+
+// Progress reports whether every reachable ingress serves the module's pushed routes over HTTPS, and knows all nodes
+// that they were pushed to. For a new host name, that includes the first attempt to order a certificate. It only reads.
+func Progress(ctx context.Context, _ *extension.Context, q extension.Queryer, module string) (Readiness, error) {
+	// A host can report the module as applied just before it reports its new ingress.
+	var routed bool
+	var starting string
+	err := q.QueryRow(ctx, `
+SELECT count(*) > 0, coalesce(min(node) FILTER (WHERE removed_in IS NULL AND outcome = ''
+  AND received_at > mesh.mesh_now() - $2::interval AND node NOT IN (SELECT node FROM mesh.ingresses)), '')
+FROM mesh.routes LEFT JOIN mesh.reports USING (node) WHERE module = $1`, module, api.SilentAfter).Scan(&routed, &starting)
+	switch {
+	case err != nil:
+		return Readiness{}, fmt.Errorf("read the routes of module %s: %w", module, err)
+	case !routed:
+		return Readiness{}, nil
+	case starting != "":
+		return Readiness{Waiting: "the ingress on " + starting}, nil
+	}
+	s, err := readState(ctx, q)
+	if err != nil || len(s.ingresses) == 0 {
+		return Readiness{}, err
+	}
+	return s.readiness(module), nil
+}
+
+func (s *meshState) readiness(module string) Readiness {
+	var r Readiness
+	for _, route := range s.routes {
+		if route.Module == module {
+			r.URLs = append(r.URLs, s.routeURL(route))
+			s.checkCertificate(&r, route.Host)
+		}
+	}
+	if nodes := s.ingressNodes(s.isAwaited); len(nodes) > 0 {
+		r.Waiting = "the ingress on " + strings.Join(nodes, ", ")
+	}
+	for _, node := range s.ingressNodes(func(i ingress) bool { return !i.reachable && !s.isCurrent(i) }) {
+		r.Warnings = append(r.Warnings, "the ingress on "+node+" is unreachable; it gets the current routes when it returns")
+	}
+	r.Warnings = slices.Compact(r.Warnings)
+	return r
+}
+
+// checkCertificate adds to r whether host still lacks the certificate that it should have.
+func (s *meshState) checkCertificate(r *Readiness, host string) {
+	switch source := s.certificateFor(host).source; {
+	case source == "":
+		r.Waiting = "a certificate for " + host
+	case source != api.CertificateFromMesh || !s.needsOrder(host):
+	case s.orders[host].failure != "":
+		r.Warnings = append(r.Warnings, s.describeFailedOrder(host)+"; see mesh doctor")
+	case slices.Contains(s.starting, host):
+		r.Warnings = append(r.Warnings, "the ACME order for "+host+" waits until the module's other nodes have an ingress")
+	default:
+		r.Waiting = "an ACME certificate for " + host
+	}
+}
+
+func (s *meshState) routeURL(route control.MeshRoute) string {
+	i := slices.IndexFunc(s.ingresses, func(i ingress) bool { return slices.Contains(route.Nodes, i.node) })
+	if i >= 0 && s.ingresses[i].port != 443 {
+		return fmt.Sprintf("https://%s:%d%s", route.Host, s.ingresses[i].port, route.Path)
+	}
+	return "https://" + route.Host + route.Path
+}

@@ -1,0 +1,84 @@
+// Package routing is the controller's side of the ingress. It obtains a certificate for every pushed route, and sends
+// each ingress a table of the mesh's routes, peers and certificates. See docs/design/https.md.
+package routing
+
+import (
+	"context"
+	"embed"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+//go:embed migrations/*.sql
+var migrationFiles embed.FS
+
+// Kinds of work queue item. workSync has the single key syncKey, and the key of workOrder is a host name.
+const (
+	workSync  = "ingress.sync"
+	workOrder = "ingress.order"
+	syncKey   = "all"
+)
+
+// Extension returns the extension to register with the controller of the named mesh.
+func Extension(mesh string) extension.Extension {
+	syncer := &syncer{mesh: mesh}
+	return extension.Extension{
+		Name:           "ingress",
+		Requires:       []string{"inventory", "secrets", "commands"},
+		Migrations:     extension.Migrations(migrationFiles, "ingress"),
+		CommandKinds:   []command.Kind{command.IngressTable},
+		StatusHandlers: []extension.StatusHandler{recordReport},
+		Reconcilers: []extension.Reconciler{
+			{Name: workSync, ShardBy: extension.ShardNone, Run: syncer.run, Periodic: []extension.Periodic{{Key: syncKey, Every: 30 * time.Second}}},
+			{Name: workOrder, ShardBy: extension.ShardNone, Run: orderCertificate},
+		},
+		API: func(*extension.Context) []extension.Method { return apiMethods(mesh) },
+		Catalog: extension.Catalog{Actions: []string{
+			api.RouteList.Action, api.RouteShare.Action, api.CertificateList.Action, api.CertificatePut.Action,
+		}},
+		SelfCheck:    selfCheck,
+		Prune:        pruneCertificates,
+		AfterRestore: forgetSentTables,
+	}
+}
+
+func apiMethods(mesh string) []extension.Method {
+	type mc = extension.MethodContext
+	return []extension.Method{
+		extension.Handle(api.RouteList, extension.Options{}, listRoutes),
+		extension.Handle(api.RouteShare, extension.Options{}, func(ctx context.Context, c *mc, in api.SharedHost) (api.None, error) {
+			return api.None{}, inventory.ShareHost(ctx, c.Context, c.Tx, in)
+		}),
+		extension.Handle(api.CertificateList, extension.Options{}, listCertificates),
+		// The CA is created on first use, so this query needs a transaction of its own.
+		extension.Handle(api.CertificateCA, extension.Options{LongPoll: true},
+			func(ctx context.Context, c *mc, _ api.None) (api.CertificateCAOut, error) {
+				ca, err := ensureCA(ctx, c.Context, mesh, routeCA)
+				return api.CertificateCAOut{PEM: ca.chain}, err
+			}),
+		extension.Handle(api.CertificatePut, extension.Options{}, supplyCertificate),
+		extension.Handle(api.CertificateRemove, extension.Options{}, removeCertificate),
+		extension.Handle(api.CertificateRenew, extension.Options{}, renewCertificate),
+		extension.Handle(api.CertificateACME, extension.Options{}, configureACME),
+	}
+}
+
+// Settings returns the operators' decisions about routes and certificates.
+func Settings(ctx context.Context, q extension.Queryer) (api.IngressSettings, error) {
+	account, err := readAccount(ctx, q)
+	if err != nil {
+		return api.IngressSettings{}, err
+	}
+	shared, err := inventory.SharedHosts(ctx, q)
+	return api.IngressSettings{ACME: account.settings, SharedHosts: shared}, err
+}
+
+func enqueueSync(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	return c.Work.Enqueue(ctx, tx, workSync, syncKey, time.Time{})
+}

@@ -1,0 +1,83 @@
+package routing
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// expiryWarning is the earliest that mesh doctor reports a certificate that Mesh does not renew.
+const expiryWarning = 30 * 24 * time.Hour
+
+func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+	s, err := readState(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	findings := append(s.failedOrders(), s.expiringCertificates()...)
+	for _, node := range s.ingressNodes(s.isStuck) {
+		findings = append(findings, api.Finding{
+			Check: "ingress.outdated", Severity: extension.SeverityWarning,
+			Message: "the ingress on " + node + " has not confirmed the current routes and certificates",
+			Fix:     "check mesh node show " + node + ", and look for ingress.table in that host's log",
+		})
+	}
+	return findings, nil
+}
+
+func (s *meshState) failedOrders() []api.Finding {
+	var findings []api.Finding
+	for _, host := range s.hosts() {
+		if !s.needsOrder(host) || s.orders[host].failure == "" {
+			continue
+		}
+		severity := extension.SeverityError
+		if s.certificateFor(host).source == api.CertificateFromACME {
+			severity = extension.SeverityWarning
+		}
+		findings = append(findings, api.Finding{
+			Check: "certificate.acme", Severity: severity, Message: s.describeFailedOrder(host),
+			Fix: fmt.Sprintf("check that the CA can reach an ingress at %s on port 80; Mesh retries at %s, or now with: mesh cert renew %[1]s",
+				host, formatTime(s.orders[host].retryAt)),
+		})
+	}
+	return findings
+}
+
+func (s *meshState) describeFailedOrder(host string) string {
+	serving := "a certificate of the mesh's own CA serves instead"
+	if current := s.certificateFor(host); current.source == api.CertificateFromACME {
+		serving = "the old certificate serves until " + formatTime(current.expires)
+	}
+	return fmt.Sprintf("the ACME order for %s failed, and %s: %s", host, serving, s.orders[host].failure)
+}
+
+func (s *meshState) expiringCertificates() []api.Finding {
+	var findings []api.Finding
+	for _, c := range s.listedCertificates() {
+		if s.renews(c) || s.now.Before(c.renewAt) || c.expires.Sub(s.now) > expiryWarning {
+			continue
+		}
+		severity, verb := extension.SeverityWarning, "expires"
+		if s.now.After(c.expires) {
+			severity, verb = extension.SeverityError, "expired"
+		}
+		findings = append(findings, api.Finding{
+			Check: "certificate.ends", Severity: severity, Fix: replacementRemedy(c),
+			Message: fmt.Sprintf("certificate %s %s at %s, and Mesh does not renew it", c.name, verb, formatTime(c.expires)),
+		})
+	}
+	return findings
+}
+
+func replacementRemedy(c certificate) string {
+	if c.source == api.CertificateFromOperator {
+		return fmt.Sprintf("mesh cert put %s --chain FILE --key FILE, or mesh cert rm %[1]s", c.name)
+	}
+	return "turn ACME on for it with mesh cert acme, or supply a certificate with mesh cert put"
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }

@@ -1,0 +1,116 @@
+package routing
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// meshState is a snapshot of everything that determines routing tables and certificate orders, without private keys.
+type meshState struct {
+	now          time.Time
+	routes       []control.MeshRoute // sorted by host and path
+	ingresses    []ingress
+	certificates map[certificateKey]certificate
+	supplied     []certificate // the last to expire comes first
+	account      account
+	orders       map[string]order // by host
+	starting     []string         // hosts whose module was just assigned to a node that has no ingress yet
+	digest       string           // identifies the contents of the routing table
+}
+
+func readState(ctx context.Context, q extension.Queryer) (*meshState, error) {
+	s := &meshState{certificates: map[certificateKey]certificate{}, orders: map[string]order{}}
+	for _, read := range []func(context.Context, extension.Queryer) error{s.readRoutes, s.readIngresses, s.readCertificates, s.readOrders} {
+		if err := read(ctx, q); err != nil {
+			return nil, fmt.Errorf("read routes and certificates: %w", err)
+		}
+	}
+	// The clock is read last, so that a renewal that was just requested is already due.
+	if err := q.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&s.now); err != nil {
+		return nil, fmt.Errorf("read the database's clock: %w", err)
+	}
+	encoded, err := json.Marshal(s.table(nil))
+	s.digest = schema.Digest(encoded)
+	return s, err
+}
+
+func (s *meshState) readRoutes(ctx context.Context, q extension.Queryer) error {
+	rows, err := q.Query(ctx, `
+SELECT module, (array_agg(route ORDER BY removed_in DESC NULLS FIRST, node))[1], array_agg(node ORDER BY node)
+FROM mesh.routes GROUP BY host, path, module ORDER BY host, path, module`)
+	if err != nil {
+		return err
+	}
+	s.routes, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (r control.MeshRoute, err error) {
+		err = row.Scan(&r.Module, &r.Route, &r.Nodes)
+		return r, err
+	})
+	return err
+}
+
+func (s *meshState) hosts() []string {
+	hosts := make([]string, len(s.routes))
+	for i, route := range s.routes {
+		hosts[i] = route.Host
+	}
+	return slices.Compact(hosts)
+}
+
+// certificateFor returns the unexpired certificate to serve for host: a supplied one, or else one from ACME, or else
+// the mesh's own. It returns the zero value if there is none.
+func (s *meshState) certificateFor(host string) certificate {
+	_, parent, _ := strings.Cut(host, ".")
+	for _, c := range s.supplied {
+		if s.now.Before(c.expires) && (slices.Contains(c.hosts, host) || slices.Contains(c.hosts, "*."+parent)) {
+			return c
+		}
+	}
+	for _, source := range []string{api.CertificateFromACME, api.CertificateFromMesh} {
+		if c := s.certificates[certificateKey{source, host}]; s.now.Before(c.expires) {
+			return c
+		}
+	}
+	return certificate{}
+}
+
+// served returns the certificates in use, each with only the hosts for which it was chosen.
+func (s *meshState) served() []certificate {
+	byID := map[string]certificate{}
+	for _, host := range s.hosts() {
+		if c := s.certificateFor(host); c.id != "" {
+			c.hosts = slices.Concat(byID[c.id].hosts, []string{host})
+			byID[c.id] = c
+		}
+	}
+	return slices.SortedFunc(maps.Values(byID), func(a, b certificate) int { return strings.Compare(a.hosts[0], b.hosts[0]) })
+}
+
+// table returns the routing table without a node and version. keys holds private keys by certificate ID.
+func (s *meshState) table(keys map[string]string) control.Table {
+	identity := s.certificates[peerIdentity]
+	table := control.Table{
+		Routes: s.routes, PeerCA: s.certificates[peerCA].chain, Identity: control.Certificate{Chain: identity.chain, Key: keys[identity.id]},
+	}
+	if s.account.settings != nil {
+		table.ACMEThumbprint = s.account.thumbprint
+	}
+	for _, i := range s.ingresses {
+		table.Peers = append(table.Peers, control.Peer{Node: i.node, Address: i.httpsAddress()})
+	}
+	for _, c := range s.served() {
+		table.Certificates = append(table.Certificates, control.Certificate{Hosts: c.hosts, Chain: c.chain, Key: keys[c.id]})
+	}
+	return table
+}
