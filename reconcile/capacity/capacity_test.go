@@ -1,12 +1,14 @@
 package capacity_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -386,4 +388,40 @@ func TestReserveSnapshotsAndValidatesInput(t *testing.T) {
 	if _, err := api.ReservationCreate.Do(t.Context(), m, in); err == nil || !strings.Contains(err.Error(), "end time must be after the start time") {
 		t.Errorf("sub-microsecond period: error = %v, want an invalid end time", err)
 	}
+}
+
+func TestStartTimeAndPrewarmTakeEffectOrAreRefused(t *testing.T) {
+	t.Parallel()
+	var composed atomic.Int32
+	m := newMesh(t, func(s *setup) {
+		s.more = []extension.Extension{{Name: "composer", Reconcilers: []extension.Reconciler{{
+			Name: extension.ComposeKind, ShardBy: extension.ShardNode,
+			Run: func(context.Context, *extension.Run, string) (string, error) {
+				composed.Add(1)
+				return extension.Done, nil
+			},
+		}}}}
+	})
+	m.addNode("n1", 0, nil)
+	m.addNode("n2", 0, nil)
+	m.recordBuild("web", nil)
+	prewarm := func(entry string) api.Pool {
+		return api.Pool{Name: "edge", Policy: map[string]json.RawMessage{api.PolicyPrewarmImages: json.RawMessage(`["` + entry + `"]`)}}
+	}
+	expectAPIError(m, api.PoolPut, prewarm("nginx"), api.CodeNotFound, "no such module")
+	expectAPIError(m, api.PoolPut, prewarm("not an image"), api.CodeInvalidInput, "cannot prewarm")
+	mustCall(m, api.PoolPut, prewarm("web"))
+	m.Settle()
+	composed.Store(0)
+	m.recordBuild("web", nil)
+	expectEqual(t, "nodes recomposed after a build", composed.Load(), 2)
+
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web"})
+	later := api.PlaceIn{Module: "web", Wanted: &api.Wanted{From: m.Now().Add(time.Minute)}}
+	expectAPIError(m, api.PlacementPut, later, api.CodeConflict, "already started")
+	later.Replicas = new(2)
+	mustCall(m, api.PlacementPut, later)
+	expectEqual(t, "replicas before the start time", len(m.assignedNodes("web")), 1)
+	m.advanceClockWithHeartbeats(2 * time.Minute)
+	expectEqual(t, "replicas after the start time", len(m.assignedNodes("web")), 2)
 }

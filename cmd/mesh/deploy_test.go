@@ -1,0 +1,173 @@
+package main
+
+import (
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+)
+
+func TestDeployScaleStopAndRollBackOneModule(t *testing.T) {
+	m := newShopMesh(t)
+	m.run("assign", "other", "--node", "n2").wantExit(exitDone)
+	m.run("deploy", "shopp", "-y").wantExit(exitFailed).wantStderr("there is no module shopp")
+	m.run("stop", "shopp", "-y").wantExit(exitFailed).wantStderr("shopp")
+	m.run("scale", "other", "2", "-y").wantExit(exitFailed).wantStderr("assigned to n2 directly")
+	m.run("deploy", "shop", "--where", "zone=none", "-y").wantExit(exitBlocked).wantStderr("no node fits")
+	m.run("deploy", "shop", "--replicas", "3").wantExit(exitUsage).wantStdout("prepare db on n1", "deploy shop on n3", "shop/run")
+	m.run("status", "shop").wantExit(exitDone).wantStdout("0/0 ready", "no replicas")
+
+	m.change("deploy shop --replicas 3", "n1=1 n2=1 n3=1").wantStdout("succeeded")
+	m.change("deploy shop", "n1=1 n2=1 n3=1").wantStdout("shop is up to date")
+	m.run("status").wantExit(exitDone).wantStdout("3/3", "0/1")
+	m.Hold(shopBuild("2"))
+	m.run("plan", "shop", "--exit-code").wantExit(exitBehind).wantStdout("recreate")
+	m.run("deploy", "shop", "-y", "--detach").wantExit(exitDone)
+	m.change("deploy shop", "n1=2 n2=2 n3=2").wantStdout("shop is up to date")
+	m.change("rollback shop", "n1=1 n2=1 n3=1")
+
+	m.Hold(shopBuild("3"))
+	m.run("scale", "shop", "1", "-y").wantExit(exitDone)
+	m.run("status", "shop").wantExit(exitDone).wantStdout("1/1 ready")
+	m.change("scale shop 4", "n1=1 n2=1 n3=1").wantStdout("no node for 1 of 4 replicas")
+	m.change("stop shop", "")
+	m.run("status", "shop").wantExit(exitDone).wantStdout("shop: stopped, 0/0 ready")
+	m.change("start shop", "n1=1 n2=1 n3=1")
+	m.run("history", "shop").wantExit(exitDone).wantStdout("rollback", "scale to 4", "stop")
+	m.run("history", "n1").wantExit(exitDone).wantStdout("GENERATION")
+	m.run("status", "n1", "--module").wantExit(exitFailed).wantStderr("there is no module n1")
+	if changes := m.takeChanges(); strings.Contains(changes, "other/") {
+		t.Errorf("changes = %s, want none to the unpushed module", changes)
+	}
+	m.change("scale shop 0", "")
+	m.change("push --behind", "")
+	m.change("start shop", "n1=3 n2=3 n3=3")
+	m.run("status", "shop").wantExit(exitDone).wantStdout("degraded, 3/4 ready")
+}
+
+func TestDrainStartsReplacementBeforeRemovingReplica(t *testing.T) {
+	m := newShopMesh(t)
+	m.change("deploy shop --exclude n1,n3", "n2=1")
+	m.run("place", "shop", "--exclude", "n1").wantExit(exitDone)
+	m.Hold(shopBuild("2"))
+	m.takeChanges()
+	m.change("node drain n2", "n3=1")
+	const want = "n1 +db/grant.sql.shop.n3, n3 +shop/run, n2 -shop/run, n1 -db/grant.sql.shop.n2"
+	if got := m.takeChanges(); got != want {
+		t.Errorf("changes = %s, want %s", got, want)
+	}
+	m.change("node uncordon n2", "n3=1")
+
+	m.locked(func() { m.broken = "n2" })
+	for range 2 {
+		m.run("node", "drain", "n3", "-y", "--timeout=30s").wantExit(exitPartly).wantStderr("exited with code 1", "mesh node drain n3 resumes")
+		if got := m.versions(); got != "n3=1" {
+			t.Fatalf("versions after a failed drain = %q, want n3=1", got)
+		}
+	}
+	m.locked(func() { m.broken = "" })
+	m.change("node drain n3", "n2=1")
+
+	m.change("node drain n2", "") // no other node is left
+	m.change("node uncordon n2", "n2=1")
+}
+
+func TestHealDeploysRunningVersionAndCleansUpReturningNode(t *testing.T) {
+	m := newShopMesh(t)
+	m.change("deploy shop --exclude n1,n3 --heal", "n2=1")
+	m.run("place", "shop", "--exclude", "n1").wantExit(exitDone)
+	m.Hold(shopBuild("2"))
+	m.run("assign", "other", "--node", "n1", "--node", "n2", "--node", "n3").wantExit(exitDone)
+	m.run("assign", "shop", "--node", "n1").wantExit(exitDone)
+
+	m.locked(func() { m.off = "n2" })
+	m.execSQL(`
+UPDATE mesh.reports SET received_at = now() - CASE node WHEN 'n2' THEN interval '40 s' ELSE '0' END;
+UPDATE mesh.node_health SET resumed_at = NULL, heard = now() - CASE node WHEN 'n2' THEN interval '40 s' ELSE '0' END`)
+	var powerOn func()
+	reconciletest.Until(t, "the removal is sent to n2", func() bool { m.locked(func() { powerOn = m.missed }); return powerOn != nil })
+	m.run("status", "shop").wantExit(exitDone).wantStdout("1/2 ready", "unreachable", "heal policy: on")
+	m.locked(func() { m.off = "" })
+	powerOn()
+	if got, changes := m.versions(), m.takeChanges(); got != "n3=1" || strings.Contains(changes, "other/") {
+		t.Errorf("versions = %q after %s, want n3=1 and no change to the unpushed module", got, changes)
+	}
+}
+
+func TestDeployBuildsUnpolledCommitAndPrintsFailedJobLog(t *testing.T) {
+	t.Parallel()
+	always := func(document any) func(int) (int, any) {
+		return func(int) (int, any) { return http.StatusOK, document }
+	}
+	shop := api.ModuleStatus{Module: "shop", Repository: repository, State: "ok"}
+	builds := []api.Build{{ID: "b", Module: "shop", State: "built", Ended: time.Now()}}
+	steps := []api.ReleaseStep{{Kind: api.StepJob, Node: "n1", Job: "shop/migrate", State: api.StepFailed, Run: "r"}}
+	m := stubController(t, map[string]func(int) (int, any){
+		api.ReleaseList.Path():    always(api.ReleaseListOut{}),
+		api.AssignmentList.Path(): always(api.AssignmentListOut{Assignments: []api.Assignment{{Module: "shop", Node: "n1"}}}),
+		api.ModuleList.Path():     func(int) (int, any) { return http.StatusOK, api.ModuleListOut{Modules: []api.ModuleStatus{shop}} },
+		api.RepositoryList.Path(): func(int) (int, any) {
+			return http.StatusOK, api.RepositoryListOut{Repositories: []api.Repository{{URL: repository, State: "ok", LastChecked: time.Now()}}}
+		},
+		api.RepositoryRefresh.Path(): func(int) (int, any) {
+			shop.State, shop.Reasons = "behind", []api.Reason{{Message: "source changed"}}
+			return http.StatusOK, api.None{}
+		},
+		api.ModuleBehind.Path():   always(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}}),
+		api.ModuleGraph.Path():    always(api.GraphOut{}),
+		api.BuildRequest.Path():   always(api.BuildRequestOut{Builds: builds, Consumers: 1}),
+		api.BuildWatch.Path():     always(api.BuildWatchOut{Builds: builds}),
+		api.ReleasePreview.Path(): always(api.ReleasePlan{Module: "shop", Steps: steps}),
+		api.ReleaseStart.Path():   always(api.Release{ID: 7, Module: "shop", State: api.ReleaseQueued}),
+		api.ReleaseWatch.Path(): func(call int) (int, any) {
+			if call == 1 {
+				return 0, nil // the controller restarts
+			}
+			return http.StatusOK, api.Release{ID: 7, Module: "shop", State: api.ReleaseFailed, Steps: steps}
+		},
+		api.JobLog.Path(): always(api.JobLogOut{Text: "relation orders does not exist\n"}),
+	})
+	r := m.run("deploy", "shop", "-y", "-o", "json").wantExit(exitPartly).wantStderr("built     shop", "| relation orders does not exist")
+	if got := decodeOutput[api.Release](r).State; got != api.ReleaseFailed {
+		t.Errorf("state = %q, want failed", got)
+	}
+}
+
+func TestUnbuiltDependencies(t *testing.T) {
+	t.Parallel()
+	unbuilt := api.ModuleStatus{State: "behind"}
+	modules := map[string]api.ModuleStatus{
+		"postgres": unbuilt, "network": unbuilt, "mail": unbuilt, "redis": unbuilt, "valkey": unbuilt,
+		"postgres-staging": {State: "behind", Environment: "staging"},
+		"ingress":          {State: "behind", Digest: "old", Nodes: []string{"n1"}},
+	}
+	got := unbuiltDependencies("shop", []api.GraphEdge{
+		{Module: "shop", Providers: []string{"postgres", "postgres-staging"}},
+		{Module: "shop", Providers: []string{"ingress"}},
+		{Module: "shop", Providers: []string{"mail"}, Optional: true},
+		{Module: "shop", Providers: []string{"redis", "valkey"}},
+		{Module: "postgres", Providers: []string{"network"}},
+		{Module: "network", Providers: []string{"postgres"}},
+	}, modules)
+	if want := []string{"postgres", "network"}; !slices.Equal(got, want) {
+		t.Errorf("dependencies = %v, want %v", got, want)
+	}
+}
+
+func TestConnectionTimeoutExitsUnreachable(t *testing.T) {
+	t.Parallel()
+	mute, err := net.Listen("tcp", "127.0.0.1:0") // never accepts, so the TLS handshake hangs
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mute.Close()
+	m := stubController(t, nil)
+	m.file.URL = "https://" + mute.Addr().String()
+	m.saveContext(m.file)
+	m.run("status", "--timeout", "1s").wantExit(exitUnreachable).wantStderr("cannot reach the controller at " + m.file.URL)
+}
