@@ -33,6 +33,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports"},
 	{"reconcile/dispatch", "declarations nodes reports"},
 	{"reconcile/internal/routing", "assignments declarations nodes reports routes"},
+	{"reconcile/internal/jobs", "commands cordoned_nodes declarations node_state nodes reports"},
 	{"reconcile/registries", "nodes registries"},
 	{"reconcile/state", "nodes"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
