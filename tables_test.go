@@ -38,6 +38,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/state", "nodes"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
 	{"reconcile/internal/status", "declarations reports"},
+	{"reconcile/internal/environments", "assignments declarations manifests nodes suspended_modules catalogue.repositories catalogue.sources"},
 	{"reconcile", "declarations"},
 	{"reconcile/simulator", "work"},
 	{"bench/queue", "work"},

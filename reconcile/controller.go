@@ -29,6 +29,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/fleet"
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/environments"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/status"
@@ -124,7 +125,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	return extension.New(extension.Config{
 		Store: c.pool, Log: c.log, ID: id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
-			events.New(events.Config{}), fleet.New(0), rollout.Extension(), audit.New(config.DeclarationKey),
+			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),

@@ -77,7 +77,7 @@ func (a *app) rootCommand() *cobra.Command {
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.tenantCommand(), a.quotaCommand())
 	add("machines", a.nodeCommand(), a.poolCommand())
-	add("modules", a.moduleCommand(), a.repoCommand(), a.schemaCommand())
+	add("modules", a.moduleCommand(), a.repoCommand(), a.envCommand(), a.schemaCommand())
 	root.AddCommand(a.versionCommand())
 	root.InitDefaultCompletionCmd()
 	a.treatArgErrorsAsUsageErrors(root)

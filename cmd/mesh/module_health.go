@@ -18,7 +18,7 @@ var nodePortPattern = regexp.MustCompile(`^(?:https?://)?(?:\$\{node\.address\}|
 func healthPortWarnings(resources []schema.Resource) []string {
 	var warnings []string
 	for _, r := range resources {
-		if r.Health == nil || len(r.Ports) == 0 {
+		if r.Health == nil || len(r.Ports) == 0 || slices.ContainsFunc(r.Ports, func(p schema.Port) bool { return p.HostSetting != "" }) {
 			continue
 		}
 		match := nodePortPattern.FindStringSubmatch(cmp.Or(r.Health.TCP, r.Health.HTTP))

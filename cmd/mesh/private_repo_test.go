@@ -45,9 +45,14 @@ type pipelineFixture struct {
 }
 
 func newPipelineFixture(t *testing.T) *pipelineFixture {
-	p := &pipelineFixture{mesh: newMesh(t), store: registrytest.Start(t), output: &testenv.Buffer{},
-		repo: testenv.Git(t), builders: map[string]*reconciletest.Machine{}}
+	p := newPipelineOn(newMesh(t), registrytest.Start(t))
 	p.commit("first")
+	return p
+}
+
+// newPipelineOn returns a fixture with an empty repository for an existing mesh.
+func newPipelineOn(m *mesh, store *registrytest.Registry) *pipelineFixture {
+	p := &pipelineFixture{mesh: m, store: store, output: &testenv.Buffer{}, repo: testenv.Git(m.t), builders: map[string]*reconciletest.Machine{}}
 	p.Hold(builtResult("builder", "1", func(m *schema.Manifest) {
 		m.OwnSecrets = map[string]schema.OwnSecret{
 			"broker": {Path: "/etc/mesh/builder/secrets/broker.json", Given: true},
@@ -152,12 +157,16 @@ func (p *pipelineFixture) startBuilder(node string) (stop func()) {
 		Open: func(url string, sealed schema.Sealed) ([]byte, error) {
 			return pki.OpenRepository(key, pki.RepositoryCredential, url, sealed)
 		},
+		OpenAccess: func(url string, sealed schema.Sealed) ([]byte, error) {
+			return pki.OpenRepository(key, pki.BuildAccess, url, sealed)
+		},
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	if err := b.Start(ctx); err != nil {
 		p.t.Fatal(err)
 	}
-	conn := bus.Dial(ctx, bus.Config{URL: broker.URL, Fingerprints: []string{broker.Fingerprint}, Name: node, Log: p.log()})
+	conn := bus.Dial(ctx, bus.Config{URL: broker.URL, Fingerprints: []string{broker.Fingerprint},
+		Name: bus.WithFeatures(node, bus.FeatureApplications), Log: p.log()})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -88,6 +88,7 @@ func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before
 				waiting = waiting || r.State != api.RepositorySuspended && r.LastChecked.Equal(old.LastChecked)
 			}
 		}
+		waiting = waiting || environmentsPending(ctx, client, refreshed)
 		if !waiting || behind.Catalogue.State != api.CatalogueOK || time.Now().After(deadline) {
 			return refreshed, nil
 		}

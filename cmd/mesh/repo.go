@@ -15,21 +15,6 @@ import (
 
 func (a *app) repoCommand() *cobra.Command {
 	command := &cobra.Command{Use: "repo", Short: "Manage the git repositories that the catalogue watches"}
-	in := api.RepositoryAddIn{}
-	add := &cobra.Command{
-		Use:     "add URL [--ref REF] [--watch DIR] [--state]",
-		Short:   "Watch a git repository for modules and new commits",
-		Example: "  mesh repo add https://git.example.org/shop.git --ref main",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			in.URL = args[0]
-			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.addRepository(ctx, client, in) })
-		},
-	}
-	add.Flags().StringVar(&in.Ref, "ref", "", "branch, tag or full git ref to watch (default: the remote's HEAD)")
-	add.Flags().StringVar(&in.Watch, "watch", "",
-		"path of this bare repository on the catalogue's machine; the catalogue watches its files to detect commits immediately")
-	add.Flags().BoolVar(&in.Decides, "state", false, "use the repository's mesh.json as the mesh's desired configuration (see 'mesh repo state')")
 	list := &cobra.Command{
 		Use:     "ls",
 		Short:   "List repositories and their state",
@@ -66,8 +51,8 @@ func (a *app) repoCommand() *cobra.Command {
 			})
 		},
 	}
-	command.AddCommand(add, list, show, remove, a.repoRefreshCommand(), a.repoCredentialCommand(), a.repoSecretCommand(),
-		a.repoHookCommand(), a.repoStateCommand(), a.repoSuspendCommand(true), a.repoSuspendCommand(false))
+	command.AddCommand(a.repoAddCommand(), list, show, remove, a.repoRefreshCommand(), a.repoCredentialCommand(), a.repoSecretCommand(),
+		a.repoAutoCommand(), a.repoHookCommand(), a.repoStateCommand(), a.repoSuspendCommand(true), a.repoSuspendCommand(false))
 	return command
 }
 
@@ -116,6 +101,7 @@ func (a *app) confirmRefChange(ctx context.Context, client *apiclient.Client, in
 	from, to := cmp.Or(watched.Ref, head), cmp.Or(in.Ref, head)
 	fmt.Fprintf(a.stderr, "%s is already watched; this switches it from %s to %s\n", in.URL, from, to)
 	fmt.Fprintf(a.stderr, "its %s will be built from %s; nodes change at the next push after that\n", pluralize(watched.Modules, "module"), to)
+	fmt.Fprintln(a.stderr, "hint: to run both, add --env NAME")
 	return a.confirm(ctx, "switch to "+to+"?")
 }
 
@@ -140,6 +126,9 @@ func (a *app) showRepository(cmd *cobra.Command, url string) error {
 			a.printRepositories([]api.Repository{repository})
 			if repository.Credential != nil {
 				fmt.Fprintf(a.stdout, "credential: %s, set %s\n", repository.Credential.Kind, timeAgo(repository.Credential.Given))
+			}
+			if repository.Auto != "" {
+				fmt.Fprintln(a.stdout, "new commits are "+autoEffects[repository.Auto])
 			}
 			if hook := repository.Hook; hook != nil {
 				fmt.Fprintf(a.stdout, "has a webhook, created %s\n", timeAgo(hook.Given))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 
 func (a *app) repoSecretCommand() *cobra.Command {
 	command := &cobra.Command{Use: "secret", Short: "Manage the secrets that a repository's builds can use"}
+	var environment string
 	remove := &cobra.Command{
 		Use:     "rm URL NAME",
 		Short:   "Revoke a secret, so that the repository's builds can no longer use it",
@@ -18,13 +20,15 @@ func (a *app) repoSecretCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if _, err := api.BuildSecretRemove.Do(ctx, client, api.BuildSecretRef{URL: args[0], Name: args[1]}); err != nil {
+				in := api.BuildSecretRef{URL: args[0], Name: args[1], Environment: environment}
+				if _, err := api.BuildSecretRemove.Do(ctx, client, in); err != nil {
 					return err
 				}
-				return a.printDone("removed build secret %s of %s", args[1], args[0])
+				return a.printDone("removed build secret %s of %s", args[1], cmp.Or(environment, args[0]))
 			})
 		},
 	}
+	remove.Flags().StringVar(&environment, "env", "", "revoke the secret of this environment, or of 'previews'")
 	list := &cobra.Command{
 		Use:     "ls URL",
 		Short:   "List a repository's build secrets, without their values",
@@ -34,9 +38,9 @@ func (a *app) repoSecretCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.BuildSecretList, api.RepositoryRef{URL: args[0]}, func(out api.BuildSecretsOut) {
 				var rows [][]string
 				for _, secret := range out.Secrets {
-					rows = append(rows, []string{secret.Name, timeAgo(secret.Set), secret.SetBy})
+					rows = append(rows, []string{secret.Name, timeAgo(secret.Set), secret.SetBy, orDash(secret.Environment)})
 				}
-				printTable(a.stdout, "no build secrets", []string{"SECRET", "SET", "BY"}, rows)
+				printTable(a.stdout, "no build secrets", []string{"SECRET", "SET", "BY", "ENVIRONMENT"}, rows)
 			})
 		},
 	}
@@ -45,7 +49,7 @@ func (a *app) repoSecretCommand() *cobra.Command {
 }
 
 func (a *app) repoSecretSetCommand() *cobra.Command {
-	var file string
+	var file, environment string
 	command := &cobra.Command{
 		Use:     "set URL NAME [--file FILE]",
 		Short:   "Grant a repository's builds access to a secret, whose value is read from standard input or a file",
@@ -57,13 +61,15 @@ func (a *app) repoSecretSetCommand() *cobra.Command {
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if _, err := api.BuildSecretSet.Do(ctx, client, api.BuildSecretIn{URL: args[0], Name: args[1], Value: value}); err != nil {
+				in := api.BuildSecretIn{URL: args[0], Name: args[1], Value: value, Environment: environment}
+				if _, err := api.BuildSecretSet.Do(ctx, client, in); err != nil {
 					return err
 				}
-				return a.printDone("builds of %s can use secret %s", args[0], args[1])
+				return a.printDone("builds of %s can use secret %s", cmp.Or(environment, args[0]), args[1])
 			})
 		},
 	}
+	command.Flags().StringVar(&environment, "env", "", "grant the secret to this environment, or to 'previews', instead of production")
 	command.Flags().StringVar(&file, "file", "", "read the secret's value from this file instead of standard input")
 	return command
 }

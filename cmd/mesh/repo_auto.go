@@ -1,0 +1,44 @@
+package main
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// autoEffects describes what each policy does with new commits.
+var autoEffects = map[string]string{
+	api.AutoOff:    "neither built nor deployed automatically",
+	api.AutoBuild:  "built automatically",
+	api.AutoDeploy: "built automatically, and released for modules that are already deployed and for their previews",
+}
+
+func (a *app) repoAutoCommand() *cobra.Command {
+	var in api.RepositoryAutoIn
+	command := &cobra.Command{
+		Use:   "auto URL build|deploy|off [--env NAME]",
+		Short: "Build or deploy a repository's new commits automatically, starting with the current one",
+		Example: "  mesh repo auto https://git.example.org/shop.git build\n" +
+			"  mesh repo auto https://git.example.org/shop.git deploy --env previews",
+		Args: cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in.URL, in.Mode = args[0], args[1]
+			if autoEffects[in.Mode] == "" {
+				return usageError("unknown policy %q: use build, deploy or off", in.Mode)
+			}
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if _, err := api.RepositoryAuto.Do(ctx, client, in); err != nil {
+					return err
+				}
+				return a.printDone("new commits of %s are %s", cmp.Or(in.Environment, in.URL), autoEffects[in.Mode])
+			})
+		},
+	}
+	command.Flags().StringVar(&in.Environment, "env", "",
+		"set the policy of this environment, or of 'previews'; by default they follow the repository's")
+	return command
+}

@@ -1,0 +1,146 @@
+package environments
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// source is a module whose repository or environment has a policy for new commits.
+type source struct {
+	Module, Environment string
+	Mode                string
+	Commit              string // the last commit that changed the module
+	Allow               []string
+	Active              bool // valid and not suspended
+	Built               bool
+	Place               bool // it is a preview of a module that is assigned in production
+}
+
+const sourcesSQL = `
+SELECT s.module, r.environment, effective.mode, s.commit, policy.allow,
+  s.state = 'ok' AND NOT r.suspended AND s.module NOT IN (SELECT module FROM mesh.suspended_modules),
+  EXISTS (SELECT FROM mesh.manifests m WHERE m.module = s.module AND m.document->'source'->>'tree' = s.tree
+    AND coalesce(m.document->'source'->>'environment', '') = r.environment),
+  r.rule_id IS NOT NULL AND EXISTS (SELECT FROM catalogue.sources original JOIN mesh.assignments USING (module)
+    WHERE original.repository_id = r.parent_id AND original.holder AND original.module || '-' || r.environment = s.module)
+FROM catalogue.repositories r
+JOIN catalogue.repositories policy ON policy.id = coalesce(r.rule_id, r.id)
+LEFT JOIN catalogue.repositories parent ON parent.id = r.parent_id
+CROSS JOIN LATERAL (SELECT coalesce(nullif(policy.auto, ''), parent.auto) AS mode) effective
+JOIN catalogue.sources s ON s.repository_id = r.id AND s.holder
+WHERE NOT r.removed AND effective.mode IN ('build', 'deploy') ORDER BY r.rule_id NULLS FIRST, s.module`
+
+// loadSources also reports whether any policy is set, even if it covers no module yet.
+func loadSources(ctx context.Context, q extension.Queryer) (sources []source, hasPolicy bool, _ error) {
+	if supported, err := inventory.SupportsEnvironments(ctx, q); err != nil || !supported {
+		return nil, false, err
+	}
+	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM catalogue.repositories WHERE auto IN ('build', 'deploy'))`).Scan(&hasPolicy)
+	if err != nil || !hasPolicy {
+		return nil, false, err
+	}
+	rows, err := q.Query(ctx, sourcesSQL)
+	if err != nil {
+		return nil, false, fmt.Errorf("list modules with a policy for new commits: %w", err)
+	}
+	sources, err = pgx.CollectRows(rows, pgx.RowToStructByPos[source])
+	return sources, true, err
+}
+
+// applyPolicies starts one build and one release for each new commit of a module. It repeats neither if it fails
+// after starting, or if an operator rolls it back.
+func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, error) {
+	sources, hasPolicy, err := loadSources(ctx, run.Store)
+	if err != nil {
+		return "", err
+	}
+	tried, err := loadAttempts(ctx, run)
+	if err != nil {
+		return "", err
+	}
+	modes := map[string]string{}
+	for _, s := range sources {
+		modes[s.Module] = s.Mode
+		if err := applyPolicy(ctx, tried, s); err != nil {
+			return "", err
+		}
+	}
+	err = tried.forget(ctx, func(t task) bool {
+		return t.action == actionBuild && modes[t.module] == "" || t.action == actionDeploy && modes[t.module] != api.AutoDeploy
+	})
+	if err != nil || !hasPolicy {
+		return extension.Done, err
+	}
+	return extension.SyncAgain, nil
+}
+
+func applyPolicy(ctx context.Context, tried attempts, s source) (err error) {
+	switch {
+	case !s.Active:
+	case !s.Built:
+		// A build that was refused can succeed with other permissions.
+		_, err = tried.try(ctx, task{s.Module, actionBuild}, s.Commit+" "+strings.Join(s.Allow, " "), func() error {
+			_, err := api.BuildRequest.Do(ctx, tried.run.API, api.BuildRequestIn{Modules: []string{s.Module}})
+			return err
+		})
+	case s.Mode == api.AutoDeploy:
+		_, err = tried.try(ctx, task{s.Module, actionDeploy}, s.Commit, func() error { return deploy(ctx, tried.run, s) })
+	}
+	return err
+}
+
+// deploy releases a module where it already runs. Except for previews, the first deploy is an operator's decision.
+func deploy(ctx context.Context, run *extension.Run, s source) error {
+	assignments, err := inventory.AssignmentsTo(ctx, run.Store, s.Module)
+	if err != nil {
+		return err
+	}
+	pushed, err := isPushed(ctx, run.Store, s.Module)
+	if err != nil || !s.Place && (!pushed || len(assignments) == 0) {
+		return err
+	}
+	in := api.ReleaseIn{Module: s.Module, Reason: "new commit " + api.Short(s.Commit)}
+	if len(assignments) == 0 {
+		in.Place = &api.PlaceIn{Module: s.Module}
+		if err := run.Tx(ctx, func(tx pgx.Tx) error { return mirrorShares(ctx, run.Context, tx, s) }); err != nil {
+			return err
+		}
+	}
+	_, err = api.ReleaseStart.Do(ctx, run.API, in)
+	return err
+}
+
+// mirrorShares makes two modules of a preview share a database if their originals do.
+func mirrorShares(ctx context.Context, c *extension.Context, tx pgx.Tx, s source) error {
+	shares, err := inventory.Shares(ctx, tx)
+	if err != nil {
+		return err
+	}
+	environments, err := inventory.EnvironmentsByModule(ctx, tx)
+	if err != nil {
+		return err
+	}
+	suffix, mirrored := "-"+s.Environment, map[string]string{}
+	for provision, owner := range shares[strings.TrimSuffix(s.Module, suffix)] {
+		if e, exists := environments[owner+suffix]; exists && e.ID == environments[s.Module].ID {
+			mirrored[provision] = owner + suffix
+		}
+	}
+	return inventory.SetShares(ctx, c, tx, s.Module, mirrored)
+}
+
+// isPushed reports whether the last declaration of any node contains the module.
+func isPushed(ctx context.Context, q extension.Queryer, module string) (pushed bool, err error) {
+	err = q.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.nodes n WHERE (
+  SELECT d.body->'modules' ? $1 FROM mesh.declarations d WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1))`,
+		module).Scan(&pushed)
+	return pushed, err
+}

@@ -1,0 +1,176 @@
+package environments
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+)
+
+// cleanUp removes the modules of removed environments from all nodes, and deletes their data when that is due.
+func cleanUp(ctx context.Context, run *extension.Run, _ string) (string, error) {
+	all, err := inventory.Environments(ctx, run.Store)
+	if err != nil || len(all) == 0 {
+		return extension.Done, err
+	}
+	tried, err := loadAttempts(ctx, run)
+	if err != nil {
+		return "", err
+	}
+	var removed []string
+	for _, e := range all {
+		if !e.Removed {
+			continue
+		}
+		removed = append(removed, e.Modules...)
+		if err := cleanUpEnvironment(ctx, tried, e); err != nil {
+			return "", fmt.Errorf("remove environment %s of %s: %w", e.Name, e.URL, err)
+		}
+	}
+	if err := tried.forget(ctx, func(t task) bool { return t.action == actionRemove && !slices.Contains(removed, t.module) }); err != nil {
+		return "", err
+	}
+	return extension.SyncAgain, nil
+}
+
+func cleanUpEnvironment(ctx context.Context, tried attempts, e api.Environment) error {
+	run := tried.run
+	done, err := tryEachModule(ctx, tried, e, actionRemove, removeModule)
+	if err != nil || !done || e.DeleteAfter == nil || e.DeleteAfter.After(run.Clock.Now()) {
+		return err
+	}
+	var deleting bool // false if the branch has just returned
+	err = run.Tx(ctx, func(tx pgx.Tx) error {
+		return tx.QueryRow(ctx, `SELECT catalogue.request_start_deleting_environment($1)`, e.ID).Scan(&deleting)
+	})
+	if err != nil || !deleting {
+		return err
+	}
+	if done, err = tryEachModule(ctx, tried, e, actionDelete, deleteData); err != nil || !done {
+		return err
+	}
+	return run.Tx(ctx, func(tx pgx.Tx) error { return forgetEnvironment(ctx, run.Context, tx, e) })
+}
+
+type moduleAction func(ctx context.Context, run *extension.Run, module string) error
+
+// tryEachModule reports whether the action is done for all of the environment's modules.
+func tryEachModule(ctx context.Context, tried attempts, e api.Environment, action string, do moduleAction) (bool, error) {
+	all := true
+	for _, module := range e.Modules {
+		done, err := tried.try(ctx, task{module, action}, "", func() error { return do(ctx, tried.run, module) })
+		if err != nil {
+			return false, err
+		}
+		all = all && done
+	}
+	return all, nil
+}
+
+// removeModule unassigns a module and releases that change alone. It returns an error until no declaration has the module.
+func removeModule(ctx context.Context, run *extension.Run, module string) error {
+	if err := unassign(ctx, run, module); err != nil {
+		return err
+	}
+	active, err := api.ReleaseList.Do(ctx, run.API, api.ReleaseListIn{Module: module, Active: true})
+	if err != nil {
+		return err
+	}
+	if len(active.Releases) > 0 {
+		return fmt.Errorf("release %d has not finished", active.Releases[0].ID)
+	}
+	if pushed, err := isPushed(ctx, run.Store, module); err != nil || !pushed {
+		return err
+	}
+	_, err = api.ReleaseStart.Do(ctx, run.API, api.ReleaseIn{Module: module, Kind: api.ReleaseScale, Reason: "its environment was removed"})
+	if err != nil {
+		return err
+	}
+	return errors.New("it is still deployed; see mesh history " + module)
+}
+
+// unassign ends a module's placements and manual assignments.
+func unassign(ctx context.Context, run *extension.Run, module string) error {
+	placed, err := api.ReservationList.Do(ctx, run.API, api.ReservationListIn{Module: module})
+	if err != nil {
+		return err
+	}
+	for _, reservation := range placed.Reservations {
+		if _, err := api.ReservationRelease.Do(ctx, run.API, api.ReservationRef{ID: reservation.ID}); err != nil {
+			return err
+		}
+	}
+	return run.Tx(ctx, func(tx pgx.Tx) error {
+		// If the branch returns, even with the same commit, it must be deployed again.
+		if _, err := tx.Exec(ctx, `DELETE FROM mesh.automatic_attempts WHERE module = $1 AND action = $2`, module, actionDeploy); err != nil {
+			return err
+		}
+		assignments, err := inventory.AssignmentsTo(ctx, tx, module)
+		if err != nil || len(assignments) == 0 {
+			return err
+		}
+		var removals []api.UnassignIn
+		for _, a := range assignments {
+			removals = append(removals, api.UnassignIn{Module: module, Node: a.Node})
+		}
+		_, err = inventory.ChangeAssignments(ctx, run.Context, tx, nil, removals)
+		return err
+	})
+}
+
+// deleteData deletes a module's volumes, databases and secrets. It returns an error until the nodes report no volume.
+func deleteData(ctx context.Context, run *extension.Run, module string) error {
+	// A name that the environment never built has no data from it.
+	manifests, err := inventory.Manifests(ctx, run.Store)
+	if _, built := manifests[module]; err != nil || !built {
+		return err
+	}
+	if err := removeModule(ctx, run, module); err != nil { // it may have been assigned again since
+		return err
+	}
+	volumes, err := inventory.Volumes(ctx, run.Store, api.VolumeListIn{Module: module})
+	if err != nil {
+		return err
+	}
+	for _, v := range volumes {
+		if _, err := api.VolumeRemove.Do(ctx, run.API, api.VolumeRemoveIn{Module: module, Name: v.Name, Node: v.Node}); err != nil {
+			return err
+		}
+	}
+	if len(volumes) > 0 {
+		return fmt.Errorf("node %s still has its volume %s", volumes[0].Node, volumes[0].Name)
+	}
+	if _, err := api.DatabaseDrop.Do(ctx, run.API, api.DatabaseDropIn{Module: module}); err != nil {
+		return err
+	}
+	return run.Tx(ctx, func(tx pgx.Tx) error { return secrets.DeleteModule(ctx, tx, module) })
+}
+
+// forgetEnvironment deletes the records of an environment whose data is gone, which frees its names.
+func forgetEnvironment(ctx context.Context, c *extension.Context, tx pgx.Tx, e api.Environment) error {
+	for _, module := range e.Modules {
+		err := errors.Join(inventory.SetStopped(ctx, c, tx, module, false), inventory.ForgetManifest(ctx, tx, module),
+			builds.ForgetBuilds(ctx, tx, module))
+		if err != nil {
+			return err
+		}
+	}
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.automatic_attempts WHERE module = ANY($1)`, e.Modules); err != nil {
+		return err
+	}
+	if _, err := tx.Exec(ctx, `SELECT catalogue.request_forget_environment($1)`, e.ID); err != nil {
+		return err
+	}
+	return c.Events.Publish(ctx, tx, extension.Event{
+		Type: "environment.deleted", Subject: extension.Resource{Type: "repository", ID: e.URL},
+		Data: map[string]any{"environment": e.Name, "modules": e.Modules},
+	})
+}
