@@ -25,6 +25,8 @@ func main() {
 		time.Sleep(50 * time.Millisecond)
 		fmt.Println("words before the end")
 		os.Exit(3)
+	case "web": // web BEHAVIOUR: see serveWeb
+		go serveWeb(os.Args[2])
 	case "stubborn": // ignores SIGTERM
 		signal.Ignore(syscall.SIGTERM)
 		time.Sleep(time.Hour)

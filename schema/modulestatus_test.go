@@ -1,0 +1,29 @@
+package schema
+
+import "testing"
+
+func TestModuleOutcomeOfAnOlderHost(t *testing.T) {
+	resources := []ResourceStatus{{ID: "web/c", Phase: "running"}, {ID: "db/c", Phase: "failed", Message: "exited"}}
+	for name, c := range map[string]struct {
+		report Report
+		want   string
+	}{
+		"not seen":           {Report{Seen: 1, Applied: 1, Outcome: "applied"}, ""},
+		"in progress":        {Report{Seen: 2, Applied: 1}, ""},
+		"later generation":   {Report{Seen: 3, Applied: 3, Outcome: "applied"}, "applied"},
+		"refused":            {Report{Seen: 1, Refused: 2, Outcome: "refused"}, "refused"},
+		"own failure":        {Report{Seen: 2, Outcome: "rolled-back", Cause: "web/c: exited"}, "rolled-back"},
+		"another's failure":  {Report{Seen: 2, Outcome: "failed", Cause: "db/c: exited"}, "applied"},
+		"the node's failure": {Report{Seen: 2, Outcome: "failed", Cause: "disk full"}, "failed"},
+	} {
+		c.report.Resources = resources
+		if got, _ := c.report.ModuleOutcome("web", 2); got != c.want {
+			t.Errorf("%s: outcome = %q, want %q", name, got, c.want)
+		}
+	}
+	for module, want := range map[string]bool{"web": true, "db": false, "absent": false} {
+		if got := (Report{Resources: resources}).ModuleReady(module); got != want {
+			t.Errorf("ModuleReady(%s) = %t, want %t", module, got, want)
+		}
+	}
+}
