@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -23,13 +24,20 @@ type grant struct {
 	Password  string            `json:"password"`
 	Database  string            `json:"database"`
 	Wishes    map[string]string `json:"wishes"`
+	Owner     string            `json:"owner"`  // the module that a shared database belongs to
+	Create    string            `json:"create"` // "first", "always" or "never"; see checkMayCreate
+
+	file requestFile
 }
 
-// roleLabel returns a label that marks the grant's PostgreSQL role as managed by this provisioner. The label
-// is stored at the start of the role's COMMENT.
-func (g grant) roleLabel() string { return labelPrefix + g.Consumer + " on " + g.Node }
+func (g grant) shared() bool { return g.Owner != "" }
 
-const labelPrefix = "mesh grant of "
+func (g grant) label() label {
+	if g.shared() {
+		return label{sharedLogin, g.Consumer, g.Node, g.Database}
+	}
+	return label{perNodeRole, g.Consumer, g.Node, g.User}
+}
 
 // identifier matches valid role and database names. PostgreSQL truncates names longer than 63 bytes, so
 // longer ones could collide.
@@ -55,7 +63,7 @@ func readGrants(directory string) (grants []grant, unreadable []string, err erro
 		}
 		if err != nil {
 			problems = append(problems, fmt.Errorf("read grant file %s: %w", name, err))
-			unreadable = append(unreadable, strings.TrimSuffix(name, ".json"))
+			unreadable = append(unreadable, name)
 			continue
 		}
 		byUser[g.User] = name
@@ -78,6 +86,7 @@ func readGrant(path string) (grant, error) {
 	if _, err := decoder.Token(); err != io.EOF {
 		return g, errors.New("unexpected data after the grant's JSON object")
 	}
+	g.file = newRequestFile(path, text)
 	if g.Database == "" {
 		g.Database = g.User
 	}
@@ -90,10 +99,10 @@ func readGrant(path string) (grant, error) {
 		return g, errors.New("the grant's password must be printable ASCII")
 	case !identifier.MatchString(g.User) || !identifier.MatchString(g.Database):
 		return g, fmt.Errorf("user %q and database %q must be valid identifiers of at most 63 characters", g.User, g.Database)
-	case strings.HasPrefix(g.User, "pg_") || strings.HasPrefix(g.Database, "template") || g.Database == "postgres":
+	case strings.HasPrefix(g.User, "pg_") || slices.Contains([]string{"postgres", "template0", "template1"}, g.Database):
 		return g, fmt.Errorf("user %q or database %q is reserved by PostgreSQL", g.User, g.Database)
-	case filepath.Base(path) != g.Consumer+"."+g.Node+".json":
-		return g, fmt.Errorf("file name does not match the grant's consumer %s and node %s: expected CONSUMER.NODE.json", g.Consumer, g.Node)
+	case !strings.HasPrefix(filepath.Base(path), g.Consumer+"."+g.Node+"."):
+		return g, fmt.Errorf("file name does not match the grant's consumer %s and node %s: expected CONSUMER.NODE[.SERIAL].json", g.Consumer, g.Node)
 	}
 	return g, nil
 }

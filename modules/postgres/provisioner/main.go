@@ -1,12 +1,14 @@
 // Command provisioner creates a PostgreSQL role and database for each module that Mesh grants access.
 //
-// Mesh writes one file per consumer to the grants directory, and removes it when the consumer is
-// unassigned. Each pass reconciles the server with that directory:
+// Mesh writes one file per login to the grants directory, and removes it when the login is no longer
+// used. Each pass reconciles the server with that directory:
 //
-//   - For each grant, the role exists, can log in and has the grant's password. It owns the grant's
-//     database, to which no other role may connect.
-//   - When a grant disappears, its role loses LOGIN and its connections are terminated. The role and
-//     database are kept, because the grant may have been revoked by mistake.
+//   - For each grant, the role exists, can log in and has the grant's password. The role of a per-node
+//     grant owns its database. That of a shared grant acts as the owner, a role with the database's name.
+//     No other role may connect to the database.
+//   - Each shared grant gets a receipt, for which the host waits.
+//   - When a grant disappears, its role loses LOGIN. The role and database are kept, because the grant
+//     may have been revoked by mistake. Only a drop request deletes them.
 //
 // The provisioner recognises its roles by their comment and never modifies others: a grant for such
 // a role is rejected and logged. It retries while the server is unreachable. If the directory does
@@ -19,6 +21,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -76,6 +79,9 @@ func reconcileLoop(ctx context.Context, o options, log *slog.Logger) {
 			}
 		}
 		deadline := time.Now().Add(o.interval)
+		if errors.As(err, new(connectError)) { // the server may be starting, and consumers wait for their logins
+			deadline = time.Now().Add(min(o.interval, reconnectInterval))
+		}
 		for time.Now().Before(deadline) && directoryModTime(o.grants).Equal(seen) {
 			select {
 			case <-ctx.Done():
@@ -90,6 +96,8 @@ func reconcileLoop(ctx context.Context, o options, log *slog.Logger) {
 // waiting to connect. The module cannot connect until the provisioner has read its grant and created its
 // PostgreSQL role.
 const pollInterval = 100 * time.Millisecond
+
+const reconnectInterval = 300 * time.Millisecond
 
 // directoryModTime returns when a file was last added to or removed from a directory. Updating a grant file
 // also changes this time, because the update renames a new file over the old one.

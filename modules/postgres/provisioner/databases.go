@@ -1,0 +1,91 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+type database struct {
+	owner string
+	open  bool // it allows connections
+}
+
+func (s *server) loadDatabases(ctx context.Context) error {
+	rows, err := s.conn.Query(ctx, "SELECT datname, pg_get_userbyid(datdba), datallowconn FROM pg_database")
+	if err != nil {
+		return err
+	}
+	var name string
+	var d database
+	_, err = pgx.ForEachRow(rows, []any{&name, &d.owner, &d.open}, func() error {
+		s.databases[name] = d
+		return nil
+	})
+	return err
+}
+
+// checkMayCreate refuses a shared grant that would give a module an empty database in place of its data.
+func (s *server) checkMayCreate(g grant) error {
+	if _, exists := s.databases[g.Database]; exists || g.Create == "always" {
+		return nil
+	}
+	others := slices.DeleteFunc(slices.Sorted(maps.Keys(s.databases)), func(name string) bool {
+		return !s.roles[s.databases[name].owner].holdsDataOf(g.Owner)
+	})
+	startEmpty := fmt.Sprintf("or start without the data: mesh database use %s %s --empty", g.Owner, g.Database)
+	switch {
+	case len(others) > 0:
+		return refuse("database %s does not exist, but %s has data in %s; choose one with mesh database use %[2]s NAME, %[4]s",
+			g.Database, g.Owner, strings.Join(others, ", "), startEmpty)
+	case g.Create != "first":
+		return refuse("database %s does not exist on this server; restore the server's data, %s", g.Database, startEmpty)
+	}
+	return nil
+}
+
+// ensureOwner creates the role that owns a shared database. A per-node database keeps its owner.
+func (s *server) ensureOwner(ctx context.Context, g grant) error {
+	owner, exists := s.roles[g.Database]
+	_, databaseExists := s.databases[g.Database]
+	switch {
+	case owner.holdsDataOf(g.Owner):
+		return nil
+	case exists || databaseExists:
+		return refuse("a role or database named %s exists and does not belong to module %s; use another name: mesh database use %[2]s %[2]s_db --empty",
+			g.Database, g.Owner)
+	}
+	owner.label = label{kind: ownerRole, module: g.Owner, database: g.Database}
+	name := quoteName(g.Database)
+	if err := s.exec(ctx, "CREATE ROLE "+name+" NOLOGIN", "COMMENT ON ROLE "+name+" IS "+quoteLiteral(owner.String())); err != nil {
+		return fmt.Errorf("create role %s: %w", g.Database, err)
+	}
+	s.roles[g.Database] = owner
+	return nil
+}
+
+func (s *server) ensureDatabase(ctx context.Context, name, owner string) error {
+	quoted := quoteName(name)
+	switch d, exists := s.databases[name]; {
+	case !exists:
+		if err := s.exec(ctx, "CREATE DATABASE "+quoted+" OWNER "+quoteName(owner)+" ALLOW_CONNECTIONS false"); err != nil {
+			return fmt.Errorf("create database %s: %w", name, err)
+		}
+	case d.owner != owner:
+		return refuse("database %s is already owned by role %s", name, d.owner)
+	case d.open:
+		return nil
+	}
+	// A new database is closed until public access is revoked. If the provisioner stops in between, the next
+	// pass resumes here.
+	if err := s.exec(ctx, "REVOKE ALL ON DATABASE "+quoted+" FROM PUBLIC", "ALTER DATABASE "+quoted+" ALLOW_CONNECTIONS true"); err != nil {
+		return fmt.Errorf("restrict access to database %s: %w", name, err)
+	}
+	s.databases[name] = database{owner: owner, open: true}
+	s.log.Info("database created", "database", name, "role", owner)
+	return nil
+}

@@ -1,0 +1,65 @@
+package main
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+const receiptsDirectory = "receipts"
+
+// refusalError is an error that retrying cannot resolve.
+type refusalError string
+
+func (e refusalError) Error() string { return string(e) }
+
+func refuse(format string, args ...any) error { return refusalError(fmt.Sprintf(format, args...)) }
+
+// requestFile identifies the content of a grant or drop request.
+type requestFile struct{ path, digest string }
+
+func newRequestFile(path string, content []byte) requestFile {
+	return requestFile{path, fmt.Sprintf("sha256:%x", sha256.Sum256(content))}
+}
+
+// respond writes the receipt for a success or a refusal. After any other error, the host continues to wait
+// while the provisioner retries. respond returns result and its own failure, for the log.
+func (f requestFile) respond(result error) error {
+	var refusal refusalError
+	if result == nil || errors.As(result, &refusal) {
+		result = errors.Join(result, f.writeReceipt(string(refusal)))
+	}
+	if result != nil {
+		return fmt.Errorf("apply %s: %w", filepath.Base(f.path), result)
+	}
+	return nil
+}
+
+func (f requestFile) writeReceipt(refusal string) error {
+	text, err := json.Marshal(map[string]string{"digest": f.digest, "error": refusal})
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(filepath.Dir(f.path), receiptsDirectory, filepath.Base(f.path))
+	if old, _ := os.ReadFile(path); bytes.Equal(old, text) {
+		return nil
+	}
+	return os.WriteFile(path, text, 0o644) //nolint:gosec // not secret, and the host may be another user
+}
+
+// removeStaleReceipts deletes the receipts of removed files, so that the host waits if one returns.
+func removeStaleReceipts(grants string) error {
+	var problems []error
+	receipts, _ := filepath.Glob(filepath.Join(grants, receiptsDirectory, "*"))
+	for _, receipt := range receipts {
+		if _, err := os.Stat(filepath.Join(grants, filepath.Base(receipt))); errors.Is(err, fs.ErrNotExist) {
+			problems = append(problems, os.Remove(receipt))
+		}
+	}
+	return errors.Join(problems...)
+}
