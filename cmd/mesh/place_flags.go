@@ -23,6 +23,7 @@ type placementFlags struct {
 func (p *placementFlags) addTo(command *cobra.Command) {
 	p.requirements.addFlagsToCommand(command, true)
 	addRelocateFlag(command, &p.in.RelocateStateful)
+	addShareFlag(command, &p.in.Shares)
 	command.Flags().IntVar(&p.replicas, "replicas", 0,
 		"number of replicas to run; 0 removes them all (if omitted, a new placement gets 1 and an existing placement keeps its count)")
 	command.Flags().StringVar(&p.in.Tenant, "tenant", "", "tenant that owns the replicas; cannot be changed later")

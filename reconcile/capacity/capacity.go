@@ -24,6 +24,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
@@ -137,7 +138,7 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 	c.ext, c.plugins = ext, extension.Schedulers(ext.Registry)
 	place := extension.Options{
 		Resources: extension.OnAll(func(in api.PlaceIn) []extension.Resource {
-			return authzResourcesForReservation(in.Pool, in.Module, in.Tenant)
+			return append(authzResourcesForReservation(in.Pool, in.Module, in.Tenant), inventory.ShareResources(in.Shares)...)
 		}, "pool", "module", "tenant"),
 		Validate: extension.Valid(validatePlacement),
 	}

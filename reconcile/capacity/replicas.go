@@ -176,6 +176,9 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 		}
 		spec.At = manifest.Digest
 	}
+	if err := inventory.SetShares(ctx, m.Context, m.Tx, spec.Module, spec.Shares); err != nil {
+		return out, err
+	}
 	existing, err := readReplicas(ctx, m.Tx, spec.PlaceIn, ` FOR UPDATE`)
 	if err != nil {
 		return out, err

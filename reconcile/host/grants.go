@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -27,22 +28,28 @@ const (
 // on this node start afterwards, and those on other nodes wait for the outcome.
 //
 // A refused grant fails without a rollback, which would revoke the logins of other consumers.
-func (u *moduleUpdate) awaitGrants() {
+func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 	resources := make([]schema.Resource, len(u.resources))
 	for i, w := range u.resources {
 		resources[i] = w.Resource
 	}
 	superseded := schema.SupersededGrants(resources)
+	grants := slices.DeleteFunc(slices.Clone(u.resources), func(w DesiredResource) bool {
+		id, ok := schema.ParseGrantID(w.ID)
+		return !ok || id.Serial == 0 || superseded[w.ID]
+	})
+	if len(grants) == 0 {
+		return
+	}
+	if len(u.steps) > 0 { // a provider that does not run as root cannot read a new grant yet
+		u.logResourceSaveError(u.shareSecretsWithContainers(ctx))
+	}
 	wait, cancel := context.WithTimeout(u.active, loginWindow)
 	defer cancel()
 	if u.snapshotState().Outcome != "" || u.anyStepFailed() {
 		cancel() // check without waiting, so that a broken provider does not delay every pass
 	}
-	for _, w := range u.resources {
-		id, ok := schema.ParseGrantID(w.ID)
-		if !ok || id.Serial == 0 || superseded[w.ID] {
-			continue
-		}
+	for _, w := range grants {
 		err := errors.New("the running version does not accept shared grants; upgrade it with mesh deploy " + u.module)
 		if schema.AcceptsSharedGrants(resources, path.Dir(w.Path)) {
 			err = awaitReceipt(wait, u.layout.Path(w.Path), w.Content)
@@ -51,6 +58,17 @@ func (u *moduleUpdate) awaitGrants() {
 			u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error())})
 		}
 	}
+}
+
+func (u *moduleUpdate) shareSecretsWithContainers(ctx context.Context) error {
+	if u.engine == nil {
+		return nil
+	}
+	containers, err := u.listContainers(ctx)
+	if err != nil {
+		return err
+	}
+	return u.grantContainersSecretAccess(ctx, containers)
 }
 
 // awaitReceipt waits for the provider's response to a file in its grants directory. It checks at least once.

@@ -153,6 +153,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 			u.applyStepAfterDependencies(ctx, step)
 		}
 	}
+	u.awaitGrants(ctx)
 	u.yielded.fire()
 	u.switchTraffic(ctx)
 	u.healthChecks.Wait()

@@ -106,18 +106,6 @@ func sendDrop(ctx context.Context, c *extension.MethodContext, d compose.Databas
 	}
 }
 
-// HasData reports whether a module of this name has left a database, a share or a secret, which a new module
-// with the name would inherit.
-func HasData(ctx context.Context, q extension.Queryer, module string) (found bool, err error) {
-	err = q.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM mesh.databases WHERE module = $1) OR EXISTS (SELECT FROM mesh.database_shares WHERE $1 IN (module, owner))
-  OR EXISTS (SELECT FROM mesh.secrets WHERE module = $1) OR EXISTS (SELECT FROM mesh.shared_secrets WHERE module = $1)`, module).Scan(&found)
-	if err != nil {
-		return false, fmt.Errorf("check for data of module %s: %w", module, err)
-	}
-	return found, nil
-}
-
 // DeleteModule deletes an unassigned module's own secrets, and its access to other modules' databases.
 // [api.DatabaseDrop] deletes its own databases.
 func DeleteModule(ctx context.Context, tx pgx.Tx, module string) error {
