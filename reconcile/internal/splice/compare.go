@@ -1,0 +1,69 @@
+package splice
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Version is what an operator chooses for a replica. It leaves out secrets, so it can be deployed to another node.
+type Version struct {
+	Manifest string            `json:"manifest"`
+	Settings map[string]string `json:"settings,omitempty"`
+	Bindings map[string]string `json:"bindings,omitempty"`
+}
+
+// Digest identifies the version.
+func (v Version) Digest() string { return digest(v) }
+
+// Version returns the module's version. Its manifest is empty if the module is not declared.
+func (s State) Version(module string) Version {
+	version := Version{Manifest: s.Modules[module]}
+	for _, a := range s.Assignments {
+		if a.Module == module {
+			version.Settings, version.Bindings = a.Settings, a.Bindings
+		}
+	}
+	return version
+}
+
+// Content returns a digest of the module's manifest and resources, including its sealed secrets.
+func (s State) Content(module string) string {
+	resources := s.ResourcesOf(module)
+	for i := range resources {
+		resources[i].After = nil // depends on which other modules are declared
+	}
+	return digest([]any{s.Modules[module], resources})
+}
+
+// SameResource reports whether two states agree on a resource, or both lack it.
+func SameResource(a, b State, id string) bool {
+	x, _ := a.Resource(id)
+	y, _ := b.Resource(id)
+	return digest(x) == digest(y)
+}
+
+// Changed returns the sorted names of the modules that differ between two states. A changed grant counts for its
+// consumer, which may be on another node.
+func Changed(a, b State) []string {
+	changed := map[string]bool{}
+	for _, state := range []State{a, b} {
+		for module := range state.Modules {
+			if a.Content(module) != b.Content(module) {
+				changed[module] = true
+			}
+		}
+		for _, resource := range state.Resources {
+			if grant, ok := schema.ParseGrantID(resource.ID); ok && !SameResource(a, b, resource.ID) {
+				changed[grant.Consumer] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(changed))
+}
+
+func digest(value any) string {
+	text, _ := schema.Canonical(value) // cannot fail for parts of a declaration that has been hashed
+	return schema.Digest(text)
+}

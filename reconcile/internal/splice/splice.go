@@ -1,0 +1,169 @@
+// Package splice copies single modules and grants between declarations, so that one module can be released while
+// the node's other changes stay pending. It does no I/O.
+//
+// A grant is a resource of the provider, but it changes with its consumer. Copying a provider therefore leaves
+// its grants alone.
+package splice
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// State is a declaration with the assignments that it was composed from. Its methods never modify shared maps or
+// slices. Call [State.Arranged] before sending a state that they returned.
+type State struct {
+	schema.Declaration
+	Assignments []api.Assignment `json:"assignments"`
+}
+
+// Empty returns the state of a node that has never received a declaration.
+func Empty(node string) State { return State{Declaration: compose.Empty(node)} }
+
+func filter[T any](all []T, keep func(T) bool) []T {
+	kept := []T{}
+	for _, item := range all {
+		if keep(item) {
+			kept = append(kept, item)
+		}
+	}
+	return kept
+}
+
+// replace returns dst with its matching elements replaced by those of src, at the position of the first.
+func replace[T any](dst, src []T, match func(T) bool) []T {
+	at := slices.IndexFunc(dst, match)
+	if at < 0 {
+		at = len(dst)
+	}
+	return slices.Insert(filter(dst, func(item T) bool { return !match(item) }), at, filter(src, match)...)
+}
+
+func withEntry[V any](dst, src map[string]V, key string) map[string]V {
+	out := map[string]V{}
+	maps.Copy(out, dst)
+	delete(out, key)
+	if value, ok := src[key]; ok {
+		out[key] = value
+	}
+	return out
+}
+
+func ownedBy(module string) func(schema.Resource) bool {
+	return func(r schema.Resource) bool {
+		_, isGrant := schema.ParseGrantID(r.ID)
+		return schema.ModuleOf(r.ID) == module && !isGrant
+	}
+}
+
+func deviceOwner(text json.RawMessage) string {
+	var assigned schema.DeviceAssignment
+	_ = json.Unmarshal(text, &assigned) // composition has already decoded it
+	return assigned.Module
+}
+
+// Has reports whether the module is declared.
+func (s State) Has(module string) bool { return s.Modules[module] != "" }
+
+// ResourcesOf returns a module's resources, without the grants that it holds for its consumers.
+func (s State) ResourcesOf(module string) []schema.Resource {
+	return filter(s.Resources, ownedBy(module))
+}
+
+// WithModule returns s with the module as it is in from. If from lacks the module, it is removed.
+func (s State) WithModule(from State, module string) State {
+	match := ownedBy(module)
+	if !from.Has(module) {
+		match = func(r schema.Resource) bool { return schema.ModuleOf(r.ID) == module }
+	}
+	s.Modules = withEntry(s.Modules, from.Modules, module)
+	s.Resources = replace(s.Resources, from.Resources, match)
+	s.Devices.Assignments = replace(s.Devices.Assignments, from.Devices.Assignments,
+		func(text json.RawMessage) bool { return deviceOwner(text) == module })
+	return s.WithAssignment(from, module)
+}
+
+// WithAssignment returns s with the module's assignment as it is in from.
+func (s State) WithAssignment(from State, module string) State {
+	s.Assignments = replace(s.Assignments, from.Assignments, func(a api.Assignment) bool { return a.Module == module })
+	slices.SortFunc(s.Assignments, func(a, b api.Assignment) int { return strings.Compare(a.Module, b.Module) })
+	return s
+}
+
+// WithRegistry returns s with the registry configuration of from.
+func (s State) WithRegistry(from State) State {
+	s.Host.Config = withEntry(s.Host.Config, from.Host.Config, schema.ConfigArtifactStore)
+	return s
+}
+
+// Grants returns the IDs of the grants that match.
+func (s State) Grants(match func(schema.GrantID) bool) []string {
+	var ids []string
+	for _, resource := range s.Resources {
+		if grant, ok := schema.ParseGrantID(resource.ID); ok && match(grant) {
+			ids = append(ids, resource.ID)
+		}
+	}
+	return ids
+}
+
+// Resource returns the resource with the given ID.
+func (s State) Resource(id string) (schema.Resource, bool) {
+	i := slices.IndexFunc(s.Resources, func(r schema.Resource) bool { return r.ID == id })
+	if i < 0 {
+		return schema.Resource{}, false
+	}
+	return s.Resources[i], true
+}
+
+// WithGrants returns s with the listed grants as they are in from. It removes those that from lacks, and skips
+// those whose provider s lacks.
+func (s State) WithGrants(from State, ids []string) State {
+	s.Resources = replace(s.Resources, from.Resources, func(r schema.Resource) bool {
+		return slices.Contains(ids, r.ID) && s.Has(schema.ModuleOf(r.ID))
+	})
+	return s
+}
+
+// WithConsumer returns s with the module, and the grants that providers hold for it, as they are in from.
+func (s State) WithConsumer(from State, module string) State {
+	match := func(g schema.GrantID) bool { return g.Consumer == module }
+	return s.WithModule(from, module).WithGrants(from, append(s.Grants(match), from.Grants(match)...))
+}
+
+// Arranged orders s like the reference states, the first of which takes precedence, and updates its hash. Once
+// every change has been copied from a composed state, the two hashes are equal.
+func (s State) Arranged(references ...State) (State, error) {
+	var modules, devices []string
+	for _, state := range append(slices.Clip(references), s) {
+		modules = mergeOrder(modules, state.Resources, func(r schema.Resource) string { return schema.ModuleOf(r.ID) })
+		devices = mergeOrder(devices, state.Devices.Assignments, func(text json.RawMessage) string { return digest(text) })
+	}
+	s.Resources = compose.Arrange(s.Resources, modules)
+	s.Devices.Assignments = slices.Clone(s.Devices.Assignments)
+	slices.SortStableFunc(s.Devices.Assignments, func(a, b json.RawMessage) int {
+		return slices.Index(devices, digest(a)) - slices.Index(devices, digest(b))
+	})
+	var err error
+	s.Hash, err = schema.HashDeclaration(s.Declaration)
+	return s, err
+}
+
+// mergeOrder inserts the missing keys of items into order, each after all that precede it in items.
+func mergeOrder[T any](order []string, items []T, key func(T) string) []string {
+	next := 0
+	for _, item := range items {
+		at := slices.Index(order, key(item))
+		if at < 0 {
+			order, at = slices.Insert(order, next, key(item)), next
+		}
+		next = max(next, at+1)
+	}
+	return order
+}
