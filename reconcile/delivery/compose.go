@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -58,36 +59,46 @@ func composeAndStoreDeclaration(
 	if err != nil {
 		return nil, err
 	}
-	ensured, err := secretStore.Ensure(ctx, tx, mesh, node)
+	out, outdated, err := composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, node)
 	if err != nil {
 		return nil, err
 	}
+	if err := storeComposedDeclaration(ctx, tx, out.Declaration, out.Blocked); err != nil {
+		return nil, err
+	}
+	return append(stale, outdated...), storeAssignmentSnapshot(ctx, tx, node)
+}
+
+// composeDeclaration generates a node's missing secrets and computes its declaration. It also returns the other
+// nodes that the new secrets affect.
+func composeDeclaration(
+	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices,
+	sections extension.Section, mesh compose.Mesh, node string,
+) (out compose.Output, stale []string, err error) {
+	ensured, err := secretStore.Ensure(ctx, tx, mesh, node)
+	if err != nil {
+		return out, nil, err
+	}
 	foundation, err := inventory.Foundation(ctx, tx, node)
 	if err != nil {
-		return nil, err
+		return out, nil, err
 	}
 	previous, err := lockAndReadLastPushedDeclaration(ctx, tx, node)
 	if err == nil && previous != nil {
 		err = removeAssignedDevices(*previous) // mergeExtensionSections adds back the devices that are still assigned
 	}
 	if err != nil {
-		return nil, err
+		return out, nil, err
 	}
-	out, err := composeWithDevices(ctx, tx, devices, compose.Input{
+	out, err = composeWithDevices(ctx, tx, devices, compose.Input{
 		Mesh: mesh, Node: node, Secrets: ensured.Secrets, Credentials: ensured.Credentials, Grants: ensured.Grants, PublicKeys: ensured.PublicKeys,
 		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, Previous: previous,
 	})
 	if err != nil {
-		return nil, err
+		return out, nil, err
 	}
-	declaration, err := mergeExtensionSections(out.Declaration, sections)
-	if err != nil {
-		return nil, err
-	}
-	if err := storeComposedDeclaration(ctx, tx, declaration, out.Blocked); err != nil {
-		return nil, err
-	}
-	return append(stale, ensured.Stale...), storeAssignmentSnapshot(ctx, tx, node)
+	out.Declaration, err = mergeExtensionSections(out.Declaration, sections)
+	return out, ensured.Stale, err
 }
 
 // assignDependencies assigns a provider module for each service that the node's modules require but do not
@@ -187,24 +198,26 @@ func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.
 	return &declaration, nil
 }
 
-// composedState is a row of mesh.node_state: a node's latest composed declaration and its last pushed
-// generation.
+// composedState is a row of mesh.node_state: a node's latest composed declaration.
 type composedState struct {
 	node        string
 	declaration schema.Declaration
 	blocked     []api.Blocked
-	pushed      int64
-	pushedHash  string
+	assignments []api.Assignment
+}
+
+func (c *composedState) state() splice.State {
+	return splice.State{Declaration: c.declaration, Assignments: c.assignments}
 }
 
 func readComposedDeclaration(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composedState, error) {
-	sql := `SELECT document, blocked, pushed, pushed_hash FROM mesh.node_state WHERE node = $1`
+	sql := `SELECT document, blocked, assignments FROM mesh.node_state WHERE node = $1`
 	if lock {
 		sql += ` FOR UPDATE`
 	}
 	c := composedState{node: node}
 	var document []byte
-	err := q.QueryRow(ctx, sql, node).Scan(&document, &c.blocked, &c.pushed, &c.pushedHash)
+	err := q.QueryRow(ctx, sql, node).Scan(&document, &c.blocked, &c.assignments)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}

@@ -15,13 +15,16 @@ import (
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // pushPlanner computes the plan of each node for one API request.
 type pushPlanner struct {
-	q inventory.Queryer
+	q         inventory.Queryer
+	retry     bool // plan to try rolled-back modules again
+	skipsJobs bool
 	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
 	volumes   []api.Volume
 	pastNodes map[string][]string // maps a module to the nodes that it was ever pushed to
@@ -34,19 +37,47 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan
 	if err != nil || now == nil {
 		return nil, err
 	}
-	pushed, err := LastPushed(ctx, p.q, f.Name)
+	last, err := ReadPushed(ctx, p.q, f.Name)
 	if err != nil {
 		return nil, err
 	}
+	next, held, err := HoldBackRejected(ctx, p.q, last, now.state())
+	if err != nil {
+		return nil, err
+	}
+	plan := &api.NodePlan{Node: f.Name, Hash: now.declaration.Hash, Pins: f.Pins, Suspended: f.suspended}
+	for _, blocked := range held {
+		plan.RolledBack = append(plan.RolledBack, blocked.Module)
+	}
+	if p.retry {
+		next, held = now.state(), nil
+	}
+	plan.Blocked = slices.Concat(now.blocked, held)
+	f.Hash = next.Hash // a change that is held back needs no push
+	plan.Behind = len(f.behindReasons()) > 0
+	if err := p.describeChanges(ctx, f, plan, last.declaration(), &next.Declaration); err != nil {
+		return nil, err
+	}
+	for _, blocked := range held {
+		plan.Changes = slices.DeleteFunc(plan.Changes, func(c api.Change) bool {
+			return schema.ModuleOf(c.Resource) == blocked.Module && splice.SameResource(last.State, next, c.Resource)
+		})
+		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w api.PlanWarning) bool { return w.Module == blocked.Module })
+	}
+	if !p.skipsJobs {
+		plan.Warnings = append(plan.Warnings, releaseJobWarnings(last.State, next)...)
+	}
+	return plan, nil
+}
+
+// describeChanges adds to plan the effects of going from pushed, which may be nil, to after.
+func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *api.NodePlan, pushed, after *schema.Declaration) error {
 	before, err := p.baselineDeclaration(ctx, f, pushed)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	after := &now.declaration
-	plan := &api.NodePlan{
-		Node: f.Name, Hash: after.Hash, Blocked: now.blocked, Pins: f.Pins,
-		Changes: append([]api.Change{}, compose.Diff(before, after)...), Warnings: compose.UnseenFileChanges(before, after),
-	}
+	plan.Changes = append([]api.Change{}, compose.Diff(before, after)...)
+	plan.Warnings = append(compose.UnseenFileChanges(before, after), compose.StopFirstWarnings(before, after)...)
 	if pushed != nil {
 		f.addRetriesToPlan(plan, pushed, after)
 	}
@@ -55,7 +86,30 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan
 	}
 	empty, err := p.emptyStorageWarnings(ctx, f, before, after)
 	plan.Warnings = append(plan.Warnings, empty...)
+	return err
+}
+
+// DescribeUpdate returns the changes and warnings for sending next to a node.
+func DescribeUpdate(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State) (api.NodePlan, error) {
+	plan := api.NodePlan{Node: last.Node}
+	all, err := readNodeStatuses(ctx, q, []string{last.Node})
+	if err == nil && len(all) > 0 {
+		err = (&pushPlanner{q: q}).describeChanges(ctx, all[0], &plan, last.declaration(), &next.Declaration)
+	}
 	return plan, err
+}
+
+func releaseJobWarnings(before, after splice.State) []api.PlanWarning {
+	var warnings []api.PlanWarning
+	for _, job := range after.Resources {
+		module := schema.ModuleOf(job.ID)
+		if job.When == schema.WhenRelease && before.Version(module).Digest() != after.Version(module).Digest() {
+			warnings = append(warnings, api.PlanWarning{
+				Module: module, Message: "the release job " + job.ID + " runs first, unless another node already has this version",
+			})
+		}
+	}
+	return warnings
 }
 
 // baselineDeclaration returns the "before" side of a plan's diff, based on the last pushed declaration. If

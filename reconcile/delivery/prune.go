@@ -13,12 +13,19 @@ import (
 //go:embed sql/prune_declarations.sql
 var pruneDeclarationsSQL string
 
-// pruneDeclarations deletes one batch of old declarations and reports whether more may remain. It implements
-// [extension.Extension.Prune].
+// pruneDeclarations deletes one batch of old declarations and deferred pushes, and reports whether more may
+// remain. It implements [extension.Extension.Prune].
 func pruneDeclarations(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	pruned, err := tx.Exec(ctx, pruneDeclarationsSQL, limits.Batch, limits.Declarations)
 	if err != nil {
 		return false, fmt.Errorf("prune declarations: %w", err)
 	}
-	return pruned.RowsAffected() == int64(limits.Batch), nil
+	pushes, err := tx.Exec(ctx, `
+DELETE FROM mesh.deferred_pushes WHERE (node, reserved) IN (
+  SELECT node, reserved FROM mesh.deferred_pushes WHERE sent IS NOT NULL AND created_at < mesh.mesh_now() - interval '7 days' LIMIT $1)`,
+		limits.Batch)
+	if err != nil {
+		return false, fmt.Errorf("prune deferred pushes: %w", err)
+	}
+	return max(pruned.RowsAffected(), pushes.RowsAffected()) == int64(limits.Batch), nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -48,7 +49,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 	if err != nil {
 		return out, err
 	}
-	planner := pushPlanner{q: c.Store}
+	planner := pushPlanner{q: c.Store, retry: in.Retry}
 	for _, f := range all {
 		if in.Behind && len(f.behindReasons()) == 0 && len(f.Blocked) == 0 {
 			continue
@@ -60,7 +61,6 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 		if plan == nil || in.Behind && len(f.behindReasons()) == 0 && len(plan.Blocked) == 0 {
 			continue
 		}
-		plan.Behind, plan.Suspended = len(f.behindReasons()) > 0, f.suspended
 		out.Nodes = append(out.Nodes, *plan)
 	}
 	return out, nil
@@ -90,60 +90,90 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 	if len(in.Plans) == 0 {
 		return out, &api.Error{Code: api.CodeInvalidInput, Message: "no plan was given", Remedy: "mesh push --behind, or mesh push NODE"}
 	}
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil { // releases take this lock too
+		return out, err
+	}
+	var all []nodePush
+	push := Push{By: c.Caller.Name, Retry: in.Retry}
 	for _, node := range slices.Sorted(maps.Keys(in.Plans)) {
-		pushed, err := d.pushNode(ctx, c, node, in.Plans[node])
+		p, err := preparePush(ctx, c.Tx, node, in.Plans[node], in.Retry)
 		if err != nil {
 			return out, err
 		}
-		out.Nodes = append(out.Nodes, pushed)
+		if all = append(all, p); p.result.State == api.NodePushed {
+			push.Targets = append(push.Targets, p.next)
+		}
+	}
+	release, err := deferPush(ctx, c, push)
+	if err != nil {
+		return out, err
+	}
+	for _, p := range all {
+		switch {
+		case p.result.State != api.NodePushed:
+		case release == 0:
+			p.result, err = d.pushNow(ctx, c, p)
+		default:
+			p.result.Release = release
+			p.result.Generation, err = reserveGeneration(ctx, c.Tx, p.result.Node, release)
+		}
+		if err != nil {
+			return out, err
+		}
+		out.Nodes = append(out.Nodes, p.result)
 	}
 	return out, nil
 }
 
-// pushNode pushes the node's composed declaration if it still has the given hash.
-func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, node, hash string) (api.NodePush, error) {
-	current, err := readComposedDeclaration(ctx, c.Tx, node, true)
-	if err != nil {
-		return api.NodePush{}, err
+// nodePush is a checked push to a locked node. It may be sent if its result's state is [api.NodePushed].
+type nodePush struct {
+	result api.NodePush
+	last   Pushed
+	next   splice.State
+	retry  []string
+}
+
+// preparePush locks a node and checks that its composed declaration still has the given hash.
+func preparePush(ctx context.Context, tx pgx.Tx, node, hash string, retry bool) (nodePush, error) {
+	refuse := func(state, message string) (nodePush, error) {
+		return nodePush{result: api.NodePush{Node: node, State: state, Message: message}}, nil
 	}
-	if current == nil {
-		return api.NodePush{Node: node, State: api.PushConflict, Message: "there is no plan for this node"}, nil
+	current, err := readComposedDeclaration(ctx, tx, node, true)
+	switch {
+	case err != nil:
+		return nodePush{}, err
+	case current == nil:
+		return refuse(api.PushConflict, "there is no plan for this node")
+	case current.declaration.Hash != hash:
+		return refuse(api.PushConflict, "the node's desired state changed after the plan was shown")
 	}
-	result := api.NodePush{Node: node, Generation: current.pushed, State: api.NodePushed, Blocked: current.blocked}
-	if current.declaration.Hash != hash {
-		result.Generation = 0 // nothing was pushed; a non-zero generation would make the client report the previous push's result
-		result.State, result.Message = api.PushConflict, "the node's desired state changed after the plan was shown"
-		return result, nil
+	p := nodePush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: current.blocked}, next: current.state()}
+	if p.last, err = ReadPushed(ctx, tx, node); err != nil {
+		return p, err
 	}
-	suspension, err := describeSuspension(ctx, c.Tx, node)
-	if err != nil {
-		return result, err
+	if p.last.Suspended != "" {
+		return refuse(api.NodeSuspended, p.last.Suspended+"; mesh node resume "+node)
 	}
-	if suspension != "" {
-		return api.NodePush{Node: node, State: api.NodeSuspended, Message: suspension + "; mesh node resume " + node}, nil
-	}
-	seen, failed, err := readNodeApplyProgress(ctx, c.Tx, node, current.pushed, current.pushedHash)
-	if err != nil {
-		return result, err
-	}
-	result.Again = current.pushed > 0 && current.pushedHash == hash && !failed && seen <= current.pushed
-	if !result.Again {
-		signed, err := Sign(d.config.Key, d.config.Epoch, current.declaration, max(current.pushed, seen)+1)
-		if err != nil {
-			return result, err
-		}
-		if err := Record(ctx, c.Tx, signed, c.Caller.Name); err != nil {
-			return result, err
-		}
-		result.Generation = signed.Generation
-		err = c.Events.Publish(ctx, c.Tx, extension.Event{Type: "node.pushed", Subject: extension.Resource{Type: "node", ID: node}, Data: map[string]any{
-			"generation": signed.Generation, "hash": signed.Hash, "by": c.Caller.Name,
-		}})
-		if err != nil {
-			return result, err
+	for _, blocked := range current.blocked {
+		if p.next.Has(blocked.Module) && len(p.last.Assignments) > 0 { // it keeps running with its old settings
+			p.next = p.next.WithAssignment(p.last.State, blocked.Module)
 		}
 	}
-	return result, c.Work.Enqueue(ctx, c.Tx, workDeliver, node, time.Time{})
+	allowed, held, err := HoldBackRejected(ctx, tx, p.last, p.next)
+	if err != nil || !retry {
+		p.next, p.result.Blocked = allowed, append(p.result.Blocked, held...)
+		return p, err
+	}
+	for _, blocked := range held {
+		p.retry = append(p.retry, blocked.Module)
+	}
+	return p, ForgetRejections(ctx, tx, p.retry...)
+}
+
+func (d *Delivery) pushNow(ctx context.Context, c *extension.MethodContext, p nodePush) (api.NodePush, error) {
+	var err error
+	p.result.Generation, p.result.Again, err = d.sendState(ctx, c.Context, c.Tx, p.last, p.next, Update{By: c.Caller.Name, Retry: p.retry})
+	return p.result, err
 }
 
 // readNodeApplyProgress reads two values from a node's last report.
@@ -178,21 +208,27 @@ func Sign(key []byte, epoch int64, declaration schema.Declaration, generation in
 
 // Record stores a signed declaration and marks it as the node's latest push.
 func Record(ctx context.Context, tx pgx.Tx, signed schema.Declaration, pushedBy string) error {
-	body, err := schema.Canonical(signed)
-	if err != nil {
-		return fmt.Errorf("encode declaration for node %s: %w", signed.Node, err)
-	}
 	var assignments []api.Assignment // nil if the node was never composed
 	if err := tx.QueryRow(ctx, `SELECT assignments FROM mesh.node_state WHERE node = $1`, signed.Node).Scan(&assignments); err != nil {
 		return fmt.Errorf("read the assignments to store with the declaration for node %s: %w", signed.Node, err)
+	}
+	return record(ctx, tx, signed, assignments, pushedBy, 0)
+}
+
+// record is [Record] for a declaration that need not follow from the node's current assignments.
+func record(ctx context.Context, tx pgx.Tx, signed schema.Declaration, assignments []api.Assignment, pushedBy string, release int64) error {
+	body, err := schema.Canonical(signed)
+	if err != nil {
+		return fmt.Errorf("encode declaration for node %s: %w", signed.Node, err)
 	}
 	assignmentsHash, err := hashAssignments(signed.Modules, assignments)
 	if err != nil {
 		return fmt.Errorf("hash the assignments on node %s: %w", signed.Node, err)
 	}
 	_, err = tx.Exec(ctx, `
-INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, assignments, wanted) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)`,
-		signed.Node, signed.Epoch, signed.Generation, signed.Hash, body, pushedBy, assignments, assignmentsHash)
+INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, assignments, wanted, release)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0))`,
+		signed.Node, signed.Epoch, signed.Generation, signed.Hash, body, pushedBy, assignments, assignmentsHash, release)
 	if err != nil {
 		return fmt.Errorf("store signed declaration for node %s: %w", signed.Node, err)
 	}

@@ -17,5 +17,8 @@ func markNodesBehind(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ ext
 	if err != nil {
 		return fmt.Errorf("mark nodes as needing a push after the restore: %w", err)
 	}
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.deferred_pushes`); err != nil {
+		return fmt.Errorf("drop the pushes that were waiting at the backup: %w", err)
+	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		plan, err := (&pushPlanner{q: c.Tx}).planNode(ctx, all[0])
+		plan, err := (&pushPlanner{q: c.Tx, retry: true, skipsJobs: true}).planNode(ctx, all[0])
 		if err != nil {
 			return err
 		}
@@ -72,12 +72,16 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 				Remedy: fmt.Sprintf("mesh rollback %s --to %d shows the current plan", in.Node, state.generation),
 			}
 		}
-		pushed, err := d.pushNode(ctx, c, in.Node, state.current.declaration.Hash)
+		p, err := preparePush(ctx, c.Tx, in.Node, state.current.declaration.Hash, true)
 		if err != nil {
 			return err
 		}
-		if pushed.State != api.NodePushed { // the node was suspended concurrently; returning an error undoes the assignment changes
-			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + pushed.Message}
+		if p.result.State != api.NodePushed { // the node was suspended concurrently; returning an error undoes the assignment changes
+			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + p.result.Message}
+		}
+		pushed, err := d.pushNow(ctx, c, p)
+		if err != nil {
+			return err
 		}
 		out.Nodes = []api.NodePush{pushed}
 		if !pushed.Again {

@@ -51,11 +51,12 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 		out := api.DeliveryWatchOut{Nodes: []api.NodePush{}, Done: true}
 		states := ""
 		for _, f := range all {
-			push, done := f.pushStatus(in.Generations[f.Name], c.Clock.Now())
-			if push.State == api.PushSuperseded {
-				if err := attachRecordedOutcome(context.WithoutCancel(ctx), c.Store, f.PushedEpoch, &push); err != nil {
-					return out, err
-				}
+			push, done, err := f.watchedPushStatus(context.WithoutCancel(ctx), c.Store, in.Generations[f.Name], c.Clock.Now())
+			if err != nil {
+				return out, err
+			}
+			if push.Release != 0 {
+				states += push.Message // a release's progress is a change too
 			}
 			out.Nodes = append(out.Nodes, push)
 			out.Done = out.Done && done

@@ -1,0 +1,95 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// WorkflowPush is the kind of workflow that sends a push after its providers and release jobs. Its input is a
+// [Push]. Starting it returns no ID if the push need not wait for anything.
+const WorkflowPush = "push"
+
+// Push is a reviewed push to several nodes.
+type Push struct {
+	Targets []splice.State
+	By      string
+	Retry   bool
+}
+
+// deferPush hands a push over to a release, and returns the release's ID. It returns 0 if the push can be sent now.
+func deferPush(ctx context.Context, c *extension.MethodContext, push Push) (int64, error) {
+	if c.Workflows == nil || len(push.Targets) == 0 {
+		return 0, nil
+	}
+	id, err := c.Workflows.Start(ctx, c.Tx, WorkflowPush, push)
+	if err != nil || id == "" {
+		return 0, err
+	}
+	return strconv.ParseInt(id, 10, 64)
+}
+
+// reserveGeneration returns the generation by which clients watch a deferred push. They need not know about releases.
+func reserveGeneration(ctx context.Context, tx pgx.Tx, node string, release int64) (int64, error) {
+	generation, err := nextGeneration(ctx, tx, node, release)
+	if err != nil {
+		return 0, err
+	}
+	_, err = tx.Exec(ctx, `INSERT INTO mesh.deferred_pushes (node, reserved, release, message) VALUES ($1, $2, $3, 'queued')`,
+		node, generation, release)
+	if err != nil {
+		return 0, fmt.Errorf("reserve a generation of node %s: %w", node, err)
+	}
+	return generation, nil
+}
+
+// UpdateDeferredPush shows a release's progress to the clients that watch its push.
+func (d *Delivery) UpdateDeferredPush(ctx context.Context, c *extension.Context, tx pgx.Tx, release api.Release) error {
+	sent := map[string]int64{}
+	for _, step := range release.Steps {
+		if step.Kind == api.StepPush || sent[step.Node] > 0 {
+			sent[step.Node] = max(sent[step.Node], step.Generation)
+		}
+	}
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.deferred_pushes SET message = $2, sent = CASE WHEN $3 THEN coalesce(($4::jsonb->>node)::bigint, 0) END WHERE release = $1`,
+		release.ID, release.Message, release.Done(), sent)
+	if err != nil {
+		return fmt.Errorf("update the pushes of release %d: %w", release.ID, err)
+	}
+	c.AfterCommit(tx, d.notifyWatchers)
+	return nil
+}
+
+// watchedPushStatus is like pushStatus, but also accepts a generation that was reserved for a deferred push.
+func (f nodeStatus) watchedPushStatus(ctx context.Context, q inventory.Queryer, generation int64, now time.Time) (api.NodePush, bool, error) {
+	deferred := api.NodePush{Node: f.Name, Generation: generation, State: api.PushWaiting}
+	sent := &generation
+	err := q.QueryRow(ctx, `SELECT release, sent, message FROM mesh.deferred_pushes WHERE node = $1 AND reserved = $2`, f.Name, generation).
+		Scan(&deferred.Release, &sent, &deferred.Message)
+	switch {
+	case err != nil && !errors.Is(err, pgx.ErrNoRows):
+		return deferred, false, fmt.Errorf("look up a deferred push to node %s: %w", f.Name, err)
+	case sent == nil:
+		return deferred, false, nil
+	case err == nil && *sent == 0:
+		deferred.State, deferred.Generation = api.PushLeft, 0
+		return deferred, true, nil
+	}
+	push, done := f.pushStatus(*sent, now)
+	push.Release = deferred.Release
+	if push.State == api.PushSuperseded {
+		err = attachRecordedOutcome(ctx, q, f.PushedEpoch, &push)
+		return push, done, err
+	}
+	return push, done, nil
+}

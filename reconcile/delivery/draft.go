@@ -1,0 +1,80 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// Draft is a node's declaration as composed for a release. It is not stored as the node's desired state.
+type Draft struct {
+	splice.State
+	Resolution compose.Resolution
+	Blocked    []api.Blocked
+	Stale      []string // other nodes that are affected by newly generated secrets
+}
+
+// ReadComposed returns a node's desired state, which is empty if it has not been composed yet.
+func ReadComposed(ctx context.Context, q inventory.Queryer, node string) (splice.State, error) {
+	composed, err := readComposedDeclaration(ctx, q, node, false)
+	if composed == nil {
+		return splice.Empty(node), err
+	}
+	return composed.state(), nil
+}
+
+// SectionsOf returns the extensions' additions to the declarations of a module's nodes. It must be called outside
+// a transaction.
+func SectionsOf(ctx context.Context, c *extension.Context, module string) (map[string]extension.Section, error) {
+	assignments, err := inventory.AssignmentsTo(ctx, c.Store, module)
+	if err != nil {
+		return nil, err
+	}
+	sections := map[string]extension.Section{}
+	for _, a := range assignments {
+		if sections[a.Node], err = collectExtensionSections(ctx, c, a.Node); err != nil {
+			return nil, err
+		}
+	}
+	return sections, nil
+}
+
+// ComposeDraft composes a node's declaration from its assignments, except that the modules in versions have the
+// given version. It assigns missing dependencies and generates missing secrets.
+func (d *Delivery) ComposeDraft(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, node string, sections extension.Section, versions map[string]splice.Version,
+) (Draft, error) {
+	var draft Draft
+	mesh, affected, err := assignDependencies(ctx, tx, d.config.Secrets, node)
+	if err != nil {
+		return draft, err
+	}
+	if draft.Assignments, err = inventory.AssignmentsOf(ctx, tx, node); err != nil {
+		return draft, err
+	}
+	for i, a := range draft.Assignments {
+		if version, ok := versions[a.Module]; ok {
+			draft.Assignments[i].Settings, draft.Assignments[i].Bindings = version.Settings, version.Bindings
+		}
+	}
+	assignments := slices.Clone(mesh.Assignments)
+	for i, a := range assignments {
+		if version, ok := versions[a.Module]; ok && a.Node == node {
+			manifest, err := inventory.ResolvePin(ctx, c, tx, a.Module, version.Manifest)
+			if err != nil {
+				return draft, err
+			}
+			assignments[i].Pinned, assignments[i].Settings, assignments[i].Bindings = &manifest, version.Settings, version.Bindings
+		}
+	}
+	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), node)
+	draft.Declaration, draft.Resolution, draft.Blocked, draft.Stale = out.Declaration, out.Resolution, out.Blocked, append(affected, stale...)
+	return draft, err
+}
