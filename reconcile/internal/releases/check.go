@@ -1,0 +1,140 @@
+package releases
+
+import (
+	"context"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Reason codes for a release that cannot start.
+const (
+	nodeNotReady     = "NodeNotReady"
+	providerNotReady = "ProviderNotReady"
+)
+
+// planModule plans a drafted release of one module, and returns the reasons why it cannot start.
+func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
+	p.plan()
+	if err := p.recordVersions(ctx, q); err != nil {
+		return nil, err
+	}
+	var blocked []api.Blocked
+	for _, node := range sortedKeys(p.Targets) {
+		if t := p.Targets[node]; t.changes(p.Module) {
+			blocked = slices.Concat(blocked, t.blockedReasons(p.Module), p.checkProviders(node))
+		}
+	}
+	for _, s := range p.steps {
+		blocked = append(blocked, p.checkStep(s)...)
+		if s.Kind != api.StepReplica || p.Kind != api.ReleaseDeploy || p.Retry {
+			continue
+		}
+		rejected, err := delivery.FindRejection(ctx, q, p.last[s.Node], p.Targets[s.Node].State, p.Module)
+		if err != nil {
+			return nil, err
+		}
+		if rejected != nil {
+			blocked = append(blocked, *rejected)
+		}
+	}
+	return distinct(blocked), nil
+}
+
+// recordVersions notes the module's versions before and after the release.
+func (p *planner) recordVersions(ctx context.Context, q extension.Queryer) error {
+	before, err := deployedVersions(ctx, q, p.Module)
+	if err != nil {
+		return err
+	}
+	after := maps.Clone(before)
+	for node, t := range p.Targets {
+		if t.changes(p.Module) {
+			after[node] = t.State.Version(p.Module)
+		}
+	}
+	maps.DeleteFunc(after, func(_ string, v splice.Version) bool { return v.Manifest == "" })
+	p.versions = versionChange{Before: before, After: after}
+	p.Previous, p.Manifest = before.pick().Manifest, after.pick().Manifest
+	return nil
+}
+
+func (t target) blockedReasons(module string) []api.Blocked {
+	return slices.DeleteFunc(slices.Clone(t.Blocked), func(b api.Blocked) bool { return b.Module != module })
+}
+
+// checkProviders reports the providers that cannot give a replica its login. A provider that is held back keeps
+// its old grants.
+func (p *planner) checkProviders(node string) []api.Blocked {
+	var blocked []api.Blocked
+	for _, used := range p.Targets[node].Providers[p.Module] {
+		t := p.Targets[used.Node]
+		grants := t.State.Grants(func(g schema.GrantID) bool {
+			return g.Provider == used.Module && g.Consumer == p.Module && g.Node == node
+		})
+		if used.Grants && len(grants) == 0 {
+			blocked = append(blocked, t.blockedReasons(used.Module)...)
+		}
+	}
+	return blocked
+}
+
+func (p *planner) checkStep(s step) []api.Blocked {
+	last := p.last[s.Node]
+	block := func(reason, message, remedy string) []api.Blocked {
+		return []api.Blocked{{Module: p.Module, Reason: reason, Message: message, Remedy: remedy}}
+	}
+	switch {
+	case last.Restored:
+		return block(nodeNotReady, s.Node+" has not been pushed to since the mesh was restored", "mesh push "+s.Node)
+	case s.cleansUp():
+		return nil
+	case last.Suspended != "":
+		return block(nodeNotReady, s.Node+" is "+last.Suspended, "mesh node resume "+s.Node)
+	case !s.Optional && !p.reachable(s.Node):
+		return block(nodeNotReady, s.Node+" is unreachable", "mesh node show "+s.Node)
+	case s.Install:
+		return append(p.Targets[s.Node].blockedReasons(s.Module), findConflicts(p.apply(s, last.State), s.Module)...)
+	}
+	for _, id := range s.Grants {
+		grant, _ := schema.ParseGrantID(id)
+		file, _ := p.Targets[s.Node].State.Resource(id)
+		if grant.Serial > 0 && !schema.AcceptsSharedGrants(last.Resources, path.Dir(file.Path)) {
+			return block(providerNotReady, "the "+s.Module+" that runs on "+s.Node+" is too old for shared databases", "mesh deploy "+s.Module)
+		}
+	}
+	return nil
+}
+
+// findConflicts reports the paths and ports that a module needs and that only a pending change would free.
+func findConflicts(state splice.State, module string) []api.Blocked {
+	conflicts := compose.Conflicts(state.Resources, module)
+	for i := range conflicts {
+		conflicts[i].Remedy = "deploy the other module first, or both together: mesh push " + state.Node
+	}
+	return conflicts
+}
+
+func blockedError(blocked []api.Blocked) error {
+	if len(blocked) == 0 {
+		return nil
+	}
+	return &api.Error{Code: api.CodeBlocked, Message: blocked[0].Module + " is held back: " + api.Messages(blocked), Remedy: blocked[0].Remedy}
+}
+
+func distinct[T comparable](all []T) []T {
+	var out []T
+	for _, item := range all {
+		if !slices.Contains(out, item) {
+			out = append(out, item)
+		}
+	}
+	return out
+}

@@ -1,0 +1,98 @@
+package releases
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// fail skips a release's remaining steps and plans the undoing of its changes. After every replica has the new
+// version, a failure undoes nothing.
+func (r *runner) fail(ctx context.Context, cause string) error {
+	committed := slices.ContainsFunc(r.Plan, func(s step) bool {
+		return (s.cleansUp() || s.Kind == api.StepPush) && s.State != api.StepPending
+	})
+	r.State, r.Failure, r.Message = api.ReleaseRunning, cause, cause
+	for i := range r.Plan {
+		if s := &r.Plan[i]; s.open() {
+			s.State = api.StepSkipped
+		}
+	}
+	if committed {
+		return nil
+	}
+	if err := r.reject(ctx); err != nil {
+		return err
+	}
+	if restores := restoreSteps(r.Plan); len(restores) > 0 {
+		r.State, r.Plan = api.ReleaseRollingBack, append(r.Plan, restores...)
+	}
+	return nil
+}
+
+// restoreSteps returns the steps that undo a plan. Replaced grants come first, because the old replicas need their
+// logins. New providers and grants stay: they may hold data already, and the next attempt needs them.
+func restoreSteps(plan []step) []step {
+	var grants, replicas []step
+	for _, done := range slices.Backward(plan) {
+		s := newStep(api.StepRestore, done.Node, done.Module)
+		s.Before, s.Optional, s.Install = done.Before, true, done.Kind == api.StepReplica
+		s.Grants = done.Before.Grants(func(schema.GrantID) bool { return true })
+		switch {
+		case done.Generation == 0:
+		case s.Install:
+			replicas = append(replicas, s)
+		case len(s.Grants) > 0:
+			grants = append(grants, s)
+		}
+	}
+	return append(grants, replicas...)
+}
+
+// reject stops pushes and deploys from repeating the versions whose jobs or replicas the release has started.
+func (r *runner) reject(ctx context.Context) error {
+	tried := map[string]bool{}
+	for _, s := range r.Plan {
+		if s.Run != "" || s.Kind == api.StepReplica && s.Generation > 0 && r.Kind != api.ReleaseScale {
+			tried[s.Module] = true
+		}
+	}
+	for module := range tried {
+		var states []splice.State
+		for _, t := range r.Targets {
+			if t.State.Has(module) {
+				states = append(states, t.State)
+			}
+		}
+		if err := delivery.Reject(ctx, r.tx, module, r.Failure, states); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cancel stops a release's job and rolls the release back. It has no effect on one that has finished or failed.
+func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (api.Release, error) {
+	return s.update(ctx, tx, id, func(r *runner) error {
+		if r.Failure != "" {
+			return nil
+		}
+		if job := r.findStep(api.StepJob, api.StepRunning); job != nil {
+			// The run may have ended just now, in which case there is nothing to stop.
+			if _, err := r.attempt(ctx, func(tx pgx.Tx) error { return jobs.Cancel(ctx, s.ext, tx, job.Run, by) }); err != nil {
+				return err
+			}
+		}
+		if err := r.fail(ctx, "cancelled by "+by); err != nil {
+			return err
+		}
+		return r.advance(ctx, nil)
+	})
+}

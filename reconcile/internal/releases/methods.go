@@ -1,0 +1,252 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+const (
+	watchTimeout      = 10 * time.Second
+	watchPollInterval = 250 * time.Millisecond // to notice changes that another controller made
+	draftAttempts     = 3
+	deadlockDetected  = "40P01" // SQLSTATE
+)
+
+// errDryRun aborts a transaction that was run only to compute a plan.
+var errDryRun = errors.New("dry run")
+
+func (s *service) apiMethods(ext *extension.Context) []extension.Method {
+	s.ext = ext
+	request := extension.Options{
+		LongPoll: true, Validate: extension.Valid(validateRequest),
+		Resources: extension.On("module", func(in api.ReleaseIn) string { return in.Module }),
+	}
+	byID := extension.Options{LongPoll: true, Own: true} // the handler checks the permission on the release's module
+	return []extension.Method{
+		extension.Handle(api.ReleasePreview, request, s.preview),
+		extension.Handle(api.ReleaseStart, request, s.start),
+		extension.Handle(api.ReleaseWatch, byID, s.watch),
+		extension.Handle(api.ReleaseCancel, byID, s.cancelByOperator),
+		extension.Handle(api.ReleaseList, extension.Options{
+			Resources: extension.On("module", func(in api.ReleaseListIn) string { return in.Module }),
+		}, list),
+	}
+}
+
+func validateRequest(in api.ReleaseIn) error {
+	switch {
+	case in.Module == "":
+		return errors.New("a release needs a module")
+	case !slices.Contains([]string{"", api.ReleaseDeploy, api.ReleaseScale, api.ReleaseRollback}, in.Kind):
+		return fmt.Errorf("unknown kind of release %q: use deploy, scale or rollback", in.Kind)
+	case in.Place != nil && in.Place.Module != in.Module:
+		return fmt.Errorf("a release of %s cannot place the module %q", in.Module, in.Place.Module)
+	case in.To != 0 && in.Kind != api.ReleaseRollback:
+		return errors.New(`"to" requires the kind rollback`)
+	case len(in.Nodes) > 0 && in.Kind != api.ReleaseScale:
+		return errors.New(`"nodes" requires the kind scale`)
+	}
+	return inventory.CheckReason(in.Reason)
+}
+
+func (s *service) preview(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn) (plan api.ReleasePlan, err error) {
+	if err := authorizePlacement(ctx, c, api.PlacementExplain.Action, in.Place); err != nil {
+		return plan, err
+	}
+	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) (err error) {
+		plan, err = d.describe(ctx, tx, d.blocked)
+		plan.Placed = d.placed
+		return cmp.Or(err, errDryRun)
+	})
+	if errors.Is(err, errDryRun) {
+		err = nil
+	}
+	return plan, err
+}
+
+func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn) (status api.Release, err error) {
+	if err := authorizePlacement(ctx, c, api.PlacementPut.Action, in.Place); err != nil {
+		return status, err
+	}
+	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) error {
+		if err := blockedError(d.blocked); err != nil {
+			return err
+		}
+		if in.Hash != "" && in.Hash != d.hash() {
+			return &api.Error{
+				Code: api.CodeConflict, Message: in.Module + " changed after the plan was shown; nothing was deployed",
+				Remedy: "run the command again to see the current plan",
+			}
+		}
+		ahead, err := releasesAhead(ctx, tx, d.release)
+		switch {
+		case err != nil:
+			return err
+		case len(ahead) == 0:
+		case d.Kind == api.ReleaseScale:
+			d.Targets = nil // the deployed version is not known until those releases end
+		case d.Kind == api.ReleaseRollback && in.To == 0:
+			return &api.Error{
+				Code: api.CodeConflict, Message: fmt.Sprintf("release %d of %s is still in progress", ahead[0], in.Module),
+				Remedy: "mesh deploy " + in.Module + " --cancel rolls it back",
+			}
+		}
+		err = s.insert(ctx, tx, d.release)
+		status = d.status()
+		return err
+	})
+	return status, err
+}
+
+// drafted is a requested release that has been planned but not stored.
+type drafted struct {
+	*planner
+	blocked []api.Blocked
+	placed  *api.PlaceOut
+}
+
+// withDraft applies a request to the module's assignments, plans the release, and calls fn, all in one transaction.
+func (s *service) withDraft(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn, fn func(pgx.Tx, drafted) error) error {
+	for attempt := 1; ; attempt++ {
+		sections, err := s.awaitSections(ctx, in.Module)
+		if err != nil {
+			return err
+		}
+		err = c.Transact(ctx, func(tx pgx.Tx) error {
+			d, err := s.draftRequest(ctx, &extension.MethodContext{Context: c.Context, Caller: c.Caller, Tx: tx}, in, sections)
+			if err != nil {
+				return err
+			}
+			return fn(tx, d)
+		})
+		// Drafting locks several nodes, so it can deadlock with the composition of one.
+		var failure *pgconn.PgError
+		if !errors.As(err, &failure) || failure.Code != deadlockDetected || attempt == draftAttempts {
+			return err
+		}
+	}
+}
+
+// awaitSections waits for pending placements and compositions, then collects the sections that drafting needs.
+func (s *service) awaitSections(ctx context.Context, module string) (map[string]extension.Section, error) {
+	if err := s.delivery.Await(ctx, s.ext, nil); err != nil {
+		return nil, err
+	}
+	return delivery.SectionsOf(ctx, s.ext, module)
+}
+
+func (s *service) draftRequest(
+	ctx context.Context, c *extension.MethodContext, in api.ReleaseIn, sections map[string]extension.Section,
+) (d drafted, err error) {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return d, err
+	}
+	if in.Place != nil {
+		placed, err := c.Placer.Update(ctx, c, *in.Place)
+		if err != nil {
+			return d, err
+		}
+		d.placed = &placed
+	}
+	if in.Stopped != nil {
+		if err := inventory.SetStopped(ctx, c.Context, c.Tx, in.Module, *in.Stopped); err != nil {
+			return d, err
+		}
+	}
+	if in.Kind == api.ReleaseRollback {
+		if err := restoreAssignments(ctx, c.Context, c.Tx, in.Module, in.To); err != nil {
+			return d, err
+		}
+	}
+	r := newRelease(in, c.Caller.Name)
+	if err := s.newDrafter(c.Tx, r, sections).draftModule(ctx); err != nil {
+		return d, err
+	}
+	if d.planner, err = newPlanner(ctx, c.Tx, r); err != nil {
+		return d, err
+	}
+	if d.blocked, err = d.planModule(ctx, c.Tx); err != nil || len(r.Targets) > 0 {
+		return d, err
+	}
+	return d, requireBuilt(ctx, c.Tx, in.Module)
+}
+
+func requireBuilt(ctx context.Context, q extension.Queryer, module string) error {
+	manifests, err := inventory.Manifests(ctx, q)
+	if _, built := manifests[module]; err != nil || built {
+		return err
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: "module " + module + " is unknown or has not been built", Remedy: "mesh why " + module}
+}
+
+func authorizePlacement(ctx context.Context, c *extension.MethodContext, action string, place *api.PlaceIn) error {
+	if place == nil {
+		return nil
+	}
+	resources := []extension.Resource{{Type: "pool", ID: cmp.Or(place.Pool, "default")}, {Type: "module", ID: place.Module}}
+	if place.Tenant != "" {
+		resources = append(resources, extension.Resource{Type: "tenant", ID: place.Tenant})
+	}
+	return c.IAM.Decide(ctx, c.Caller, action, resources...)
+}
+
+// authorizeRelease checks a permission on a release's module. A push or an unknown ID requires it for the whole mesh.
+func authorizeRelease(ctx context.Context, c *extension.MethodContext, action string, id int64) error {
+	status, err := loadStatus(ctx, c.Store, id)
+	if status.Module == "" {
+		return cmp.Or(c.IAM.Decide(ctx, c.Caller, action), err)
+	}
+	return c.IAM.Decide(ctx, c.Caller, action, extension.Resource{Type: "module", ID: status.Module})
+}
+
+func (s *service) cancelByOperator(ctx context.Context, c *extension.MethodContext, in api.ReleaseRef) (status api.Release, err error) {
+	if err := authorizeRelease(ctx, c, api.ReleaseCancel.Action, in.ID); err != nil {
+		return status, err
+	}
+	err = c.Transact(ctx, func(tx pgx.Tx) (err error) {
+		status, err = s.cancel(ctx, tx, in.ID, c.Caller.Name)
+		return err
+	})
+	return status, err
+}
+
+func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.ReleaseWatchIn) (api.Release, error) {
+	if err := authorizeRelease(ctx, c, api.ReleaseWatch.Action, in.ID); err != nil {
+		return api.Release{}, err
+	}
+	waiting, cancel := c.Linger(ctx, watchTimeout)
+	defer cancel()
+	for {
+		s.mu.Lock()
+		changed := s.changed
+		s.mu.Unlock()
+		status, err := loadStatus(ctx, c.Store, in.ID)
+		if err != nil || status.Done() || status.Revision > in.After || waiting.Err() != nil {
+			return status, err
+		}
+		select {
+		case <-waiting.Done():
+		case <-changed:
+		case <-time.After(watchPollInterval):
+		}
+	}
+}
+
+func (s *service) notifyWatchers() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	close(s.changed)
+	s.changed = make(chan struct{})
+}

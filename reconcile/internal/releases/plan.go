@@ -1,0 +1,269 @@
+package releases
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// planner lists the steps that take the nodes from their last pushed states to a release's targets.
+type planner struct {
+	*release
+	last        map[string]delivery.Pushed
+	declared    map[string]versions // by module; only for those with release jobs
+	unreachable []string
+
+	steps    []step
+	prepared map[provider]bool // replicas whose providers have been planned
+	migrated map[string]bool   // modules whose release jobs have been planned
+}
+
+// newPlanner reads everything that planning needs. It drops the targets of nodes that have left the mesh.
+func newPlanner(ctx context.Context, q extension.Queryer, r *release) (*planner, error) {
+	p := &planner{
+		release: r, last: map[string]delivery.Pushed{}, declared: map[string]versions{},
+		prepared: map[provider]bool{}, migrated: map[string]bool{},
+	}
+	var err error
+	if p.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
+		return nil, err
+	}
+	for node, t := range r.Targets {
+		if p.last[node], err = delivery.ReadPushed(ctx, q, node); refusal(err) != "" {
+			delete(r.Targets, node)
+		} else if err != nil {
+			return nil, err
+		}
+		for _, resource := range t.State.Resources {
+			if module := schema.ModuleOf(resource.ID); resource.When == schema.WhenRelease && p.declared[module] == nil {
+				if p.declared[module], err = declaredVersions(ctx, q, module); err != nil {
+					return nil, err
+				}
+			}
+		}
+	}
+	return p, nil
+}
+
+func (p *planner) isPush() bool { return p.Kind == api.ReleasePush }
+
+func (p *planner) reachable(node string) bool {
+	return p.last[node].Report.Node != "" && !slices.Contains(p.unreachable, node)
+}
+
+func (p *planner) plan() {
+	for _, module := range p.locks {
+		replicas := p.replicas(module)
+		if p.isPush() {
+			replicas = p.outdated(module, replicas)
+		}
+		p.prepare(module, replicas, !p.isPush())
+	}
+	if p.isPush() {
+		p.planPushes()
+	} else {
+		p.planReplicas()
+	}
+	p.planRevocations()
+}
+
+// replicas returns the nodes to which the release deploys a module: new ones first, so that capacity never drops,
+// and unreachable ones last.
+func (p *planner) replicas(module string) []string {
+	var added, updated, unreachable []string
+	for _, node := range sortedKeys(p.Targets) {
+		switch t := p.Targets[node]; {
+		case !t.changes(module) || !t.State.Has(module):
+		case !p.reachable(node):
+			unreachable = append(unreachable, node)
+		case p.last[node].Has(module):
+			updated = append(updated, node)
+		default:
+			added = append(added, node)
+		}
+	}
+	return slices.Concat(added, updated, unreachable)
+}
+
+func (p *planner) differs(module, node string) bool {
+	return p.last[node].Content(module) != p.Targets[node].State.Content(module)
+}
+
+func (p *planner) outdated(module string, replicas []string) []string {
+	return slices.DeleteFunc(slices.Clone(replicas), func(node string) bool { return !p.differs(module, node) })
+}
+
+// prepare plans what must precede a module on the given nodes: its providers, then its release jobs. Unless alone
+// is set, the module is sent together with the providers on its own node, which the host applies first.
+func (p *planner) prepare(module string, replicas []string, alone bool) {
+	due := p.dueJobs(module, p.outdated(module, replicas))
+	consumers := map[string]map[string][]string{} // by the provider's module and node
+	for _, node := range replicas {
+		for _, used := range p.Targets[node].Providers[module] {
+			if alone || len(due) > 0 || used.Node != node {
+				if consumers[used.Module] == nil {
+					consumers[used.Module] = map[string][]string{}
+				}
+				consumers[used.Module][used.Node] = append(consumers[used.Module][used.Node], node)
+			}
+		}
+	}
+	for _, name := range sortedKeys(consumers) {
+		p.planProvider(name, module, consumers[name], !p.isPush() || len(due) > 0)
+	}
+	p.steps = append(p.steps, due...)
+}
+
+// planProvider plans the steps that make a provider ready for a consumer. replicas maps the provider's nodes to
+// those of the consumer. A provider that is not required is neither started unasked nor awaited if unreachable.
+func (p *planner) planProvider(module, consumer string, replicas map[string][]string, required bool) {
+	var steps []step
+	var installed []string
+	for _, node := range sortedKeys(replicas) {
+		t, last := p.Targets[node], p.last[node]
+		if p.isPush() && (!t.State.Has(module) || last.Restored || !required && (last.Suspended != "" || !p.reachable(node))) {
+			continue
+		}
+		s := newStep(api.StepProvider, node, module)
+		s.Optional = !required || !slices.ContainsFunc(replicas[node], p.reachable)
+		s.Install = t.changes(module) && p.differs(module, node) || required && !last.Has(module)
+		s.Grants = p.newGrants(node, module, consumer, replicas[node])
+		if key := (provider{Module: module, Node: node}); s.Install && !p.prepared[key] {
+			p.prepared[key], installed = true, append(installed, node)
+		}
+		outcome, _ := last.Outcome(module)
+		unsettled := required && outcome == "" && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
+		if s.Install || last.Has(module) && (len(s.Grants) > 0 || unsettled) {
+			steps = append(steps, s)
+		}
+	}
+	if len(installed) > 0 {
+		p.prepare(module, installed, true)
+	}
+	for _, s := range steps {
+		p.addOrMerge(s)
+	}
+}
+
+func (p *planner) addOrMerge(s step) {
+	for i := range p.steps {
+		if earlier := &p.steps[i]; earlier.Kind == s.Kind && earlier.Node == s.Node && earlier.Module == s.Module {
+			earlier.Grants = append(earlier.Grants, s.Grants...)
+			earlier.Install, earlier.Optional = earlier.Install || s.Install, earlier.Optional && s.Optional
+			return
+		}
+	}
+	p.steps = append(p.steps, s)
+}
+
+// newGrants returns the grants for a consumer's replicas that a provider has not received.
+func (p *planner) newGrants(node, module, consumer string, replicas []string) []string {
+	state := p.Targets[node].State
+	superseded := schema.SupersededGrants(state.Resources)
+	grants := state.Grants(func(g schema.GrantID) bool {
+		return g.Provider == module && g.Consumer == consumer && slices.Contains(replicas, g.Node)
+	})
+	return slices.DeleteFunc(grants, func(id string) bool { return superseded[id] || splice.SameResource(p.last[node].State, state, id) })
+}
+
+// dueJobs returns the steps for a module's release jobs, if one of the replicas gets a version that is new to the mesh.
+func (p *planner) dueJobs(module string, replicas []string) []step {
+	if p.migrated[module] || module == p.Module && p.Kind != api.ReleaseDeploy {
+		return nil
+	}
+	replicas = slices.DeleteFunc(replicas, func(node string) bool { return !p.isNewVersion(module, node) })
+	if len(replicas) == 0 {
+		return nil
+	}
+	// Prefer a node that runs the module, because the job may need its volumes.
+	node := replicas[max(0, slices.IndexFunc(replicas, func(node string) bool { return p.reachable(node) && p.last[node].Has(module) }))]
+	var steps []step
+	for _, job := range jobs.ReleaseJobs(module, p.Targets[node].State.Resources) {
+		s := newStep(api.StepJob, node, module)
+		s.Job = job
+		steps = append(steps, s)
+	}
+	p.migrated[module] = true
+	return steps
+}
+
+// isNewVersion reports whether a node gets a manifest that no node has, or only new settings that no node has. The
+// later waves of a push get neither.
+func (p *planner) isNewVersion(module, node string) bool {
+	state := p.Targets[node].State
+	version := state.Version(module)
+	onlySettings := p.last[node].Modules[module] == version.Manifest
+	for _, other := range p.declared[module] {
+		if other.Manifest == version.Manifest && (!onlySettings || other.Digest() == version.Digest()) {
+			return false
+		}
+	}
+	return rollbackPin(state, module) == nil
+}
+
+func (p *planner) planReplicas() {
+	replicas := p.replicas(p.Module)
+	for _, node := range replicas {
+		if outcome, _ := p.last[node].Outcome(p.Module); p.differs(p.Module, node) || outcome != api.NodeApplied && p.reachable(node) {
+			s := newStep(api.StepReplica, node, p.Module)
+			s.Install = true
+			// A replica that is down does not stop the release, provided that another one proves the version.
+			s.Optional = !p.reachable(node) && p.reachable(replicas[0])
+			p.steps = append(p.steps, s)
+		}
+	}
+	for _, node := range sortedKeys(p.Targets) {
+		if t := p.Targets[node]; t.changes(p.Module) && !t.State.Has(p.Module) && p.last[node].Has(p.Module) {
+			s := newStep(api.StepRemove, node, p.Module)
+			s.Optional = true
+			p.steps = append(p.steps, s)
+		}
+	}
+}
+
+func (p *planner) planPushes() {
+	for _, node := range sortedKeys(p.Targets) {
+		if p.Targets[node].Whole {
+			s := newStep(api.StepPush, node, "")
+			s.Grants, s.Optional = p.unusedGrants(node), true
+			p.steps = append(p.steps, s)
+		}
+	}
+}
+
+func (p *planner) planRevocations() {
+	for _, node := range sortedKeys(p.Targets) {
+		if last := p.last[node]; last.Suspended != "" || last.Restored && !p.Targets[node].Whole {
+			continue
+		}
+		for _, id := range p.unusedGrants(node) {
+			s := newStep(api.StepRevoke, node, schema.ModuleOf(id))
+			s.Grants, s.Optional = []string{id}, true
+			p.addOrMerge(s)
+		}
+	}
+}
+
+// unusedGrants returns the grants on a node that no replica uses once the release is complete.
+func (p *planner) unusedGrants(node string) []string {
+	state := p.Targets[node].State
+	superseded := schema.SupersededGrants(state.Resources)
+	grants := p.last[node].Grants(func(g schema.GrantID) bool {
+		t := p.Targets[g.Node]
+		if !t.changes(g.Consumer) || p.isPush() && !p.differs(g.Consumer, g.Node) {
+			return false
+		}
+		return !t.State.Has(g.Consumer) || p.reachable(g.Node) // an unreachable replica may still use its old login
+	})
+	return slices.DeleteFunc(grants, func(id string) bool {
+		_, composed := state.Resource(id)
+		return composed && !superseded[id]
+	})
+}

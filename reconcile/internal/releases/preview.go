@@ -1,0 +1,72 @@
+package releases
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// hash identifies the versions that a release deploys. It leaves out secrets, which a dry run generates and
+// discards, and the nodes' current states, which an earlier release may still be changing.
+func (r *release) hash() string {
+	text := r.Kind + " " + r.Module
+	for _, node := range sortedKeys(r.versions.After) {
+		text += " " + node
+		if r.Kind != api.ReleaseScale {
+			text += "=" + r.versions.After[node].Digest()
+		}
+	}
+	return schema.Digest([]byte(text))
+}
+
+// describe returns the plan for an operator to review.
+func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []api.Blocked) (api.ReleasePlan, error) {
+	plan := api.ReleasePlan{
+		Module: p.Module, Kind: p.Kind, Hash: p.hash(), Manifest: p.Manifest, Previous: p.Previous,
+		Nodes: append([]string{}, sortedKeys(p.versions.After)...), Steps: []api.ReleaseStep{}, Blocked: blocked,
+	}
+	if len(blocked) > 0 {
+		return plan, nil
+	}
+	for _, s := range p.steps {
+		if s.Kind != api.StepJob {
+			update, err := delivery.DescribeUpdate(ctx, q, p.last[s.Node], p.apply(s, p.last[s.Node].State))
+			if err != nil {
+				return plan, err
+			}
+			s.Changes = slices.DeleteFunc(update.Changes, func(c api.Change) bool { return schema.ModuleOf(c.Resource) != s.Module })
+			own := slices.DeleteFunc(update.Warnings, func(w api.PlanWarning) bool { return w.Module != s.Module })
+			plan.Warnings = append(plan.Warnings, own...)
+		}
+		plan.Steps = append(plan.Steps, s.ReleaseStep)
+	}
+	plan.Warnings = distinct(append(plan.Warnings, p.warnings()...))
+	return plan, nil
+}
+
+func (p *planner) warnings() []api.PlanWarning {
+	var all []api.PlanWarning
+	warn := func(message, remedy string) {
+		all = append(all, api.PlanWarning{Module: p.Module, Message: message, Remedy: remedy})
+	}
+	for _, s := range p.steps {
+		if !p.reachable(s.Node) {
+			warn(s.Node+" is unreachable, and applies its changes when it returns", "")
+		}
+	}
+	for _, node := range p.replicas(p.Module) {
+		state := p.Targets[node].State
+		if p.Kind == api.ReleaseRollback && len(jobs.ReleaseJobs(p.Module, slices.Concat(state.Resources, p.last[node].Resources))) > 0 {
+			warn("a rollback neither undoes nor reruns release jobs", "the earlier version must work with the data as it is now")
+		}
+		if pin := rollbackPin(state, p.Module); pin != nil && p.Kind == api.ReleaseDeploy {
+			warn(p.Module+" is "+pin.String(), "to deploy the newest build anyway: mesh deploy "+p.Module+" --retry")
+		}
+	}
+	return all
+}

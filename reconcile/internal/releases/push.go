@@ -1,0 +1,88 @@
+package releases
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// startPush queues a release for a push, unless the push has nothing to wait for.
+func (s *service) startPush(ctx context.Context, tx pgx.Tx, push delivery.Push) (string, error) {
+	r, err := draftPush(ctx, tx, push)
+	if err != nil || len(r.locks) == 0 {
+		return "", err
+	}
+	ahead, err := releasesAhead(ctx, tx, r)
+	if err != nil {
+		return "", err
+	}
+	if len(ahead) == 0 {
+		p, err := newPlanner(ctx, tx, r)
+		if err != nil {
+			return "", err
+		}
+		if p.plan(); p.steps[0].Kind == api.StepPush {
+			return "", nil
+		}
+	}
+	if err := s.insert(ctx, tx, r); err != nil {
+		return "", err
+	}
+	return r.key(), nil
+}
+
+// draftPush returns a release whose targets are the reviewed declarations and those of their providers.
+func draftPush(ctx context.Context, tx pgx.Tx, push delivery.Push) (*release, error) {
+	r := newRelease(api.ReleaseIn{Kind: api.ReleasePush, Retry: push.Retry}, push.By)
+	r.Targets, r.locks = map[string]target{}, nil
+	mesh, err := inventory.Mesh(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	for _, state := range push.Targets {
+		last, err := delivery.ReadPushed(ctx, tx, state.Node)
+		if err != nil {
+			return nil, err
+		}
+		changed := splice.Changed(last.State, state)
+		r.Targets[state.Node] = target{State: state, Modules: changed, Whole: true, Providers: providersOf(compose.Resolve(mesh, state.Node))}
+		r.locks = append(r.locks, changed...)
+	}
+	slices.Sort(r.locks)
+	r.locks = slices.Compact(r.locks)
+	return r, r.addProviderNodes(ctx, tx, func(ctx context.Context, node string) error {
+		state, err := delivery.ReadComposed(ctx, tx, node)
+		r.Targets[node] = target{State: state, Providers: providersOf(compose.Resolve(mesh, node))}
+		return err
+	})
+}
+
+// dropRejected removes from a push the modules whose release failed while the push was waiting for it.
+func (p *planner) dropRejected(ctx context.Context, q extension.Queryer) error {
+	for _, node := range sortedKeys(p.Targets) {
+		t := p.Targets[node]
+		if !t.Whole || p.Retry {
+			continue
+		}
+		state, held, err := delivery.HoldBackRejected(ctx, q, p.last[node], t.State)
+		if err != nil {
+			return err
+		}
+		for _, blocked := range held {
+			if t.changes(blocked.Module) {
+				p.Warnings = append(p.Warnings, blocked.Module+" is held back from "+node+": "+blocked.Message)
+			}
+		}
+		t.State = state
+		p.Targets[node] = t
+	}
+	return nil
+}

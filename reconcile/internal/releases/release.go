@@ -1,0 +1,159 @@
+package releases
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+)
+
+// release is a row of mesh.releases.
+type release struct {
+	api.Release
+	progress
+	locks    []string
+	versions versionChange
+}
+
+// progress is the state that only an unfinished release needs.
+type progress struct {
+	Retry bool     `json:"retry,omitempty"`
+	Only  []string `json:"only,omitempty"` // see [api.ReleaseIn.Nodes]
+	// StopsOrStarts is set if the request stopped or started the module.
+	StopsOrStarts bool `json:"stopsOrStarts,omitempty"`
+	// Targets holds the affected nodes. It is nil until the release has been drafted.
+	Targets map[string]target `json:"targets"`
+	Plan    []step            `json:"plan"`
+	Failure string            `json:"failure,omitempty"`
+	// RoutingSince is when the release began to wait for the ingresses; zero if it is not waiting.
+	RoutingSince time.Time `json:"routingSince,omitzero"`
+}
+
+// target is the state from which a release copies changes to a node.
+type target struct {
+	State splice.State `json:"state"`
+	// Modules lists the modules to add, update or remove here. It is empty on a node that only hosts a provider.
+	Modules []string `json:"modules,omitempty"`
+	// Whole is set if the node was named in a push.
+	Whole     bool                  `json:"whole,omitempty"`
+	Providers map[string][]provider `json:"providers,omitempty"` // by consumer
+	Blocked   []api.Blocked         `json:"blocked,omitempty"`
+}
+
+func (t target) changes(module string) bool { return slices.Contains(t.Modules, module) }
+
+type provider struct {
+	Module string `json:"module"`
+	Node   string `json:"node"`
+	Grants bool   `json:"grants,omitempty"` // it creates an account for each consumer
+}
+
+func providersOf(resolution compose.Resolution) map[string][]provider {
+	all := map[string][]provider{}
+	for _, placed := range resolution.Modules {
+		module := placed.Assignment.Module
+		for _, provision := range sortedKeys(placed.Bindings) {
+			if b := placed.Bindings[provision]; b.Node != "" && b.Module != module {
+				all[module] = append(all[module], provider{Module: b.Module, Node: b.Node, Grants: b.Grants != ""})
+			}
+		}
+	}
+	return all
+}
+
+// step is a planned change and its progress.
+type step struct {
+	api.ReleaseStep
+	// Install is set if the step copies the module itself, and not only grants.
+	Install bool `json:"install,omitempty"`
+	// Grants lists the grants to copy or revoke. A push step keeps them for a later revoke step.
+	Grants []string `json:"grants,omitempty"`
+	// Optional is set if the release continues when the node is unreachable.
+	Optional bool `json:"optional,omitempty"`
+	// Before holds the module and grants that the step replaced.
+	Before           splice.State `json:"before,omitzero"`
+	Deadline         time.Time    `json:"deadline,omitzero"`
+	UnreachableSince time.Time    `json:"unreachableSince,omitzero"`
+}
+
+func newStep(kind, node, module string) step {
+	return step{ReleaseStep: api.ReleaseStep{Kind: kind, Node: node, Module: module, State: api.StepPending}}
+}
+
+func (s step) open() bool { return s.State == api.StepPending || s.State == api.StepRunning }
+
+// cleansUp reports whether the step follows the point at which the release can no longer be rolled back.
+func (s step) cleansUp() bool { return s.Kind == api.StepRemove || s.Kind == api.StepRevoke }
+
+// runsWith reports whether two adjacent steps run at the same time.
+func (s step) runsWith(other step) bool {
+	return s.Kind == other.Kind && s.Module == other.Module && (s.Kind == api.StepProvider || s.Kind == api.StepPush || s.cleansUp())
+}
+
+func newRelease(in api.ReleaseIn, by string) *release {
+	return &release{
+		Release:  api.Release{Module: in.Module, Kind: cmp.Or(in.Kind, api.ReleaseDeploy), By: by, Reason: in.Reason, State: api.ReleaseQueued},
+		progress: progress{Retry: in.Retry, Only: in.Nodes, StopsOrStarts: in.Stopped != nil},
+		locks:    []string{in.Module},
+	}
+}
+
+func (r *release) key() string { return strconv.FormatInt(r.ID, 10) }
+
+// status returns the release as the API shows it.
+func (r *release) status() api.Release {
+	status := r.Release
+	status.Steps = make([]api.ReleaseStep, len(r.Plan))
+	for i, s := range r.Plan {
+		status.Steps[i] = s.ReleaseStep
+	}
+	return status
+}
+
+// currentSteps returns the steps to start or wait for now. The slice aliases the plan.
+func (r *release) currentSteps() []step {
+	first := slices.IndexFunc(r.Plan, step.open)
+	if first < 0 {
+		return nil
+	}
+	end := first + 1
+	for end < len(r.Plan) && r.Plan[first].runsWith(r.Plan[end]) {
+		end++
+	}
+	return r.Plan[first:end]
+}
+
+// apply returns a node's state after a step.
+func (r *release) apply(s step, state splice.State) splice.State {
+	t := r.Targets[s.Node]
+	switch s.Kind {
+	case api.StepRevoke:
+		return state.WithGrants(splice.State{}, s.Grants)
+	case api.StepRemove:
+		return state.WithModule(splice.State{}, s.Module)
+	case api.StepRestore:
+		if s.Install && state.Content(s.Module) == t.State.Content(s.Module) { // otherwise the node was rolled back meanwhile
+			state = state.WithModule(s.Before, s.Module)
+		}
+		return state.WithGrants(s.Before, s.Grants)
+	case api.StepPush:
+		next := t.State
+		for _, module := range splice.Changed(state, next) {
+			if !t.changes(module) { // held back, or released since the push was requested
+				next = next.WithConsumer(state, module)
+			}
+		}
+		return next.WithGrants(state, s.Grants)
+	}
+	if s.Install && (t.changes(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
+		state = state.WithModule(t.State, s.Module).WithRegistry(t.State)
+	}
+	return state.WithGrants(t.State, s.Grants)
+}
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

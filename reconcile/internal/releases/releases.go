@@ -1,0 +1,104 @@
+// Package releases is the extension that deploys one module at a time, and orders the pushes that have providers
+// or release jobs.
+//
+// A release has three stages. Drafting composes the affected nodes and stores the results as its targets. When its
+// turn comes, planning compares them with the nodes' last pushed states and lists the steps. Each step then copies
+// one module or its grants from a target into the node's last pushed state, and waits for the node's report.
+//
+// A step is recorded in the transaction that sends its declaration or starts its job, so a controller that takes
+// over neither loses nor repeats it. Every such transaction first takes [inventory.LockAssignments], as a push does.
+package releases
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"strconv"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+//go:embed migrations/*.sql
+var migrations embed.FS
+
+// workKind names the reconciler that advances a release. Its key is the release's ID.
+const workKind = "release"
+
+type service struct {
+	delivery *delivery.Delivery
+	ext      *extension.Context
+
+	mu      sync.Mutex
+	changed chan struct{} // closed when this controller changes a release
+}
+
+// Extension returns the extension to register with the controller.
+func Extension(d *delivery.Delivery) extension.Extension {
+	s := &service{delivery: d, changed: make(chan struct{})}
+	return extension.Extension{
+		Name:           "releases",
+		Requires:       []string{"delivery"},
+		Migrations:     extension.Migrations(migrations, "releases"),
+		Gives:          extension.Ports{Workflows: s},
+		API:            s.apiMethods,
+		Reconcilers:    []extension.Reconciler{{Name: workKind, ShardBy: extension.ShardNone, Run: s.reconcile}},
+		StatusHandlers: []extension.StatusHandler{wakeOnReport},
+		References:     listReferences,
+		AfterRestore:   abandonUnfinished,
+		Prune:          prune,
+	}
+}
+
+// Start implements [extension.Workflows].
+func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) (string, error) {
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return "", err
+	}
+	if push, ok := input.(delivery.Push); ok && kind == delivery.WorkflowPush {
+		return s.startPush(ctx, tx, push)
+	}
+	in, ok := input.(api.ReleaseWorkflow)
+	if !ok || kind != api.WorkflowRelease || in.Kind == api.ReleaseRollback {
+		return "", fmt.Errorf("start workflow %q: unsupported kind or input (%T)", kind, input)
+	}
+	request := api.ReleaseIn{Module: in.Module, Kind: in.Kind, Reason: in.Reason, Nodes: in.Nodes}
+	if err := validateRequest(request); err != nil {
+		return "", fmt.Errorf("start a release of %s: %w", in.Module, err)
+	}
+	r := newRelease(request, in.By)
+	if err := s.insert(ctx, tx, r); err != nil {
+		return "", err
+	}
+	return r.key(), nil
+}
+
+// Abort implements [extension.Workflows].
+func (s *service) Abort(ctx context.Context, tx pgx.Tx, id string) error {
+	number, err := strconv.ParseInt(id, 10, 64)
+	if err != nil {
+		return fmt.Errorf("abort workflow %q: %w", id, err)
+	}
+	_, err = s.cancel(ctx, tx, number, "the controller")
+	return err
+}
+
+func wakeOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	return wake(ctx, c, tx, `awaited IS NULL OR $1 = ANY(awaited)`, report.Node)
+}
+
+// wake schedules the unfinished releases that match an SQL condition.
+func wake(ctx context.Context, c *extension.Context, tx pgx.Tx, condition string, arg any) error {
+	var keys []string
+	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT id::text FROM mesh.releases WHERE finished_at IS NULL AND (`+condition+`))`, arg).Scan(&keys)
+	if err != nil {
+		return fmt.Errorf("list waiting releases: %w", err)
+	}
+	return c.Work.EnqueueMany(ctx, tx, workKind, keys)
+}

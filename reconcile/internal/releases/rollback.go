@@ -1,0 +1,157 @@
+package releases
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// restoreAssignments gives a module's assignments the manifest and settings of an earlier release. Bindings stay,
+// because the module's data is with its current providers.
+func restoreAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, to int64) error {
+	earlier, err := rollbackTarget(ctx, tx, module, to)
+	if err != nil {
+		return err
+	}
+	newest, err := inventory.Manifests(ctx, tx)
+	if err != nil {
+		return err
+	}
+	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
+		version := earlier.pick(a.Node)
+		switch pinnedByHand := a.At != "" && a.RolledBack == ""; {
+		case pinnedByHand:
+			a.At = version.Manifest
+		case version.Manifest == newest[module].Digest:
+			a.At, a.RolledBack = "", ""
+		default:
+			a.At, a.RolledBack = version.Manifest, newest[module].Digest
+		}
+		a.Settings = version.Settings
+		_, err := inventory.ResolvePin(ctx, c, tx, module, version.Manifest)
+		return err
+	})
+}
+
+// alignRollbackPins gives replicas that were added after a rollback the same pin as the others. With retry, it
+// removes those pins instead.
+func alignRollbackPins(ctx context.Context, tx pgx.Tx, module string, retry bool) error {
+	if retry {
+		return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
+			if a.RolledBack != "" {
+				a.At, a.RolledBack = "", ""
+			}
+			return nil
+		})
+	}
+	declared, err := declaredVersions(ctx, tx, module)
+	if err != nil || len(declared) == 0 {
+		return err
+	}
+	newest, err := inventory.Manifests(ctx, tx)
+	if err != nil {
+		return err
+	}
+	last, err := delivery.ReadPushed(ctx, tx, sortedKeys(declared)[0])
+	pin := rollbackPin(last.State, module)
+	if err != nil || pin == nil || pin.RolledBack != newest[module].Digest || pin.At != declared.pick().Manifest {
+		return err
+	}
+	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
+		if _, running := declared[a.Node]; !running && a.At == "" {
+			a.At, a.RolledBack = pin.At, pin.RolledBack
+		}
+		return nil
+	})
+}
+
+// rollbackPin returns the pin that a rollback left on the module, or nil.
+func rollbackPin(state splice.State, module string) *api.Pin {
+	for _, a := range state.Assignments {
+		if a.Module == module && a.RolledBack != "" {
+			return &api.Pin{At: a.At, RolledBack: a.RolledBack}
+		}
+	}
+	return nil
+}
+
+func editAssignments(ctx context.Context, tx pgx.Tx, module string, edit func(*api.Assignment) error) error {
+	assignments, err := inventory.AssignmentsTo(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	for _, a := range assignments {
+		if err := edit(&a); err != nil {
+			return err
+		}
+		if err := inventory.ReplaceAssignment(ctx, tx, a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rollbackTarget returns the versions that release to deployed, or the module's previous versions if to is zero.
+func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to int64) (versions, error) {
+	missing := &api.Error{Code: api.CodeNotFound, Message: module + " has no earlier version to roll back to", Remedy: "mesh history " + module}
+	if to == 0 {
+		previous, err := previousVersions(ctx, q, module)
+		if err == nil && len(previous) == 0 {
+			return nil, missing
+		}
+		return previous, err
+	}
+	r, err := load(ctx, q, to)
+	if err == nil && (r.Module != module || r.State != api.ReleaseSucceeded || len(r.versions.After) == 0) {
+		missing.Message = fmt.Sprintf("release %d is not a successful deploy of %s", to, module)
+		return nil, missing
+	}
+	return r.versions.After, err
+}
+
+func previousVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+	declared, err := declaredVersions(ctx, q, module)
+	if err != nil || len(declared) == 0 {
+		return nil, err
+	}
+	changes, err := pastChanges(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(changes, versionChange.replacesVersion)
+	if i >= 0 && !(versionChange{Before: changes[i].After, After: declared}).replacesVersion() {
+		return changes[i].Before, nil
+	}
+	return versionsBeforePush(ctx, q, module, declared)
+}
+
+// versionsBeforePush undoes the module's last change by a push. Replicas that it did not reach keep their version.
+func versionsBeforePush(ctx context.Context, q extension.Queryer, module string, declared versions) (versions, error) {
+	pushes, err := listPushes(ctx, q, module, 1)
+	if err != nil {
+		return nil, err
+	}
+	previous := versions{}
+	for node, current := range declared {
+		applied, err := appliedVersions(ctx, q, module, node)
+		if err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(applied, func(v splice.Version) bool { return v.Digest() != current.Digest() })
+		switch {
+		case len(pushes) > 0 && current.Manifest == pushes[0].Previous:
+			previous[node] = current
+		case i >= 0:
+			previous[node] = applied[i]
+		}
+	}
+	return previous, nil
+}

@@ -1,0 +1,241 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/routing"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// runner advances one release within one transaction.
+type runner struct {
+	*service
+	*release
+	tx  pgx.Tx
+	now time.Time
+}
+
+// reconcile advances a release as far as it can go. Reports and finished jobs wake it; it also runs every second,
+// to notice timeouts and lost nodes.
+func (s *service) reconcile(ctx context.Context, run *extension.Run, key string) (string, error) {
+	id, err := strconv.ParseInt(key, 10, 64)
+	if err != nil {
+		return "", fmt.Errorf("parse the release ID: %w", err)
+	}
+	var sections map[string]extension.Section
+	var undrafted string
+	err = run.Store.QueryRow(ctx, `SELECT module FROM mesh.releases WHERE id = $1 AND progress->'targets' = 'null'`, id).Scan(&undrafted)
+	if err == nil {
+		sections, err = s.awaitSections(ctx, undrafted)
+	}
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return "", fmt.Errorf("prepare release %d: %w", id, err)
+	}
+	var status api.Release
+	err = run.Tx(ctx, func(tx pgx.Tx) (err error) {
+		status, err = s.update(ctx, tx, id, func(r *runner) error { return r.advance(ctx, sections) })
+		return err
+	})
+	if status.Done() {
+		return extension.Done, err
+	}
+	return extension.SyncAgain, err
+}
+
+// update calls change on a release unless it has finished, and stores the result.
+func (s *service) update(ctx context.Context, tx pgx.Tx, id int64, change func(*runner) error) (api.Release, error) {
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return api.Release{}, err
+	}
+	r, err := load(ctx, tx, id)
+	if err != nil || r.Done() {
+		return r.Release, err
+	}
+	before := r.status()
+	if err := change(&runner{service: s, release: r, tx: tx, now: s.ext.Clock.Now()}); err != nil {
+		return before, err
+	}
+	if !reflect.DeepEqual(before, r.status()) { // every change of progress shows in a state or message
+		err = s.save(ctx, tx, r)
+	}
+	return r.status(), err
+}
+
+func (r *runner) advance(ctx context.Context, sections map[string]extension.Section) error {
+	if r.State == api.ReleaseQueued {
+		if err := r.begin(ctx, sections); err != nil || r.State == api.ReleaseQueued {
+			return err
+		}
+	}
+	for {
+		current := r.currentSteps()
+		if len(current) == 0 || current[0].Kind == api.StepRemove && current[0].State == api.StepPending {
+			if ready, err := r.awaitRouting(ctx); err != nil || !ready {
+				return err
+			}
+		}
+		if len(current) == 0 {
+			return r.finish(ctx)
+		}
+		if waiting, err := r.advanceSteps(ctx, current); err != nil || waiting {
+			return err
+		}
+	}
+}
+
+// begin plans a queued release once the earlier releases of its modules have ended.
+func (r *runner) begin(ctx context.Context, sections map[string]extension.Section) error {
+	ahead, err := releasesAhead(ctx, r.tx, r.release)
+	if err != nil {
+		return err
+	}
+	if len(ahead) > 0 {
+		r.Message = fmt.Sprintf("waiting for release %d", ahead[0])
+		return nil
+	}
+	r.State = api.ReleaseRunning
+	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx, sections) }); err != nil {
+		return err
+	}
+	return r.publish(ctx, "release.started")
+}
+
+func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extension.Section) error {
+	if r.Targets == nil {
+		if err := r.newDrafter(tx, r.release, sections).draftModule(ctx); err != nil {
+			return err
+		}
+	}
+	p, err := newPlanner(ctx, tx, r.release)
+	if err != nil {
+		return err
+	}
+	if p.isPush() {
+		if err := p.dropRejected(ctx, tx); err != nil {
+			return err
+		}
+		p.plan()
+	} else if blocked, err := p.planModule(ctx, tx); err != nil || len(blocked) > 0 {
+		return cmp.Or(err, blockedError(blocked))
+	}
+	r.Plan = p.steps
+	return nil
+}
+
+// attempt runs fn in a savepoint. It returns an [api.Error] as a failure, because trying again would not help.
+func (r *runner) attempt(ctx context.Context, fn func(pgx.Tx) error) (failure string, err error) {
+	err = pgx.BeginFunc(ctx, r.tx, fn)
+	if failure = refusal(err); failure != "" {
+		return failure, nil
+	}
+	return "", err
+}
+
+// refusal returns the message and remedy of an [api.Error], or "" for any other error.
+func refusal(err error) string {
+	var refused *api.Error
+	if !errors.As(err, &refused) {
+		return ""
+	}
+	return strings.TrimSuffix(refused.Message+"; "+refused.Remedy, "; ")
+}
+
+// advanceSteps starts and checks steps that run together, and reports whether one of them is still running.
+func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, err error) {
+	for i := range steps {
+		if err := r.advanceStep(ctx, &steps[i]); err != nil {
+			return false, fmt.Errorf("release %d: %s: %w", r.ID, steps[i], err)
+		}
+	}
+	if i := slices.IndexFunc(steps, func(s step) bool { return s.State == api.StepFailed }); i >= 0 && r.Failure == "" {
+		return false, r.fail(ctx, "could not "+steps[i].String()+": "+steps[i].Message)
+	}
+	i := slices.IndexFunc(steps, step.open)
+	if i >= 0 {
+		r.Message = cmp.Or(r.Failure, "in progress: "+steps[i].String())
+	}
+	return i >= 0, nil
+}
+
+// awaitRouting reports whether the ingresses know the module's current replicas and have its certificates.
+func (r *runner) awaitRouting(ctx context.Context) (ready bool, err error) {
+	if r.Failure != "" || r.Kind == api.ReleasePush {
+		return true, nil
+	}
+	readiness, err := routing.Progress(ctx, r.ext, r.tx, r.Module)
+	if err != nil {
+		return false, err
+	}
+	if readiness.Waiting != "" {
+		r.Message, r.RoutingSince = readiness.Waiting, cmp.Or(r.RoutingSince, r.now)
+		if r.now.Sub(r.RoutingSince) < routing.ReadyTimeout {
+			return false, nil
+		}
+		readiness.Warnings = append(readiness.Warnings, "timed out: "+readiness.Waiting)
+	}
+	r.RoutingSince, r.URLs, r.Warnings = time.Time{}, readiness.URLs, distinct(slices.Concat(r.Warnings, readiness.Warnings))
+	return true, nil
+}
+
+func (r *runner) finish(ctx context.Context) error {
+	r.Finished, r.Message = r.now, r.Failure
+	event := "release.failed"
+	switch unrestored := r.findStep(api.StepRestore, api.StepFailed); {
+	case r.Failure == "":
+		r.State, event = api.ReleaseSucceeded, "release.succeeded"
+	case unrestored != nil:
+		r.State, r.Message = api.ReleaseFailed, r.Failure+"\ncould not "+unrestored.String()+": "+unrestored.Message
+	case r.State == api.ReleaseRollingBack:
+		r.State, event = api.ReleaseRolledBack, "release.rolled-back"
+	default:
+		r.State = api.ReleaseFailed
+	}
+	if job := r.findStep(api.StepJob, api.StepDone); job != nil && r.Failure != "" {
+		r.Warnings = append(r.Warnings, "the release job "+job.Job+" has run, and is not undone")
+	}
+	if r.State == api.ReleaseSucceeded && r.Kind == api.ReleaseDeploy && r.findStep(api.StepReplica, api.StepDone) != nil {
+		if err := delivery.ForgetRejections(ctx, r.tx, r.Module); err != nil {
+			return err
+		}
+	}
+	// A module that is held back is composed from the last pushed declaration, which has changed.
+	if err := r.ext.Work.EnqueueMany(ctx, r.tx, extension.ComposeKind, sortedKeys(r.Targets)); err != nil {
+		return err
+	}
+	if err := wake(ctx, r.ext, r.tx, `locks && $1`, r.locks); err != nil {
+		return err
+	}
+	return r.publish(ctx, event)
+}
+
+func (r *release) findStep(kind, state string) *step {
+	for i, s := range r.Plan {
+		if s.Kind == kind && s.State == state {
+			return &r.Plan[i]
+		}
+	}
+	return nil
+}
+
+func (r *runner) publish(ctx context.Context, event string) error {
+	subject := extension.Resource{Type: "module", ID: r.Module}
+	if r.Kind == api.ReleasePush {
+		subject = extension.Resource{Type: "release", ID: r.key()}
+	}
+	return r.ext.Events.Publish(ctx, r.tx, extension.Event{Type: event, Subject: subject, Data: map[string]any{
+		"release": r.ID, "kind": r.Kind, "manifest": r.Manifest, "by": r.By, "reason": r.Reason, "message": r.Failure,
+	}})
+}

@@ -1,0 +1,176 @@
+package releases
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/nodes"
+)
+
+const (
+	// stepTimeout is how long a node may take to apply a step, in addition to the health windows of its resources.
+	stepTimeout = 15 * time.Minute
+	// outageGrace is how long a step waits for an unreachable node when the fault may be the control plane's.
+	outageGrace = 2 * time.Minute
+)
+
+// advanceStep starts a pending step, and checks whether a running one has ended.
+func (r *runner) advanceStep(ctx context.Context, s *step) error {
+	if !s.open() {
+		return nil
+	}
+	starting := s.State == api.StepPending
+	failure, err := r.attempt(ctx, func(tx pgx.Tx) error {
+		s.State, s.Message = api.StepRunning, ""
+		if s.Kind == api.StepJob {
+			return r.advanceJob(ctx, tx, s)
+		}
+		if starting {
+			if err := r.send(ctx, tx, s); err != nil {
+				return err
+			}
+		}
+		return r.checkOutcome(ctx, tx, s)
+	})
+	if failure != "" {
+		s.State, s.Message = api.StepFailed, failure
+	}
+	if err != nil || s.State != api.StepRunning {
+		return err
+	}
+	return r.checkReachable(ctx, s, starting)
+}
+
+func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error) {
+	var run api.JobRun
+	if s.Run != "" {
+		run, err = jobs.Get(ctx, tx, s.Run)
+	} else {
+		run, err = jobs.Start(ctx, r.ext, tx, jobs.Request{
+			Job: s.Job, Node: s.Node, Resources: r.Targets[s.Node].State.Resources,
+			Trigger: api.TriggerRelease, By: r.By, WakeKind: workKind, WakeKey: r.key(),
+		})
+	}
+	if err != nil {
+		return err
+	}
+	s.Run, s.Message = run.ID, run.Message
+	switch {
+	case run.State == api.JobSucceeded:
+		s.State = api.StepDone
+	case run.State == api.JobUnknown:
+		s.State, s.Message = api.StepFailed, "its outcome is unknown: "+run.Message
+	case run.Done():
+		s.State, s.Message = api.StepFailed, cmp.Or(run.Message, run.State)
+	}
+	return nil
+}
+
+// send pushes a step's change, and notes what it replaces.
+func (r *runner) send(ctx context.Context, tx pgx.Tx, s *step) (err error) {
+	t := r.Targets[s.Node]
+	update := delivery.Update{Node: s.Node, By: r.By, Order: t.State, Release: r.ID, Push: r.Kind == api.ReleasePush}
+	switch {
+	case r.Retry && s.Kind == api.StepPush:
+		update.Retry = sortedKeys(t.State.Modules)
+	case r.Retry && s.Kind == api.StepReplica:
+		update.Retry = []string{s.Module}
+	}
+	update.Edit = func(last delivery.Pushed) (splice.State, error) {
+		next := r.apply(*s, last.State)
+		if s.Kind == api.StepProvider || s.Kind == api.StepReplica {
+			s.Before = splice.Empty(s.Node).WithModule(last.State, s.Module).WithGrants(last.State, s.Grants)
+		}
+		if s.Install {
+			return next, blockedError(findConflicts(next, s.Module))
+		}
+		return next, nil
+	}
+	s.Deadline = r.now.Add(stepTimeout)
+	for _, resource := range t.State.Resources {
+		if resource.Health != nil {
+			s.Deadline = s.Deadline.Add(time.Duration(resource.Health.Window) * time.Second)
+		}
+	}
+	s.Generation, err = r.delivery.Send(ctx, r.ext, tx, update)
+	return err
+}
+
+func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
+	last, err := delivery.ReadPushed(ctx, tx, s.Node)
+	if err != nil {
+		return err
+	}
+	if s.Kind == api.StepReplica && last.Content(s.Module) != r.Targets[s.Node].State.Content(s.Module) {
+		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", last.Generation)
+		return nil
+	}
+	waiting := false
+	for _, module := range r.awaitedModules(*s) {
+		outcome, cause := last.Report.ModuleOutcome(module, s.Generation)
+		if api.ApplyFailed(outcome) {
+			s.State, s.Message = api.StepFailed, cmp.Or(cause, outcome)
+			return nil
+		}
+		waiting = waiting || outcome == ""
+	}
+	switch {
+	case !waiting:
+		s.State = api.StepDone
+	case last.Report.Node == "":
+		s.giveUp()
+	case r.now.After(s.Deadline):
+		s.State, s.Message = api.StepFailed, "timed out; see mesh node show "+s.Node
+	}
+	return nil
+}
+
+// awaitedModules returns the modules that the node must apply to complete a step. A push is awaited only if grants
+// must be revoked after it, so that a corrected push can interrupt a health wait.
+func (r *release) awaitedModules(s step) []string {
+	switch {
+	case s.Kind != api.StepPush:
+		return []string{s.Module}
+	case slices.ContainsFunc(r.Plan, step.cleansUp):
+		return r.Targets[s.Node].Modules
+	}
+	return nil
+}
+
+// checkReachable ends a running step whose node is down.
+func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) error {
+	unreachable, err := nodes.Unreachable(ctx, r.tx)
+	if err != nil || !slices.Contains(unreachable, s.Node) {
+		s.UnreachableSince = time.Time{}
+		return err
+	}
+	lost, err := nodes.Lost(ctx, r.tx)
+	if err != nil {
+		return err
+	}
+	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
+	if starting && s.Optional || slices.Contains(lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
+		s.giveUp()
+	}
+	return nil
+}
+
+func (s *step) giveUp() {
+	switch {
+	case s.Optional:
+		s.State, s.Message = api.StepDeferred, "the node is unreachable, and applies this when it returns"
+	case s.Kind == api.StepJob:
+		s.State, s.Message = api.StepFailed, "its outcome is unknown: the node is unreachable"
+	default:
+		s.State, s.Message = api.StepFailed, "the node is unreachable"
+	}
+}

@@ -1,0 +1,137 @@
+package releases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+const (
+	maxUnfinished = 20  // releases of one module
+	keptReleases  = 100 // finished releases per module
+)
+
+// insert queues a release. The caller's lock on the assignments makes IDs increase in commit order.
+func (s *service) insert(ctx context.Context, tx pgx.Tx, r *release) error {
+	ahead, err := releasesAhead(ctx, tx, r)
+	if err != nil {
+		return err
+	}
+	if len(ahead) >= maxUnfinished && r.Kind != api.ReleasePush {
+		return &api.Error{
+			Code: api.CodeConflict, Message: fmt.Sprintf("%s already has %d unfinished releases", r.Module, len(ahead)),
+			Remedy: "wait for them, or run mesh deploy " + r.Module + " --cancel",
+		}
+	}
+	if err := tx.QueryRow(ctx, `SELECT coalesce(max(id), 0) + 1, mesh.mesh_now() FROM mesh.releases`).Scan(&r.ID, &r.Created); err != nil {
+		return fmt.Errorf("number the release: %w", err)
+	}
+	r.Revision = 1
+	_, err = tx.Exec(ctx, `INSERT INTO mesh.releases (id, module, locks, status, versions, progress, awaited) VALUES ($1, $2, $3, $4, $5, $6, '{}')`,
+		r.ID, r.Module, r.locks, r.status(), r.versions, r.progress)
+	if err != nil {
+		return fmt.Errorf("store release %d: %w", r.ID, err)
+	}
+	return s.ext.Work.Enqueue(ctx, tx, workKind, r.key(), time.Time{})
+}
+
+// releasesAhead returns the IDs of the unfinished releases that r must wait for.
+func releasesAhead(ctx context.Context, q extension.Queryer, r *release) (ids []int64, err error) {
+	err = q.QueryRow(ctx, `
+SELECT ARRAY(SELECT id FROM mesh.releases WHERE finished_at IS NULL AND locks && $1 AND (id < $2 OR $2 = 0) ORDER BY id)`,
+		r.locks, r.ID).Scan(&ids)
+	if err != nil {
+		return nil, fmt.Errorf("list unfinished releases: %w", err)
+	}
+	return ids, nil
+}
+
+func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) {
+	r := &release{}
+	err := q.QueryRow(ctx, `SELECT status, locks, versions, coalesce(progress, '{}') FROM mesh.releases WHERE id = $1`, id).
+		Scan(&r.Release, &r.locks, &r.versions, &r.progress)
+	return r, readError(id, err)
+}
+
+func loadStatus(ctx context.Context, q extension.Queryer, id int64) (status api.Release, err error) {
+	err = q.QueryRow(ctx, `SELECT status FROM mesh.releases WHERE id = $1`, id).Scan(&status)
+	return status, readError(id, err)
+}
+
+func readError(id int64, err error) error {
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("release %d not found", id), Remedy: "mesh history MODULE"}
+	case err != nil:
+		return fmt.Errorf("read release %d: %w", id, err)
+	}
+	return nil
+}
+
+// save stores a changed release and wakes its watchers.
+func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
+	r.Revision++
+	awaited := []string{}
+	for _, current := range r.currentSteps() {
+		awaited = append(awaited, current.Node)
+	}
+	if !r.RoutingSince.IsZero() {
+		awaited = nil
+	}
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.releases SET status = $2, versions = $3, awaited = $4,
+  progress = CASE WHEN NOT $6 THEN $5::jsonb END, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END
+WHERE id = $1`, r.ID, r.status(), r.versions, awaited, r.progress, r.Done())
+	if err != nil {
+		return fmt.Errorf("store release %d: %w", r.ID, err)
+	}
+	s.ext.AfterCommit(tx, s.notifyWatchers)
+	if r.Kind == api.ReleasePush {
+		return s.delivery.UpdateDeferredPush(ctx, s.ext, tx, r.status())
+	}
+	return nil
+}
+
+// listReferences protects the content of unfinished releases, and the versions before and after each module's last
+// deploy. A module that is no longer assigned keeps those for 30 days.
+func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+	return extension.QueryReferences(ctx, q, `
+WITH latest AS (
+  SELECT DISTINCT ON (module, status->>'kind' = 'scale') module, versions FROM mesh.releases
+  WHERE status->>'state' = 'succeeded' AND versions->'before' <> versions->'after'
+    AND (module IN (SELECT module FROM mesh.assignments) OR finished_at > mesh.mesh_now() - interval '30 days')
+  ORDER BY module, status->>'kind' = 'scale', id DESC
+)
+SELECT '', progress::text, 'declared', 'used by an unfinished release' FROM mesh.releases WHERE finished_at IS NULL
+UNION ALL SELECT '', m.digest || m.document::text, 'declared', 'needed for rollback'
+  FROM latest JOIN mesh.manifest_documents m ON m.module = latest.module AND strpos(latest.versions::text, m.digest) > 0`)
+}
+
+// abandonUnfinished ends the releases that were in progress at the backup. Their jobs may have run since.
+func abandonUnfinished(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.releases SET progress = NULL, finished_at = mesh.mesh_now(), status = status || jsonb_build_object(
+  'state', 'failed', 'message', 'the mesh was restored from a backup', 'finished', mesh.mesh_now())
+WHERE finished_at IS NULL`)
+	if err != nil {
+		return fmt.Errorf("end unfinished releases after the restore: %w", err)
+	}
+	return nil
+}
+
+func prune(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	pruned, err := tx.Exec(ctx, `
+DELETE FROM mesh.releases WHERE id IN (
+  SELECT id FROM (SELECT id, finished_at, row_number() OVER (PARTITION BY module ORDER BY id DESC) AS place FROM mesh.releases) AS ranked
+  WHERE place > $2 AND finished_at < mesh.mesh_now() - interval '7 days' LIMIT $1)`, limits.Batch, keptReleases)
+	if err != nil {
+		return false, fmt.Errorf("prune releases: %w", err)
+	}
+	return pruned.RowsAffected() == int64(limits.Batch), nil
+}

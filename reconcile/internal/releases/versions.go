@@ -1,0 +1,134 @@
+package releases
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+)
+
+// versions holds a module's version on each node.
+type versions map[string]splice.Version
+
+type versionChange struct {
+	Before versions `json:"before"`
+	After  versions `json:"after"`
+}
+
+// pick returns the version on the first of the preferred nodes that has one, or else the most common version.
+func (v versions) pick(preferred ...string) splice.Version {
+	for _, node := range preferred {
+		if version, ok := v[node]; ok {
+			return version
+		}
+	}
+	var best splice.Version
+	counts, most := map[string]int{}, 0
+	for _, node := range sortedKeys(v) {
+		digest := v[node].Digest()
+		if counts[digest]++; counts[digest] > most {
+			best, most = v[node], counts[digest]
+		}
+	}
+	return best
+}
+
+// replacesVersion reports whether a version was replaced, as opposed to replicas being added or removed.
+func (c versionChange) replacesVersion() bool {
+	for node, after := range c.After {
+		if len(c.Before) > 0 && c.Before.pick(node).Digest() != after.Digest() {
+			return true
+		}
+	}
+	return false
+}
+
+// lastPushedSQL selects each node's last pushed declaration.
+const lastPushedSQL = `
+SELECT d.* FROM mesh.nodes n, LATERAL (
+  SELECT node, body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d`
+
+// versionSQL is the [splice.Version] of module $1 in the declaration d.
+const versionSQL = `jsonb_build_object('manifest', d.body->'modules'->$1::text) ||
+  coalesce(jsonb_path_query_first(d.assignments, '$[*] ? (@.module == $m)', jsonb_build_object('m', $1::text)), '{}')`
+
+// declaredVersions returns the module's versions in the nodes' last pushed declarations.
+func declaredVersions(ctx context.Context, q extension.Queryer, module string) (all versions, err error) {
+	err = q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(node, `+versionSQL+`), '{}') FROM (`+lastPushedSQL+`) d
+WHERE body->'modules' ? $1`, module).Scan(&all)
+	if err != nil {
+		return nil, fmt.Errorf("read the deployed versions of module %s: %w", module, err)
+	}
+	return all, nil
+}
+
+// deployedVersions is like declaredVersions, but returns the version that still runs where an update failed.
+func deployedVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+	all, err := declaredVersions(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
+	for node, declared := range all {
+		last, err := delivery.ReadPushed(ctx, q, node)
+		if err != nil {
+			return nil, err
+		}
+		if outcome, _ := last.Outcome(module); !api.ApplyFailed(outcome) {
+			continue
+		}
+		applied, err := appliedVersions(ctx, q, module, node)
+		if err != nil {
+			return nil, err
+		}
+		all[node] = append(applied, declared)[0]
+	}
+	return all, nil
+}
+
+// appliedVersions returns the module's versions that a node has applied, newest first, except those of failed
+// releases. An empty node selects all nodes.
+func appliedVersions(ctx context.Context, q extension.Queryer, module, node string) (all []splice.Version, err error) {
+	err = q.QueryRow(ctx, `
+SELECT coalesce(jsonb_agg(`+versionSQL+` ORDER BY pushed_at DESC, generation DESC), '[]') FROM mesh.declarations d
+WHERE $2 IN ('', node) AND outcome = 'applied' AND body->'modules' ? $1 AND (release IS NULL
+  OR release IN (SELECT id FROM mesh.releases WHERE module = $1 AND status->>'state' = 'succeeded'))`, module, node).Scan(&all)
+	if err != nil {
+		return nil, fmt.Errorf("read the earlier versions of module %s: %w", module, err)
+	}
+	return all, nil
+}
+
+// pastChanges returns the changes made by the module's successful releases, newest first.
+func pastChanges(ctx context.Context, q extension.Queryer, module string) (all []versionChange, err error) {
+	err = q.QueryRow(ctx, `
+SELECT coalesce(jsonb_agg(versions ORDER BY id DESC), '[]') FROM mesh.releases WHERE module = $1 AND status->>'state' = 'succeeded'`,
+		module).Scan(&all)
+	if err != nil {
+		return nil, fmt.Errorf("read the releases of module %s: %w", module, err)
+	}
+	return all, nil
+}
+
+// lastVersions returns the versions that a module had before it lost its last replica, or none.
+func lastVersions(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+	changes, err := pastChanges(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
+	changes = slices.DeleteFunc(changes, func(c versionChange) bool { return len(c.Before)+len(c.After) == 0 })
+	if len(changes) > 0 && len(changes[0].After) == 0 { // a release removed it
+		return changes[0].Before, nil
+	}
+	applied, err := appliedVersions(ctx, q, module, "")
+	switch {
+	case len(applied) > 0: // a push removed it
+		return versions{"": applied[0]}, nil
+	case len(changes) > 0: // its nodes were forgotten
+		return changes[0].After, err
+	}
+	return nil, err
+}
