@@ -36,6 +36,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/jobs", "commands cordoned_nodes declarations node_state nodes reports"},
 	{"reconcile/registries", "nodes registries"},
 	{"reconcile/state", "nodes"},
+	{"reconcile/internal/releases", "assignments declarations manifest_documents nodes"},
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
 	{"reconcile/internal/status", "declarations reports"},
 	{"reconcile/internal/environments", "assignments declarations manifests nodes suspended_modules catalogue.repositories catalogue.sources"},

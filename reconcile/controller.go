@@ -31,6 +31,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/status"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -114,7 +115,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		certificatesExtension(config),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), jobs.Extension(),
-		routing.Extension(config.Mesh), history.Extension(history.Default), state.Extension(),
+		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),
 		backup.New(backup.Config{
 			Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
 		}).Extension(),

@@ -170,7 +170,7 @@ func (a *app) deliverDrain(ctx context.Context, client *apiclient.Client, plan a
 	}
 	// A moved replica's new logins must exist by the time it starts.
 	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return countNewGrants(y) - countNewGrants(x) })
-	return a.pushWaves(ctx, client, after, 1)
+	return a.pushWaves(ctx, client, after, 1, false)
 }
 
 func countNewGrants(plan api.NodePlan) (n int) {

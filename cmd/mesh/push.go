@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,7 +22,8 @@ func (a *app) pushCommand() *cobra.Command {
 		Use:   "push --behind [--wave 10%] | push NODE…",
 		Short: "Deploy pending changes to nodes",
 		Long: "Send each node its declaration: the desired state computed from its assignments. The plan is\n" +
-			"shown first, and exactly that plan is pushed.\n\n" +
+			"shown first, and exactly that plan is pushed. Providers get their new grants first, then\n" +
+			"release jobs run. A version that was rolled back is held back unless you pass --retry.\n\n" +
 			"With --wave, nodes are updated in groups, ordered by name. The push stops if any node in a wave\n" +
 			"does not apply its declaration.\n\n" + exitHelp,
 		Example: "  mesh push n1\n  mesh push --behind --wave 10% --detach --soak 5m",
@@ -36,7 +38,7 @@ func (a *app) pushCommand() *cobra.Command {
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return a.planAndPush(ctx, client, api.PlanIn{Nodes: args, Behind: behind}, waves)
+				return a.planAndPush(ctx, client, api.PlanIn{Nodes: args, Behind: behind, Retry: waves.retry}, waves)
 			})
 		},
 	}
@@ -46,6 +48,7 @@ func (a *app) pushCommand() *cobra.Command {
 	command.Flags().BoolVar(&waves.detach, "detach", false,
 		"return immediately and let the controller run the push in the background (see 'mesh rollout ls')")
 	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long each wave of nodes must stay healthy before the next wave starts")
+	command.Flags().BoolVar(&waves.retry, "retry", false, "try versions again that were rolled back")
 	return command
 }
 
@@ -90,7 +93,10 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	if waves.detach {
 		return a.startRollout(ctx, client, plan, waves)
 	}
-	return a.pushWaves(ctx, client, plan, size)
+	if size < len(plan.Nodes) {
+		plan.Nodes = slices.Concat(splitNewProviders(plan.Nodes))
+	}
+	return a.pushWaves(ctx, client, plan, size, waves.retry)
 }
 
 // excludeUnpushableNodes checks the plan for nodes that are suspended or part of an unfinished rollout. If
@@ -143,6 +149,9 @@ func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []a
 			status := "pushed"
 			if node.Again {
 				status = "is current; there is nothing new to push"
+			}
+			if node.Release != 0 {
+				status = fmt.Sprintf("is queued as release %d", node.Release)
 			}
 			fmt.Fprintf(a.stderr, "  %s: generation %d %s\n", node.Node, node.Generation, status)
 		}

@@ -116,7 +116,10 @@ func (a *app) printRollout(r api.Rollout) {
 
 // startRollout asks the controller to roll out the confirmed plan.
 func (a *app) startRollout(ctx context.Context, client *apiclient.Client, plan api.PlanOut, waves waveOptions) error {
-	in := api.RolloutStartIn{Plans: planHashesByNode(plan.Nodes), Wave: waves.size, Soak: int(waves.soak / time.Second)}
+	in := api.RolloutStartIn{Plans: planHashesByNode(plan.Nodes), Wave: waves.size, Soak: int(waves.soak / time.Second), Retry: waves.retry}
+	if providers, others := splitNewProviders(plan.Nodes); waves.size != "" && len(others) > 0 {
+		in.First = nodeNames(providers)
+	}
 	started, err := api.RolloutStart.Do(ctx, client, in)
 	if err != nil {
 		return err
@@ -140,7 +143,7 @@ func (a *app) resumeRollout(ctx context.Context, client *apiclient.Client, id st
 		if r.ID != id || len(rest) == 0 {
 			continue
 		}
-		plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: rest})
+		plan, _, err := api.PlanWithRetry(ctx, client, rest...)
 		if err != nil {
 			return err
 		}

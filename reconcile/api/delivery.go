@@ -1,6 +1,8 @@
 package api
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"time"
 )
@@ -15,6 +17,16 @@ type PlanIn struct {
 // PlanOut holds one plan per node. It is empty if nothing would change.
 type PlanOut struct {
 	Nodes []NodePlan `json:"nodes"`
+}
+
+// PlanWithRetry plans a push that tries rolled-back modules again, and returns the value for [PushIn.Retry]. It sends
+// that field only if it is needed, because older controllers reject it.
+func PlanWithRetry(ctx context.Context, caller Caller, nodes ...string) (plan PlanOut, retry bool, err error) {
+	plan, err = DeliveryPlan.Do(ctx, caller, PlanIn{Nodes: nodes})
+	if retry = slices.ContainsFunc(plan.Nodes, func(n NodePlan) bool { return len(n.RolledBack) > 0 }); retry {
+		plan, err = DeliveryPlan.Do(ctx, caller, PlanIn{Nodes: nodes, Retry: true})
+	}
+	return plan, retry, err
 }
 
 // NodePlan lists the changes that a push would make on a node. Pass Hash in [PushIn] to push exactly this

@@ -154,6 +154,17 @@ func (r Release) Done() bool {
 	return r.State == ReleaseSucceeded || r.State == ReleaseRolledBack || r.State == ReleaseFailed
 }
 
+// PushedGenerations returns the last generation that a [ReleasePush] sent to each node that it pushed as a whole.
+func (r Release) PushedGenerations() map[string]int64 {
+	sent := map[string]int64{}
+	for _, step := range r.Steps {
+		if step.Kind == StepPush || sent[step.Node] > 0 {
+			sent[step.Node] = max(sent[step.Node], step.Generation)
+		}
+	}
+	return sent
+}
+
 // ReleaseRef identifies a release.
 type ReleaseRef struct {
 	ID int64 `json:"id"`

@@ -10,8 +10,10 @@ import (
 // RolloutStartIn starts pushing previously reviewed plans in waves. Plans maps a node name to its plan hash.
 type RolloutStartIn struct {
 	Plans map[string]string `json:"plans"`
-	Wave  string            `json:"wave"`           // nodes per wave, as a count or a percentage; see [WaveSize]
-	Soak  int               `json:"soak,omitempty"` // seconds that a wave must stay healthy before the next starts
+	Wave  string            `json:"wave"`            // nodes per wave, as a count or a percentage; see [WaveSize]
+	Soak  int               `json:"soak,omitempty"`  // seconds that a wave must stay healthy before the next starts
+	Retry bool              `json:"retry,omitempty"` // see [PushIn.Retry]; resuming a rollout sets it
+	First []string          `json:"first,omitempty"` // nodes to push before the others
 }
 
 // Rollout is a push in waves that the controller carries out. State is running, paused, done or cancelled.

@@ -54,15 +54,9 @@ func reserveGeneration(ctx context.Context, tx pgx.Tx, node string, release int6
 
 // UpdateDeferredPush shows a release's progress to the clients that watch its push.
 func (d *Delivery) UpdateDeferredPush(ctx context.Context, c *extension.Context, tx pgx.Tx, release api.Release) error {
-	sent := map[string]int64{}
-	for _, step := range release.Steps {
-		if step.Kind == api.StepPush || sent[step.Node] > 0 {
-			sent[step.Node] = max(sent[step.Node], step.Generation)
-		}
-	}
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.deferred_pushes SET message = $2, sent = CASE WHEN $3 THEN coalesce(($4::jsonb->>node)::bigint, 0) END WHERE release = $1`,
-		release.ID, release.Message, release.Done(), sent)
+		release.ID, release.Message, release.Done(), release.PushedGenerations())
 	if err != nil {
 		return fmt.Errorf("update the pushes of release %d: %w", release.ID, err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -238,5 +239,8 @@ UPDATE mesh.node_state SET pushed = $2, pushed_hash = $3, pushed_at = mesh.mesh_
 	if err != nil {
 		return fmt.Errorf("update the last pushed generation of node %s: %w", signed.Node, err)
 	}
-	return nil
+	if err := inventory.RecordRoutes(ctx, tx, signed); err != nil {
+		return err
+	}
+	return secrets.RecordPush(ctx, tx, signed)
 }

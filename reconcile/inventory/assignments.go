@@ -66,6 +66,11 @@ func PutAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment) error {
 	return upsertAssignment(ctx, tx, a, a.Origin != OriginBrought)
 }
 
+// ReplaceAssignment creates or overwrites an assignment, whatever its origin.
+func ReplaceAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment) error {
+	return upsertAssignment(ctx, tx, a, true)
+}
+
 func upsertAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment, overwrite bool) error {
 	if a.Settings == nil {
 		a.Settings = map[string]string{}

@@ -107,6 +107,7 @@ func startRollout(ctx context.Context, c *extension.MethodContext, in api.Rollou
 		return api.Rollout{}, err
 	}
 	id, names := strings.ToLower(rand.Text()[:8]), slices.Sorted(maps.Keys(in.Plans))
+	slices.SortStableFunc(names, func(a, b string) int { return min(slices.Index(in.First, b), 0) - min(slices.Index(in.First, a), 0) })
 	// Start one rollout at a time, so that two concurrent requests cannot include the same node.
 	if _, err := c.Tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.rollouts'))`); err != nil {
 		return api.Rollout{}, fmt.Errorf("acquire the lock for starting a rollout: %w", err)
@@ -123,8 +124,8 @@ WHERE n.node = ANY($1) AND n.state <> 'applied' AND r.state IN ('running', 'paus
 	if !errors.Is(err, pgx.ErrNoRows) {
 		return api.Rollout{}, fmt.Errorf("check whether the nodes are already in another rollout: %w", err)
 	}
-	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.rollouts (id, by, state, soak) VALUES ($1, $2, $3, $4)`,
-		id, c.Caller.Name, api.RolloutRunning, time.Duration(in.Soak)*time.Second)
+	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.rollouts (id, by, state, soak, retry) VALUES ($1, $2, $3, $4, $5)`,
+		id, c.Caller.Name, api.RolloutRunning, time.Duration(in.Soak)*time.Second, in.Retry)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("create rollout: %w", err)
 	}
@@ -152,7 +153,9 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3
 
 func resumeRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutResumeIn) (api.Rollout, error) {
 	// Push again to the nodes that were sent a declaration but have not applied it.
-	_, err := c.Tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET state = 'waiting', since = mesh.mesh_now() WHERE rollout = $1 AND state = 'pushed'`, in.ID)
+	_, err := c.Tx.Exec(ctx, `
+WITH retried AS (UPDATE mesh.rollouts SET retry = true WHERE id = $1)
+UPDATE mesh.rollout_nodes SET state = 'waiting', since = mesh.mesh_now() WHERE rollout = $1 AND state = 'pushed'`, in.ID)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("resume rollout %s: %w", in.ID, err)
 	}

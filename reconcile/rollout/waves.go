@@ -58,6 +58,12 @@ func advanceRollout(ctx context.Context, run *extension.Run, rollout api.Rollout
 			return setRolloutState(ctx, run.Context, tx, rollout.ID, state, message)
 		})
 	}
+	switch waiting, problem, err := checkDeferredPush(ctx, run, rollout.ID); {
+	case problem != "":
+		return setState(api.RolloutPaused, problem)
+	case waiting || err != nil:
+		return err
+	}
 	soaked := run.Clock.Now().Add(-time.Duration(rollout.Soak) * time.Second)
 	// Skip nodes that have been removed from the mesh.
 	remaining := slices.DeleteFunc(rollout.Nodes, func(n api.RolloutNode) bool { return known[n.Node].Name == "" })
@@ -109,8 +115,9 @@ func groupByWave(nodes []api.RolloutNode) [][]api.RolloutNode {
 func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave []api.RolloutNode) (problem string, err error) {
 	// An operator may have paused the rollout since it was read, so check its state again. A pause that
 	// arrives just after this check is too late to stop this wave.
-	var running bool
-	if err := run.Store.QueryRow(ctx, `SELECT state = 'running' FROM mesh.rollouts WHERE id = $1`, rollout.ID).Scan(&running); err != nil || !running {
+	var running, retry bool
+	err = run.Store.QueryRow(ctx, `SELECT state = 'running', retry FROM mesh.rollouts WHERE id = $1`, rollout.ID).Scan(&running, &retry)
+	if err != nil || !running {
 		return "", err
 	}
 	plans := map[string]string{}
@@ -119,7 +126,7 @@ func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave
 			plans[node.Node] = node.Hash
 		}
 	}
-	out, err := api.DeliveryPush.Do(ctx, run.API.For(rollout.By), api.PushIn{Plans: plans})
+	out, err := api.DeliveryPush.Do(ctx, run.API.For(rollout.By), api.PushIn{Plans: plans, Retry: retry})
 	if err != nil {
 		return "", err
 	}
@@ -129,11 +136,15 @@ func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave
 				problem = node.Node + " was not pushed: " + node.Message
 				continue
 			}
-			_, err := tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET state = 'pushed', generation = $3, since = mesh.mesh_now() WHERE rollout = $1 AND node = $2`,
-				rollout.ID, node.Node, node.Generation)
+			_, err := tx.Exec(ctx, `
+UPDATE mesh.rollout_nodes SET state = 'pushed', generation = $3, release = $4, since = mesh.mesh_now() WHERE rollout = $1 AND node = $2`,
+				rollout.ID, node.Node, node.Generation, node.Release)
 			if err != nil {
 				return fmt.Errorf("record the rollout's push to node %s: %w", node.Node, err)
 			}
+		}
+		if slices.ContainsFunc(out.Nodes, func(n api.NodePush) bool { return n.Release != 0 }) { // no report announces its progress
+			return run.Work.Enqueue(ctx, tx, workKind, periodicKey, time.Time{})
 		}
 		return nil
 	})

@@ -44,7 +44,7 @@ func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL str
 
 // PushNode pushes the node's pending changes and waits until they are applied.
 func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) error {
-	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: []string{nodeName}})
+	plan, retry, err := api.PlanWithRetry(ctx, client, nodeName)
 	if err != nil || len(plan.Nodes) == 0 {
 		return err
 	}
@@ -55,7 +55,7 @@ func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) er
 		}
 		hashes[node.Node] = node.Hash
 	}
-	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes})
+	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry})
 	if err != nil {
 		return err
 	}

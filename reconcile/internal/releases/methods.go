@@ -199,7 +199,7 @@ func authorizePlacement(ctx context.Context, c *extension.MethodContext, action 
 	if place.Tenant != "" {
 		resources = append(resources, extension.Resource{Type: "tenant", ID: place.Tenant})
 	}
-	return c.IAM.Decide(ctx, c.Caller, action, resources...)
+	return c.IAM.Decide(ctx, c.Caller, action, append(resources, inventory.ShareResources(place.Shares)...)...)
 }
 
 // authorizeRelease checks a permission on a release's module. A push or an unknown ID requires it for the whole mesh.
