@@ -17,7 +17,7 @@ const ReadyTimeout = 5 * time.Minute
 
 // Readiness describes how far a module's routes have spread.
 type Readiness struct {
-	Waiting  string   // what is still awaited; empty when the routes are ready
+	Waiting  string   // a progress message; empty when the routes are ready
 	Warnings []string // problems that waiting will not solve
 	URLs     []string
 }
@@ -38,7 +38,7 @@ FROM mesh.routes LEFT JOIN mesh.reports USING (node) WHERE module = $1`, module,
 	case !routed:
 		return Readiness{}, nil
 	case starting != "":
-		return Readiness{Waiting: "the ingress on " + starting}, nil
+		return Readiness{Waiting: "waiting for the ingress on " + starting}, nil
 	}
 	s, err := readState(ctx, q)
 	if err != nil || len(s.ingresses) == 0 {
@@ -56,7 +56,7 @@ func (s *meshState) readiness(module string) Readiness {
 		}
 	}
 	if nodes := s.ingressNodes(s.isAwaited); len(nodes) > 0 {
-		r.Waiting = "the ingress on " + strings.Join(nodes, ", ")
+		r.Waiting = "waiting for the ingress on " + strings.Join(nodes, ", ")
 	}
 	for _, node := range s.ingressNodes(func(i ingress) bool { return !i.reachable && !s.isCurrent(i) }) {
 		r.Warnings = append(r.Warnings, "the ingress on "+node+" is unreachable; it gets the current routes when it returns")
@@ -69,14 +69,14 @@ func (s *meshState) readiness(module string) Readiness {
 func (s *meshState) checkCertificate(r *Readiness, host string) {
 	switch source := s.certificateFor(host).source; {
 	case source == "":
-		r.Waiting = "a certificate for " + host
+		r.Waiting = "waiting for a certificate for " + host
 	case source != api.CertificateFromMesh || !s.needsOrder(host):
 	case s.orders[host].failure != "":
 		r.Warnings = append(r.Warnings, s.describeFailedOrder(host)+"; see mesh doctor")
 	case slices.Contains(s.starting, host):
 		r.Warnings = append(r.Warnings, "the ACME order for "+host+" waits until the module's other nodes have an ingress")
 	default:
-		r.Waiting = "an ACME certificate for " + host
+		r.Waiting = "waiting for an ACME certificate for " + host
 	}
 }
 

@@ -1,0 +1,255 @@
+package routing_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"sync"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/ingress"
+	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestMain(m *testing.M) { testenv.Run(m) }
+
+const shopHost = "shop.example.test"
+
+// mesh is a controller and three nodes with real ingress servers. One HTTP server stands in for all containers.
+type mesh struct {
+	*reconciletest.Mesh
+	nodes   []*node
+	appPort int
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func portOf(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
+
+func newMesh(t *testing.T) *mesh {
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "hello") }))
+	t.Cleanup(app.Close)
+	m := &mesh{Mesh: reconciletest.New(t), appPort: portOf(app.Listener.Addr().String())}
+	for _, name := range []string{"n1", "n2", "n3"} {
+		m.nodes = append(m.nodes, m.startNode(name))
+	}
+	m.Hold(reconciletest.Result(reconciletest.Manifest(schema.IngressModule, "1", func(manifest *schema.Manifest) {
+		manifest.Provides = []schema.Provision{{Name: schema.IngressProvision}}
+		manifest.Resources = []schema.Resource{{ID: "server", Type: schema.TypeService, Exec: "/mesh-ingress"}}
+	})))
+	return m
+}
+
+func (m *mesh) build(module, host, path string) {
+	m.Hold(reconciletest.Result(reconciletest.Manifest(module, host+path, func(manifest *schema.Manifest) {
+		manifest.Resources[0].Routes = []schema.Route{{Host: host, Path: path, Port: m.appPort}}
+	})))
+}
+
+func (m *mesh) assign(module string, nodes ...string) {
+	m.T.Helper()
+	for _, node := range nodes {
+		reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{Module: module, Node: node})
+	}
+}
+
+// deploy assigns a module to further nodes, releases it, and returns when mesh deploy would.
+func (m *mesh) deploy(module string, nodes ...string) api.Release {
+	m.T.Helper()
+	m.assign(module, nodes...)
+	return m.finish(reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: module}))
+}
+
+func (m *mesh) finish(r api.Release) api.Release {
+	m.T.Helper()
+	testenv.Eventually(m.T, reconciletest.Patience, "the release finishes", func() bool {
+		r = reconciletest.Do(m.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: r.ID, After: r.Revision})
+		return r.Done()
+	}, func() string { return fmt.Sprintf("%+v", r) })
+	if r.State != api.ReleaseSucceeded {
+		m.T.Fatalf("release = %+v, want it to succeed", r)
+	}
+	return r
+}
+
+func (m *mesh) await(description string, condition func() bool) {
+	m.T.Helper()
+	testenv.Eventually(m.T, reconciletest.Patience, description, condition, func() string {
+		return fmt.Sprintf("%+v", reconciletest.Do(m.Mesh, api.CertificateList, api.None{}))
+	})
+}
+
+func (m *mesh) routeCA() *x509.Certificate {
+	return must(pki.ParseCertificate([]byte(reconciletest.Do(m.Mesh, api.CertificateCA, api.None{}).PEM)))
+}
+
+// served requests host from every ingress, and returns the serial number of the certificate that they all present.
+func (m *mesh) served(host string, root *x509.Certificate) (serial string, err error) {
+	for _, n := range m.nodes {
+		leaf, err := n.get(host, root)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", n.Name, err)
+		}
+		if serial != "" && serial != leaf.SerialNumber.String() {
+			return "", fmt.Errorf("%s presents another certificate", n.Name)
+		}
+		serial = leaf.SerialNumber.String()
+	}
+	return serial, nil
+}
+
+func (m *mesh) mustServe(host string, root *x509.Certificate) (serial string) {
+	m.T.Helper()
+	serial, err := m.served(host, root)
+	if err != nil {
+		m.T.Fatal(err)
+	}
+	return serial
+}
+
+func (m *mesh) awaitNewCertificate(host string, root *x509.Certificate, old string) (serial string) {
+	m.T.Helper()
+	m.await("every ingress presents a new certificate", func() bool {
+		serial, _ = m.served(host, root)
+		return serial != "" && serial != old
+	})
+	return serial
+}
+
+// node is a fake host that applies every declaration at once.
+type node struct {
+	*reconciletest.Machine
+	t           testing.TB
+	client      control.Client
+	http, https string
+
+	mu          sync.Mutex
+	declaration schema.Declaration
+	version     int64
+	dropTables  bool
+}
+
+func (m *mesh) startNode(name string) *node {
+	n := &node{Machine: m.Machine(name), t: m.T, client: control.Client{Dir: m.T.TempDir()}}
+	server := must(ingress.Start(m.T.Context(), ingress.Config{
+		Dir: n.client.Dir, HTTP: "127.0.0.1:0", HTTPS: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler),
+	}))
+	m.T.Cleanup(server.Shutdown)
+	n.http, n.https = server.Addresses()
+	n.Keys.Address = "127.0.0.1"
+	reconciletest.Do(m.Mesh, api.NodeAdd, n.Keys)
+	n.Connect()
+	n.update(func() {})
+	n.AwaitKnown()
+	n.Listen(n.apply)
+
+	verifier := command.Verifier{Node: name, Key: m.Config.DeclarationKey.Public().(ed25519.PublicKey)}
+	conn := m.AdminConn()
+	var consuming sync.WaitGroup
+	m.T.Cleanup(consuming.Wait)
+	consuming.Go(func() {
+		_ = conn.Consume(m.T.Context(), bus.CommandQueue(name), 1, func(_ context.Context, d bus.Delivery) error {
+			n.receiveTable(must(verifier.Verify(d.Body)))
+			return nil
+		})
+	})
+	return n
+}
+
+func (n *node) check(err error) {
+	if err != nil && n.t.Context().Err() == nil {
+		n.t.Errorf("%s: %v", n.Name, err)
+	}
+}
+
+// update changes the node's state and reports it.
+func (n *node) update(change func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	change()
+	n.Report(func(r *schema.Report) {
+		r.Capabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+		if n.declaration.Generation > 0 {
+			reconciletest.Applied(r, n.declaration)
+		}
+		if n.declaration.Modules[schema.IngressModule] != "" {
+			status := must(json.Marshal(schema.IngressStatus{Port: portOf(n.https), Table: n.version}))
+			r.Inventory = map[string]json.RawMessage{schema.InventoryIngress: status}
+		}
+	})
+}
+
+func (n *node) apply(d schema.Declaration) {
+	n.update(func() {
+		for _, r := range n.declaration.Resources {
+			if d.Modules[schema.ModuleOf(r.ID)] == "" {
+				n.check(n.client.Remove(n.t.Context(), r.ID))
+			}
+		}
+		for _, r := range d.Resources {
+			for _, route := range r.Routes {
+				n.check(n.client.Set(n.t.Context(), control.Backend{ID: r.ID, Address: "127.0.0.1", Routes: []control.Route{control.Route(route)}}))
+			}
+		}
+		n.declaration = d
+	})
+}
+
+func (n *node) receiveTable(order command.Order) {
+	var in command.IngressTableIn
+	var table control.Table
+	n.check(command.Decode(order.Payload, &in))
+	n.check(json.Unmarshal(must(pki.Open(n.Sealing, in.Table)), &table))
+	n.update(func() {
+		if !n.dropTables && table.Version > n.version {
+			n.check(n.client.SetTable(n.t.Context(), table))
+			n.version = table.Version
+		}
+	})
+}
+
+func (n *node) runs(module string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.declaration.Modules[module] != ""
+}
+
+// get requests the application through this node's ingress, and returns the verified certificate.
+func (n *node) get(host string, root *x509.Certificate) (*x509.Certificate, error) {
+	roots := x509.NewCertPool()
+	roots.AddCert(root)
+	client := http.Client{Timeout: reconciletest.Patience, Transport: &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots},
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", n.https) },
+	}}
+	response, err := client.Get("https://" + host)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if body, _ := io.ReadAll(response.Body); string(body) != "hello" {
+		return nil, fmt.Errorf("response = %s %q, want hello", response.Status, body)
+	}
+	return response.TLS.PeerCertificates[0], nil
+}
