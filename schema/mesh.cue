@@ -15,6 +15,20 @@ package schema
 	placements?: [...#MeshPlacement]
 	// Modules that `mesh build --behind` skips.
 	suspended?: [...#Name]
+	// Environments and preview rules of the watched repositories.
+	environments?: [...#MeshEnvironment]
+	// Pools of nodes. Pruning archives a pool, except `default`.
+	pools?: [...#MeshPool]
+	// Limits on the reservations of tenants.
+	quotas?: [...#MeshQuota]
+	// Modules that use another module's database.
+	shares?: [...#MeshShare]
+	// Host names that several modules may route.
+	"shared-hosts"?: [...#MeshSharedHost]
+	// Modules that stay assigned but run nothing, as after `mesh stop`.
+	stopped?: [...#Name]
+	// The CA to order certificates from. `{}` turns ordering off.
+	acme?: #MeshACME
 }
 
 // A watched repository, as added by `mesh repo add`.
@@ -23,6 +37,8 @@ package schema
 	url!: #Text
 	// The branch or tag to follow. Default: the remote's `HEAD`.
 	ref?: string
+	// What to do with new commits, as set by `mesh repo auto`. Default: `off`.
+	auto?: #Auto
 	// Stop polling the repository, and skip its modules in `mesh build --behind`.
 	suspended?: bool
 }
@@ -97,6 +113,20 @@ package schema
 	bindings?: [#Name]: #Provider
 	// The digest of the manifest to pin the module to. Default: follow the newest build.
 	at?: #Digest
+	// Replace a lost stateless replica with the deployed release, without a push.
+	heal?: bool
+	// Replicas that differ from the others, by node. An entry has no effect while its node has no replica.
+	overrides?: [#Name]: #MeshOverride
+}
+
+// The configuration of one replica. It replaces the placement's `settings`, `bindings` and `at`, and inherits none of them.
+#MeshOverride: {
+	// Values for the module's settings, written as strings.
+	settings?: {[#SettingName]: string} @key("a setting name of up to 63 lower-case letters, digits, dashes and underscores, starting with a letter")
+	// The provider to use for each required provision. Default: chosen by Mesh.
+	bindings?: [#Name]: #Provider
+	// The digest of the manifest to pin the replica to. Default: follow the newest build.
+	at?: #Digest
 }
 
 // A request for devices on one node.
@@ -113,5 +143,79 @@ package schema
 	// shared.
 	sharing?: #Text
 }
+
+// An environment, as added by `mesh repo add --env` or `--previews`.
+#MeshEnvironment: {
+	// The URL of a watched repository.
+	url!: #Text
+	// The environment's name, or `previews` for the rule that creates one for each matching branch.
+	name!: #Text
+	// The branch or tag to follow, or the branch pattern of previews. Default: the remote's `HEAD`.
+	ref?: string
+	// What to do with new commits. Default: the repository's policy.
+	auto?: #Auto
+	// Permissions, as granted by `mesh env allow`. Default: none.
+	allow?: [...#Text]
+	// For previews: how many can exist at once. Default: 5.
+	limit?: int & >=1 @expect("1 or more")
+	// For previews: the seconds for which a removed preview's data is retained. Default: 86400.
+	grace?: #Count
+}
+
+// A pool of nodes, as created by `mesh pool put`.
+#MeshPool: {
+	// The pool's name.
+	name!: #Name
+	// The only tenant that may reserve in the pool. Default: any.
+	tenant?: #Text
+	// Labels that a node must have, with exactly these values.
+	where?: {[=~"."]: string} @key("a label name")
+	// A device class that a node must have, such as `gpu`.
+	class?: #Text
+	// The sharing mode of the devices of `class`.
+	sharing?: #Text
+	// Settings for plugins, and `prewarmImages`: a list of modules and images that the pool's nodes pull in advance.
+	policy?: [string]: _
+}
+
+// A quota, as set by `mesh quota set`.
+#MeshQuota: {
+	// The tenant. Default: the reservations that have no tenant.
+	tenant?: #Text
+	// Limits for `cpu` (thousandths of a core), `memory` and `disk` (bytes), `nodes`, `reservations` and device classes.
+	limits!: [string]: #Count
+}
+
+// A shared database, as set by `--share PROVISION=OWNER`.
+#MeshShare: {
+	// The module that gets access.
+	module!: #Name
+	// The provision that both modules require, such as `postgresql`.
+	provision!: #Name
+	// The module whose database it is.
+	owner!: #Name
+}
+
+// A host name whose paths are routed to several modules.
+#MeshSharedHost: {
+	// The host name.
+	host!: #Text
+	// The only modules that may route it.
+	modules!: [...#Name]
+}
+
+// An ACME CA. Applying it accepts that CA's terms of service.
+#MeshACME: {
+	// The URL of the CA's directory.
+	directory?: #Text
+	// The account's contact address.
+	email?: #Text
+	// PEM roots of the directory's own HTTPS server. Default: the system's.
+	ca?: string
+	// Domains for which, with their subdomains, nothing is ordered.
+	except?: [...#Text]
+}
+
+#Auto: "off" | "build" | "deploy" @expect("\"off\", \"build\" or \"deploy\"")
 
 #Provider: =~"^[a-z][a-z0-9-]{0,62}@[a-z][a-z0-9-]{0,62}$" @expect("a module on a node, such as postgres@n1")

@@ -21,12 +21,21 @@ type Mesh struct {
 	Assignments  []MeshAssignment `json:"assignments,omitzero"`
 	Placements   []MeshPlacement  `json:"placements,omitzero"`
 	Suspended    []string         `json:"suspended,omitzero"` // modules that `mesh build --behind` skips
+
+	Environments []MeshEnvironment `json:"environments,omitzero"`
+	Pools        []MeshPool        `json:"pools,omitzero"`
+	Quotas       []MeshQuota       `json:"quotas,omitzero"`
+	Shares       []MeshShare       `json:"shares,omitzero"`
+	SharedHosts  []MeshSharedHost  `json:"shared-hosts,omitzero"`
+	Stopped      []string          `json:"stopped,omitzero"` // modules that stay assigned but run nothing
+	ACME         *MeshACME         `json:"acme,omitzero"`
 }
 
 // MeshRepository is a watched repository. It never includes credentials.
 type MeshRepository struct {
 	URL       string `json:"url"`
-	Ref       string `json:"ref,omitempty"` // "" follows the remote's HEAD
+	Ref       string `json:"ref,omitempty"`  // "" follows the remote's HEAD
+	Auto      string `json:"auto,omitempty"` // the policy for new commits: build, deploy or off
 	Suspended bool   `json:"suspended,omitzero"`
 }
 
@@ -72,6 +81,9 @@ type MeshPlacement struct {
 	Settings     map[string]string `json:"settings,omitempty"`
 	Bindings     map[string]string `json:"bindings,omitempty"`
 	At           string            `json:"at,omitempty"` // manifest digest to pin the module to; empty follows the newest
+	Heal         bool              `json:"heal,omitzero"`
+	// Overrides is keyed by node.
+	Overrides map[string]MeshOverride `json:"overrides,omitempty"`
 }
 
 // MeshDevice is a placement's request for devices of one class, such as GPUs.
@@ -101,15 +113,34 @@ func (m Mesh) Text() ([]byte, error) {
 	fmt.Fprintf(out, "{\n  \"schema\": %d", m.Schema)
 	err := cmp.Or(
 		writeSortedList(out, "repositories", m.Repositories, func(a, b MeshRepository) int { return strings.Compare(a.URL, b.URL) }),
+		writeSortedList(out, "environments", m.Environments, func(a, b MeshEnvironment) int {
+			return cmp.Or(strings.Compare(a.URL, b.URL), strings.Compare(a.Name, b.Name))
+		}),
 		writeSortedList(out, "nodes", m.Nodes, func(a, b MeshNode) int { return strings.Compare(a.Name, b.Name) }),
+		writeSortedList(out, "pools", m.Pools, func(a, b MeshPool) int { return strings.Compare(a.Name, b.Name) }),
+		writeSortedList(out, "quotas", m.Quotas, func(a, b MeshQuota) int { return strings.Compare(a.Tenant, b.Tenant) }),
 		writeSortedList(out, "assignments", m.Assignments, func(a, b MeshAssignment) int {
 			return cmp.Or(strings.Compare(a.Node, b.Node), strings.Compare(a.Module, b.Module))
 		}),
 		writeSortedList(out, "placements", m.Placements, func(a, b MeshPlacement) int { return strings.Compare(a.Name(), b.Name()) }),
 		writeSortedList(out, "suspended", m.Suspended, strings.Compare),
+		writeSortedList(out, "stopped", m.Stopped, strings.Compare),
+		writeSortedList(out, "shares", m.Shares, func(a, b MeshShare) int {
+			return cmp.Or(strings.Compare(a.Module, b.Module), strings.Compare(a.Provision, b.Provision))
+		}),
+		writeSortedList(out, "shared-hosts", m.SharedHosts, func(a, b MeshSharedHost) int { return strings.Compare(a.Host, b.Host) }),
 	)
+	if m.ACME != nil && err == nil {
+		var text []byte
+		text, err = encodeMeshEntry(m.ACME)
+		fmt.Fprintf(out, ",\n  \"acme\": %s", text)
+	}
 	out.WriteString("\n}\n")
 	return out.Bytes(), err
+}
+
+func encodeMeshEntry(entry any) ([]byte, error) {
+	return json.Marshal(entry, json.Deterministic(true), jsontext.SpaceAfterColon(true), jsontext.SpaceAfterComma(true))
 }
 
 // writeSortedList writes list with one entry per line. It omits a nil list.
@@ -119,7 +150,7 @@ func writeSortedList[E any](out *bytes.Buffer, name string, list []E, order func
 	}
 	fmt.Fprintf(out, ",\n  %q: [", name)
 	for i, entry := range slices.SortedFunc(slices.Values(list), order) {
-		text, err := json.Marshal(entry, json.Deterministic(true), jsontext.SpaceAfterColon(true), jsontext.SpaceAfterComma(true))
+		text, err := encodeMeshEntry(entry)
 		if err != nil {
 			return fmt.Errorf("encode the %s list in mesh.json: %w", name, err)
 		}
@@ -139,17 +170,14 @@ func writeSortedList[E any](out *bytes.Buffer, name string, list []E, order func
 func (c *checker) checkMeshFile(m *Mesh) {
 	checkUnique := c.newUniquenessCheck()
 	for i, r := range m.Repositories {
-		at := jsonPath{"repositories", i, "url"}
-		// Reject a repository URL that contains credentials. The error omits the URL to avoid leaking the
-		// credentials.
-		if scheme, rest, ok := strings.Cut(r.URL, "://"); ok {
-			user, _, hasUser := strings.Cut(strings.SplitN(rest, "/", 2)[0], "@")
-			if hasUser && (strings.HasPrefix(scheme, "http") || strings.Contains(user, ":")) {
-				c.addError(at, "contains a credential; remove it and set it with mesh repo credential")
-				continue
-			}
+		if at := (jsonPath{"repositories", i, "url"}); c.checkNoCredential(at, r.URL) {
+			checkUnique(at, r.URL)
 		}
-		checkUnique(at, r.URL)
+	}
+	for i, e := range m.Environments {
+		if c.checkNoCredential(jsonPath{"environments", i, "url"}, e.URL) {
+			checkUnique(jsonPath{"environments", i}, e.Name+" of "+e.URL)
+		}
 	}
 	for i, n := range m.Nodes {
 		checkUnique(jsonPath{"nodes", i, "name"}, n.Name)
@@ -163,6 +191,55 @@ func (c *checker) checkMeshFile(m *Mesh) {
 	for i, module := range m.Suspended {
 		checkUnique(jsonPath{"suspended", i}, module)
 	}
+	for i, module := range m.Stopped {
+		checkUnique(jsonPath{"stopped", i}, module)
+	}
+	c.checkPoolsAndQuotas(m)
+	c.checkSharing(m)
+}
+
+func (c *checker) checkPoolsAndQuotas(m *Mesh) {
+	checkUnique := c.newUniquenessCheck()
+	for i, p := range m.Pools {
+		checkUnique(jsonPath{"pools", i, "name"}, p.Name)
+	}
+	for i, q := range m.Quotas {
+		checkUnique(jsonPath{"quotas", i}, q.Tenant)
+		if len(q.Limits) == 0 {
+			c.addError(jsonPath{"quotas", i, "limits"}, "is empty; to remove the quota, delete its entry and apply with --prune")
+		}
+	}
+}
+
+func (c *checker) checkSharing(m *Mesh) {
+	checkUnique := c.newUniquenessCheck()
+	for i, s := range m.Shares {
+		checkUnique(jsonPath{"shares", i}, s.Module+" "+s.Provision)
+		if s.Owner == s.Module {
+			c.addError(jsonPath{"shares", i, "owner"}, "must be another module")
+		}
+	}
+	for i, h := range m.SharedHosts {
+		checkUnique(jsonPath{"shared-hosts", i, "host"}, h.Host)
+		if err := CheckHostName(h.Host); err != nil {
+			c.addError(jsonPath{"shared-hosts", i, "host"}, "%s", err)
+		}
+		if len(h.Modules) == 0 {
+			c.addError(jsonPath{"shared-hosts", i, "modules"}, "is empty; to end the sharing, delete its entry and apply with --prune")
+		}
+	}
+}
+
+// checkNoCredential reports whether a repository URL is free of credentials. The error omits the URL, to avoid
+// leaking them.
+func (c *checker) checkNoCredential(at jsonPath, url string) bool {
+	scheme, rest, _ := strings.Cut(url, "://")
+	user, _, hasUser := strings.Cut(strings.SplitN(rest, "/", 2)[0], "@")
+	if hasUser && (strings.HasPrefix(scheme, "http") || strings.Contains(user, ":")) {
+		c.addError(at, "contains a credential; remove it and set it with mesh repo credential")
+		return false
+	}
+	return true
 }
 
 // newUniquenessCheck returns a function that records an error if a name appears twice in the same list.

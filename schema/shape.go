@@ -86,6 +86,13 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[MeshNode]():        "a node",
 	reflect.TypeFor[MeshAssignment]():  "an assignment",
 	reflect.TypeFor[MeshPlacement]():   "a placement",
+	reflect.TypeFor[MeshOverride]():    "an override",
+	reflect.TypeFor[MeshEnvironment](): "an environment",
+	reflect.TypeFor[MeshPool]():        "a pool",
+	reflect.TypeFor[MeshQuota]():       "a quota",
+	reflect.TypeFor[MeshShare]():       "a share",
+	reflect.TypeFor[MeshSharedHost]():  "a shared host",
+	reflect.TypeFor[MeshACME]():        "the ACME settings",
 	reflect.TypeFor[MeshDevice]():      "a device",
 }
 

@@ -121,7 +121,8 @@ var checkedSeparately = map[reflect.Type]bool{
 	reflect.TypeFor[Manifest](): true, reflect.TypeFor[Resource](): true, reflect.TypeFor[Artifact](): true,
 	reflect.TypeFor[Requirement](): true, reflect.TypeFor[Claim](): true, reflect.TypeFor[OwnSecret](): true,
 	reflect.TypeFor[MeshRepository](): true, reflect.TypeFor[MeshNode](): true, reflect.TypeFor[MeshAssignment](): true,
-	reflect.TypeFor[MeshPlacement](): true,
+	reflect.TypeFor[MeshPlacement](): true, reflect.TypeFor[MeshEnvironment](): true, reflect.TypeFor[MeshPool](): true,
+	reflect.TypeFor[MeshQuota](): true, reflect.TypeFor[MeshShare](): true, reflect.TypeFor[MeshSharedHost](): true,
 }
 
 // definitionNameFor returns the name of the CUE definition that validates the JSON object n.

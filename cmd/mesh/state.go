@@ -93,7 +93,7 @@ func (a *app) applyCommand() *cobra.Command {
 	flags := command.Flags()
 	flags.StringVarP(&file, "file", "f", "", "mesh.json file to apply; use - for standard input")
 	flags.BoolVar(&behind, "behind", false, "apply the mesh.json from the mesh's configuration repository (see 'mesh repo state') instead of a local file")
-	flags.BoolVar(&prune, "prune", false, "also remove the repositories, assignments and placements that the mesh.json does not list")
+	flags.BoolVar(&prune, "prune", false, "also remove the entries, such as assignments and environments, that are missing from the lists of the mesh.json")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit with code 3 if the mesh's configuration differs from the mesh.json")
 	return command

@@ -94,6 +94,9 @@ const changedDocument = `{
     {"name": "n1", "labels": {"zone": "north"}},
     {"name": "n2", "labels": {"rack": "b"}}
   ],
+  "pools": [
+    {"name": "spare"}
+  ],
   "assignments": [
     {"module": "db", "node": "n1"},
     {"module": "web", "node": "n2", "settings": {"port": "80"}, "bindings": {"postgresql": "db@n1"}}

@@ -59,6 +59,9 @@ type PlaceIn struct {
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 	// Heal sets whether a lost stateless replica is deployed on another node without a push. Nil keeps the policy.
 	Heal *bool `json:"heal,omitempty"`
+	// PerNode replaces Settings, Bindings and At for the replicas on the given nodes. It is used only inside the
+	// controller; clients change one replica with [AssignmentAdd].
+	PerNode map[string]Assignment `json:"-"`
 }
 
 // PlaceOut lists the module's reservations, both placed and pending.

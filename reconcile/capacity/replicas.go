@@ -122,7 +122,19 @@ func (c *Capacity) Place(ctx context.Context, tx pgx.Tx, by extension.Caller, in
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return api.PlaceOut{}, err
 	}
-	return c.syncReplicas(ctx, &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{PlaceIn: in, replace: true})
+	m, spec := &extension.MethodContext{Context: c.ext, Tx: tx, Caller: by}, replicaSpec{PlaceIn: in, replace: true}
+	for _, a := range in.PerNode {
+		if a.At == "" {
+			continue
+		}
+		if _, err := inventory.FindManifest(ctx, tx, in.Module, a.At); err != nil {
+			return api.PlaceOut{}, err
+		}
+	}
+	if out, err := c.syncReplicas(ctx, m, spec); err != nil || len(in.PerNode) == 0 {
+		return out, err
+	}
+	return c.syncReplicas(ctx, m, spec) // again, now that the new and moved replicas have their nodes
 }
 
 // Placements lists the modules whose nodes the scheduler chooses, with one entry per module and pool.
@@ -131,7 +143,9 @@ func (c *Capacity) Placements(ctx context.Context, q extension.Queryer) ([]api.P
 SELECT DISTINCT ON (r.module, r.pool) r.module, r.pool, r.tenant, r.wanted, nullif(r.heal, false),
   r.starts_at > mesh.mesh_now(), count(*) OVER (PARTITION BY r.module, r.pool),
   CASE WHEN a.node IS NULL THEN r.assignment
-    ELSE jsonb_build_object('settings', a.settings, 'bindings', a.bindings, 'at', a.pinned, 'rolledBack', a.rolled_back) END
+    ELSE jsonb_build_object('settings', a.settings, 'bindings', a.bindings, 'at', a.pinned, 'rolledBack', a.rolled_back) END,
+  jsonb_object_agg(a.node, jsonb_build_object('settings', a.settings, 'bindings', a.bindings, 'at', a.pinned, 'rolledBack', a.rolled_back))
+    FILTER (WHERE a.node IS NOT NULL) OVER (PARTITION BY r.module, r.pool)
 FROM mesh.reservations r LEFT JOIN mesh.allocations l ON l.reservation = r.id
 LEFT JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module AND a.origin = 'placer'
 WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL, r.created_at, r.id`)
@@ -142,7 +156,7 @@ WHERE r.replica AND r.ended_at IS NULL ORDER BY r.module, r.pool, a.node IS NULL
 		in.Wanted, in.Replicas = &api.Wanted{}, new(int)
 		var later bool
 		var as api.Assignment
-		err = row.Scan(&in.Module, &in.Pool, &in.Tenant, in.Wanted, &in.Heal, &later, in.Replicas, &as)
+		err = row.Scan(&in.Module, &in.Pool, &in.Tenant, in.Wanted, &in.Heal, &later, in.Replicas, &as, &in.PerNode)
 		if in.Settings, in.Bindings = as.Settings, as.Bindings; as.RolledBack == "" { // include the pinned manifest only if the user chose it, not if a rollback set it
 			in.At = as.At
 		}
@@ -163,6 +177,16 @@ type replicaSpec struct {
 	api.PlaceIn
 	replace     bool // overwrite the existing settings, bindings and pin, instead of merging the requested ones into them
 	predictable bool // see [extension.Placer]
+}
+
+// forReplica applies the entry of PerNode for a replica's node, if there is one.
+func (in replicaSpec) forReplica(r *reservation) replicaSpec {
+	for _, node := range r.nodeNames() {
+		if a, ok := in.PerNode[node]; ok {
+			in.Settings, in.Bindings, in.At = a.Settings, a.Bindings, a.At
+		}
+	}
+	return in
 }
 
 // syncReplicas creates, updates and removes a module's replicas in a pool to match spec. The caller must hold
@@ -216,7 +240,7 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	}
 	for i := range existing {
 		r := &existing[i]
-		if err := c.updateReplica(ctx, m, r, next.Wanted, spec); err != nil {
+		if err := c.updateReplica(ctx, m, r, next.Wanted, spec.forReplica(r)); err != nil {
 			return out, err
 		}
 		out.Reservations = append(out.Reservations, r.Reservation)

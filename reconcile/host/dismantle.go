@@ -68,6 +68,7 @@ func (h *Host) removeAllContainers(ctx context.Context, deleteVolumes bool) erro
 	if deleteVolumes {
 		problems = append(problems, h.deleteAllVolumes(ctx))
 	}
+	problems = append(problems, os.RemoveAll(h.layout.Path(jobFilesPath)))
 	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)), h.deleteBackends())
 	_, err = h.engine.RemoveNetworks(ctx, h.ownerLabels(), nil)
 	return errors.Join(append(problems, err)...)

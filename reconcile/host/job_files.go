@@ -61,10 +61,16 @@ func (f jobFiles) prepare(ctx context.Context, job DesiredResource) (DesiredReso
 
 // usesPath reports whether one of a job's mounts or env-files contains a path or is inside it.
 func usesPath(job DesiredResource, name string) bool {
-	overlaps := func(used string) bool {
-		return isWithinDir(path.Clean(used), path.Clean(name)) || isWithinDir(path.Clean(name), path.Clean(used))
-	}
-	return slices.ContainsFunc(job.EnvFiles, overlaps) || slices.ContainsFunc(job.Mounts, func(m schema.Mount) bool { return overlaps(m.Source) })
+	return slices.ContainsFunc(job.EnvFiles, func(file string) bool { return pathsOverlap(file, name) }) ||
+		slices.ContainsFunc(job.Mounts, func(m schema.Mount) bool { return pathsOverlap(m.Source, name) })
+}
+
+func pathsOverlap(a, b string) bool {
+	return isWithinDir(path.Clean(a), path.Clean(b)) || isWithinDir(path.Clean(b), path.Clean(a))
+}
+
+func (f jobFiles) overlapsDirectory(name string) bool {
+	return slices.ContainsFunc(f.resources, func(w DesiredResource) bool { return w.Type == schema.TypeDirectory && pathsOverlap(w.Path, name) })
 }
 
 func isFileOrArchive(w DesiredResource) bool {
@@ -139,7 +145,7 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 		case f.exists(w.Path):
 			target := path.Join(m.Target, strings.TrimPrefix(path.Clean(w.Path), source))
 			mounts = append(mounts, schema.Mount{Source: f.copyOf(w.Path), Target: target, ReadOnly: m.ReadOnly})
-		case m.ReadOnly:
+		case m.ReadOnly || !m.Create && !f.overlapsDirectory(source):
 			return private, nil
 		default:
 			return nil, fmt.Errorf(`%s is inside the writable mount %s and is not on the node yet; make the mount "read-only", or move the file`,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -23,7 +24,7 @@ const (
 )
 
 // findMissingReferences lists the unknown nodes, manifests and modules named in a mesh.json. It skips the
-// module check if the file adds a repository, because the modules may be in that repository.
+// module check if the file adds a repository or an environment, which may contain the modules.
 func findMissingReferences(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, current snapshot, desired schema.Mesh, changes changeSet,
 ) ([]api.StateMissing, error) {
@@ -46,6 +47,11 @@ func findMissingReferences(
 	for _, a := range desired.Assignments {
 		checkNode(a.Node)
 	}
+	for _, p := range desired.Placements {
+		for _, node := range slices.Sorted(maps.Keys(p.Overrides)) {
+			checkNode(node)
+		}
+	}
 	for _, a := range changes.assign {
 		if a.At == "" {
 			continue
@@ -57,7 +63,7 @@ func findMissingReferences(
 			return nil, err
 		}
 	}
-	if slices.ContainsFunc(changes.repositories, func(r repositoryChange) bool { return r.add != nil }) {
+	if changes.addsModules {
 		return out, nil
 	}
 	for _, module := range changes.referencedModules() {
@@ -75,9 +81,9 @@ func findMissingReferences(
 	return out, nil
 }
 
-// referencedModules returns the distinct modules to be assigned, placed or suspended.
+// referencedModules returns the distinct modules that the changes refer to.
 func (d changeSet) referencedModules() []string {
-	var names []string
+	names := slices.Clone(d.modules)
 	for _, a := range d.assign {
 		names = append(names, a.Module)
 	}
@@ -97,27 +103,10 @@ func (d changeSet) referencedModules() []string {
 // set.
 func (d changeSet) applyChanges(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, prune bool) ([]string, error) {
 	if !prune {
-		d.unwatch, d.unassign, d.unplace = nil, nil, nil
+		d.unwatch, d.unassign, d.unplace, d.removals = nil, nil, nil, nil
 	}
-	for _, r := range d.repositories {
-		if err := r.apply(ctx, tx); err != nil {
-			return nil, err
-		}
-	}
-	for _, url := range d.unwatch {
-		if err := builds.RequestRepository(ctx, tx, "request_remove_repository", url); err != nil {
-			return nil, err
-		}
-	}
-	for _, labels := range d.labels {
-		if _, err := inventory.Label(ctx, c.Context, tx, labels); err != nil {
-			return nil, err
-		}
-	}
-	for _, s := range d.suspend {
-		if _, err := builds.SuspendModule(ctx, tx, c.Caller.Name, s); err != nil {
-			return nil, err
-		}
+	if err := d.applyConfiguration(ctx, &extension.MethodContext{Context: c.Context, Tx: tx, Caller: c.Caller}); err != nil {
+		return nil, err
 	}
 	for _, p := range d.unplace { // remove placements first, because new assignments may need their ports
 		if _, err := c.Capacity.Place(ctx, tx, c.Caller, p); err != nil {
@@ -141,6 +130,36 @@ func (d changeSet) applyChanges(ctx context.Context, c *extension.MethodContext,
 	return notes, nil
 }
 
+// applyConfiguration makes the changes that assignments and placements depend on.
+func (d changeSet) applyConfiguration(ctx context.Context, c *extension.MethodContext) error {
+	for _, r := range d.repositories {
+		if err := r.apply(ctx, c.Tx); err != nil {
+			return err
+		}
+	}
+	for _, labels := range d.labels {
+		if _, err := inventory.Label(ctx, c.Context, c.Tx, labels); err != nil {
+			return err
+		}
+	}
+	for _, apply := range slices.Concat(d.removals, d.puts) {
+		if err := apply(ctx, c); err != nil {
+			return err
+		}
+	}
+	for _, url := range d.unwatch { // after their environments
+		if err := builds.RequestRepository(ctx, c.Tx, "request_remove_repository", url); err != nil {
+			return err
+		}
+	}
+	for _, s := range d.suspend {
+		if _, err := builds.SuspendModule(ctx, c.Tx, c.Caller.Name, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // pendingReplicaNotes returns a note if some replicas could not be placed.
 func pendingReplicaNotes(p api.PlaceIn, out api.PlaceOut) []string {
 	pending := slices.DeleteFunc(slices.Clone(out.Reservations), func(r api.Reservation) bool { return r.State != api.ReservationPending })
@@ -155,9 +174,14 @@ func (r repositoryChange) apply(ctx context.Context, tx pgx.Tx) error {
 		if _, err := builds.AddRepository(ctx, tx, *r.add); err != nil {
 			return err
 		}
-		if !r.suspended { // AddRepository leaves the repository unsuspended, so there is nothing more to do
-			return nil
+	}
+	if r.auto != nil {
+		if err := builds.SetAuto(ctx, tx, api.RepositoryAutoIn{URL: r.url, Mode: *r.auto}); err != nil {
+			return err
 		}
+	}
+	if r.add != nil && !r.suspended { // AddRepository leaves the repository unsuspended
+		return nil
 	}
 	return builds.RequestRepository(ctx, tx, "request_suspend_repository", r.url, r.suspended)
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -24,14 +25,19 @@ type changeSet struct {
 	unwatch          []string
 	unassign         []api.UnassignIn
 	unplace          []api.PlaceIn
+	// removals and puts run in this order, before assignments and placements change.
+	removals, puts []operation
+	modules        []string // modules that puts refer to
+	addsModules    bool     // a new repository, environment or ref may bring modules that are not known yet
 }
 
-// repositoryChange adds or updates a watched repository. The add field is nil if the repository is only being
-// suspended or resumed.
+// repositoryChange adds or updates a watched repository. The add field is nil if the repository exists and keeps
+// its ref.
 type repositoryChange struct {
 	url       string
 	add       *api.RepositoryAddIn
 	suspended bool
+	auto      *string // the new policy for commits, if it changes
 }
 
 func (d *changeSet) addChangeToSummary(action, kind, name, detail string) {
@@ -42,10 +48,14 @@ func (d *changeSet) addChangeToSummary(action, kind, name, detail string) {
 // file omits, such as "assignments", causes no changes.
 func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
 	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}}
+	current = current.withoutTransient(wanted)
 	if wanted.Repositories != nil {
 		d.recordRepositoryChanges(current.repositories, wanted.Repositories)
 	}
+	d.diffEnvironments(current, wanted.Environments)
 	d.recordNodeLabelChanges(current.nodes, wanted.Nodes)
+	d.diffPools(current.pools, wanted.Pools)
+	quotas.diff(&d, current.quotas, wanted.Quotas)
 	if wanted.Assignments != nil {
 		d.recordAssignmentChanges(current.assignments, wanted.Assignments)
 	}
@@ -55,6 +65,10 @@ func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
 	if wanted.Suspended != nil {
 		d.diffSuspendedModules(current.suspended, wanted.Suspended)
 	}
+	d.diffStopped(current.stopped, wanted.Stopped)
+	d.diffShares(current.shares, wanted.Shares)
+	d.diffSharedHosts(current.sharedHosts, wanted.SharedHosts)
+	d.diffACME(current.acme, wanted.ACME)
 	return d
 }
 
@@ -66,32 +80,11 @@ func (d *changeSet) recordRepositoryChanges(current []api.Repository, wanted []s
 	for _, w := range wanted {
 		r, known := watched[repositoryKey(w.URL)]
 		delete(watched, repositoryKey(w.URL))
-		if known && r.Ref == w.Ref && isSuspended(r) == w.Suspended {
-			continue
-		}
-		change := repositoryChange{url: w.URL, suspended: w.Suspended}
-		state := map[bool]string{true: "suspended", false: "active"}
-		previous := map[string]string{}
-		desired := map[string]string{"ref": refOrHEAD(w.Ref)}
 		if known {
-			change.url = r.URL
-			previous["ref"] = refOrHEAD(r.Ref)
+			d.updateRepository(r, w)
+		} else {
+			d.addRepository(w)
 		}
-		if w.Suspended || known && isSuspended(r) != w.Suspended {
-			desired["state"] = state[w.Suspended]
-			if known {
-				previous["state"] = state[isSuspended(r)]
-			}
-		}
-		action := api.StateUpdate
-		if !known {
-			action = api.StateAdd
-		}
-		if !known || r.Ref != w.Ref {
-			change.add = &api.RepositoryAddIn{URL: change.url, Ref: w.Ref, Watch: r.Watch}
-		}
-		d.repositories = append(d.repositories, change)
-		d.addChangeToSummary(action, "repository", change.url, describeFieldChanges(previous, desired))
 	}
 	for _, r := range current {
 		if _, left := watched[repositoryKey(r.URL)]; left {
@@ -101,19 +94,55 @@ func (d *changeSet) recordRepositoryChanges(current []api.Repository, wanted []s
 	}
 }
 
+func (d *changeSet) addRepository(w schema.MeshRepository) {
+	change := repositoryChange{url: w.URL, add: &api.RepositoryAddIn{URL: w.URL, Ref: w.Ref}, suspended: w.Suspended}
+	fields := repositoryFields(w)
+	if !w.Suspended {
+		delete(fields, "state")
+	}
+	if fields["auto"] == api.AutoOff {
+		delete(fields, "auto")
+	} else {
+		change.auto = &w.Auto
+	}
+	d.repositories, d.addsModules = append(d.repositories, change), true
+	d.addChangeToSummary(api.StateAdd, "repository", w.URL, describeFieldChanges(nil, fields))
+}
+
+func (d *changeSet) updateRepository(r api.Repository, w schema.MeshRepository) {
+	before, after := repositoryFields(toMeshRepository(r)), repositoryFields(w)
+	if maps.Equal(before, after) {
+		return
+	}
+	change := repositoryChange{url: r.URL, suspended: w.Suspended}
+	if r.Ref != w.Ref {
+		change.add, d.addsModules = &api.RepositoryAddIn{URL: r.URL, Ref: w.Ref, Watch: r.Watch}, true
+	}
+	if before["auto"] != after["auto"] {
+		change.auto = &w.Auto
+	}
+	d.repositories = append(d.repositories, change)
+	d.addChangeToSummary(api.StateUpdate, "repository", r.URL, describeFieldChanges(before, after))
+}
+
+func toMeshRepository(r api.Repository) schema.MeshRepository {
+	return schema.MeshRepository{URL: r.URL, Ref: r.Ref, Auto: r.Auto, Suspended: isSuspended(r)}
+}
+
+func repositoryFields(r schema.MeshRepository) map[string]string {
+	fields := map[string]string{"ref": cmp.Or(r.Ref, "HEAD"), "auto": cmp.Or(r.Auto, api.AutoOff), "state": "active"}
+	if r.Suspended {
+		fields["state"] = "suspended"
+	}
+	return fields
+}
+
 // repositoryKey normalises a repository URL, so that equivalent spellings compare equal.
 func repositoryKey(url string) string {
 	if u, err := giturl.Parse(url); err == nil {
 		return u.Key()
 	}
 	return url
-}
-
-func refOrHEAD(ref string) string {
-	if ref == "" {
-		return "HEAD"
-	}
-	return ref
 }
 
 // recordNodeLabelChanges records the label changes for existing nodes. Labels are the only part of a node

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"encoding/json"
 	"math"
 	"strings"
 	"time"
@@ -22,6 +21,7 @@ func toMeshPlacement(p api.PlaceIn) schema.MeshPlacement {
 		Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Project: w.Project, Replicas: *p.Replicas, Spread: w.Apart, Where: w.Where, Exclude: w.Exclude,
 		Capabilities: w.Capabilities, CPUs: float64(w.Resources.CPU) / 1000, Memory: w.Resources.Memory, Disk: w.Resources.Disk,
 		WholeNode: w.WholeNode, Priority: w.Priority, Spot: w.Spot, From: w.From, To: w.To, Settings: p.Settings, Bindings: p.Bindings, At: p.At,
+		Heal: p.Heal != nil && *p.Heal, Overrides: configsOf(p),
 	}
 	if out.Pool == schema.DefaultPool {
 		out.Pool = ""
@@ -48,7 +48,14 @@ func toPlaceRequest(p schema.MeshPlacement) api.PlaceIn {
 		}
 		w.Devices = append(w.Devices, request)
 	}
-	return api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: &p.Replicas, Wanted: &w, Settings: p.Settings, Bindings: p.Bindings, At: p.At}
+	perNode := map[string]api.Assignment{}
+	for node, override := range p.Overrides {
+		perNode[node] = api.Assignment{Settings: override.Settings, Bindings: override.Bindings, At: override.At}
+	}
+	return api.PlaceIn{
+		Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: &p.Replicas, Wanted: &w, Heal: &p.Heal,
+		Settings: p.Settings, Bindings: p.Bindings, At: p.At, PerNode: perNode,
+	}
 }
 
 // recordPlacementChanges records the placements to add, update and remove.
@@ -67,10 +74,10 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		if !p.From.After(current.readAt) || known && before.From.IsZero() { // a placement's start time is not stored once it has started, so do not compare it
 			p.From = time.Time{}
 		}
-		desired := flattenPlacement(p)
+		before, after := current.replicas[p.Name()].align(before, p)
 		if !known {
-			d.addChangeToSummary(api.StateAdd, "placement", p.Name(), describeFieldChanges(nil, desired))
-		} else if detail := describeFieldChanges(flattenPlacement(before), desired); detail != "" {
+			d.addChangeToSummary(api.StateAdd, "placement", p.Name(), describeFieldChanges(nil, flattenPlacement(p)))
+		} else if detail := describeFieldChanges(flattenPlacement(before), flattenPlacement(after)); detail != "" {
 			d.addChangeToSummary(api.StateUpdate, "placement", p.Name(), detail)
 		} else if d.replicaTakenOver[p.Module] {
 			d.addChangeToSummary(api.StateUpdate, "placement", p.Name(), "replace the replica that is now assigned explicitly")
@@ -91,32 +98,8 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 // fields, which are the placement's identity.
 func flattenPlacement(p schema.MeshPlacement) map[string]string {
 	p.Pool, p.From, p.To = "", toDatabaseTime(p.From), toDatabaseTime(p.To)
-	text, _ := json.Marshal(p) // cannot fail for this type
-	var fields map[string]json.RawMessage
-	_ = json.Unmarshal(text, &fields)
-	delete(fields, "module")
-	out := map[string]string{}
-	for name, field := range fields {
-		var nested map[string]json.RawMessage
-		if json.Unmarshal(field, &nested) != nil {
-			out[name] = unquoteJSON(field)
-			continue
-		}
-		for key, value := range nested {
-			out[name+"."+key] = unquoteJSON(value)
-		}
-	}
-	return out
+	return flatten(p, "module")
 }
 
 // toDatabaseTime converts t to the zone and precision that the database stores.
 func toDatabaseTime(t time.Time) time.Time { return t.UTC().Truncate(time.Microsecond) }
-
-// unquoteJSON returns the text of a JSON value, unquoted if it is a string.
-func unquoteJSON(value json.RawMessage) string {
-	var text string
-	if json.Unmarshal(value, &text) == nil {
-		return text
-	}
-	return string(value)
-}

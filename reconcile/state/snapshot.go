@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -22,7 +23,16 @@ type snapshot struct {
 	nodes        []inventory.NodeRow
 	assignments  []api.Assignment // includes automatic assignments
 	placements   []schema.MeshPlacement
+	replicas     map[string]replicaConfigs // by placement name
 	suspended    []string
+	stopped      []string
+	transient    []string // modules of previews and of removed environments
+	environments []schema.MeshEnvironment
+	pools        []schema.MeshPool
+	quotas       []schema.MeshQuota
+	shares       []schema.MeshShare
+	sharedHosts  []schema.MeshSharedHost
+	acme         *schema.MeshACME
 }
 
 // lockAssignmentsAndNodes blocks concurrent changes to assignments and labels until the transaction ends.
@@ -36,14 +46,14 @@ func lockAssignmentsAndNodes(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-func readCurrentMeshConfig(ctx context.Context, c *extension.Context, q inventory.Queryer) (snapshot, error) {
-	current := snapshot{readAt: c.Clock.Now()}
+func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx) (snapshot, error) {
+	current := snapshot{readAt: c.Clock.Now(), replicas: map[string]replicaConfigs{}}
 	var err error
-	if current.repositories, err = builds.Repositories(ctx, q); err != nil {
+	if current.repositories, err = builds.Repositories(ctx, tx); err != nil {
 		return current, err
 	}
 	if len(current.repositories) == 0 {
-		reader, err := builds.Catalogue(ctx, q)
+		reader, err := builds.Catalogue(ctx, tx)
 		if err != nil {
 			return current, err
 		}
@@ -51,34 +61,40 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, q inventor
 			current.repositories = nil
 		}
 	}
-	if current.nodes, err = inventory.Nodes(ctx, q); err != nil {
+	if current.nodes, err = inventory.Nodes(ctx, tx); err != nil {
 		return current, err
 	}
-	if current.assignments, err = inventory.Assignments(ctx, q); err != nil {
+	if current.assignments, err = inventory.Assignments(ctx, tx); err != nil {
 		return current, err
 	}
-	placements, err := c.Capacity.Placements(ctx, q)
+	placements, err := c.Capacity.Placements(ctx, tx)
 	if err != nil {
 		return current, err
 	}
 	for _, p := range placements {
-		current.placements = append(current.placements, toMeshPlacement(p))
+		entry, configs := toMeshPlacement(p), configsOf(p)
+		current.placements, current.replicas[entry.Name()] = append(current.placements, configs.export(entry)), configs
 	}
-	current.suspended, err = builds.SuspendedModules(ctx, q)
+	err = cmp.Or(
+		current.readModules(ctx, tx), current.readEnvironments(ctx, tx), current.readPoolsAndQuotas(ctx, tx), current.readIngress(ctx, tx))
 	return current, err
 }
 
-// toMeshDocument returns the operator-managed part of the snapshot as a mesh.json.
+// toMeshDocument returns the operator-managed part of the snapshot as a mesh.json. Lists that older
+// versions of Mesh cannot parse are omitted if they are empty.
 func (s snapshot) toMeshDocument() schema.Mesh {
+	s = s.withoutTransient(schema.Mesh{})
 	m := schema.Mesh{
 		Schema: schema.Version, Nodes: []schema.MeshNode{},
 		Assignments: []schema.MeshAssignment{}, Placements: append([]schema.MeshPlacement{}, s.placements...), Suspended: append([]string{}, s.suspended...),
+		Environments: s.environments, Pools: s.configuredPools(), Quotas: s.quotas,
+		Shares: s.shares, SharedHosts: s.sharedHosts, Stopped: s.stopped, ACME: s.acme,
 	}
 	if s.repositories != nil {
 		m.Repositories = []schema.MeshRepository{}
 	}
 	for _, r := range s.repositories {
-		m.Repositories = append(m.Repositories, schema.MeshRepository{URL: r.URL, Ref: r.Ref, Suspended: isSuspended(r)})
+		m.Repositories = append(m.Repositories, toMeshRepository(r))
 	}
 	for _, n := range s.nodes {
 		m.Nodes = append(m.Nodes, schema.MeshNode{Name: n.Name, Labels: n.Labels})

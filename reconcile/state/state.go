@@ -1,9 +1,9 @@
 // Package state is the extension that exports the mesh's configuration as a mesh.json, and applies a
 // mesh.json to the mesh.
 //
-// The file holds only operator decisions: watched repositories, node labels, manual assignments, placements
-// and suspended modules. Secrets, automatically added dependencies and modules installed by genesis are not
-// listed, and their absence from the file does not remove them.
+// The file holds only operator decisions, such as watched repositories, assignments, placements and policies.
+// Secrets, previews, automatically added dependencies and modules installed by genesis are not listed, and
+// their absence from the file does not remove them.
 //
 // Planning applies the file in a savepoint and rolls it back, so it fails for the same reasons that a real
 // apply would. Applying runs in one transaction and requires the plan to be unchanged. It pushes nothing, so

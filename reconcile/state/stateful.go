@@ -43,9 +43,6 @@ func refuseStatefulMoves(ctx context.Context, tx pgx.Tx, previousNodes map[strin
 	if err != nil {
 		return err
 	}
-	without := func(a, b []string) []string {
-		return slices.DeleteFunc(slices.Clone(a), func(node string) bool { return slices.Contains(b, node) })
-	}
 	for _, module := range slices.Sorted(maps.Keys(previousNodes)) {
 		if len(without(after[module], previousNodes[module])) == 0 {
 			continue

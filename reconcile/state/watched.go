@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -27,9 +29,11 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	if err != nil {
 		return nil, err
 	}
-	current, err := readCurrentMeshConfig(ctx, c, c.Store)
-	out.Differences = len(computeChanges(current, *desired).summary)
-	return out, err
+	return out, c.Transact(ctx, func(tx pgx.Tx) error {
+		current, err := readCurrentMeshConfig(ctx, c, tx)
+		out.Differences = len(computeChanges(current, *desired).summary)
+		return err
+	})
 }
 
 // checkWatchedMeshJSON warns if the mesh.json in the repository selected by `mesh repo state` is unusable.
