@@ -5,7 +5,7 @@ FROM $BASE AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 RUN --mount=type=cache,target=/root/.npm npm ci --no-audit --no-fund
-COPY tsconfig.json server.ts ./
+COPY tsconfig.json *.ts ./
 RUN npm run build && npm prune --omit=dev --no-audit --no-fund
 
 FROM $BASE

@@ -17,7 +17,6 @@ const greeting = await readFile("greeting.txt", "utf8");
 
 const database = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 database.on("error", (error) => console.error("database connection lost:", error.message));
-await database.query("CREATE TABLE IF NOT EXISTS uploads (id text PRIMARY KEY, type text NOT NULL)");
 
 async function detectType(path: string): Promise<string> {
   const { stdout } = await promisify(execFile)("file", ["--brief", "--mime-type", path]);
