@@ -34,15 +34,15 @@ var shared struct {
 
 // fleet is one test's handle to the shared lab.
 type fleet struct {
-	*testing.T
+	testing.TB
 	lab             *lab.Lab
 	m1, m2, m3, git *lab.Machine
 }
 
-func sharedFleet(t *testing.T) fleet {
+func sharedFleet(t testing.TB) fleet {
 	t.Helper()
 	shared.Require(t, 25*time.Minute, setUpLab)
-	f := fleet{T: t, lab: shared.Lab}
+	f := fleet{TB: t, lab: shared.Lab}
 	for name, m := range map[string]**lab.Machine{"m1": &f.m1, "m2": &f.m2, "m3": &f.m3, "git": &f.git} {
 		*m = f.machine(name)
 	}
@@ -150,20 +150,7 @@ func (f fleet) waitAllApplied() {
 func (f fleet) commitModules(overrides map[string]string) {
 	f.Helper()
 	work, url := f.TempDir(), "http://"+f.git.Address+"/fleet.git"
-	git := func(args ...string) string {
-		f.Helper()
-		cmd := exec.Command("git", args...)
-		cmd.Dir = work
-		cmd.Env = []string{
-			"PATH=" + os.Getenv("PATH"), "HOME=" + work, "GIT_CONFIG_NOSYSTEM=1", "GIT_AUTHOR_NAME=Author", "GIT_AUTHOR_EMAIL=author@example.org",
-			"GIT_COMMITTER_NAME=Author", "GIT_COMMITTER_EMAIL=author@example.org",
-		}
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			f.Fatalf("git %s: %v: %s", args[0], err, out)
-		}
-		return strings.TrimSpace(string(out))
-	}
+	git := func(args ...string) string { return f.runGit(work, args...) }
 	f.must(os.CopyFS(work, os.DirFS("testdata/fleet")))
 	for name, text := range overrides {
 		f.must(os.WriteFile(filepath.Join(work, name), []byte(text), 0o644))
@@ -175,6 +162,22 @@ func (f fleet) commitModules(overrides map[string]string) {
 	commit := git("rev-parse", "HEAD")
 	f.runMesh("repo", "add", url)
 	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.m1, "mesh", "trace", commit); return err == nil })
+}
+
+// runGit runs git in a working directory outside the lab.
+func (f fleet) runGit(work string, args ...string) string {
+	f.Helper()
+	cmd := exec.Command("git", args...)
+	cmd.Dir = work
+	cmd.Env = []string{
+		"PATH=" + os.Getenv("PATH"), "HOME=" + work, "GIT_CONFIG_NOSYSTEM=1", "GIT_AUTHOR_NAME=Author", "GIT_AUTHOR_EMAIL=author@example.org",
+		"GIT_COMMITTER_NAME=Author", "GIT_COMMITTER_EMAIL=author@example.org",
+	}
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		f.Fatalf("git %s: %v: %s", args[0], err, out)
+	}
+	return strings.TrimSpace(string(out))
 }
 
 // commitNewBeatMessage commits a unique message for the test module "beat" to print, and returns the message.

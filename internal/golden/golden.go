@@ -40,7 +40,7 @@ func CheckPage(t *testing.T, file, want string) {
 }
 
 // Read returns the content of a file, or fails the test.
-func Read(t *testing.T, file string) string {
+func Read(t testing.TB, file string) string {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	if err != nil {

@@ -46,7 +46,7 @@ func (e cleanupRunner) Run() int {
 
 // Require runs setUp once per test binary, and fails the test if setUp returned an error. It skips the test
 // under -short or without root.
-func (s *Shared) Require(t *testing.T, timeout time.Duration, setUp func(context.Context) error) {
+func (s *Shared) Require(t testing.TB, timeout time.Duration, setUp func(context.Context) error) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("-short starts no servers; make test does")
