@@ -84,6 +84,9 @@ func (a *app) deploy(ctx context.Context, client *apiclient.Client, options depl
 // the default placement. A requested change applies to the pool and tenant of the existing replicas.
 func completePlacement(ctx context.Context, client *apiclient.Client, module string, place *api.PlaceIn) (*api.PlaceIn, error) {
 	assignments, err := api.AssignmentList.Do(ctx, client, api.None{})
+	if hasErrorCode(err, api.CodeForbidden) { // the operator's role is limited to some modules
+		return place, nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -11,32 +11,12 @@ import (
 
 // buildForDeploy builds a module's newest commit if necessary, together with the dependencies that it lacks.
 func (a *app) buildForDeploy(ctx context.Context, client *apiclient.Client, name string, logs bool) error {
-	modules, err := a.discoverModule(ctx, client, name)
-	if err != nil {
+	names, err := a.modulesToBuild(ctx, client, name)
+	if hasErrorCode(err, api.CodeForbidden) { // the operator may not list all modules; the builder skips an unchanged source
+		names, err = []string{name}, nil
+	}
+	if err != nil || len(names) == 0 {
 		return err
-	}
-	stale, err := a.pollSource(ctx, client, modules[name].Repository)
-	if err != nil {
-		return err
-	}
-	if modules, err = listModulesByName(ctx, client); err != nil {
-		return err
-	}
-	var names []string
-	switch module := modules[name]; {
-	case module.State == "invalid" || module.State == "conflict":
-		return &exitError{code: exitFailed, message: name + " cannot be built: " + module.Error, hints: []string{lastBuildHint(name)}}
-	case module.State == "suspended" || module.State == "removed":
-		fmt.Fprintf(a.stderr, "warning: the source of %s is %s, so its last build is used\n", name, module.State)
-	case stale || len(module.Reasons) > 0:
-		names = append(names, name)
-	}
-	graph, err := api.ModuleGraph.Do(ctx, client, api.GraphIn{})
-	if err != nil {
-		return err
-	}
-	if names = append(names, unbuiltDependencies(name, graph.Edges, modules)...); len(names) == 0 {
-		return nil
 	}
 	err = a.withProgressOutput().buildAndWait(ctx, client, api.BuildRequestIn{Modules: names}, logs)
 	if isSilentExit(err) {
@@ -45,8 +25,35 @@ func (a *app) buildForDeploy(ctx context.Context, client *apiclient.Client, name
 	return err
 }
 
-func lastBuildHint(module string) string {
-	return "commit a fix, or release the last build with mesh deploy " + module + " --no-build"
+func (a *app) modulesToBuild(ctx context.Context, client *apiclient.Client, name string) ([]string, error) {
+	modules, err := a.discoverModule(ctx, client, name)
+	if err != nil {
+		return nil, err
+	}
+	stale, err := a.pollSource(ctx, client, modules[name].Repository)
+	if err != nil {
+		return nil, err
+	}
+	if modules, err = listModulesByName(ctx, client); err != nil {
+		return nil, err
+	}
+	var names []string
+	switch module := modules[name]; {
+	case module.State == "invalid" || module.State == "conflict":
+		return nil, &exitError{
+			code: exitFailed, message: name + " cannot be built: " + module.Error,
+			hints: []string{"commit a fix, or release the last build with mesh deploy " + name + " --no-build"},
+		}
+	case module.State == "suspended" || module.State == "removed":
+		fmt.Fprintf(a.stderr, "warning: the source of %s is %s, so its last build is used\n", name, module.State)
+	case stale || len(module.Reasons) > 0:
+		names = append(names, name)
+	}
+	graph, err := api.ModuleGraph.Do(ctx, client, api.GraphIn{})
+	if err != nil {
+		return nil, err
+	}
+	return append(names, unbuiltDependencies(name, graph.Edges, modules)...), nil
 }
 
 func listModulesByName(ctx context.Context, client *apiclient.Client) (map[string]api.ModuleStatus, error) {

@@ -85,11 +85,20 @@ func (a *app) startWaitingReplicas(ctx context.Context, client *apiclient.Client
 		}
 		in := api.ReleaseIn{Module: replica.Module, Kind: api.ReleaseScale, Nodes: []string{node}, Reason: "uncordon " + node}
 		err := a.withProgressOutput().release(ctx, client, in, "start "+in.Module+" on "+node+"?", false)
-		if exit := (*exitError)(nil); errors.As(err, &exit) && (exit.declined || exit.code == exitBlocked) || errors.Is(err, errNoReleases) {
+		if isReleaseRefusal(err) {
 			fmt.Fprintf(a.stderr, "%s was not started on %s (%v); mesh deploy %[1]s starts it\n", in.Module, node, err)
 			continue
 		}
 		failures = append(failures, err)
 	}
 	return errors.Join(failures...)
+}
+
+// isReleaseRefusal reports whether a release was declined or not allowed to start, as opposed to having failed.
+func isReleaseRefusal(err error) bool {
+	var exit *exitError
+	if errors.As(err, &exit) {
+		return exit.declined || exit.code == exitBlocked || exit == errNoReleases
+	}
+	return hasErrorCode(err, api.CodeBlocked) || hasErrorCode(err, api.CodeForbidden)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,11 +82,13 @@ func unplacedReplicas(plan api.ReleasePlan) []api.Reservation {
 
 // printReleasePlan prints a release's steps and warnings. With details, it includes each changed resource.
 func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
-	version, nodes := shortID(plan.Manifest), cmp.Or(strings.Join(plan.Nodes, ", "), "no node")
-	if plan.Previous != "" && plan.Previous != plan.Manifest {
+	version, nodes := shortID(plan.Manifest), strings.Join(plan.Nodes, ", ")
+	if plan.Previous != "" && plan.Manifest != "" && plan.Previous != plan.Manifest {
 		version = shortID(plan.Previous) + " → " + version
 	}
 	switch {
+	case len(plan.Steps) > 0 && len(plan.Nodes) == 0:
+		fmt.Fprintf(a.stdout, "%s: no replica remains\n", plan.Module)
 	case len(plan.Steps) > 0:
 		fmt.Fprintf(a.stdout, "%s: %s on %s\n", plan.Module, version, nodes)
 	case len(plan.Blocked) > 0: // printed with the warnings
@@ -161,6 +162,9 @@ func describeRelease(release api.Release) string {
 
 // reportRelease prints a release's result and returns an error that carries the exit code.
 func (a *app) reportRelease(release api.Release) error {
+	for _, warning := range release.Warnings {
+		fmt.Fprintln(a.stderr, "warning: "+warning)
+	}
 	if release.Done() && release.State != api.ReleaseSucceeded {
 		return errors.Join(a.printResult(release, func() {}), &exitError{
 			code: exitPartly, message: describeRelease(release), hints: []string{"mesh status " + release.Module + " shows what runs now"},
@@ -168,9 +172,6 @@ func (a *app) reportRelease(release api.Release) error {
 	}
 	return a.printResult(release, func() {
 		fmt.Fprintln(a.stdout, describeRelease(release))
-		for _, warning := range release.Warnings {
-			fmt.Fprintln(a.stdout, "  warning: "+warning)
-		}
 		for _, url := range release.URLs {
 			fmt.Fprintln(a.stdout, "  "+url)
 		}

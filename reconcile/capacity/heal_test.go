@@ -133,3 +133,14 @@ func TestHealMovesNothingDuringOutages(t *testing.T) {
 	m.reportFor(45*time.Second, "n2", "n3")
 	expectEqual(t, "releases after a real loss", len(m.releases.started), 1)
 }
+
+func TestScaleDownRemovesUnreachableReplicaFirst(t *testing.T) {
+	t.Parallel()
+	m := newHealMesh(t)
+	m.deployOnN1("web", false, nil)
+	m.Advance(time.Second) // the oldest replica is normally removed last
+	mustCall(m.mesh, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(3)})
+	m.reportFor(45*time.Second, "n2", "n3")
+	mustCall(m.mesh, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(2)})
+	expectEqual(t, "nodes", m.assignedNodes("web"), []string{"n2", "n3"})
+}

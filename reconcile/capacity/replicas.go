@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 func validatePlacement(in api.PlaceIn) error {
@@ -298,13 +299,19 @@ func checkReplicasBelongToTenant(existing []reservation, in replicaSpec) error {
 }
 
 // scaleDown removes replicas until at most replicaCount remain. It starts with the replicas on nodes that the
-// new requirements exclude.
+// new requirements exclude, then those that are not running on a reachable node.
 func (c *Capacity) scaleDown(
 	ctx context.Context, m *extension.MethodContext, existing []reservation, next reservation, replicaCount int,
 ) ([]reservation, error) {
 	reason := fmt.Sprintf("%s scaled %s to %d", m.Caller.Name, next.Module, replicaCount)
+	unreachable, err := nodes.Unreachable(ctx, m.Tx)
+	if err != nil {
+		return nil, err
+	}
+	reachable := func(r reservation) int { return len(r.Allocations) - countNodesIn(r, unreachable) }
 	slices.SortStableFunc(existing, func(a, b reservation) int {
-		return cmp.Compare(countExcludedNodes(a, next.Wanted), countExcludedNodes(b, next.Wanted))
+		return cmp.Or(countNodesIn(a, next.Wanted.Exclude)-countNodesIn(b, next.Wanted.Exclude), len(b.Allocations)-len(a.Allocations),
+			reachable(b)-reachable(a))
 	})
 	for len(existing) > replicaCount {
 		last := len(existing) - 1
@@ -316,10 +323,10 @@ func (c *Capacity) scaleDown(
 	return existing, nil
 }
 
-// countExcludedNodes returns how many of the reservation's nodes are in wanted.Exclude.
-func countExcludedNodes(r reservation, wanted api.Wanted) (n int) {
+// countNodesIn returns how many of the reservation's nodes are among names.
+func countNodesIn(r reservation, names []string) (n int) {
 	for _, node := range r.nodeNames() {
-		if slices.Contains(wanted.Exclude, node) {
+		if slices.Contains(names, node) {
 			n++
 		}
 	}
@@ -450,11 +457,11 @@ func (c *Capacity) tryRebookOnSameNodes(ctx context.Context, ext *extension.Cont
 	}
 	s.inPlace = true
 	s.allowCurrentNodes()
-	allocations, nodes := r.Allocations, r.nodeNames()
+	allocations, current := r.Allocations, r.nodeNames()
 	if err := c.freeAllocations(ctx, ext, savepoint, r); err != nil {
 		return false, err
 	}
-	if stayed, err := c.tryBookNodes(ctx, ext, savepoint, &s, nodes); err != nil || !stayed {
+	if stayed, err := c.tryBookNodes(ctx, ext, savepoint, &s, current); err != nil || !stayed {
 		r.Allocations = allocations
 		return false, errors.Join(err, savepoint.Rollback(ctx))
 	}

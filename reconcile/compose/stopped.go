@@ -6,12 +6,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// WithoutWorkloads returns the resources that a stopped module keeps: all but its containers, services and jobs.
+// WithoutWorkloads returns the resources that a stopped module keeps: all but its containers, services and scheduled
+// jobs. Release jobs stay, so that a version deployed during the stop has been migrated when it starts.
 func WithoutWorkloads(resources []schema.Resource) []schema.Resource {
 	var kept []schema.Resource
 	removed := map[string]bool{}
 	for _, r := range resources {
-		if r.RunsImage() || r.Type == schema.TypeService {
+		if isContainerOrService(r) || r.Schedule != "" {
 			removed[r.ID] = true
 		} else {
 			kept = append(kept, r)

@@ -21,7 +21,7 @@ func Stopped(ctx context.Context, q Queryer) (modules []string, err error) {
 }
 
 // SetStopped marks a module as stopped or started, without pushing. A stopped module keeps its assignments, secrets
-// and providers, but its declarations have no containers, services or jobs.
+// and providers, but its declarations have no containers, services or scheduled jobs.
 func SetStopped(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, stopped bool) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -46,7 +47,11 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		plan.Steps = append(plan.Steps, s.ReleaseStep)
 	}
 	plan.Warnings = distinct(append(plan.Warnings, p.warnings()...))
-	return plan, nil
+	stopped, err := inventory.Stopped(ctx, q)
+	if slices.Contains(stopped, p.Module) {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until mesh start " + p.Module})
+	}
+	return plan, err
 }
 
 func (p *planner) warnings() []api.PlanWarning {
