@@ -38,7 +38,7 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 }
 
 // restoreSteps returns the steps that undo a plan. Replaced grants come first, because the old replicas need their
-// logins. New providers and grants stay: they may hold data already, and the next attempt needs them.
+// logins. New providers and grants stay for the next attempt, unless they failed: they would fail other releases too.
 func restoreSteps(plan []step) []step {
 	var grants, replicas []step
 	for _, done := range slices.Backward(plan) {
@@ -49,6 +49,9 @@ func restoreSteps(plan []step) []step {
 		case done.Generation == 0:
 		case s.Install:
 			replicas = append(replicas, s)
+		case done.State == api.StepFailed:
+			s.Install, s.Grants = done.Install, done.Grants
+			grants = append(grants, s)
 		case len(s.Grants) > 0:
 			grants = append(grants, s)
 		}
@@ -85,8 +88,7 @@ func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (a
 			return nil
 		}
 		if job := r.findStep(api.StepJob, api.StepRunning); job != nil {
-			// The run may have ended just now, in which case there is nothing to stop.
-			if _, err := r.attempt(ctx, func(tx pgx.Tx) error { return jobs.Cancel(ctx, s.ext, tx, job.Run, by) }); err != nil {
+			if err := jobs.Cancel(ctx, s.ext, tx, job.Run, by); err != nil {
 				return err
 			}
 		}

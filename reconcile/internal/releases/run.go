@@ -83,9 +83,10 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 	for {
 		current := r.currentSteps()
 		if len(current) == 0 || current[0].Kind == api.StepRemove && current[0].State == api.StepPending {
-			if ready, err := r.awaitRouting(ctx); err != nil || !ready {
+			if waiting, err := r.awaitRouting(ctx); err != nil || waiting {
 				return err
 			}
+			current = r.currentSteps() // a timeout replaces the remaining steps
 		}
 		if len(current) == 0 {
 			return r.finish(ctx)
@@ -170,23 +171,25 @@ func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, 
 	return i >= 0, nil
 }
 
-// awaitRouting reports whether the ingresses know the module's current replicas and have its certificates.
-func (r *runner) awaitRouting(ctx context.Context) (ready bool, err error) {
+// awaitRouting reports whether an ingress still lacks the module's current replicas or certificates. If that takes
+// too long, it fails the release.
+func (r *runner) awaitRouting(ctx context.Context) (waiting bool, err error) {
 	if r.Failure != "" || r.Kind == api.ReleasePush {
-		return true, nil
+		return false, nil
 	}
 	readiness, err := routing.Progress(ctx, r.ext, r.tx, r.Module)
-	if err != nil {
+	since := cmp.Or(r.RoutingSince, r.now)
+	r.RoutingSince = time.Time{}
+	switch {
+	case err != nil:
 		return false, err
+	case readiness.Waiting == "":
+		r.URLs, r.Warnings = readiness.URLs, distinct(slices.Concat(r.Warnings, readiness.Warnings))
+		return false, nil
+	case r.now.Sub(since) > routing.ReadyTimeout:
+		return false, r.fail(ctx, "timed out "+readiness.Waiting)
 	}
-	if readiness.Waiting != "" {
-		r.Message, r.RoutingSince = readiness.Waiting, cmp.Or(r.RoutingSince, r.now)
-		if r.now.Sub(r.RoutingSince) < routing.ReadyTimeout {
-			return false, nil
-		}
-		readiness.Warnings = append(readiness.Warnings, "timed out: "+readiness.Waiting)
-	}
-	r.RoutingSince, r.URLs, r.Warnings = time.Time{}, readiness.URLs, distinct(slices.Concat(r.Warnings, readiness.Warnings))
+	r.Message, r.RoutingSince = readiness.Waiting, since
 	return true, nil
 }
 

@@ -160,8 +160,21 @@ func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) err
 	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
 	if starting && s.Optional || slices.Contains(lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
 		s.giveUp()
+		return r.cancelUnstartedJob(ctx, s.Run)
 	}
 	return nil
+}
+
+// cancelUnstartedJob keeps a job from starting after its release has failed. One that has started may finish.
+func (r *runner) cancelUnstartedJob(ctx context.Context, id string) error {
+	if id == "" {
+		return nil
+	}
+	run, err := jobs.Get(ctx, r.tx, id)
+	if err != nil || run.State != api.JobPending {
+		return err
+	}
+	return jobs.Cancel(ctx, r.ext, r.tx, id, "release "+r.key())
 }
 
 func (s *step) giveUp() {

@@ -1,0 +1,99 @@
+package releases_test
+
+import (
+	"fmt"
+	"strconv"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// restartAtEachStep restarts the controller once while a release is new, and again during each step.
+func (l *lab) restartAtEachStep(id int64) {
+	l.T.Helper()
+	for step, done := 0, false; !done; step++ {
+		l.Stop()
+		l.Start()
+		done = l.runUntil(id, step).Done()
+	}
+}
+
+func TestControllerRestartAtEachStep(t *testing.T) {
+	l := newDeployedLab(t)
+	l.build("shop", "2")
+	l.move("n3", "n4")
+	l.restartAtEachStep(l.deploy("shop"))
+	l.wantLog("n4 grant:n4, migrate, n4 shop=2, n1 shop=2, n2 shop=2, n3 -shop, n4 -grant:n3")
+
+	l.build("shop", "3")
+	l.broken = "n4 shop=3"
+	l.restartAtEachStep(l.deploy("shop"))
+	l.wantLog("migrate, n1 shop=3, n2 shop=3, n4 shop=3 fails, n2 shop=2, n1 shop=2")
+}
+
+func TestHostLostAtEachStep(t *testing.T) {
+	l := newDeployedLab(t)
+	from, to := "n3", "n4"
+	for i, test := range []struct {
+		kind, want string
+		runs       int
+	}{
+		{api.StepProvider, api.ReleaseRolledBack, 0},
+		{api.StepJob, api.ReleaseFailed, 1},
+		{api.StepReplica, api.ReleaseRolledBack, 1},
+		{api.StepReplica, api.ReleaseRolledBack, 1},
+		{api.StepReplica, api.ReleaseRolledBack, 1},
+		{api.StepRemove, api.ReleaseSucceeded, 1},
+		{api.StepRevoke, api.ReleaseSucceeded, 1},
+	} {
+		version, want, runs := strconv.Itoa(i+2), l.versions("shop"), len(l.runs())
+		l.build("shop", version)
+		l.move(from, to)
+		id := l.deploy("shop")
+		step := l.runUntil(id, i).Steps[i]
+		if step.Kind != test.kind {
+			t.Fatalf("step %d = %s, want kind %s", i, step, test.kind)
+		}
+		l.powerOff(step.Node)
+		l.finish(id, test.want)
+		l.powerOff("")
+		l.respond()
+		if test.want == api.ReleaseSucceeded {
+			want = fmt.Sprintf("n1=%s n2=%[1]s %s=%[1]s", version, to)
+		}
+		l.wantVersions("shop", want)
+		if got := len(l.runs()) - runs; got != test.runs {
+			t.Errorf("%s: %d migrations, want %d", step, got, test.runs)
+		}
+		l.finish(l.start(api.ReleaseIn{Module: "shop", Retry: true}), api.ReleaseSucceeded)
+		from, to = to, from
+	}
+}
+
+func TestDeadNodeBlocksNeitherHealNorDeploy(t *testing.T) {
+	l := newDeployedLab(t)
+	l.build("shop", "2")
+	l.build("db", "2")
+	l.powerOff("n2")
+	l.move("n2", "n4")
+	var id int64
+	l.Transact(func(tx pgx.Tx) error {
+		heal := api.ReleaseWorkflow{Module: "shop", Kind: api.ReleaseScale, By: "heal", Nodes: []string{"n2", "n4"}}
+		key, err := l.Host.Context().Workflows.Start(t.Context(), tx, api.WorkflowRelease, heal)
+		id, _ = strconv.ParseInt(key, 10, 64)
+		return err
+	})
+	l.finish(id, api.ReleaseSucceeded)
+	l.wantLog("n4 grant:n4, n4 shop=1, n4 -grant:n2")
+	l.powerOff("n1")
+	l.respond()
+	l.wantLog("n2 -shop")
+
+	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
+	l.wantLog("migrate, n3 shop=2, n4 shop=2")
+	l.powerOff("")
+	l.respond()
+	l.wantLog("n1 shop=2")
+}

@@ -1,0 +1,78 @@
+package releases_test
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+)
+
+// wantPushState watches a push by its generation alone, as a client does that knows nothing of releases.
+func (l *lab) wantPushState(push api.NodePush, want string) {
+	l.T.Helper()
+	out := reconciletest.Do(l.Mesh, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{push.Node: push.Generation}})
+	if !out.Done || out.Nodes[0].State != want {
+		l.T.Errorf("push = %+v, want %s", out, want)
+	}
+}
+
+func TestPushWaitsForProviderAndMigration(t *testing.T) {
+	l := newLab(t)
+	push := l.push(nodeNames...)
+	l.finish(push.Release, api.ReleaseSucceeded)
+	l.wantLog("n4 grant:n1, n4 grant:n2, n4 grant:n3, n4 db=1, migrate, n1 shop=1, n2 shop=1, n3 shop=1")
+	l.wantPushState(push, api.NodeApplied)
+	l.wantBehind()
+
+	l.build("shop", "2")
+	l.broken = "migrate"
+	push = l.push(nodeNames...)
+	l.finish(push.Release, api.ReleaseFailed)
+	l.wantLog("migrate")
+	l.wantPushState(push, api.PushLeft)
+
+	l.broken = ""
+	reconciletest.Do(l.Mesh, api.RolloutStart, api.RolloutStartIn{Plans: l.plans("n1", "n2", "n3"), Wave: "1", Retry: true, First: []string{"n3"}})
+	reconciletest.Until(t, "the rollout has ended", func() bool {
+		l.respond()
+		return reconciletest.Do(l.Mesh, api.RolloutList, api.None{}).Rollouts[0].State != api.RolloutRunning
+	})
+	l.wantLog("migrate, n3 shop=2, n1 shop=2, n2 shop=2")
+
+	l.finish(l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
+	l.wantLog("n1 shop=1, n2 shop=1, n3 shop=1")
+	history := reconciletest.Do(l.Mesh, api.ReleaseList, api.ReleaseListIn{Module: "shop", Limit: 2}).Releases
+	if len(history) != 2 || history[0].Kind != api.ReleaseRollback || history[1].Kind != api.ReleasePush {
+		t.Errorf("history = %+v, want the rollback and a push", history)
+	}
+}
+
+func TestPushDoesNotRepeatFailedVersion(t *testing.T) {
+	l := newDeployedLab(t)
+	l.build("shop", "2")
+	l.broken = "n1 shop=2"
+	id := l.deploy("shop")
+	l.build("blog", "1")
+	l.assign("blog", "n2")
+	push := l.push("n2")
+	l.finish(id, api.ReleaseRolledBack)
+	l.finish(push.Release, api.ReleaseSucceeded)
+	l.wantLog("migrate, n1 shop=2 fails, n2 blog=1")
+
+	l.build("blog", "2")
+	l.broken = "n2 blog=2"
+	for range 2 {
+		l.push("n2")
+		l.respond()
+	}
+	l.wantLog("n2 blog=2 fails")
+	l.wantRefused(api.ReleaseIn{Module: "blog"}, "failed before")
+	l.broken = ""
+	l.finish(l.start(api.ReleaseIn{Module: "blog", Retry: true}), api.ReleaseSucceeded)
+	l.wantLog("n2 blog=2")
+	last, err := delivery.LastPushed(t.Context(), l.Pool, "n2")
+	if l.check(err); last.Retries["blog"] != last.Generation {
+		t.Errorf("retries = %v, want blog at generation %d", last.Retries, last.Generation)
+	}
+}
