@@ -19,6 +19,9 @@ const isCurrentSQL = `EXISTS (SELECT FROM mesh.credentials c
 // isInUseSQL is true if the consumer of login l may be running with it.
 const isInUseSQL = `EXISTS (SELECT FROM mesh.pushed_logins p WHERE p.node = l.node AND l.credential_info = ANY(p.in_use))`
 
+// isGrantedSQL is true if the grant of login l is in the provider's last pushed declaration.
+const isGrantedSQL = `EXISTS (SELECT FROM mesh.pushed_logins p WHERE p.node = l.provider_node AND l.request->>'info' = ANY(p.grants))`
+
 // recordLogin copies the consumer's stored credential to mesh.logins.
 func recordLogin(ctx context.Context, tx pgx.Tx, consumer, node, provision string, access compose.Access) error {
 	_, err := tx.Exec(ctx, `
@@ -51,7 +54,7 @@ func readGrants(ctx context.Context, tx pgx.Tx, node string) ([]compose.Grant, e
 	rows, err := tx.Query(ctx, `
 SELECT DISTINCT ON (provider, provision, consumer, node, serial)
   provider, provision, consumer, node, request, CASE WHEN shared THEN version ELSE 0 END AS serial, `+isCurrentSQL+` AS newest
-FROM mesh.logins l WHERE provider_node = $1 AND (`+isCurrentSQL+` OR `+isInUseSQL+`)
+FROM mesh.logins l WHERE provider_node = $1 AND (`+isCurrentSQL+` OR `+isInUseSQL+` AND `+isGrantedSQL+`)
   AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = l.consumer AND a.node = l.node)
 ORDER BY provider, provision, consumer, node, serial, newest DESC, version DESC`, node)
 	if err != nil {
@@ -109,8 +112,7 @@ ORDER BY consumer, node, provision`)
 func pruneLogins(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
 	deleted, err := tx.Exec(ctx, `
 DELETE FROM mesh.logins WHERE ctid IN (SELECT ctid FROM mesh.logins l
-  WHERE made_at < mesh.mesh_now() - interval '30 days' AND NOT `+isCurrentSQL+` AND NOT `+isInUseSQL+`
-    AND NOT EXISTS (SELECT FROM mesh.pushed_logins p WHERE p.node = l.provider_node AND l.request->>'info' = ANY(p.grants))
+  WHERE made_at < mesh.mesh_now() - interval '30 days' AND NOT `+isCurrentSQL+` AND NOT `+isInUseSQL+` AND NOT `+isGrantedSQL+`
   LIMIT $1)`, limits.Batch)
 	if err != nil {
 		return false, fmt.Errorf("delete unused logins: %w", err)

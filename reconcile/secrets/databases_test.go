@@ -1,0 +1,175 @@
+package secrets_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+func TestDatabaseFollowsTheModule(t *testing.T) {
+	m := newMesh(t)
+	m.assign("web", "n3") // never pushed, so it leaves no database
+	m.wantLogin("web", "n3", "web_n3_1@10.0.0.3/web")
+	m.unassign("web", "n3")
+
+	m.assign("web", "n1", "n2")
+	m.deployAll()
+	m.wantLogin("web", "n1", "web_n1_1@10.0.0.1/web")
+	m.wantLogin("web", "n2", "web_n2_1@10.0.0.1/web")
+
+	// Scaling to zero removes the provider, and another consumer adds one elsewhere.
+	m.unassign("web", "n1")
+	m.unassign("web", "n2")
+	m.assign("worker", "n3")
+	m.deployAll()
+	m.wantGrants("n1")
+	m.assign("web", "n3")
+	m.wantLogin("web", "n3", "web_n3_2@10.0.0.1/web")
+	m.wantLogin("worker", "n3", "worker_n3_1@10.0.0.3/worker")
+	m.wantGrants("n1", "web_n3_2:never")
+}
+
+func TestEmptyDatabaseNeedsAnExplicitChoice(t *testing.T) {
+	m := newMesh(t)
+	m.assign("web", "n1")
+	m.deployAll()
+	m.assign("postgres", "n2")
+	call(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", Bindings: map[string]string{"postgresql": "postgres@n2"}})
+	m.wantLogin("web", "n1", compose.DataElsewhere)
+	m.assign("worker", "n3")
+	m.unassign("worker", "n3") // removes unused dependencies
+	m.wantGrants("n1", "web_n1_1:first")
+
+	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Provider: "postgres@n2", Empty: true, Alongside: true})
+	m.wantLogin("web", "n1", "web_n1_2@10.0.0.2/web")
+	m.assign("web", "n3")
+	m.wantLogin("web", "n3", compose.DatabaseAmbiguous)
+	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Provider: "postgres@n2"})
+	m.wantLogin("web", "n3", "web_n3_1@10.0.0.2/web")
+	m.wantGrants("n2", "web_n1_2:always", "web_n3_1:never")
+}
+
+func TestLostProviderIsNotReplaced(t *testing.T) {
+	m := newMesh(t)
+	m.assign("postgres", "n1")
+	m.assign("web", "n2")
+	m.deployAll()
+
+	m.rejoin("n1") // the new machine may have an empty disk
+	m.compose("n2")
+	m.wantGrants("n1", "web_n2_2:never")
+	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Empty: true})
+	m.compose("n2")
+	m.wantGrants("n1", "web_n2_3:always")
+
+	m.exec(`DELETE FROM mesh.nodes WHERE name = 'n1'`)
+	m.wantLogin("web", "n2", compose.DataElsewhere)
+	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Provider: "postgres@n3", Empty: true})
+	m.wantLogin("web", "n2", "web_n2_4@10.0.0.3/web")
+}
+
+func TestRotationOverlapsUntilEachReplicaHasSwitched(t *testing.T) {
+	m := newMesh(t)
+	m.assign("web", "n1", "n2")
+	m.deployAll()
+	for range 2 { // the first new logins are never pushed
+		call(m, api.SecretRotate, api.SecretRotateIn{Module: "web", Name: "postgresql"})
+	}
+	m.push("n2")
+	m.exec(`UPDATE mesh.logins SET made_at = made_at - interval '1 year'`)
+	m.inTx(func(tx pgx.Tx) error {
+		_, err := m.Context().Prune(t.Context(), tx, "secrets", extension.PruneLimits{Batch: 100})
+		return err
+	})
+	m.wantGrants("n1", "web_n1_1:first", "web_n1_3:never", "web_n2_1:never", "web_n2_3:never")
+	m.apply("n2")
+	m.wantGrants("n1", "web_n1_1:first", "web_n1_3:never", "web_n2_3:never")
+	m.deployAll()
+	m.wantGrants("n1", "web_n1_3:never", "web_n2_3:never")
+}
+
+// upgradedMesh returns a mesh in which the first release has deployed web to the nodes.
+func upgradedMesh(t *testing.T, nodes ...string) *mesh {
+	m := newMesh(t)
+	m.buildProvider(false)
+	m.assign("web", nodes...)
+	m.deployAll()
+	m.exec(`TRUNCATE mesh.logins, mesh.pushed_logins, mesh.databases`)
+	for _, node := range nodes {
+		if got, want := m.compose(node).Declaration.Hash, m.pushed[node].Hash; got != want {
+			t.Errorf("hash of %s after the upgrade = %s, want %s", node, got, want)
+		}
+	}
+	m.buildProvider(true)
+	return m
+}
+
+func TestNewReplicaJoinsThePerNodeDatabase(t *testing.T) {
+	m := upgradedMesh(t, "n1")
+	m.assign("web", "n2")
+	m.deployAll()
+	m.wantLogin("web", "n1", "web_n1@10.0.0.1/web_n1")
+	m.wantLogin("web", "n2", "web_n2_1@10.0.0.1/web_n1")
+
+	m.buildProvider(false)
+	m.wantLogin("web", "n2", compose.SharingUnsupported)
+	m.wantGrants("n1", "web_n1:")
+	m.buildProvider(true)
+	call(m, api.SecretRotate, api.SecretRotateIn{Module: "web", Name: "postgresql", Node: "n1"})
+	m.wantGrants("n1", "web_n1:", "web_n1_2:never", "web_n2_1:never")
+}
+
+func TestOperatorChoosesAmongPerNodeDatabases(t *testing.T) {
+	m := upgradedMesh(t, "n1", "n2")
+	doctor := func() []api.Finding {
+		findings, err := m.store.Extension().SelfCheck(t.Context(), m.Context())
+		m.check(err)
+		return findings
+	}
+	m.assign("web", "n3")
+	m.wantLogin("web", "n1", "web_n1@10.0.0.1/web_n1")
+	m.wantLogin("web", "n2", "web_n2@10.0.0.1/web_n2")
+	m.wantLogin("web", "n3", compose.DatabaseAmbiguous)
+	if got := doctor(); len(got) != 1 || !strings.Contains(got[0].Fix, "mesh database use web") {
+		t.Errorf("findings = %+v, want one that asks for a choice", got)
+	}
+	wantRefusal(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web"}, "several databases")
+	wantRefusal(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Name: "worker"}, "does not belong")
+
+	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Name: "web_n2"})
+	m.deployAll()
+	got := call(m, api.DatabaseList, api.None{}).Databases
+	if len(got) != 1 || got[0].Name != "web_n2" || len(got[0].Users) != 3 || len(doctor()) > 0 {
+		t.Errorf("databases = %+v, findings = %+v; want web_n2 with three users, and no finding", got, doctor())
+	}
+}
+
+func TestModuleSharesAnotherDatabase(t *testing.T) {
+	m := newMesh(t)
+	share := func(module, provision, owner string) api.AssignIn {
+		return api.AssignIn{Module: module, Node: "n2", Shares: map[string]string{provision: owner}}
+	}
+	m.assign("worker", "n2")
+	m.deployAll()
+	wantRefusal(m, api.AssignmentAdd, share("worker", "postgresql", "web"), "no database yet")
+	wantRefusal(m, api.AssignmentAdd, share("worker", "postgresql", "wbe"), "no module")
+	wantRefusal(m, api.AssignmentAdd, share("worker", "mysql", "web"), "does not require")
+	m.assign("web", "n1")
+	m.deployAll()
+
+	call(m, api.AssignmentAdd, share("worker", "postgresql", "web"))
+	m.assign("worker", "n3")
+	m.wantLogin("worker", "n2", "worker_n2_2@10.0.0.2/web")
+	m.wantLogin("worker", "n3", "worker_n3_1@10.0.0.2/web")
+	wantRefusal(m, api.AssignmentAdd, share("web", "postgresql", "worker"), "itself uses")
+	m.unassign("web", "n1")
+	wantRefusal(m, api.DatabaseDrop, api.DatabaseDropIn{Module: "web"}, "worker on n2 uses it")
+
+	call(m, api.AssignmentAdd, share("worker", "postgresql", ""))
+	m.wantLogin("worker", "n3", "worker_n3_2@10.0.0.2/worker")
+}
