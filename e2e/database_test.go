@@ -222,8 +222,8 @@ func TestRemoteConsumersAreGrantedAndRevoked(t *testing.T) {
 	l.deployConsumer("shop", "e3")
 	l.deployConsumer("blog", "e3")
 	granted := func(module string) bool {
-		_, err := os.Stat(nodePath(grants + "/" + module + ".e3.json"))
-		return err == nil
+		files, _ := filepath.Glob(nodePath(grants + "/" + module + ".e3.*.json"))
+		return len(files) > 0
 	}
 	waitCanExec := func(module, sql string) schema.Credential {
 		t.Helper()
@@ -236,7 +236,7 @@ func TestRemoteConsumersAreGrantedAndRevoked(t *testing.T) {
 		return c
 	}
 	shop, blog := waitCanExec("shop", "CREATE TABLE kept AS SELECT 1 AS n"), waitCanExec("blog", "SELECT 1")
-	if !granted("shop") || !granted("blog") || isUnsealed(l.declaredResource("postgres/grant.postgresql.shop.e3")) {
+	if !granted("shop") || !granted("blog") || isUnsealed(l.declaredResource("postgres/grant.postgresql.shop.e3.1")) {
 		t.Error("want a sealed grant file for each consumer on the provider's node")
 	}
 
@@ -250,6 +250,16 @@ func TestRemoteConsumersAreGrantedAndRevoked(t *testing.T) {
 	}
 	l.deployConsumer("shop", "e3")
 	waitCanExec("shop", "INSERT INTO kept SELECT n + 1 FROM kept")
+	l.deployConsumer("shop", node)
+	if _, err := l.execAsModule(nodePath("/"), "shop", "ALTER TABLE kept ADD note text"); err != nil {
+		t.Errorf("alter a table through a second node's login: %v", err)
+	}
+
+	l.removeConsumer("shop", "e3")
+	l.removeConsumer("shop", node)
+	l.mustRun("mesh", "database", "drop", "shop", "-y")
+	l.deployConsumer("shop", "e3")
+	waitCanExec("shop", "CREATE TABLE kept ()")
 
 	l.mustRun("mesh", "node", "forget", "e3", "-y")
 	l.mustRun("mesh", "push", node, "-y")
@@ -294,8 +304,8 @@ func TestRotationUpdatesConsumerAndProvider(t *testing.T) {
 	}
 	l.waitFor("the credential works", works(&before))
 	l.mustRun("mesh", "secret", "rotate", "shop", "postgresql", "--node", node)
-	if plan := l.mustRun("mesh", "plan", node); strings.Count(plan, "secret replaced") != 2 {
-		t.Errorf("want two replaced secrets in the plan:\n%s", plan)
+	if plan := l.mustRun("mesh", "plan", node); !strings.Contains(plan, "secret replaced") || !strings.Contains(plan, "grant.postgresql.shop") {
+		t.Errorf("want a replaced credential and a new grant in the plan:\n%s", plan)
 	}
 	l.mustRun("mesh", "push", node, "-y")
 	l.waitFor("the old credential is rejected", func() bool { return l.execWithCredential(before, "SELECT 1") != nil })

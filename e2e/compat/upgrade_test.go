@@ -21,6 +21,7 @@ var applications = []string{"notes", "pinned", "placed", "postgres"}
 func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	in := installRelease(t)
 	in.deploySampleApplications()
+	ledger := in.createPerNodeDatabase()
 	containers, state, secrets := in.containerIDsAndStartTimes(applications...), in.runMesh("export"), in.applicationSecrets()
 	key, backup := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
 	in.runShell(fmt.Sprintf("mesh backup key >'%s'; mesh backup -o '%s'", key, backup))
@@ -39,6 +40,7 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	url := in.runMesh("exec", "notes", "--", "sh", "-c", "echo $DATABASE_URL")
 	assertEqual(t, "rows after the upgrade", in.runSQL(url, "SELECT sum(n) FROM numbers"), "5050")
 	assertEqual(t, "pinned version", in.readContainerFiles("pinned", "/www/version"), "one")
+	in.checkReplicaJoinsPerNodeDatabase(ledger)
 
 	in.runGenesis("uninstall", "--yes")
 	in.runGenesis("restore", "--engine", in.engine, "--file", backup, "--key-file", key)
@@ -52,7 +54,7 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	// Backups written by the previous Mesh release omit application images, so the version that this module
 	// is pinned to was not restored. Unpin the module.
 	in.runMesh("assign", "pinned", "--node", node, "--latest")
-	in.deploy(applications...)
+	in.deploy(append([]string{"ledger"}, applications...)...)
 	assertEqual(t, "secrets after the restore", in.applicationSecrets(), secrets)
 }
 
