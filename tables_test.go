@@ -26,7 +26,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/tenancy", ""},
 	{"reconcile/inventory", "catalogue.repositories catalogue.sources"},
 	{"reconcile/nodes", "nodes"},
-	{"reconcile/secrets", "assignments database_shares databases nodes"},
+	{"reconcile/secrets", "assignments databases nodes"},
 	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes reports"},
 	{"reconcile/builds", `assignments nodes refused_messages reports catalogue.hooks catalogue.instances catalogue.mesh_files
 		catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.sources`},

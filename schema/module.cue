@@ -48,7 +48,8 @@ package schema
 	host?: #IP
 	// A directory on the provider's node. For each consumer, Mesh writes `CONSUMER.NODE.json` there with `consumer`, `node`,
 	// `provision`, `user`, `password` and `database`. The provider must create that account, and disable it when the file
-	// disappears. Without `grants`, consumers get an address but no credential.
+	// disappears. Without `grants`, consumers get an address but no credential. A provider with scope `mesh` that also
+	// declares the subdirectory `receipts` gets shared grants, which give all replicas of a consumer one database.
 	grants?: #MachinePath
 }
 
