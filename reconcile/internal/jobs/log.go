@@ -48,9 +48,3 @@ FROM mesh.job_runs WHERE id = $1`, id, from), &dropped, &out.Text)
 	}
 	return out, nil
 }
-
-// Tail returns the stored end of a run's output.
-func Tail(ctx context.Context, q extension.Queryer, id string) (string, error) {
-	out, err := readLog(ctx, q, id, 0)
-	return out.Text, err
-}

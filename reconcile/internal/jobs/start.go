@@ -21,7 +21,6 @@ const reportGrace = 2 * time.Minute
 
 // Request describes a run to [Start].
 type Request struct {
-	Key  string // optional idempotency key, unique in the mesh
 	Job  string // <module>/<job>
 	Node string
 	// Resources holds the module's resources as composed for Node, including the job. They need not have been
@@ -33,20 +32,11 @@ type Request struct {
 	WakeKind, WakeKey string
 }
 
-// Start creates a run. If a run with the request's key exists, Start returns its current state instead.
-//
-// The run waits for earlier runs of the same job, starts at most once, and always ends, if necessary as
-// [api.JobUnknown].
+// Start creates a run. It waits for earlier runs of the same job, starts at most once, and always ends, if
+// necessary as [api.JobUnknown].
 func Start(ctx context.Context, c *extension.Context, tx pgx.Tx, r Request) (api.JobRun, error) {
 	if err := lockJob(ctx, tx, r.Job); err != nil {
 		return api.JobRun{}, err
-	}
-	existing, err := queryRuns(ctx, tx, `WHERE key = $1`, r.Key)
-	if err != nil {
-		return api.JobRun{}, err
-	}
-	if len(existing) > 0 {
-		return existing[0], nil
 	}
 	in, err := r.payload()
 	if err != nil {
@@ -55,9 +45,9 @@ func Start(ctx context.Context, c *extension.Context, tx pgx.Tx, r Request) (api
 	module, job, _ := strings.Cut(r.Job, "/")
 	maxDuration := in.Job.JobTimeout() + time.Duration(in.Job.StopTimeout)*time.Second + reportGrace
 	run, err := scanRun(tx.QueryRow(ctx, `
-INSERT INTO mesh.job_runs (id, key, module, job, node, trigger, requested_by, wake_kind, wake_key, payload, max_duration)
-VALUES ($1, nullif($2, ''), $3, $4, $5, $6, $7, $8, $9, $10, $11) RETURNING `+runColumns,
-		in.Run, r.Key, module, job, r.Node, r.Trigger, r.By, r.WakeKind, r.WakeKey, in, maxDuration))
+INSERT INTO mesh.job_runs (id, module, job, node, trigger, requested_by, wake_kind, wake_key, payload, max_duration)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING `+runColumns,
+		in.Run, module, job, r.Node, r.Trigger, r.By, r.WakeKind, r.WakeKey, in, maxDuration))
 	if err != nil {
 		return run, fmt.Errorf("create a run of job %s: %w", r.Job, err)
 	}

@@ -2,7 +2,6 @@
 CREATE TABLE job_runs (
   id text PRIMARY KEY,
   position bigint GENERATED ALWAYS AS IDENTITY,
-  key text UNIQUE,                          -- idempotency key
   module text NOT NULL,
   job text NOT NULL,
   node text NOT NULL,

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (m *mesh) applyDocument(document string, flags ...string) result {
+	return m.runWithInput(m.t.Context(), document, nil, append([]string{"apply", "-f", "-", "-y"}, flags...)...)
+}
+
+// wantRoundTrip checks that the export contains the texts, and that applying it changes nothing.
+func (m *mesh) wantRoundTrip(texts ...string) (exported string) {
+	m.t.Helper()
+	exported = m.run("export").wantExit(exitDone).wantStdout(texts...).stdout
+	m.applyDocument(exported, "--prune").wantExit(exitDone).wantStdout("the mesh matches the document")
+	return exported
+}
+
+func TestExportApplyRoundTripWithPoliciesAndOverrides(t *testing.T) {
+	m := newMeshForExport(t)
+	m.Source("worker", "1")
+	m.Hold(builtResult("worker", "1", func(m *schema.Manifest) {
+		m.Requires, m.Settings = []schema.Requirement{{Name: "postgresql"}}, map[string]schema.Setting{"threads": {Type: "integer"}}
+	}))
+	// Nothing is ordered without routes, but keep even the address on this machine.
+	document := strings.Replace(readGuideCodeBlock("and sharing\n\n```json\n"), "ca.example", "127.0.0.1:1", 1)
+	m.applyDocument(document, "--dry-run").wantExit(exitDone)
+	m.applyDocument(strings.Replace(document, `"cpu"`, `"ram"`, 1)).wantExit(exitUsage).wantStderr("quota sales", "use memory")
+	m.wantRoundTrip(documentedExport())
+
+	m.applyDocument(document).wantExit(exitDone)
+	m.wantRoundTrip(strings.Split(document, "\n")...)
+
+	m.run("assign", "worker", "--node", "n1", "--set", "threads=2").wantExit(exitDone)
+	const override = `"overrides": {"n2": {"settings": {"threads": "16"}}}`
+	exported := m.wantRoundTrip(`{"threads": "2"}, "heal": true, ` + override)
+	m.applyDocument(strings.Replace(exported, `"heal": true, `, "", 1)).wantExit(exitDone).wantStdout("worker  no heal (was true)\n")
+	m.wantRoundTrip(`{"threads": "2"}, ` + override)
+
+	const emptied = `"environments": [], "quotas": [], "stopped": [], "shares": [], "shared-hosts": [], "acme": {}, "nodes"`
+	original := strings.Replace(documentedExport(), `"nodes"`, emptied, 1)
+	m.applyDocument(original).wantExit(exitDone)
+	m.wantRoundTrip("staging", "sales", "owner", "shop.example.org")
+	m.applyDocument(original, "--prune").wantExit(exitDone)
+	m.wantRoundTrip(documentedExport())
+	m.applyDocument(`{"schema": 1, "pools": []}`, "--prune").wantExit(exitDone).wantStdout("spare  archived", "1 removed")
+}
