@@ -72,7 +72,7 @@ func updateContainerDevices(declaration schema.Declaration, updateFn func(device
 			return fmt.Errorf("decode a device assignment in the declaration for node %s: %w", declaration.Node, err)
 		}
 		for i, r := range declaration.Resources {
-			if r.Type != schema.TypeContainer || schema.ModuleOf(r.ID) != assigned.Module {
+			if !r.RunsImage() || schema.ModuleOf(r.ID) != assigned.Module {
 				continue
 			}
 			for _, device := range assigned.Devices {

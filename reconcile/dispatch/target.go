@@ -72,6 +72,9 @@ func targetNotFoundError(t api.Target, modulePushed bool, otherResources map[str
 	case t.Resource == "" || len(otherResources) == 0:
 		problem.Message = "module " + t.Module + " has neither containers nor services"
 		problem.Remedy = "mesh graph shows the modules that it requires"
+	case kind == schema.TypeJob:
+		problem.Message = fmt.Sprintf("%s/%s is a job", t.Module, t.Resource)
+		problem.Remedy = fmt.Sprintf("mesh job logs %s/%s prints its output, and mesh run starts it", t.Module, t.Resource)
 	case exists && kind != schema.TypeContainer && kind != schema.TypeService:
 		problem.Message = fmt.Sprintf("%s/%s is not a container or service: its type is %s", t.Module, t.Resource, kind)
 	default:
