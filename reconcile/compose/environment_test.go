@@ -69,6 +69,7 @@ func TestEnvironmentNeedsPermission(t *testing.T) {
 			appWith(`"mounts": [{"source": "/srv", "target": "/srv", "read-only": true}]`), appWith(`"env-files": ["/srv/env"]`), archive,
 			`"resources": [{"id": "a", "type": "file", "path": "/a", "content": ""}]`, `"resources": [{"id": "a", "type": "directory", "path": "/a"}]`,
 			`"own-secrets": {"key": "/srv/key"}`, `"secrets": {"postgresql": "/srv/db"}`,
+			strings.Replace(appWith(`"mounts": [{"source": "/srv", "target": "/srv"}]`), "container", "job", 1),
 		},
 		"services": {`"resources": [{"id": "a", "type": "service", "exec": "/bin/true"}]`},
 		"host-network": {
@@ -80,7 +81,7 @@ func TestEnvironmentNeedsPermission(t *testing.T) {
 		"capabilities": {appWith(`"capabilities": ["SYS_ADMIN"]`)},
 		"privileged": {
 			appWith(`"privileged": true`), appWith(`"sysctls": {"a": "1"}`), appWith(`"security-options": ["seccomp=unconfined"]`),
-			appWith(`"files": [{"target": "/a", "mode": "4755"}]`), strings.Replace(appWith(`"privileged": true`), "container", "job", 1),
+			appWith(`"files": [{"target": "/a", "mode": "4755"}]`),
 		},
 		"labels":                 {appWith(`"labels": {"a": "b"}`)},
 		"claims":                 {`"claims": ["database-server"]`},
