@@ -73,6 +73,7 @@ func diffResource(old, updated schema.Resource, before, after *schema.Declaratio
 		}
 	}
 	change.Detail = strings.Join(detail, "; ")
+	change.Interrupts = change.Interrupts && !startsFirst(old, updated)
 	return change
 }
 

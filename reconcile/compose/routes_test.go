@@ -84,5 +84,10 @@ func TestStopFirstWarnings(t *testing.T) {
 		if got := StopFirstWarnings(test.before, test.after); len(got) != test.want {
 			t.Errorf("%s: warnings = %v, want %d", name, got, test.want)
 		}
+		for _, change := range Diff(test.before, test.after) {
+			if want := test.want > 0; change.Interrupts != want {
+				t.Errorf("%s: interrupts = %t, want %t", name, change.Interrupts, want)
+			}
+		}
 	}
 }
