@@ -100,7 +100,11 @@ func (c *Capacity) putPlacement(ctx context.Context, m *extension.MethodContext,
 	if err := errors.Join(inventory.LockAssignments(ctx, m.Tx), checkPlacementNamesExist(ctx, m.Tx, in)); err != nil {
 		return api.PlaceOut{}, err
 	}
-	return c.syncReplicas(ctx, m, replicaSpec{PlaceIn: in})
+	out, err := c.syncReplicas(ctx, m, replicaSpec{PlaceIn: in})
+	if err != nil {
+		return out, err
+	}
+	return out, inventory.CheckRoutes(ctx, m.Tx, in.Module)
 }
 
 // Update implements [extension.Placer].

@@ -123,7 +123,9 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 		if err := validateAssignment(mesh, node, manifest, in); err != nil {
 			return out, err
 		}
-		if err := checkAssignedRoutes(mesh, manifest, assignment, origin); err != nil {
+	}
+	if built && origin != OriginPlacer { // the scheduler would mistake the error for a problem with this node
+		if err := checkAssignedRoutes(mesh, manifest, assignment); err != nil {
 			return out, err
 		}
 	}

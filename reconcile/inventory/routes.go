@@ -79,19 +79,28 @@ WHERE (module, host, path) NOT IN (SELECT module, host, path FROM mesh.routes) O
 	return nil
 }
 
-// checkAssignedRoutes refuses an assignment with an invalid route or another module's host name. The scheduler may
-// still move a module that serves routes, because its deployed release is not affected.
-func checkAssignedRoutes(mesh compose.Mesh, manifest compose.Manifest, a api.Assignment, origin string) error {
+// checkAssignedRoutes refuses an assignment with an invalid route or another module's host name.
+func checkAssignedRoutes(mesh compose.Mesh, manifest compose.Manifest, a api.Assignment) error {
 	blocked := compose.CheckRoutes(mesh, compose.Assignment{Module: a.Module, Node: a.Node, Settings: a.Settings, Pinned: &manifest})
-	if len(blocked) == 0 {
-		return nil
+	if len(blocked) > 0 {
+		return routeError(blocked[0])
 	}
-	for _, name := range mesh.HostNames {
-		if origin == OriginPlacer && slices.ContainsFunc(name.Claims, func(c compose.RouteClaim) bool { return c.Module == a.Module }) {
-			return nil
+	return nil
+}
+
+// CheckRoutes returns an [api.Error] if an assignment of module has an invalid route or another module's host name.
+func CheckRoutes(ctx context.Context, q Queryer, module string) error {
+	var routed bool
+	if err := q.QueryRow(ctx, `SELECT EXISTS (`+routedModulesSQL+` AND module = $1)`, module).Scan(&routed); err != nil || !routed {
+		return err
+	}
+	mesh, err := loadMesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) { return AssignmentsTo(ctx, q, module) })
+	for _, a := range mesh.Assignments {
+		if blocked := compose.CheckRoutes(mesh, a); len(blocked) > 0 {
+			return routeError(blocked[0])
 		}
 	}
-	return routeError(blocked[0])
+	return err
 }
 
 func routeError(b api.Blocked) error {

@@ -27,6 +27,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// The tests run one after another, because starting a second broker takes longer than that.
 func TestMain(m *testing.M) { testenv.Run(m) }
 
 const shopHost = "shop.example.test"

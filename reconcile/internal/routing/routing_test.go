@@ -27,7 +27,6 @@ func wantError(t *testing.T, err error, text string) {
 }
 
 func TestReplicaStaysUntilReachableIngressesKnowItsReplacement(t *testing.T) {
-	t.Parallel()
 	m := newMesh(t)
 	n1, n2, n3 := m.nodes[0], m.nodes[1], m.nodes[2]
 	m.deploy(schema.IngressModule, "n2", "n3")
@@ -55,6 +54,7 @@ func TestReplicaStaysUntilReachableIngressesKnowItsReplacement(t *testing.T) {
 	if !n1.runs("shop") {
 		t.Fatal("the old replica was removed before n3 knew its replacement")
 	}
+	must(m.Pool.Exec(t.Context(), `UPDATE mesh.ingresses SET sent_at = sent_at - interval '5s'`))
 	n3.update(func() { n3.dropTables = false })
 	m.finish(release)
 	m.mustServe(shopHost, m.routeCA())
@@ -79,7 +79,6 @@ func TestReplicaStaysUntilReachableIngressesKnowItsReplacement(t *testing.T) {
 }
 
 func TestDuplicateHostNameIsRefusedBeforeAnythingChanges(t *testing.T) {
-	t.Parallel()
 	const taken = "host name " + shopHost + " belongs to shop"
 	m, ctx := newMesh(t), t.Context()
 	m.build("shop", shopHost, "")
@@ -93,6 +92,8 @@ func TestDuplicateHostNameIsRefusedBeforeAnythingChanges(t *testing.T) {
 	_, err = api.ReleaseStart.Do(ctx, m, api.ReleaseIn{Module: "copy", Place: &api.PlaceIn{Module: "copy", Replicas: new(1)}})
 	wantError(t, err, taken)
 	_, err = api.ReleaseStart.Do(ctx, m, api.ReleaseIn{Module: "api"})
+	wantError(t, err, taken)
+	_, err = api.PlacementPut.Do(ctx, m, api.PlaceIn{Module: "copy"})
 	wantError(t, err, taken)
 	composedEarlier := schema.Declaration{Node: "n2", Resources: []schema.Resource{{ID: "api/run", Routes: []schema.Route{{Host: shopHost}}}}}
 	wantError(t, m.Pool.Tx(ctx, func(tx pgx.Tx) error { return inventory.RecordRoutes(ctx, tx, composedEarlier) }), taken)
@@ -112,7 +113,6 @@ func TestDuplicateHostNameIsRefusedBeforeAnythingChanges(t *testing.T) {
 }
 
 func TestDroppedRouteRemainsWhileNodeMayServeIt(t *testing.T) {
-	t.Parallel()
 	m, ctx := reconciletest.New(t), t.Context()
 	m.Join("n1")
 	routed := []schema.Resource{{ID: "shop/run", Routes: []schema.Route{{Host: shopHost, Port: 80}}}}
@@ -141,7 +141,6 @@ func TestDroppedRouteRemainsWhileNodeMayServeIt(t *testing.T) {
 }
 
 func TestRouteCertificateIsNotAcceptedAsMeshServer(t *testing.T) {
-	t.Parallel()
 	m, meshCA := newMesh(t), must(pki.NewCA("mesh"))
 	chain, key, err := meshCA.Issue("controller", []string{pki.ControllerName})
 	_, caKey, pemErr := meshCA.PEM()
@@ -169,7 +168,6 @@ func TestRouteCertificateIsNotAcceptedAsMeshServer(t *testing.T) {
 }
 
 func TestSuppliedCertificateTakesPrecedenceUntilRemoved(t *testing.T) {
-	t.Parallel()
 	m, ctx, ca := newMesh(t), t.Context(), must(pki.NewCA("company"))
 	m.build("shop", shopHost, "")
 	m.deploy("shop", "n1", "n2", "n3")
