@@ -1,6 +1,8 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -25,8 +27,9 @@ func TestExportApplyRoundTripWithPoliciesAndOverrides(t *testing.T) {
 	m.Hold(builtResult("worker", "1", func(m *schema.Manifest) {
 		m.Requires, m.Settings = []schema.Requirement{{Name: "postgresql"}}, map[string]schema.Setting{"threads": {Type: "integer"}}
 	}))
-	// Nothing is ordered without routes, but keep even the address on this machine.
-	document := strings.Replace(readGuideCodeBlock("and sharing\n\n```json\n"), "ca.example", "127.0.0.1:1", 1)
+	ca := httptest.NewTLSServer(http.NotFoundHandler())
+	defer ca.Close()
+	document := strings.Replace(readGuideCodeBlock("and sharing\n\n```json\n"), "https://ca.example", ca.URL, 1)
 	m.applyDocument(document, "--dry-run").wantExit(exitDone)
 	m.applyDocument(strings.Replace(document, `"cpu"`, `"ram"`, 1)).wantExit(exitUsage).wantStderr("quota sales", "use memory")
 	m.wantRoundTrip(documentedExport())

@@ -193,7 +193,7 @@ func propagatePoolChange(ctx context.Context, m *extension.MethodContext, name s
 	if err != nil {
 		return updated.Pool, err
 	}
-	if err := m.Authz.Upsert(ctx, m.Tx, updated.toAuthorizationResource()); err != nil {
+	if err := m.Project(ctx, m.Tx, "capacity"); err != nil { // not m.Authz, because m may belong to another extension
 		return updated.Pool, err
 	}
 	all, err := readPoolNodes(ctx, m.Tx, "")
