@@ -1,0 +1,163 @@
+package ingress
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/ingress/control"
+)
+
+func TestRouting(t *testing.T) {
+	eachPath(t, func(t *testing.T, front, back *node) {
+		routes := []control.Route{
+			{Host: shop}, {Host: shop, Path: "/api/", StripPath: true}, {Host: shop, Path: "/api/v2"},
+			{Host: "www.test", Redirect: shopURL + "/"}, {Host: shop, Path: "/old", StripPath: true, Redirect: shopURL + "/new"},
+		}
+		back.deploy(func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintln(w, r.RequestURI, r.Header.Get("X-Forwarded-Prefix"))
+		}, routes...)
+		for _, route := range routes {
+			front.table.Routes = append(front.table.Routes, control.MeshRoute{Route: route})
+		}
+		front.table.ACMEThumbprint = "thumbprint"
+		front.sendTable()
+		for _, c := range []struct{ request, host, want string }{
+			{"GET /a//b%2Fc?x=1;y=%zz", shop, "200 /a//b%2Fc?x=1;y=%zz"},
+			{"GET /", "SHOP.test.:8443", "200 /"},
+			{"GET /api?q", shop, "200 /?q /api"},
+			{"GET /%61pi/a%2Fb", shop, "200 /a%2Fb /api"},
+			{"GET /apiary", shop, "200 /apiary"},
+			{"GET /api/v2/x", shop, "200 /api/v2/x"},
+			{"GET /api/%2e%2e/x", shop, `400 The path must start with "/" and have no ".." segment.`},
+			{"POST /a%20b?c", "www.test", "308 https://shop.test/a%20b?c"},
+			{"GET /old/page", shop, "308 https://shop.test/new/page"},
+			{"GET /", "other.test", "404 No route matches this host name and path."},
+			{"CONNECT shop.test:443", shop, "405 The ingress does not support CONNECT."},
+		} {
+			expect(t, c.request, send(front.dial(true), c.request, c.host), c.want)
+		}
+		plain := front.dial(false)
+		expect(t, "HTTP", send(plain, "GET /api/a?b", shop), fmt.Sprintf("308 %s:%d/api/a?b", shopURL, front.server.https.port()))
+		expect(t, "challenge", send(plain, "GET /.well-known/acme-challenge/a-B_1", "new.test"), "200 a-B_1.thumbprint")
+		expect(t, "invalid challenge", send(plain, "GET /.well-known/acme-challenge/<b>", "new.test")[:3], "404")
+	})
+}
+
+func FuzzStripPrefix(f *testing.F) {
+	for _, seed := range []string{"/é", "/%C3%a9/a%2Fb", "/é%2Fx", "/é//x?y"} {
+		f.Add(seed)
+	}
+	all := buildRoutes([]control.MeshRoute{{Route: control.Route{Host: shop, Path: "/é"}}}, nil)
+	f.Fuzz(func(t *testing.T, target string) {
+		u, err := url.ParseRequestURI(target)
+		if err != nil || all.match(shop, u.Path) == nil {
+			return
+		}
+		original := u.Path
+		stripPrefix(u, "/é")
+		expect(t, "first byte", u.RequestURI()[0], '/')
+		expect(t, "prefix and rest", "/é"+must(url.PathUnescape(u.EscapedPath())), original)
+	})
+}
+
+func TestForwardedHeaders(t *testing.T) {
+	run := func(secure bool, want string, option func(*Config)) {
+		eachPath(t, func(t *testing.T, front, back *node) {
+			back.deploy(func(w http.ResponseWriter, r *http.Request) {
+				fmt.Fprint(w, r.Host, "|", r.Header.Get("X-Real-IP"), r.Header.Get("X_Real_IP"), r.Header.Get("Upgrade"))
+				for _, name := range []string{"For", "Proto", "Host", "Port", "User"} {
+					fmt.Fprint(w, "|", r.Header.Get("X-Forwarded-"+name))
+				}
+			})
+			expect(t, "headers", send(front.dial(secure), "GET /", shop, "X-Forwarded-For: 192.0.2.1, 192.0.2.2, 127.0.0.9",
+				"X-Forwarded-Proto: https", "X-Forwarded-Host: outer.test:444", "X-Forwarded-User: root",
+				"X-Real-IP: 192.0.2.3", "X_Real_IP: 192.0.2.4", "Connection: Upgrade", "Upgrade: h2c"), "200 shop.test|"+want)
+		}, option)
+	}
+	run(true, "127.0.0.1|127.0.0.1|https|shop.test|443|", func(*Config) {})
+	run(false, "127.0.0.1|127.0.0.1|http|shop.test|80|", func(c *Config) { c.AllowHTTP = true })
+	run(false, "192.0.2.2|192.0.2.1, 192.0.2.2, 127.0.0.9, 127.0.0.1|https|outer.test:444|444|root",
+		func(c *Config) { c.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} })
+}
+
+func TestCertificateSelection(t *testing.T) {
+	n := startMesh(t, 1)[0]
+	n.table.Certificates = []control.Certificate{issue(testCA, "a.shop.test"), issue(testCA, "*.shop.test"), {Hosts: []string{"bad.test"}}}
+	n.sendTable()
+	for host, want := range map[string]string{
+		"A.shop.test": "a.shop.test", "b.shop.test": "*.shop.test",
+		"c.b.shop.test": "remote error: tls: unrecognized name", "bad.test": "remote error: tls: internal error",
+	} {
+		conn, err := tls.Dial("tcp", n.config.HTTPS, clientTLS(host))
+		if err != nil {
+			expect(t, host, err.Error(), want)
+			continue
+		}
+		expect(t, host, conn.ConnectionState().PeerCertificates[0].Subject.CommonName, want)
+		conn.Close()
+	}
+}
+
+func TestLimits(t *testing.T) {
+	n := startMesh(t, 1, func(c *Config) {
+		c.timeouts.header, c.timeouts.stall, c.timeouts.response = time.Second, 300*time.Millisecond, 1500*time.Millisecond
+	})[0]
+	n.deploy(func(_ http.ResponseWriter, r *http.Request) {
+		readAll(r.Body)
+		<-r.Context().Done()
+	})
+	silent, unrouted := n.dial(false), n.dial(false)
+	expect(t, "unused body", send(unrouted, "POST /", "other.test", "Content-Length: 10")[:3], "404")
+	for header, want := range map[string]string{
+		"Cookie: " + strings.Repeat("x", maxHeaderBytes+8192): "431",
+		"Content-Length: 10":                           "408",
+		"Content-Length: 100000":                       "408",
+		"Transfer-Encoding: chunked\r\n\r\nnot a size": "400",
+	} {
+		expect(t, fmt.Sprintf("status with %.30q", header), send(n.dial(true), "POST /", shop, header)[:3], want)
+	}
+	body, _ := io.Pipe()
+	expect(t, "stalled HTTP/2 upload", summary(n.client(true).RoundTrip(must(http.NewRequest(http.MethodPost, shopURL, body))))[:3], "408")
+	// This also shows that the header timeout does not end an HTTP/2 connection.
+	expect(t, "slow application", post(n.client(true), "x"), "504 The application did not respond in time.")
+	for _, conn := range []io.Reader{silent, unrouted} {
+		_, err := io.ReadAll(conn)
+		check(t, err)
+	}
+	n.server.http.open.Add(maxConnections + 2)
+	_, err := n.dial(false).Read(make([]byte, 1))
+	expect(t, "read above the connection limit", err, io.EOF)
+}
+
+func TestAccessLogAndMetrics(t *testing.T) {
+	log := must(os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600))
+	defer log.Close()
+	n := startMesh(t, 1, func(c *Config) { c.AccessLog, c.Metrics = log, "127.0.0.1:0" })[0]
+	n.deploy(reply("hello"))
+	send(n.dial(true), "GET /cart?token=secret", shop, `User-Agent: "quoted"`)
+	var entry accessEntry
+	eventually(t, "a log line", func() bool { return json.Unmarshal(must(os.ReadFile(log.Name())), &entry) == nil })
+	expect(t, "entry", entry, accessEntry{
+		Time: entry.Time, Millis: entry.Millis, Upstream: entry.Upstream, Client: "127.0.0.1", Method: "GET", Host: shop, Path: "/cart",
+		Protocol: "HTTP/1.1", Status: 200, Bytes: 5, Module: "shop", UserAgent: `"quoted"`,
+	})
+
+	check(t, log.Truncate(maxLogFile))
+	expect(t, "response with a full log", send(n.dial(true), "GET /", shop), "200 hello")
+	for _, line := range []string{`mesh_ingress_requests_total{code="200",module="shop"} 2`, "mesh_ingress_access_log_dropped_total 1"} {
+		eventually(t, line, func() bool {
+			return strings.Contains(summary(http.Get("http://"+n.server.listeners[2].Addr().String()+"/metrics")), line)
+		})
+	}
+	expect(t, "log size", must(log.Stat()).Size(), maxLogFile)
+}
