@@ -1,0 +1,85 @@
+// Package ingress_test compares mesh-ingress with Caddy and Traefik on loopback.
+package ingress_test
+
+import (
+	"cmp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/testenv"
+)
+
+const (
+	clients   = 32
+	rounds    = 7
+	roundTime = time.Second
+)
+
+func TestMain(m *testing.M) { testenv.Run(m) }
+
+// BenchmarkIngress ignores b.N. The proxies take turns, and a ratio is the median of the rounds' ratios, so that other
+// load on the machine affects them alike.
+func BenchmarkIngress(b *testing.B) {
+	site := newSite(b, 1000)
+	mesh := site.startMesh(b, "mesh", nil)
+	proxies := append([]*proxy{mesh}, site.startBaselines(b)...)
+	post := workload{name: "HTTP1-POST", body: payload}
+	for _, w := range []workload{{name: "HTTP1-GET"}, post, {name: "HTTP2-GET", http2: true}, {name: "NewConnections", reconnect: true}} {
+		b.Run(w.name, func(b *testing.B) { compare(b, site, w, proxies) })
+	}
+	b.Run("PeakMemory", func(b *testing.B) {
+		for _, p := range proxies {
+			b.ReportMetric(float64(testenv.ProcessCost(b, p.pid).Memory)/1e6, "MB-"+p.name)
+		}
+		b.ReportMetric(0, "ns/op")
+	})
+	front := site.startMesh(b, "forwarded", mesh)
+	b.Run("ThroughPeer", func(b *testing.B) { compare(b, site, post, []*proxy{front, mesh}) })
+}
+
+// BenchmarkIngressOneRoute leaves out the cost of finding a route.
+func BenchmarkIngressOneRoute(b *testing.B) {
+	site := newSite(b, 1)
+	compare(b, site, workload{}, append([]*proxy{site.startMesh(b, "mesh", nil)}, site.startBaselines(b)...))
+}
+
+// compare reports each proxy's results, and the first one's relative to the others.
+func compare(b *testing.B, site *site, w workload, proxies []*proxy) {
+	rates, p99s := make([][]float64, len(proxies)), make([][]float64, len(proxies))
+	for round := range rounds {
+		for turn := range proxies {
+			i := (round + turn) % len(proxies)
+			rate, p99 := w.run(b, site, proxies[i])
+			rates[i], p99s[i] = append(rates[i], rate), append(p99s[i], p99.Seconds()*1000)
+		}
+	}
+	for i, p := range proxies {
+		b.ReportMetric(percentile(rates[i], 50), "req/s-"+p.name)
+		b.ReportMetric(percentile(p99s[i], 50), "p99-ms-"+p.name)
+		if i > 0 {
+			b.ReportMetric(medianRatio(rates[0], rates[i]), "req/s-of-"+p.name)
+			b.ReportMetric(medianRatio(p99s[0], p99s[i]), "p99-of-"+p.name)
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+}
+
+func medianRatio(values, baseline []float64) float64 {
+	var ratios []float64
+	for i := range values {
+		ratios = append(ratios, values[i]/baseline[i])
+	}
+	return percentile(ratios, 50)
+}
+
+func percentile[T cmp.Ordered](values []T, p int) T {
+	return slices.Sorted(slices.Values(values))[len(values)*p/100]
+}
+
+func check(b *testing.B, err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}

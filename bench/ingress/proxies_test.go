@@ -1,0 +1,164 @@
+package ingress_test
+
+import (
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/testenv"
+)
+
+// site is what every proxy serves: host names, each with its own certificate, in front of one application.
+type site struct {
+	app   *net.TCPAddr
+	roots *x509.CertPool
+	table control.Table
+}
+
+type proxy struct {
+	name, address string
+	pid           int
+}
+
+type object = map[string]any
+
+func hostName(i int) string { return fmt.Sprintf("app%d.example.test", i) }
+
+func freeAddress(b *testing.B) string { return fmt.Sprint("127.0.0.1:", testenv.FreePort(b)) }
+
+func newSite(b *testing.B, routeCount int) *site {
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		w.Header().Set("Content-Type", "text/plain")
+		io.WriteString(w, payload)
+	}))
+	b.Cleanup(app.Close)
+	ca, err := pki.NewCA("bench")
+	check(b, err)
+	caPEM, _, err := ca.PEM()
+	check(b, err)
+	issue := func(host string) control.Certificate {
+		chain, key, err := ca.Issue(host, []string{host})
+		check(b, err)
+		return control.Certificate{Hosts: []string{host}, Chain: string(chain), Key: string(key)}
+	}
+	s := &site{app: app.Listener.Addr().(*net.TCPAddr), roots: x509.NewCertPool()}
+	s.roots.AppendCertsFromPEM(caPEM)
+	s.table = control.Table{Identity: issue(control.PeerName), PeerCA: string(caPEM)}
+	for i := range routeCount {
+		route := control.Route{Host: hostName(i), Port: s.app.Port}
+		s.table.Routes = append(s.table.Routes, control.MeshRoute{Route: route, Module: fmt.Sprint("app", i), Nodes: []string{"mesh"}})
+		s.table.Certificates = append(s.table.Certificates, issue(route.Host))
+	}
+	return s
+}
+
+// start runs a proxy with an empty environment, and requests every route once.
+func (s *site) start(b *testing.B, name, address string, cmd *exec.Cmd) *proxy {
+	var stderr testenv.Buffer
+	cmd.Env, cmd.Stderr = []string{"HOME=" + b.TempDir()}, &stderr
+	check(b, cmd.Start())
+	b.Cleanup(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+	})
+	p, w := &proxy{name: name, address: address, pid: cmd.Process.Pid}, workload{reconnect: true}
+	transport := w.transport(s, p)
+	testenv.Eventually(b, time.Minute, name+" serves", func() bool { return w.request(transport, hostName(0)) == nil }, stderr.String)
+	for i := range s.table.Routes {
+		check(b, w.request(transport, hostName(i)))
+	}
+	return p
+}
+
+// startMesh starts an ingress that has all the backends or, given a peer, none. Unlike the baselines, it also records
+// metrics and writes an access log (to /dev/null), because those are its defaults.
+func (s *site) startMesh(b *testing.B, name string, peer *proxy) *proxy {
+	client, address, table := control.Client{Dir: b.TempDir()}, freeAddress(b), s.table
+	if peer != nil {
+		table.Peers = []control.Peer{{Node: peer.name, Address: peer.address}}
+	} else {
+		s.storeBackends(b, client)
+	}
+	check(b, client.SetTable(b.Context(), table))
+	program := testenv.Program(b, "../../cmd/mesh-ingress")
+	return s.start(b, name, address, exec.Command(program, "--dir", client.Dir, "--http", "127.0.0.1:0", "--https", address))
+}
+
+// storeBackends gives every route a backend. It copies the first one, because each Set would rewrite the file.
+func (s *site) storeBackends(b *testing.B, client control.Client) {
+	check(b, client.Set(b.Context(), control.Backend{Address: "127.0.0.1", PID: os.Getpid()}))
+	backends, err := client.Backends()
+	check(b, err)
+	backends = slices.Repeat(backends, len(s.table.Routes))
+	for i, r := range s.table.Routes {
+		backends[i].ID, backends[i].Routes = r.Module+"/server", []control.Route{r.Route}
+	}
+	check(b, files.WriteJSON(filepath.Join(client.Dir, control.BackendsFile), backends))
+}
+
+func (s *site) startBaselines(b *testing.B) (proxies []*proxy) {
+	for name, arguments := range map[string]func(*testing.B, string) []string{"caddy": s.caddyArguments, "traefik": s.traefikArguments} {
+		if _, err := exec.LookPath(name); err != nil {
+			fmt.Printf("    no comparison with %s: add it to PATH, or install micromamba and run make bench\n", name)
+			continue
+		}
+		address := freeAddress(b)
+		proxies = append(proxies, s.start(b, name, address, exec.Command(name, arguments(b, address)...)))
+	}
+	return proxies
+}
+
+func (s *site) caddyArguments(b *testing.B, address string) []string {
+	var routes, certificates []object
+	for _, c := range s.table.Certificates {
+		certificates = append(certificates, object{"certificate": c.Chain, "key": c.Key})
+		routes = append(routes, object{
+			"match": []object{{"host": c.Hosts}}, "terminal": true,
+			"handle": []object{{"handler": "reverse_proxy", "upstreams": []object{{"dial": s.app.String()}}}},
+		})
+	}
+	file := filepath.Join(b.TempDir(), "caddy.json")
+	check(b, files.WriteJSON(file, object{
+		"admin": object{"disabled": true, "config": object{"persist": false}},
+		"apps": object{
+			"tls": object{"certificates": object{"load_pem": certificates}, "disable_ocsp_stapling": true},
+			"http": object{"servers": object{"bench": object{
+				"listen": []string{address}, "protocols": []string{"h1", "h2"}, "routes": routes,
+				"automatic_https": object{"disable": true}, "tls_connection_policies": []object{{}},
+			}}},
+		},
+	}))
+	return []string{"run", "--config", file}
+}
+
+func (s *site) traefikArguments(b *testing.B, address string) []string {
+	var certificates []object
+	routers, services := object{}, object{}
+	for i, c := range s.table.Certificates {
+		name := s.table.Routes[i].Module
+		certificates = append(certificates, object{"certFile": c.Chain, "keyFile": c.Key})
+		routers[name] = object{"rule": "Host(`" + c.Hosts[0] + "`)", "service": name, "tls": object{}}
+		services[name] = object{"loadBalancer": object{"servers": []object{{"url": "http://" + s.app.String()}}}}
+	}
+	file := filepath.Join(b.TempDir(), "routes.yaml")
+	check(b, files.WriteJSON(file, object{
+		"http": object{"routers": routers, "services": services}, "tls": object{"certificates": certificates},
+	}))
+	return []string{
+		"--global.checknewversion=false", "--global.sendanonymoususage=false",
+		"--entrypoints.bench.address=" + address, "--providers.file.filename=" + file, "--providers.file.watch=false",
+	}
+}
