@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -81,6 +82,10 @@ func run(ctx context.Context, o options) (err error) {
 	if o.accessLog {
 		o.AccessLog = os.Stdout
 	}
+	// The heap is so small that the collector would run every few hundred requests. Untouched pages raise its target by a
+	// fixed amount, whereas GOGC would multiply the memory of every connection.
+	ballast := make([]byte, 4<<20)
+	defer runtime.KeepAlive(ballast)
 	server, err := ingress.Start(ctx, o.Config)
 	if err != nil {
 		return err

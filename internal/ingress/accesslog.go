@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"io"
 	"os"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,41 +31,51 @@ type accessLog struct {
 	pending bytes.Buffer
 }
 
-// accessEntry omits the query, which often contains tokens.
-type accessEntry struct {
-	Time      time.Time `json:"time"`
-	Client    string    `json:"client"`
-	Method    string    `json:"method"`
-	Host      string    `json:"host"`
-	Path      string    `json:"path"`
-	Protocol  string    `json:"protocol"`
-	Status    int       `json:"status"`
-	Bytes     int64     `json:"bytes"`
-	Millis    float64   `json:"ms"`
-	Module    string    `json:"module,omitempty"`
-	Upstream  string    `json:"upstream,omitempty"`
-	UserAgent string    `json:"user-agent,omitempty"`
-	Error     string    `json:"error,omitempty"`
-}
-
 func (l *accessLog) record(x *exchange, elapsed time.Duration) {
-	r := x.request
-	entry := accessEntry{
-		Time: x.start.UTC().Truncate(time.Millisecond), Client: clip(x.origin.client), UserAgent: clip(r.UserAgent()),
-		Method: clip(r.Method), Host: clip(r.Host), Path: clip(r.URL.EscapedPath()), Protocol: r.Proto,
-		Status: x.status, Bytes: x.bytes, Millis: float64(elapsed.Microseconds()) / 1000, Module: x.module(), Upstream: x.upstream,
-	}
-	if x.err != nil {
-		entry.Error = clip(x.err.Error())
-	}
+	line := appendLine(make([]byte, 0, 512), x, elapsed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.pending.Len() >= maxLogBuffer || json.NewEncoder(&l.pending).Encode(&entry) != nil {
+	if l.pending.Len() >= maxLogBuffer {
 		l.dropped.Inc()
+		return
 	}
+	l.pending.Write(line)
 }
 
-func clip(field string) string { return field[:min(len(field), maxLogField)] }
+// appendLine formats a request as JSON, without the cost of reflection. It omits the query, which often contains tokens.
+func appendLine(line []byte, x *exchange, elapsed time.Duration) []byte {
+	r := x.request
+	line = x.start.UTC().Truncate(time.Millisecond).AppendFormat(append(line, `{"time":"`...), time.RFC3339Nano)
+	line = strconv.AppendInt(append(line, `","status":`...), int64(x.status), 10)
+	line = appendField(line, "method", r.Method)
+	line = appendField(line, "host", r.Host)
+	line = appendField(line, "path", r.URL.EscapedPath())
+	line = strconv.AppendFloat(append(line, `,"ms":`...), float64(elapsed.Microseconds())/1000, 'f', -1, 64)
+	line = strconv.AppendInt(append(line, `,"bytes":`...), x.bytes, 10)
+	line = appendField(line, "client", x.origin.client)
+	line = appendField(line, "protocol", r.Proto)
+	line = appendField(line, "module", x.module())
+	line = appendField(line, "upstream", x.upstream)
+	line = appendField(line, "user-agent", r.UserAgent())
+	if x.err != nil {
+		line = appendField(line, "error", x.err.Error())
+	}
+	return append(line, "}\n"...)
+}
+
+// appendField appends a string member to a JSON object, unless it is empty.
+func appendField(line []byte, name, value string) []byte {
+	if value == "" {
+		return line
+	}
+	value = value[:min(len(value), maxLogField)]
+	line = append(append(append(line, `,"`...), name...), `":`...)
+	if strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) {
+		quoted, _ := json.Marshal(value)
+		return append(line, quoted...)
+	}
+	return append(append(append(line, '"'), value...), '"')
+}
 
 // run writes the pending lines periodically, and once more when ctx is done.
 func (l *accessLog) run(ctx context.Context) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -134,9 +135,17 @@ func TestLimits(t *testing.T) {
 		_, err := io.ReadAll(conn)
 		check(t, err)
 	}
-	n.server.http.open.Add(maxConnections + 2)
-	_, err := n.dial(false).Read(make([]byte, 1))
-	expect(t, "read above the connection limit", err, io.EOF)
+}
+
+func TestConnectionLimit(t *testing.T) {
+	n := startMesh(t, 1)[0]
+	n.server.http.open.Add(maxConnections - 1)
+	served := func(conn net.Conn) bool { return strings.HasPrefix(send(conn, "GET /", shop), "308") }
+	last := n.dial(false)
+	expect(t, "served at the limit", served(last), true)
+	expect(t, "served above the limit", served(n.dial(false)), false)
+	last.Close()
+	eventually(t, "a free connection", func() bool { return served(n.dial(false)) })
 }
 
 func TestAccessLogAndMetrics(t *testing.T) {
@@ -145,10 +154,16 @@ func TestAccessLogAndMetrics(t *testing.T) {
 	n := startMesh(t, 1, func(c *Config) { c.AccessLog, c.Metrics = log, "127.0.0.1:0" })[0]
 	n.deploy(reply("hello"))
 	send(n.dial(true), "GET /cart?token=secret", shop, `User-Agent: "quoted"`)
+	type accessEntry struct {
+		Time                                         time.Time
+		Status, Bytes                                int
+		Client, Method, Host, Path, Protocol, Module string
+		UserAgent                                    string `json:"user-agent"`
+	}
 	var entry accessEntry
 	eventually(t, "a log line", func() bool { return json.Unmarshal(must(os.ReadFile(log.Name())), &entry) == nil })
 	expect(t, "entry", entry, accessEntry{
-		Time: entry.Time, Millis: entry.Millis, Upstream: entry.Upstream, Client: "127.0.0.1", Method: "GET", Host: shop, Path: "/cart",
+		Time: entry.Time, Client: "127.0.0.1", Method: "GET", Host: shop, Path: "/cart",
 		Protocol: "HTTP/1.1", Status: 200, Bytes: 5, Module: "shop", UserAgent: `"quoted"`,
 	})
 

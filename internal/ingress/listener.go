@@ -18,8 +18,7 @@ import (
 // listener counts its open connections, and closes new ones above the limit.
 type listener struct {
 	*net.TCPListener
-	limit int64
-	open  atomic.Int64
+	open atomic.Int64
 }
 
 func (l *listener) Accept() (net.Conn, error) {
@@ -28,7 +27,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if l.open.Load() < l.limit {
+		if l.open.Load() < maxConnections {
 			l.open.Add(1)
 			return &countedConn{TCPConn: conn, listener: l}, nil
 		}
@@ -74,7 +73,7 @@ func (s *Server) openListeners(ctx context.Context) error {
 		} else if socket, err = s.bind(ctx, address); err != nil {
 			return err
 		}
-		s.listeners = append(s.listeners, &listener{TCPListener: socket.(*net.TCPListener), limit: maxConnections})
+		s.listeners = append(s.listeners, &listener{TCPListener: socket.(*net.TCPListener)})
 	}
 	s.http, s.https = s.listeners[0], s.listeners[1]
 	return nil

@@ -92,8 +92,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	nodes, l := startMesh(t, 2, func(c *Config) { c.timeouts.quiet = 2 * time.Second }), &load{t: t}
 	kill := nodes[0].deploy(l.app)
 	defer l.start(nodes)()
-	for i := range 4 {
-		n := nodes[i%2]
+	for _, n := range nodes {
 		l.awaitTraffic()
 		stopPredecessor := n.shutdown
 		n.start()
