@@ -5,7 +5,7 @@ SHELL := /bin/bash
 
 export CGO_ENABLED ?= 0
 BIN      := bin
-PROGRAMS := mesh mesh-controller mesh-catalogue mesh-builder mesh-host mesh-registry mesh-genesis mesh-lab
+PROGRAMS := mesh mesh-controller mesh-catalogue mesh-builder mesh-host mesh-registry mesh-ingress mesh-genesis mesh-lab
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 GOBUILD  := go build -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.15.0

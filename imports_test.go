@@ -47,6 +47,7 @@ var neverLinks = []struct {
 	{"reconcile/placement", []string{module, "github.com/jackc/pgx/v5", "net"}, "placement is a pure function"},
 	{"cmd/mesh-host", []string{"github.com/jackc/pgx/v5", "github.com/distribution/distribution/v3"},
 		"a host has no database and no registry, and runs on every machine"},
+	{"cmd/mesh-ingress", []string{module + "schema", module + "reconcile"}, "the ingress stays small, and serves without the control plane"},
 	{"cmd/mesh-builder", []string{"github.com/jackc/pgx/v5"}, "a builder has no database"},
 	{"cmd/mesh", []string{
 		"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", "github.com/moby/moby", module + "registry",
