@@ -65,7 +65,10 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	m.run("why", "site", "n1").wantStdout("with its previous configuration", "rolled back: unhealthy")
 	m.run("node", "show", "n1").wantStdout("rolled back: unhealthy")
 	m.run("status").wantStdout("the last push failed on n1; mesh why site n1")
-	m.run("plan").wantStdout("1 change", "env: V changed", "interrupts: site/run", "retries the release of site")
+	m.run("plan").wantStdout("0 changes", "site is held back: this version failed before")
+	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStderr("generation 2 is current", "--retry")
+	m.run("push", "n1", "-y", "--retry").wantExit(exitPartly).wantStderr("generation 3 pushed")
+	m.run("plan", "--retry").wantStdout("1 change", "env: V changed", "interrupts: site/run", "retries the release of site")
 	m.run("assign", "site", "--node", "n1", "--set", "v=1").wantExit(exitDone)
 	m.run("plan").wantStdout("0 changes")
 
@@ -74,7 +77,7 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	m.run("push", "n1", "-y").wantExit(exitPartly)
 	m.run("why", "site", "n1").wantStdout("n1 runs sha256:" + shortID(good))
 	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + shortID(web.Digest))
-	m.run("plan").wantStdout("2 changes", "site/files changed", "interrupts: site/run\n")
+	m.run("plan", "--retry").wantStdout("2 changes", "site/files changed", "interrupts: site/run\n")
 
 	stale := reconciletest.Do(m.Mesh, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": good}}).Nodes[0]
 	if stale.State != api.PushConflict || stale.Generation != 0 {

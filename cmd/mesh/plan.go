@@ -14,7 +14,7 @@ import (
 )
 
 func (a *app) planCommand() *cobra.Command {
-	var exitCode bool
+	var exitCode, retry bool
 	var module moduleFlag
 	command := &cobra.Command{
 		Use:     "plan [NODE…] | plan MODULE",
@@ -25,22 +25,23 @@ func (a *app) planCommand() *cobra.Command {
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				forNodes := func() error { return a.planNodes(ctx, client, args, exitCode) }
+				forNodes := func() error { return a.planNodes(ctx, client, args, exitCode, retry) }
 				if len(args) != 1 {
 					return forNodes()
 				}
-				return module.dispatch(ctx, client, args[0], forNodes, func() error { return a.planModule(ctx, client, args[0], exitCode) })
+				return module.dispatch(ctx, client, args[0], forNodes, func() error { return a.planModule(ctx, client, args[0], exitCode, retry) })
 			})
 		},
 	}
 	module.addTo(command)
 	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit with code 3 if a push would change anything")
+	command.Flags().BoolVar(&retry, "retry", false, "include versions that were rolled back")
 	return command
 }
 
 // planNodes prints the plan for the named nodes or, without names, for all nodes that are behind.
-func (a *app) planNodes(ctx context.Context, client *apiclient.Client, nodes []string, exitCode bool) error {
-	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: nodes, Behind: len(nodes) == 0})
+func (a *app) planNodes(ctx context.Context, client *apiclient.Client, nodes []string, exitCode, retry bool) error {
+	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: nodes, Behind: len(nodes) == 0, Retry: retry})
 	if err != nil {
 		return err
 	}
@@ -51,8 +52,8 @@ func (a *app) planNodes(ctx context.Context, client *apiclient.Client, nodes []s
 	return err
 }
 
-func (a *app) planModule(ctx context.Context, client *apiclient.Client, module string, exitCode bool) error {
-	plan, err := api.ReleasePreview.Do(ctx, client, api.ReleaseIn{Module: module})
+func (a *app) planModule(ctx context.Context, client *apiclient.Client, module string, exitCode, retry bool) error {
+	plan, err := api.ReleasePreview.Do(ctx, client, api.ReleaseIn{Module: module, Retry: retry})
 	if err != nil {
 		return explainMissingReleases(err)
 	}

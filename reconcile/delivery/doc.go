@@ -6,6 +6,9 @@
 // plan's hash, allocates the next generation, and signs and stores the declaration. An outdated hash is a
 // conflict.
 //
+// A push that must wait for providers or release jobs is handed to the releases extension. Releases change a
+// node one module at a time, through [Delivery.Send].
+//
 // The node.deliver reconciler publishes the newest declaration to the broker. A periodic sweep resends it
 // until the node acknowledges it, which recovers from lost messages and purged queues.
 //

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -85,7 +86,11 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: ignored, Remedy: reasons.Nodes.Remedy(SectionIgnored)})
 	}
 	empty, err := p.emptyStorageWarnings(ctx, f, before, after)
-	plan.Warnings = append(plan.Warnings, empty...)
+	if err != nil {
+		return err
+	}
+	databases, err := secrets.DatabaseChanges(ctx, p.q, before, after)
+	plan.Warnings = slices.Concat(plan.Warnings, empty, databases)
 	return err
 }
 

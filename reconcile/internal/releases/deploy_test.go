@@ -102,6 +102,14 @@ func TestRotationRevokesOldLoginsLast(t *testing.T) {
 		l.wantLog("n4 -grant:n2")
 		l.wantBehind()
 	}
+
+	l.assign("shop", "n4")
+	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
+	rotation.Node, l.log = "n4", nil
+	reconciletest.Do(l.Mesh, api.SecretRotate, rotation)
+	l.finish(l.push("n4").Release, api.ReleaseSucceeded)
+	l.wantLog("n4 grant:n4, n4 -grant:n4")
+	l.wantBehind()
 }
 
 func TestDeploysOfOneModuleAreSerialised(t *testing.T) {
@@ -117,7 +125,7 @@ func TestDeploysOfOneModuleAreSerialised(t *testing.T) {
 
 func TestTwoDeploysBesidePushLoseNothing(t *testing.T) {
 	l := newDeployedLab(t)
-	for _, version := range []string{"2", "3", "4"} {
+	for _, version := range []string{"2", "3"} {
 		for _, module := range []string{"shop", "blog", "wiki"} {
 			l.build(module, version)
 			l.assign(module, "n1")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -57,6 +58,9 @@ func TestHostLostAtEachStep(t *testing.T) {
 			t.Fatalf("step %d = %s, want kind %s", i, step, test.kind)
 		}
 		l.powerOff(step.Node)
+		l.Transact(func(tx pgx.Tx) error { // saves waiting for the release's next check
+			return l.Host.Context().Work.Enqueue(t.Context(), tx, "release", strconv.FormatInt(id, 10), time.Time{})
+		})
 		l.finish(id, test.want)
 		l.powerOff("")
 		l.respond()

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -19,17 +20,20 @@ type planner struct {
 	last        map[string]delivery.Pushed
 	declared    map[string]versions // by module; only for those with release jobs
 	unreachable []string
+	switching   map[replica]bool // running replicas that get another database
 
 	steps    []step
-	prepared map[provider]bool // replicas whose providers have been planned
-	migrated map[string]bool   // modules whose release jobs have been planned
+	prepared map[replica]bool // replicas whose providers have been planned
+	migrated map[string]bool  // modules whose release jobs have been planned
 }
+
+type replica struct{ Module, Node string }
 
 // newPlanner reads everything that planning needs. It drops the targets of nodes that have left the mesh.
 func newPlanner(ctx context.Context, q extension.Queryer, r *release) (*planner, error) {
 	p := &planner{
 		release: r, last: map[string]delivery.Pushed{}, declared: map[string]versions{},
-		prepared: map[provider]bool{}, migrated: map[string]bool{},
+		switching: map[replica]bool{}, prepared: map[replica]bool{}, migrated: map[string]bool{},
 	}
 	var err error
 	if p.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
@@ -41,15 +45,27 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release) (*planner,
 		} else if err != nil {
 			return nil, err
 		}
-		for _, resource := range t.State.Resources {
-			if module := schema.ModuleOf(resource.ID); resource.When == schema.WhenRelease && p.declared[module] == nil {
-				if p.declared[module], err = declaredVersions(ctx, q, module); err != nil {
-					return nil, err
-				}
-			}
+		if err := p.readJobInputs(ctx, q, p.last[node].State, t.State); err != nil {
+			return nil, err
 		}
 	}
 	return p, nil
+}
+
+// readJobInputs reads the facts that decide whether a node's release jobs are due.
+func (p *planner) readJobInputs(ctx context.Context, q extension.Queryer, last, next splice.State) (err error) {
+	for _, resource := range next.Resources {
+		if module := schema.ModuleOf(resource.ID); resource.When == schema.WhenRelease && p.declared[module] == nil {
+			if p.declared[module], err = declaredVersions(ctx, q, module); err != nil {
+				return err
+			}
+		}
+	}
+	changes, err := secrets.DatabaseChanges(ctx, q, &last.Declaration, &next.Declaration)
+	for _, change := range changes {
+		p.switching[replica{Module: change.Module, Node: next.Node}] = last.Has(change.Module)
+	}
+	return err
 }
 
 func (p *planner) isPush() bool { return p.Kind == api.ReleasePush }
@@ -135,7 +151,7 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 		s.Optional = !required || !slices.ContainsFunc(replicas[node], p.reachable)
 		s.Install = t.changes(module) && p.differs(module, node) || required && !last.Has(module)
 		s.Grants = p.newGrants(node, module, consumer, replicas[node])
-		if key := (provider{Module: module, Node: node}); s.Install && !p.prepared[key] {
+		if key := (replica{Module: module, Node: node}); s.Install && !p.prepared[key] {
 			p.prepared[key], installed = true, append(installed, node)
 		}
 		outcome, _ := last.Outcome(module)
@@ -173,12 +189,15 @@ func (p *planner) newGrants(node, module, consumer string, replicas []string) []
 	return slices.DeleteFunc(grants, func(id string) bool { return superseded[id] || splice.SameResource(p.last[node].State, state, id) })
 }
 
-// dueJobs returns the steps for a module's release jobs, if one of the replicas gets a version that is new to the mesh.
+// dueJobs returns the steps for a module's release jobs, if one of the replicas gets a version that is new to the
+// mesh, or another database.
 func (p *planner) dueJobs(module string, replicas []string) []step {
 	if p.migrated[module] || module == p.Module && p.Kind != api.ReleaseDeploy {
 		return nil
 	}
-	replicas = slices.DeleteFunc(replicas, func(node string) bool { return !p.isNewVersion(module, node) })
+	replicas = slices.DeleteFunc(replicas, func(node string) bool {
+		return !p.isNewVersion(module, node) && !p.switching[replica{Module: module, Node: node}]
+	})
 	if len(replicas) == 0 {
 		return nil
 	}

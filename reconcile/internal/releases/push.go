@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // startPush queues a release for a push, unless the push has nothing to wait for.
@@ -29,7 +30,7 @@ func (s *service) startPush(ctx context.Context, tx pgx.Tx, push delivery.Push) 
 		if err != nil {
 			return "", err
 		}
-		if p.plan(); p.steps[0].Kind == api.StepPush {
+		if p.plan(); !slices.ContainsFunc(p.steps, p.defersPush) {
 			return "", nil
 		}
 	}
@@ -37,6 +38,15 @@ func (s *service) startPush(ctx context.Context, tx pgx.Tx, push delivery.Push) 
 		return "", err
 	}
 	return r.key(), nil
+}
+
+// defersPush reports whether a step must precede the push, or revokes a replaced login after it.
+func (p *planner) defersPush(s step) bool {
+	if s.Kind != api.StepRevoke {
+		return s.Kind != api.StepPush
+	}
+	superseded := schema.SupersededGrants(p.Targets[s.Node].State.Resources)
+	return slices.ContainsFunc(s.Grants, func(id string) bool { return superseded[id] })
 }
 
 // draftPush returns a release whose targets are the reviewed declarations and those of their providers.
