@@ -122,7 +122,7 @@ func (f *environmentFixture) deployPreview() {
 	f.commitShop("preview/a", "three", `"mounts": [{"volume": "data", "target": "/data"}]`)
 	f.run("repo", "auto", f.url, "deploy", "--env", "previews").wantExit(exitDone)
 	f.awaitVersion("shop-preview-a", "three")
-	f.run("exec", "shop-preview-a/app", "--", "/app", "append", "/data/rows", "kept").wantExit(exitDone)
+	f.run("exec", "shop-preview-a/app", "--", "/app", "append", "/data/rows", "kept", "/word", "0").wantExit(exitDone)
 	if got := f.containers(); !strings.Contains(got["shop-preview-a"], "[mesh.n2.preview.") ||
 		!strings.HasSuffix(got["shop-staging"], "[mesh.n2.env.staging.default]") {
 		f.t.Errorf("containers = %v, want each environment on its own network", got)
