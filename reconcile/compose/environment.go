@@ -81,7 +81,7 @@ func (e referenceExpander) checkPermissions(resources []schema.Resource) *api.Bl
 	uses := isolation.ManifestUses(e.document)
 	for _, r := range resources {
 		r.ID = strings.TrimPrefix(r.ID, e.module+"/")
-		uses = append(uses, isolation.ExpandedUses(r, e.node.Address)...)
+		uses = append(uses, isolation.ExpandedUses(r)...)
 	}
 	for _, requirement := range e.document.Requires {
 		// A provider that creates no accounts gives all consumers the same data.

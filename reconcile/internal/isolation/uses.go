@@ -1,8 +1,6 @@
 package isolation
 
 import (
-	"net"
-	"net/url"
 	"reflect"
 	"slices"
 	"strconv"
@@ -35,11 +33,11 @@ func ManifestUses(m schema.Manifest) []Use {
 // ProvisionUse describes the use of a provision that is shared with production.
 func ProvisionUse(name string) Use { return Use{"the provision " + name, Requires + name} }
 
-// ExpandedUses returns the uses of a resource whose references have been expanded for the node at nodeAddress.
-func ExpandedUses(r schema.Resource, nodeAddress string) []Use {
+// ExpandedUses returns the uses of a resource whose references have been expanded.
+func ExpandedUses(r schema.Resource) []Use {
 	uses := valueUses(r)
-	if r.RunsImage() && r.Health != nil && !checksOnlyItself(r, nodeAddress) {
-		uses = append(uses, Use{placeIn(r, "health with an address other than its own published port"), HostNetwork})
+	if r.Health != nil && r.Health.Path != "" && !strings.HasPrefix(r.Health.Path, "/") { // it could change the URL's host
+		uses = append(uses, Use{placeIn(r, "health.path without a leading slash"), HostNetwork})
 	}
 	return uses
 }
@@ -52,6 +50,8 @@ func valueUses(r schema.Resource) (uses []Use) {
 		}
 	}
 	add(slices.Contains(r.Networks, "host"), `networks "host"`, HostNetwork)
+	// The host runs these checks, and follows redirects, from the node's network, which includes its loopback services.
+	add(r.RunsImage() && r.Health != nil && r.Health.HTTP+r.Health.TCP != "", "health.http or .tcp (use health.path or .exec)", HostNetwork)
 	for _, option := range r.SecurityOptions {
 		harmless := []string{"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"}
 		add(!slices.Contains(harmless, option), "security-options", Privileged)
@@ -61,24 +61,4 @@ func valueUses(r schema.Resource) (uses []Use) {
 		add(mode > 0o777, "files.mode above 0777", Privileged)
 	}
 	return uses
-}
-
-// checksOnlyItself reports whether a container's health check stays with that container. The host runs checks
-// from the node's network, where it could reach services that listen only on loopback.
-func checksOnlyItself(r schema.Resource, nodeAddress string) bool {
-	address := r.Health.TCP
-	switch {
-	case r.Health.HTTP != "":
-		u, err := url.Parse(r.Health.HTTP)
-		if err != nil {
-			return false
-		}
-		address = u.Host
-	case address == "":
-		return r.Health.Path == "" || strings.HasPrefix(r.Health.Path, "/")
-	}
-	host, port, _ := net.SplitHostPort(address)
-	return slices.Contains([]string{"127.0.0.1", "localhost", nodeAddress}, host) && slices.ContainsFunc(r.Ports, func(p schema.Port) bool {
-		return p.Published().Protocol == "tcp" && strconv.Itoa(p.Published().Host) == port
-	})
 }
