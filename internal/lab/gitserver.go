@@ -36,6 +36,8 @@ func ServeGit(ctx context.Context, dir, address string) error {
 				return
 			}
 		}
+		// Git sends a push over 1 MiB in chunks. Package cgi refuses those, although http-backend needs no length.
+		r.TransferEncoding = nil
 		backend.ServeHTTP(w, r)
 	}
 	server := &http.Server{Handler: http.HandlerFunc(handler), ReadHeaderTimeout: time.Minute}
