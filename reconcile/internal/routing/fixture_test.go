@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/ingress"
 	"github.com/mesh-control/mesh/internal/ingress/control"
@@ -28,7 +30,10 @@ import (
 )
 
 // The tests run one after another, because starting a second broker takes longer than that.
-func TestMain(m *testing.M) { testenv.Run(m) }
+func TestMain(m *testing.M) {
+	// Pebble has no way to stop its validator.
+	testenv.Run(m, goleak.IgnoreTopFunction("github.com/letsencrypt/pebble/v2/va.VAImpl.processTasks"))
+}
 
 const shopHost = "shop.example.test"
 
