@@ -176,7 +176,10 @@ func rewordArgError(message string, args []string) string {
 
 // unknownCommandError reports an unknown subcommand and suggests similar names.
 func unknownCommandError(cmd *cobra.Command, name string) error {
-	cmd.SuggestionsMinimumDistance = 2
+	cmd.SuggestionsMinimumDistance = 1
+	if len(cmd.SuggestionsFor(name)) == 0 {
+		cmd.SuggestionsMinimumDistance = 2
+	}
 	hint := cmd.CommandPath() + " --help lists the available commands"
 	if similar := cmd.SuggestionsFor(name); len(similar) > 0 {
 		hint = "did you mean " + cmd.CommandPath() + " " + strings.Join(similar, ", or "+cmd.CommandPath()+" ") + "?"
