@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -24,13 +25,18 @@ var sharingProvider = newManifest("postgres", "2", func(m *schema.Manifest) {
 // meshWithDatabase returns a mesh in which n1 runs shop and its provider.
 func meshWithDatabase(t *testing.T, postgres schema.Manifest) (*mesh, *fakeHost) {
 	m := newMesh(t)
-	n := m.addNode("n1", schema.CapabilityReleases)
+	n := m.addNode("n1")
 	m.addNode("n2")
 	n.consumeDeclarations()
 	m.recordBuilds(postgres, consumerManifest("shop"))
 	m.assign("shop", "n1")
 	m.planAndPush("n1")
-	n.reportApplied(n.nextDeclaration())
+	d := n.nextDeclaration()
+	n.Report(func(r *schema.Report) {
+		reconciletest.Applied(r, d)
+		r.Capabilities = []string{schema.CapabilityReleases}
+	})
+	waitUntil(t, "the report is stored", func() bool { return m.Node("n1").Applied == d.Generation })
 	return m, n
 }
 

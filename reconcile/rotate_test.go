@@ -68,8 +68,9 @@ func TestRotateCredentialUpdatesConsumerAndProvider(t *testing.T) {
 	m.expectSecretReplaced("n1", "postgres/grant.postgresql.shop.n2")
 	m.expectSecretReplaced("n2", "shop/credential.postgresql")
 	m.planAndPush("n2")
-	m.planAndPush("n1")
-	after, granting := n.waitForDeclarationAfter(before), db.waitForDeclarationAfter(provided)
+	granting := db.waitForDeclarationAfter(provided) // the push sends the grant first
+	db.reportApplied(granting)
+	after := n.waitForDeclarationAfter(before)
 	fresh := credential(after, "shop")
 	if old := credential(before, "shop"); fresh.Password == old.Password || fresh.User != old.User {
 		t.Error("rotation must change the password and keep the user")
