@@ -80,11 +80,15 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 	if err := authorizePlacement(ctx, c, api.PlacementPut.Action, in.Place); err != nil {
 		return status, err
 	}
+	authorized, err := s.authorizeNodes(ctx, c, in)
+	if err != nil {
+		return status, err
+	}
 	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) error {
 		if err := blockedError(d.blocked); err != nil {
 			return err
 		}
-		if in.Hash != "" && in.Hash != d.hash() {
+		if hash := d.hash(); in.Hash != "" && in.Hash != hash || authorized != "" && authorized != hash {
 			return &api.Error{
 				Code: api.CodeConflict, Message: in.Module + " changed after the plan was shown; nothing was deployed",
 				Remedy: "run the command again to see the current plan",
@@ -189,26 +193,6 @@ func requireBuilt(ctx context.Context, q extension.Queryer, module string) error
 		return err
 	}
 	return &api.Error{Code: api.CodeNotFound, Message: "module " + module + " is unknown or has not been built", Remedy: "mesh why " + module}
-}
-
-func authorizePlacement(ctx context.Context, c *extension.MethodContext, action string, place *api.PlaceIn) error {
-	if place == nil {
-		return nil
-	}
-	resources := []extension.Resource{{Type: "pool", ID: cmp.Or(place.Pool, "default")}, {Type: "module", ID: place.Module}}
-	if place.Tenant != "" {
-		resources = append(resources, extension.Resource{Type: "tenant", ID: place.Tenant})
-	}
-	return c.IAM.Decide(ctx, c.Caller, action, append(resources, inventory.ShareResources(place.Shares)...)...)
-}
-
-// authorizeRelease checks a permission on a release's module. A push or an unknown ID requires it for the whole mesh.
-func authorizeRelease(ctx context.Context, c *extension.MethodContext, action string, id int64) error {
-	status, err := loadStatus(ctx, c.Store, id)
-	if status.Module == "" {
-		return cmp.Or(c.IAM.Decide(ctx, c.Caller, action), err)
-	}
-	return c.IAM.Decide(ctx, c.Caller, action, extension.Resource{Type: "module", ID: status.Module})
 }
 
 func (s *service) cancelByOperator(ctx context.Context, c *extension.MethodContext, in api.ReleaseRef) (status api.Release, err error) {
