@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -18,6 +19,7 @@ import (
 const (
 	nodeNotReady     = "NodeNotReady"
 	providerNotReady = "ProviderNotReady"
+	databasePending  = "DatabasePending"
 )
 
 // planModule plans a drafted release of one module, and returns the reasons why it cannot start.
@@ -34,18 +36,38 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	}
 	for _, s := range p.steps {
 		blocked = append(blocked, p.checkStep(s)...)
-		if s.Kind != api.StepReplica || p.Kind != api.ReleaseDeploy || p.Retry {
+		if s.Kind != api.StepReplica {
 			continue
 		}
-		rejected, err := delivery.FindRejection(ctx, q, p.last[s.Node], p.Targets[s.Node].State, p.Module)
+		reason, err := p.checkReplica(ctx, q, s.Node)
 		if err != nil {
 			return nil, err
 		}
-		if rejected != nil {
-			blocked = append(blocked, *rejected)
+		if reason != nil {
+			blocked = append(blocked, *reason)
 		}
 	}
 	return distinct(blocked), nil
+}
+
+// checkReplica keeps a deploy from repeating a failed version, and an added replica from writing to another database
+// than the running ones.
+func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
+	next := p.Targets[node].State
+	if p.Kind == api.ReleaseDeploy && !p.Retry {
+		return delivery.FindRejection(ctx, q, p.last[node], next, p.Module)
+	}
+	if p.Kind != api.ReleaseScale || p.last[node].Has(p.Module) {
+		return nil, nil
+	}
+	database, err := secrets.PendingDatabase(ctx, q, next.Declaration, p.Module)
+	if database == "" {
+		return nil, err
+	}
+	return &api.Blocked{
+		Module: p.Module, Reason: databasePending, Remedy: "mesh deploy " + p.Module,
+		Message: "a new replica would use the database " + database + ", which the running ones do not use yet",
+	}, nil
 }
 
 // recordVersions notes the module's versions before and after the release.
