@@ -19,12 +19,7 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 	committed := slices.ContainsFunc(r.Plan, func(s step) bool {
 		return (s.cleansUp() || s.Kind == api.StepPush) && s.State != api.StepPending
 	})
-	r.State, r.Failure, r.Message = api.ReleaseRunning, cause, cause
-	for i := range r.Plan {
-		if s := &r.Plan[i]; s.open() {
-			s.State = api.StepSkipped
-		}
-	}
+	r.skipRemaining(cause)
 	if committed {
 		return nil
 	}
@@ -35,6 +30,25 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 		r.State, r.Plan = api.ReleaseRollingBack, append(r.Plan, restores...)
 	}
 	return nil
+}
+
+// failRouting fails a release that an ingress did not follow in time. Only a deploy is undone: undoing a heal or a
+// rollback would remove the replicas that work.
+func (r *runner) failRouting(ctx context.Context, cause string) error {
+	if r.Kind == api.ReleaseDeploy {
+		return r.fail(ctx, cause)
+	}
+	r.skipRemaining(cause)
+	return nil
+}
+
+func (r *release) skipRemaining(cause string) {
+	r.State, r.Failure, r.Message = api.ReleaseRunning, cause, cause
+	for i := range r.Plan {
+		if s := &r.Plan[i]; s.open() {
+			s.State = api.StepSkipped
+		}
+	}
 }
 
 // restoreSteps returns the steps that undo a plan. Replaced grants come first, because the old replicas need their

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -34,6 +35,7 @@ const workKind = "release"
 type service struct {
 	delivery *delivery.Delivery
 	ext      *extension.Context
+	started  time.Time
 
 	mu      sync.Mutex
 	changed chan struct{} // closed when this controller changes a release
@@ -41,7 +43,7 @@ type service struct {
 
 // Extension returns the extension to register with the controller.
 func Extension(d *delivery.Delivery) extension.Extension {
-	s := &service{delivery: d, changed: make(chan struct{})}
+	s := &service{delivery: d, started: time.Now(), changed: make(chan struct{})}
 	return extension.Extension{
 		Name:           "releases",
 		Requires:       []string{"delivery"},

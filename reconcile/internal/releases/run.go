@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 // runner advances one release within one transaction.
@@ -26,6 +27,8 @@ type runner struct {
 	*release
 	tx  pgx.Tx
 	now time.Time
+	// unreachable and lost are read once, because a push checks a step for each of its nodes.
+	unreachable, lost []string
 }
 
 // reconcile advances a release as far as it can go. Reports and finished jobs wake it; it also runs every second,
@@ -46,7 +49,13 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	}
 	var status api.Release
 	err = run.Tx(ctx, func(tx pgx.Tx) (err error) {
-		status, err = s.update(ctx, tx, id, func(r *runner) error { return r.advance(ctx, sections) })
+		status, err = s.update(ctx, tx, id, func(r *runner) error {
+			if r.awaitsFirstReports() {
+				r.Message = "waiting for the nodes to report after the controller's restart"
+				return nil
+			}
+			return r.advance(ctx, sections)
+		})
 		return err
 	})
 	if status.Done() {
@@ -65,13 +74,31 @@ func (s *service) update(ctx context.Context, tx pgx.Tx, id int64, change func(*
 		return r.Release, err
 	}
 	before := r.status()
-	if err := change(&runner{service: s, release: r, tx: tx, now: s.ext.Clock.Now()}); err != nil {
+	run := &runner{service: s, release: r, tx: tx, now: s.ext.Clock.Now()}
+	if run.unreachable, err = nodes.Unreachable(ctx, tx); len(run.unreachable) > 0 {
+		run.lost, err = nodes.Lost(ctx, tx)
+	}
+	if err != nil {
+		return before, err
+	}
+	if err := change(run); err != nil {
 		return before, err
 	}
 	if !reflect.DeepEqual(before, r.status()) { // every change of progress shows in a state or message
 		err = s.save(ctx, tx, r)
 	}
 	return r.status(), err
+}
+
+// awaitsFirstReports reports whether a node of the release may look unreachable only because the controller was down.
+func (r *runner) awaitsFirstReports() bool {
+	if r.Created.After(r.started) || time.Since(r.started) > api.UnreachableAfter {
+		return false
+	}
+	return slices.ContainsFunc(r.unreachable, func(node string) bool {
+		_, involved := r.Targets[node]
+		return (involved || r.Targets == nil) && !slices.Contains(r.lost, node)
+	})
 }
 
 func (r *runner) advance(ctx context.Context, sections map[string]extension.Section) error {
@@ -187,7 +214,7 @@ func (r *runner) awaitRouting(ctx context.Context) (waiting bool, err error) {
 		r.URLs, r.Warnings = readiness.URLs, distinct(slices.Concat(r.Warnings, readiness.Warnings))
 		return false, nil
 	case r.now.Sub(since) > routing.ReadyTimeout:
-		return false, r.fail(ctx, "timed out "+readiness.Waiting)
+		return false, r.failRouting(ctx, "timed out "+readiness.Waiting)
 	}
 	r.Message, r.RoutingSince = readiness.Waiting, since
 	return true, nil

@@ -13,7 +13,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
-	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 const (
@@ -148,17 +147,12 @@ func (r *release) awaitedModules(s step) []string {
 
 // checkReachable ends a running step whose node is down.
 func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) error {
-	unreachable, err := nodes.Unreachable(ctx, r.tx)
-	if err != nil || !slices.Contains(unreachable, s.Node) {
+	if !slices.Contains(r.unreachable, s.Node) {
 		s.UnreachableSince = time.Time{}
-		return err
-	}
-	lost, err := nodes.Lost(ctx, r.tx)
-	if err != nil {
-		return err
+		return nil
 	}
 	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
-	if starting && s.Optional || slices.Contains(lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
+	if starting && s.Optional || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
 		s.giveUp()
 		return r.cancelUnstartedJob(ctx, s.Run)
 	}
