@@ -19,15 +19,19 @@ import (
 const RolledBack = "RolledBack"
 
 // Reject records that a release of the module failed. Pushes and deploys hold the module back for as long as it is
-// composed as in targets.
-func Reject(ctx context.Context, tx pgx.Tx, module, cause string, targets []splice.State) error {
+// composed as in targets. A version is also held back from all other nodes, unless it was already deployed.
+func Reject(ctx context.Context, tx pgx.Tx, module, cause string, targets []splice.State, deployed func(splice.Version) bool) error {
 	if err := ForgetRejections(ctx, tx, module); err != nil {
 		return err
 	}
 	for _, target := range targets {
+		var digest string
+		if version := target.Version(module); !deployed(version) {
+			digest = version.Digest()
+		}
 		_, err := tx.Exec(ctx, `
 INSERT INTO mesh.rejected_versions (module, node, version, content, cause) SELECT $1, name, $3, $4, $5 FROM mesh.nodes WHERE name = $2`,
-			module, target.Node, target.Version(module).Digest(), target.Content(module), cause)
+			module, target.Node, digest, target.Content(module), cause)
 		if err != nil {
 			return fmt.Errorf("record the failed release of module %s: %w", module, err)
 		}
@@ -55,7 +59,7 @@ func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next s
 	if last.Content(module) != content {
 		// Content includes secrets, so that correcting one counts as a change. It is known only for the release's nodes.
 		err := q.QueryRow(ctx, `
-SELECT node <> $2 OR content = $4, cause FROM mesh.rejected_versions WHERE module = $1 AND version = $3
+SELECT node <> $2 OR content = $4, cause FROM mesh.rejected_versions WHERE module = $1 AND (version = $3 OR node = $2 AND content = $4)
 ORDER BY node = $2 DESC LIMIT 1`, module, next.Node, next.Version(module).Digest(), content).Scan(&rejected, &cause)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil, nil

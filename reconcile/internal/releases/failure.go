@@ -88,7 +88,7 @@ func (r *runner) reject(ctx context.Context) error {
 				states = append(states, t.State)
 			}
 		}
-		if err := delivery.Reject(ctx, r.tx, module, r.Failure, states); err != nil {
+		if err := delivery.Reject(ctx, r.tx, module, r.Failure, states, r.versions.Before.contains); err != nil {
 			return err
 		}
 	}

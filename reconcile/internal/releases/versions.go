@@ -37,10 +37,21 @@ func (v versions) pick(preferred ...string) splice.Version {
 	return best
 }
 
+// contains reports whether any node has the version.
+func (v versions) contains(version splice.Version) bool {
+	for _, other := range v {
+		if other.Manifest == version.Manifest && other.Digest() == version.Digest() {
+			return true
+		}
+	}
+	return false
+}
+
 // replacesVersion reports whether a version was replaced, as opposed to replicas being added or removed.
 func (c versionChange) replacesVersion() bool {
 	for node, after := range c.After {
-		if len(c.Before) > 0 && c.Before.pick(node).Digest() != after.Digest() {
+		before, existed := c.Before[node]
+		if existed && before.Digest() != after.Digest() || !existed && len(c.Before) > 0 && !c.Before.contains(after) {
 			return true
 		}
 	}
