@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -64,25 +63,49 @@ UPDATE mesh.deferred_pushes SET message = $2, sent = CASE WHEN $3 THEN coalesce(
 	return nil
 }
 
-// watchedPushStatus is like pushStatus, but also accepts a generation that was reserved for a deferred push.
-func (f nodeStatus) watchedPushStatus(ctx context.Context, q inventory.Queryer, generation int64, now time.Time) (api.NodePush, bool, error) {
-	deferred := api.NodePush{Node: f.Name, Generation: generation, State: api.PushWaiting}
-	sent := &generation
-	err := q.QueryRow(ctx, `SELECT release, sent, message FROM mesh.deferred_pushes WHERE node = $1 AND reserved = $2`, f.Name, generation).
-		Scan(&deferred.Release, &sent, &deferred.Message)
-	switch {
-	case err != nil && !errors.Is(err, pgx.ErrNoRows):
-		return deferred, false, fmt.Errorf("look up a deferred push to node %s: %w", f.Name, err)
-	case sent == nil:
-		return deferred, false, nil
-	case err == nil && *sent == 0:
-		deferred.State, deferred.Generation = api.PushLeft, 0
-		return deferred, true, nil
+// deferredPush is a row of mesh.deferred_pushes.
+type deferredPush struct {
+	Release int64  `json:"release"`
+	Sent    *int64 `json:"sent"`
+	Message string `json:"message"`
+}
+
+// readDeferredPushes returns, by node, the pushes that reserved the given generations.
+func readDeferredPushes(ctx context.Context, q inventory.Queryer, generations map[string]int64) (all map[string]deferredPush, err error) {
+	var nodes []string
+	var reserved []int64
+	for node, generation := range generations {
+		nodes, reserved = append(nodes, node), append(reserved, generation)
 	}
-	push, done := f.pushStatus(*sent, now)
+	err = q.QueryRow(ctx, `
+SELECT coalesce(jsonb_object_agg(node, to_jsonb(p)), '{}') FROM mesh.deferred_pushes p
+WHERE (node, reserved) IN (SELECT * FROM unnest($1::text[], $2::bigint[]))`, nodes, reserved).Scan(&all)
+	if err != nil {
+		return nil, fmt.Errorf("look up deferred pushes: %w", err)
+	}
+	return all, nil
+}
+
+// watchedPushStatus is like pushStatus, but follows the deferred push that reserved the generation, unless that is zero.
+func (f nodeStatus) watchedPushStatus(
+	ctx context.Context, q inventory.Queryer, generation int64, deferred deferredPush, now time.Time,
+) (api.NodePush, bool, error) {
+	unsent := api.NodePush{Node: f.Name, Release: deferred.Release, Message: deferred.Message}
+	switch {
+	case deferred.Release == 0:
+	case deferred.Sent == nil:
+		unsent.State, unsent.Generation = api.PushWaiting, generation
+		return unsent, false, nil
+	case *deferred.Sent == 0:
+		unsent.State = api.PushLeft
+		return unsent, true, nil
+	default:
+		generation = *deferred.Sent
+	}
+	push, done := f.pushStatus(generation, now)
 	push.Release = deferred.Release
 	if push.State == api.PushSuperseded {
-		err = attachRecordedOutcome(ctx, q, f.PushedEpoch, &push)
+		err := attachRecordedOutcome(ctx, q, f.PushedEpoch, &push)
 		return push, done, err
 	}
 	return push, done, nil

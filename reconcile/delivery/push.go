@@ -172,8 +172,14 @@ func preparePush(ctx context.Context, tx pgx.Tx, node, hash string, retry bool) 
 }
 
 func (d *Delivery) pushNow(ctx context.Context, c *extension.MethodContext, p nodePush) (api.NodePush, error) {
-	var err error
-	p.result.Generation, p.result.Again, err = d.sendState(ctx, c.Context, c.Tx, p.last, p.next, Update{By: c.Caller.Name, Retry: p.retry})
+	update := Update{By: c.Caller.Name, Retry: p.retry}
+	// A push that failed may have used its reserved generation for a provider. Watching that one reports the failure.
+	err := c.Tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.deferred_pushes WHERE node = $1 AND reserved = $2 AND sent = 0)`,
+		p.result.Node, p.last.Generation).Scan(&update.renumber)
+	if err != nil {
+		return p.result, fmt.Errorf("look up failed pushes to node %s: %w", p.result.Node, err)
+	}
+	p.result.Generation, p.result.Again, err = d.sendState(ctx, c.Context, c.Tx, p.last, p.next, update)
 	return p.result, err
 }
 

@@ -77,6 +77,8 @@ type Update struct {
 	// Release is the ID of the release that makes the change. Push is set if it does so on behalf of a push.
 	Release int64
 	Push    bool
+
+	renumber bool // send a new generation even if nothing changed
 }
 
 // Send edits and pushes a node's last pushed state under the node's lock, so that concurrent updates lose nothing.
@@ -120,7 +122,7 @@ func (d *Delivery) sendState(
 		return !api.ApplyFailed(outcome) || !next.Has(module)
 	})
 	retryable := failed && last.Report.Outcome != api.NodeRolledBack
-	if last.Hash == next.Hash && !last.Restored && !retryable && len(retry) == 0 && seen <= last.Generation {
+	if last.Hash == next.Hash && !last.Restored && !retryable && !update.renumber && len(retry) == 0 && seen <= last.Generation {
 		return last.Generation, true, c.Work.Enqueue(ctx, tx, workDeliver, next.Node, time.Time{})
 	}
 	if next.Generation, err = nextGeneration(ctx, tx, next.Node, update.Release); err != nil {

@@ -48,10 +48,14 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 		if err != nil {
 			return api.DeliveryWatchOut{}, err
 		}
+		deferred, err := readDeferredPushes(context.WithoutCancel(ctx), c.Store, in.Generations)
+		if err != nil {
+			return api.DeliveryWatchOut{}, err
+		}
 		out := api.DeliveryWatchOut{Nodes: []api.NodePush{}, Done: true}
 		states := ""
 		for _, f := range all {
-			push, done, err := f.watchedPushStatus(context.WithoutCancel(ctx), c.Store, in.Generations[f.Name], c.Clock.Now())
+			push, done, err := f.watchedPushStatus(context.WithoutCancel(ctx), c.Store, in.Generations[f.Name], deferred[f.Name], c.Clock.Now())
 			if err != nil {
 				return out, err
 			}
