@@ -98,7 +98,7 @@ func (c *Capacity) healReplica(ctx context.Context, ext *extension.Context, tx p
 // healConstraints returns the nodes that the replacement of a replica on node must avoid. If the replacement could not
 // work anywhere, because its database or another mesh-wide provider is unreachable, obstacle explains that.
 func healConstraints(ctx context.Context, tx pgx.Tx, module, node string) (avoid map[string]string, obstacle string, err error) {
-	unreachable, err := nodes.Unreachable(ctx, tx)
+	unreachable, err := nodes.Late(ctx, tx)
 	if err != nil {
 		return nil, "", err
 	}

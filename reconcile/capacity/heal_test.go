@@ -134,6 +134,19 @@ func TestHealMovesNothingDuringOutages(t *testing.T) {
 	expectEqual(t, "releases after a real loss", len(m.releases.started), 1)
 }
 
+func TestHealAvoidsNodeThatFailedAtTheSameMoment(t *testing.T) {
+	t.Parallel()
+	m := newHealMesh(t)
+	m.deployOnN1("web", true, nil)
+	m.addNode("n4", 0, nil)
+	mustCall(m.mesh, api.PlacementPut, api.PlaceIn{Module: "web", Wanted: &api.Wanted{Exclude: []string{"n3", "n4"}}})
+	m.reportFor(15*time.Second, "n2", "n3", "n4")
+	m.reportFor(30*time.Second, "n3", "n4")
+	expectEqual(t, "nodes while n2 is late", m.assignedNodes("web"), []string{"n1"})
+	m.reportFor(30*time.Second, "n2", "n3", "n4")
+	expectEqual(t, "nodes after n2 returned", m.assignedNodes("web"), []string{"n2"})
+}
+
 func TestScaleDownRemovesUnreachableReplicaFirst(t *testing.T) {
 	t.Parallel()
 	m := newHealMesh(t)

@@ -10,7 +10,9 @@ import (
 )
 
 const (
-	// reportOverdue is the time after which a node has certainly missed a report. Hosts report every 15 seconds.
+	// reportInterval is how often hosts report by default.
+	reportInterval = 15 * time.Second
+	// reportOverdue is the time after which a node has certainly missed a report.
 	reportOverdue = 25 * time.Second
 	// reconnectGrace is how long the remaining hosts get to reconnect after an outage of the control plane.
 	reconnectGrace = 40 * time.Second
@@ -19,8 +21,18 @@ const (
 // Unreachable returns the sorted names of the nodes whose last report is older than [api.UnreachableAfter]. The
 // fault may be the control plane's; see [Lost].
 func Unreachable(ctx context.Context, q extension.Queryer) (names []string, err error) {
+	return silentFor(ctx, q, api.UnreachableAfter)
+}
+
+// Late is like [Unreachable], but includes the nodes that may have failed at the same moment as those, with a more
+// recent last report.
+func Late(ctx context.Context, q extension.Queryer) (names []string, err error) {
+	return silentFor(ctx, q, api.UnreachableAfter-reportInterval)
+}
+
+func silentFor(ctx context.Context, q extension.Queryer, duration time.Duration) (names []string, err error) {
 	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.node_health WHERE heard < mesh.mesh_now() - $1::interval ORDER BY node)`,
-		api.UnreachableAfter).Scan(&names)
+		duration).Scan(&names)
 	if err != nil {
 		return nil, fmt.Errorf("list unreachable nodes: %w", err)
 	}
@@ -32,11 +44,11 @@ func Unreachable(ctx context.Context, q extension.Queryer) (names []string, err 
 func Lost(ctx context.Context, q extension.Queryer) (names []string, err error) {
 	err = q.QueryRow(ctx, `
 SELECT ARRAY(
-  SELECT h.node FROM mesh.node_health h WHERE h.heard < mesh.mesh_now() - $1::interval AND (
-    SELECT 2 * count(*) FILTER (WHERE other.heard > h.heard + $2::interval AND other.heard > mesh.mesh_now() - $2::interval
-      AND (other.resumed_at IS NULL OR other.resumed_at < mesh.mesh_now() - $3::interval)) >= count(*)
-    FROM mesh.node_health other)
-  ORDER BY h.node)`, api.UnreachableAfter, reportOverdue, reconnectGrace).Scan(&names)
+  SELECT node FROM mesh.node_health WHERE heard < mesh.mesh_now() - $1::interval AND heard + $2::interval < (
+    SELECT heard FROM mesh.node_health
+    WHERE heard > mesh.mesh_now() - $2::interval AND (resumed_at IS NULL OR resumed_at < mesh.mesh_now() - $3::interval)
+    ORDER BY heard DESC LIMIT 1 OFFSET (SELECT (count(*) - 1) / 2 FROM mesh.node_health))
+  ORDER BY node)`, api.UnreachableAfter, reportOverdue, reconnectGrace).Scan(&names)
 	if err != nil {
 		return nil, fmt.Errorf("list lost nodes: %w", err)
 	}
