@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +61,9 @@ func refuseBlockedRelease(plan api.ReleasePlan) error {
 	blocked := plan.Blocked
 	if waiting := unplacedReplicas(plan); len(blocked) == 0 && len(waiting) > 0 && len(plan.Nodes) == 0 {
 		blocked = []api.Blocked{{Message: waiting[0].Reason, Remedy: "mesh place " + plan.Module + " --explain"}}
+	}
+	if plan.Kind == api.ReleaseDeploy && plan.Placed == nil && len(blocked)+len(plan.Nodes)+len(plan.Steps) == 0 {
+		blocked = []api.Blocked{{Message: "it is not assigned to any node", Remedy: "mesh place " + plan.Module + " --explain"}}
 	}
 	if len(blocked) == 0 {
 		return nil
@@ -157,7 +161,8 @@ func describeStep(step api.ReleaseStep) string {
 }
 
 func describeRelease(release api.Release) string {
-	return strings.TrimSuffix(fmt.Sprintf("release %d of %s: %s: %s", release.ID, release.Module, release.State, shortHashes(release.Message)), ": ")
+	subject := cmp.Or(release.Module, "a push")
+	return strings.TrimSuffix(fmt.Sprintf("release %d of %s: %s: %s", release.ID, subject, release.State, shortHashes(release.Message)), ": ")
 }
 
 // reportRelease prints a release's result and returns an error that carries the exit code.
