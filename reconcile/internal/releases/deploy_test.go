@@ -1,6 +1,8 @@
 package releases_test
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -172,4 +174,52 @@ func TestHooksProtectAndAbandonUnfinishedRelease(t *testing.T) {
 	})
 	l.finish(r.ID, api.ReleaseFailed)
 	l.wantVersions("shop", "n1=1 n2=1 n3=1")
+}
+
+func TestScaleDoesNotSplitReplicasBetweenDatabases(t *testing.T) {
+	l := newDeployedLab(t)
+	l.build("crm", "1")
+	l.assign("crm", "n1")
+	l.finish(l.deploy("crm"), api.ReleaseSucceeded)
+	reconciletest.Do(l.Mesh, api.AssignmentAdd, api.AssignIn{Module: "crm", Node: "n2", Shares: map[string]string{"sql": "shop"}})
+	scale := api.ReleaseIn{Module: "crm", Kind: api.ReleaseScale}
+	l.wantRefused(scale, "a new replica would use the database")
+
+	l.finish(l.deploy("crm"), api.ReleaseSucceeded)
+	l.assign("crm", "n3")
+	l.finish(l.start(scale), api.ReleaseSucceeded)
+	l.wantVersions("crm", "n1=1 n2=1 n3=1")
+}
+
+// operator calls the API with only the roles that were granted to name.
+type operator struct {
+	*lab
+	name string
+}
+
+func (o operator) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	out, err := o.Host.Invoke(ctx, extension.Caller{Name: o.name}, path, body)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(out)
+}
+
+func TestReleaseNeedsPermissionOnEveryReplicaNode(t *testing.T) {
+	l := newDeployedLab(t)
+	stopAs := func(name string, scopes ...string) error {
+		in := api.OperatorAddIn{Name: name}
+		for _, scope := range scopes {
+			in.Grants = append(in.Grants, api.Grant{Role: "deployer", Scope: scope})
+		}
+		reconciletest.Do(l.Mesh, api.OperatorAdd, in)
+		_, err := api.ReleaseStart.Do(t.Context(), operator{l, name}, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(true)})
+		return err
+	}
+	var refused *api.Error
+	if err := stopAs("staging", "module/shop", "node/n1"); !errors.As(err, &refused) || refused.Code != api.CodeForbidden {
+		t.Errorf("error = %v, want %s", err, api.CodeForbidden)
+	}
+	l.wantBehind()
+	l.check(stopAs("production", "module/shop", "node/n1", "node/n2", "node/n3"))
 }

@@ -3,12 +3,15 @@ package releases_test
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
 // restartAtEachStep restarts the controller once while a release is new, and again during each step.
@@ -100,4 +103,43 @@ func TestDeadNodeBlocksNeitherHealNorDeploy(t *testing.T) {
 	l.powerOff("")
 	l.respond()
 	l.wantLog("n1 shop=2")
+}
+
+func TestQueuedReleaseSurvivesLongControllerOutage(t *testing.T) {
+	l := newDeployedLab(t)
+	l.build("shop", "2")
+	first, second := l.deploy("shop"), l.deploy("shop")
+	l.runUntil(first, 0)
+	l.Stop()
+	pool, err := store.Open(t.Context(), l.Config.Database)
+	l.check(err)
+	defer pool.Close()
+	_, err = pool.Exec(t.Context(), fmt.Sprintf(`
+UPDATE mesh.releases SET finished_at = now(), status = status || '{"state": "failed"}' WHERE id = %d;
+UPDATE mesh.node_health SET heard = now() - interval '1 minute'`, first))
+	l.check(err)
+	l.Start()
+	reconciletest.Until(t, "the new controller has checked the release", func() bool {
+		r := reconciletest.Do(l.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: second})
+		return r.Done() || strings.Contains(r.Message, "restart")
+	})
+	l.respond()
+	l.finish(second, api.ReleaseSucceeded)
+	l.wantVersions("shop", "n1=2 n2=2 n3=2")
+}
+
+func TestBadNodeDoesNotBarRunningVersionFromOthers(t *testing.T) {
+	l := newLab(t)
+	l.build("blog", "1")
+	l.assign("blog", "n1")
+	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
+	l.assign("blog", "n2")
+	l.broken = "n2 blog=1"
+	l.finish(l.deploy("blog"), api.ReleaseRolledBack)
+	l.wantRefused(api.ReleaseIn{Module: "blog"}, "failed before")
+
+	reconciletest.Do(l.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "blog", Node: "n2"})
+	l.assign("blog", "n3")
+	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=1 n3=1")
 }

@@ -73,7 +73,7 @@ func (l *lab) build(module, version string) {
 		case "db":
 			m.Provides = []schema.Provision{{Name: "sql", Scope: "mesh", Port: 5432, Grants: "/db/grants"}}
 			m.Resources = append(m.Resources, schema.Resource{ID: "receipts", Type: schema.TypeDirectory, Path: "/db/grants/receipts"})
-		case "shop":
+		case "shop", "crm":
 			m.Requires = []schema.Requirement{{Name: "sql"}}
 			m.Resources[0].Env["DATABASE_URL"] = "${provision.sql.url}"
 			job := m.Resources[0]

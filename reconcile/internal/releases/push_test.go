@@ -76,3 +76,14 @@ func TestPushDoesNotRepeatFailedVersion(t *testing.T) {
 		t.Errorf("retries = %v, want blog at generation %d", last.Retries, last.Generation)
 	}
 }
+
+func TestPushToProviderSucceedsAfterFailedMigration(t *testing.T) {
+	l := newLab(t)
+	l.broken = "migrate"
+	failed := l.push(nodeNames...)
+	l.finish(failed.Release, api.ReleaseFailed)
+	push := l.push("n4")
+	l.respond()
+	l.wantPushState(push, api.NodeApplied)
+	l.wantPushState(failed, api.PushLeft)
+}
