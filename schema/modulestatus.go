@@ -18,6 +18,8 @@ type ModuleStatus struct {
 	Cause   string `json:"cause,omitempty"`
 	// Ready is true while a version of the module, not necessarily the declared one, runs and is healthy.
 	Ready bool `json:"ready,omitempty"`
+	// RefusedGrants holds, by consumer, why this provider refused a login. Refusals do not affect Outcome.
+	RefusedGrants map[string]string `json:"refusedGrants,omitempty"`
 }
 
 func (r Report) moduleStatus(module string) (ModuleStatus, bool) {
@@ -49,6 +51,12 @@ func (r Report) ModuleOutcome(module string, generation int64) (outcome, cause s
 		return r.Outcome, r.Cause
 	}
 	return r.inferModuleOutcome(module)
+}
+
+// RefusedGrants returns [ModuleStatus.RefusedGrants] for a provider.
+func (r Report) RefusedGrants(provider string) map[string]string {
+	status, _ := r.moduleStatus(provider)
+	return status.RefusedGrants
 }
 
 // inferModuleOutcome decides from the resource statuses whether the node's failure concerns a module.

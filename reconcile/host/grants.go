@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -23,6 +24,8 @@ const (
 	receiptPollInterval = 20 * time.Millisecond
 	maxReceiptBytes     = 4 << 10
 )
+
+var errProviderRefused = errors.New("the provider refused")
 
 // awaitGrants waits until a provider module has created the login of each of its shared grants. Consumers
 // on this node start afterwards, and those on other nodes wait for the outcome.
@@ -55,9 +58,41 @@ func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 			err = awaitReceipt(wait, u.layout.Path(w.Path), w.Content)
 		}
 		if err != nil && u.active.Err() == nil {
-			u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error())})
+			u.recordFailure(w.ID, resourceFailure{cause: u.secrets.redactSecrets(w.ID, err.Error()), refused: errors.Is(err, errProviderRefused)})
 		}
 	}
+}
+
+// postponeIfLoginFailed leaves a consumer unchanged until the next pass if a provider on this node has not
+// created its new login.
+func (u *moduleUpdate) postponeIfLoginFailed() {
+	at := slices.IndexFunc(u.resources, u.usesNewCredential)
+	if at < 0 || u.restoring {
+		return
+	}
+	for _, w := range u.wanted {
+		grant, ok := schema.ParseGrantID(w.ID)
+		if !ok || grant.Consumer != u.module || grant.Node != u.cfg.Node {
+			continue
+		}
+		if f, failed := u.lookupFailure(w.ID); failed {
+			u.recordFailure(u.resources[at].ID, resourceFailure{cause: "waits for its login: " + f.cause, secondary: true})
+			u.retry.Store(true)
+			u.abort()
+		}
+	}
+}
+
+// extractRefusedGrants removes the refused grants from failures, and returns their causes by consumer.
+func extractRefusedGrants(failures map[string]resourceFailure) map[string]string {
+	refused := map[string]string{}
+	for _, id := range slices.Sorted(maps.Keys(failures)) {
+		if grant, _ := schema.ParseGrantID(id); failures[id].refused {
+			refused[grant.Consumer] = id + ": " + failures[id].cause
+			delete(failures, id)
+		}
+	}
+	return refused
 }
 
 func (u *moduleUpdate) shareSecretsWithContainers(ctx context.Context) error {
@@ -78,7 +113,7 @@ func awaitReceipt(ctx context.Context, file string, content []byte) error {
 		switch receipt := readReceipt(name); {
 		case receipt.Digest != digest:
 		case receipt.Error != "":
-			return errors.New("the provider refused: " + receipt.Error)
+			return fmt.Errorf("%w: %s", errProviderRefused, receipt.Error)
 		default:
 			return nil
 		}

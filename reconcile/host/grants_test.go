@@ -38,3 +38,27 @@ func TestConsumerWaitsForTheReceiptOfItsGrant(t *testing.T) {
 	respond("no such database")
 	n.applyExpecting(host.OutcomeFailed, "the provider refused: no such database", resources...)
 }
+
+func TestRefusedGrantPostponesOnlyItsConsumer(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, "")
+	receipts := schema.Resource{ID: "db/receipts", Type: schema.TypeDirectory, Path: "/srv/grants/receipts"}
+	n.mustApply(receipts, fileResource("web/credential.sql", "/srv/login", "old"))
+	grant := schema.GrantID{Provider: "db", Provision: "sql", Consumer: "web", Node: n.name, Serial: 2}
+	for _, c := range []struct{ refusal, outcome, login string }{
+		{"no such database", host.OutcomeFailed, "old"},
+		{"", host.OutcomeApplied, "new"},
+	} {
+		receipt := encodeJSON(t, schema.Receipt{Digest: schema.Digest([]byte("new")), Error: c.refusal})
+		check(t, os.WriteFile(n.localPath("/srv/grants/receipts/web.json"), receipt, 0o600))
+		n.apply(receipts, fileResource(grant.String(), "/srv/grants/web.json", "new"), fileResource("web/credential.sql", "/srv/login", "new"))
+
+		login, err := os.ReadFile(n.localPath("/srv/login"))
+		check(t, err)
+		assertEqual(t, "the consumer's login", string(login), c.login)
+		modules := reportedInventory[map[string]schema.ModuleStatus](n, schema.InventoryModules)
+		assertEqual(t, "the consumer's outcome", modules["web"].Outcome, c.outcome)
+		assertEqual(t, "the provider's outcome", modules["db"].Outcome, host.OutcomeApplied)
+		assertEqual(t, "the refusal is reported", modules["db"].RefusedGrants["web"] != "", c.refusal != "")
+	}
+}

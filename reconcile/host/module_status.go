@@ -2,6 +2,7 @@ package host
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/mesh-control/mesh/schema"
@@ -28,13 +29,14 @@ func (p *reconcilePass) recordModuleOutcomes(modules ...string) {
 	for _, module := range modules {
 		failures := p.allFailures()
 		maps.DeleteFunc(failures, func(id string, _ resourceFailure) bool { return schema.ModuleOf(id) != module })
+		refused := extractRefusedGrants(failures)
 		outcome, cause := p.summarizeFailures(failures)
-		outcomes[module] = schema.ModuleStatus{Outcome: outcome, Cause: cause}
+		outcomes[module] = schema.ModuleStatus{Outcome: outcome, Cause: cause, RefusedGrants: refused}
 	}
 	p.Host.mu.Lock()
 	defer p.Host.mu.Unlock()
 	for module, outcome := range outcomes {
-		if p.state.isCurrent(p.declaration) && p.state.Modules[module] != outcome {
+		if p.state.isCurrent(p.declaration) && !reflect.DeepEqual(p.state.Modules[module], outcome) {
 			p.state.Modules[module] = outcome
 			trySignal(p.reportDue)
 		}

@@ -50,6 +50,7 @@ type resourceFailure struct {
 	cause      string
 	rolledBack bool // the previous version is running
 	secondary  bool // true if this resource failed only because another one did
+	refused    bool // the resource is a grant, and its provider works but refused it
 }
 
 // runReconcilePass applies as much of a declaration as possible. The returned pass holds the failures.

@@ -29,7 +29,7 @@ type moduleUpdate struct {
 	active       context.Context // cancelled when the update fails or a newer declaration arrives
 	abort        context.CancelFunc
 	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
-	retry        atomic.Bool                    // the engine became unreachable, so retry instead of rolling back
+	retry        atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
 	healthChecks sync.WaitGroup
 	standby      sync.Map                 // maps a resource id to the new container that is to take over its routes
 	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
@@ -148,6 +148,7 @@ func (u *moduleUpdate) isRemovalThatMustRunFirst(step Step) bool {
 func (u *moduleUpdate) run(ctx context.Context) {
 	defer u.finished.fire()
 	defer u.abort()
+	u.postponeIfLoginFailed()
 	for _, step := range u.steps {
 		if step.Action != Remove && step.Action != Forget && u.active.Err() == nil {
 			u.applyStepAfterDependencies(ctx, step)
@@ -158,7 +159,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 	u.switchTraffic(ctx)
 	u.healthChecks.Wait()
 	switch reason := u.reason.Load(); {
-	case u.current.Err() != nil, u.retry.Load(): // superseded, or the engine is unreachable: the next reconcile pass resumes the update
+	case u.current.Err() != nil, u.retry.Load(): // superseded or postponed: the next reconcile pass resumes the update
 	case reason != nil:
 		u.rollBack(ctx, *reason)
 	case u.restoring:

@@ -155,7 +155,8 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 			p.prepared[key], installed = true, append(installed, node)
 		}
 		outcome, _ := last.Outcome(module)
-		unsettled := required && outcome == "" && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
+		refused := last.Report.RefusedGrants(module)[consumer] != ""
+		unsettled := (refused || required && outcome == "") && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
 		if s.Install || last.Has(module) && (len(s.Grants) > 0 || unsettled) {
 			steps = append(steps, s)
 		}

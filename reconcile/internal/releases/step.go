@@ -120,6 +120,10 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 			s.State, s.Message = api.StepFailed, cmp.Or(cause, outcome)
 			return nil
 		}
+		if cause := r.refusedGrant(*s, last.Report); cause != "" && outcome != "" {
+			s.State, s.Message = api.StepFailed, cause
+			return nil
+		}
 		waiting = waiting || outcome == ""
 	}
 	switch {
