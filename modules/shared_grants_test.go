@@ -164,3 +164,21 @@ func TestSharedDatabaseIsDroppedOnlyWhenUnused(t *testing.T) {
 	drop("preview", "")
 	p.grantAndRun(l, "CREATE TABLE a ()")
 }
+
+func TestSharedGrantDoesNotRecreateLostDatabase(t *testing.T) {
+	p := startProvisioner(t, "")
+	l := newLogin("erased", "n1", 1)
+	p.grantAndRun(l)
+	var superuser login
+	superuser.User, superuser.Database = p.server.User.Username(), "postgres"
+	superuser.Password, _ = p.server.User.Password()
+	p.check(p.run(superuser, "DROP DATABASE erased WITH (FORCE)"))
+	for _, node := range []string{"n1", "n2"} { // each causes a pass, which handles l first
+		p.grantAndRun(newLogin("unaffected", node, 1))
+	}
+	p.request(l.file, l.Grant, "has disappeared")
+
+	l = newLogin("erased", "n1", 2)
+	l.Create = schema.CreateAlways
+	p.grantAndRun(l)
+}

@@ -1,6 +1,7 @@
 package secrets_test
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestDatabaseFollowsTheModule(t *testing.T) {
@@ -71,6 +73,22 @@ func TestLostProviderIsNotReplaced(t *testing.T) {
 	m.wantLogin("web", "n2", compose.DataElsewhere)
 	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Provider: "postgres@n3", Empty: true})
 	m.wantLogin("web", "n2", "web_n2_4@10.0.0.3/web")
+}
+
+func TestDatabaseIsConfirmedBesideAFailedModule(t *testing.T) {
+	m := newMesh(t)
+	m.assign("web", "n1")
+	m.push("n1")
+	for _, c := range []struct{ postgres, newReplica string }{
+		{`{"outcome": "applied", "refusedGrants": {"web": "no"}}`, "n2"},
+		{`{"outcome": "applied"}`, "n3"},
+	} {
+		modules := json.RawMessage(`{"postgres": ` + c.postgres + `}`)
+		m.report(schema.Report{Node: "n1", Seen: 1, Outcome: api.NodeFailed, Inventory: map[string]json.RawMessage{schema.InventoryModules: modules}})
+		m.assign("web", c.newReplica)
+		m.compose(c.newReplica)
+	}
+	m.wantGrants("n1", "web_n1_1:first", "web_n2_1:first", "web_n3_1:never")
 }
 
 func TestRotationOverlapsUntilEachReplicaHasSwitched(t *testing.T) {

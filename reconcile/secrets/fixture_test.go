@@ -163,7 +163,11 @@ func (m *mesh) push(node string) {
 
 func (m *mesh) apply(node string) {
 	m.t.Helper()
-	report := schema.Report{Node: node, Applied: m.pushed[node].Generation}
+	m.report(schema.Report{Node: node, Applied: m.pushed[node].Generation})
+}
+
+func (m *mesh) report(report schema.Report) {
+	m.t.Helper()
 	m.inTx(func(tx pgx.Tx) error {
 		return m.store.Extension().StatusHandlers[0](m.t.Context(), m.Context(), tx, report)
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -69,7 +70,7 @@ UPDATE mesh.pushed_logins SET generation = NULL, in_use = credentials WHERE (nod
 RETURNING grants, ARRAY(SELECT DISTINCT provider_node FROM mesh.logins l WHERE l.node = $1 AND NOT `+isCurrentSQL+`)`,
 		report.Node, report.Epoch, report.Applied).Scan(&grants, &providers)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil
+		return confirmDespiteFailure(ctx, tx, report)
 	}
 	if err != nil {
 		return fmt.Errorf("record the logins that node %s has applied: %w", report.Node, err)
@@ -78,6 +79,26 @@ RETURNING grants, ARRAY(SELECT DISTINCT provider_node FROM mesh.logins l WHERE l
 		return err
 	}
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, providers)
+}
+
+// confirmDespiteFailure confirms the databases of the working providers on a node where some module has failed.
+func confirmDespiteFailure(ctx context.Context, tx pgx.Tx, report schema.Report) error {
+	if !api.ApplyFailed(report.Outcome) {
+		return nil
+	}
+	var grants []string
+	err := tx.QueryRow(ctx, `
+SELECT (SELECT grants FROM mesh.pushed_logins WHERE (node, epoch, generation) = ($1, $2, $3)
+  AND EXISTS (SELECT FROM mesh.databases WHERE node = $1 AND NOT created))`, report.Node, report.Epoch, report.Seen).Scan(&grants)
+	if err != nil {
+		return fmt.Errorf("read the grants pushed to node %s: %w", report.Node, err)
+	}
+	return forEachDatabase(ctx, tx, isCurrentSQL, report.Node, grants, func(ctx context.Context, tx pgx.Tx, d compose.Database) error {
+		if outcome, _ := report.ModuleOutcome(d.Provider, report.Seen); outcome != api.NodeApplied || len(report.RefusedGrants(d.Provider)) > 0 {
+			return nil
+		}
+		return inventory.ConfirmDatabase(ctx, tx, d)
+	})
 }
 
 // forEachDatabase calls store for the databases of the node's given grants whose logins meet an SQL condition.

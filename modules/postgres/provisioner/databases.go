@@ -31,14 +31,18 @@ func (s *server) loadDatabases(ctx context.Context) error {
 
 // checkMayCreate refuses a shared grant that would give a module an empty database in place of its data.
 func (s *server) checkMayCreate(g grant) error {
-	if _, exists := s.databases[g.Database]; exists || g.Create == "always" {
+	if _, exists := s.databases[g.Database]; exists {
 		return nil
 	}
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(s.databases)), func(name string) bool {
 		return !s.roles[s.databases[name].owner].holdsDataOf(g.Owner)
 	})
 	startEmpty := fmt.Sprintf("or start without the data: mesh database use %s %s --empty", g.Owner, g.Database)
+	lost := refuse("database %s has disappeared from this server; restore the server's data, %s", g.Database, startEmpty)
 	switch {
+	case g.file.hasReceipt("") || g.file.hasReceipt(lost.Error()): // a grant creates its database only once
+		return lost
+	case g.Create == "always":
 	case len(others) > 0:
 		return refuse("database %s does not exist, but %s has data in %s; choose one with mesh database use %[2]s NAME, %[4]s",
 			g.Database, g.Owner, strings.Join(others, ", "), startEmpty)

@@ -40,15 +40,23 @@ func (f requestFile) respond(result error) error {
 	return nil
 }
 
+func (f requestFile) receipt(refusal string) (path string, text []byte) {
+	text, _ = json.Marshal(map[string]string{"digest": f.digest, "error": refusal}) // cannot fail for strings
+	return filepath.Join(filepath.Dir(f.path), receiptsDirectory, filepath.Base(f.path)), text
+}
+
+// hasReceipt reports whether the last response to this request was the given refusal, or success if that is empty.
+func (f requestFile) hasReceipt(refusal string) bool {
+	path, text := f.receipt(refusal)
+	stored, _ := os.ReadFile(path)
+	return bytes.Equal(stored, text)
+}
+
 func (f requestFile) writeReceipt(refusal string) error {
-	text, err := json.Marshal(map[string]string{"digest": f.digest, "error": refusal})
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(filepath.Dir(f.path), receiptsDirectory, filepath.Base(f.path))
-	if old, _ := os.ReadFile(path); bytes.Equal(old, text) {
+	if f.hasReceipt(refusal) {
 		return nil
 	}
+	path, text := f.receipt(refusal)
 	return os.WriteFile(path, text, 0o644) //nolint:gosec // not secret, and the host may be another user
 }
 
