@@ -36,7 +36,7 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 	if result.ArtifactStore, err = s.ensureHostRegistryConfig(ctx, tx, recipient); err != nil {
 		return result, err
 	}
-	adopted, err := adoptCredentials(ctx, tx)
+	adopted, err := adoptCredentials(ctx, tx, node)
 	if err == nil && adopted {
 		err = inventory.LoadDatabases(ctx, tx, &mesh)
 	}

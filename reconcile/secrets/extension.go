@@ -36,7 +36,7 @@ func (s *Secrets) Extension() extension.Extension {
 		Prune:          pruneLogins,
 		Start: func(ctx context.Context, c *extension.Context) error {
 			return c.Transact(ctx, func(tx pgx.Tx) error {
-				_, err := adoptCredentials(ctx, tx)
+				_, err := adoptCredentials(ctx, tx, "")
 				return err
 			})
 		},

@@ -74,14 +74,15 @@ ORDER BY provider, provision, consumer, node, serial, newest DESC, version DESC`
 
 // adoptCredentials records the logins and per-node databases of the credentials that an earlier release has
 // issued, and reports whether there were any. It assumes that all were pushed. A migration would not
-// suffice, because a controller that is rolled back issues more.
-func adoptCredentials(ctx context.Context, tx pgx.Tx) (bool, error) {
+// suffice, because a controller that is rolled back issues more. Unless node is empty, only the credentials
+// of its consumers and providers are checked.
+func adoptCredentials(ctx context.Context, tx pgx.Tx, node string) (bool, error) {
 	type credential struct{ Consumer, Node, Provision, Provider, ProviderNode, Info, GrantInfo string }
 	rows, err := tx.Query(ctx, `
 SELECT consumer, node, provision, provider, provider_node, landing->>'info', request->>'info' FROM mesh.credentials c
-WHERE request IS NOT NULL AND NOT EXISTS (SELECT FROM mesh.logins l
+WHERE ($1::text = '' OR $1 IN (node, provider_node)) AND request IS NOT NULL AND NOT EXISTS (SELECT FROM mesh.logins l
   WHERE (c.consumer, c.node, c.provision, c.request) = (l.consumer, l.node, l.provision, l.request))
-ORDER BY consumer, node, provision`)
+ORDER BY consumer, node, provision`, node)
 	if err != nil {
 		return false, fmt.Errorf("list the credentials of earlier releases: %w", err)
 	}
