@@ -70,12 +70,12 @@ func composeAndStoreDeclaration(
 }
 
 // composeDeclaration generates a node's missing secrets and computes its declaration. It also returns the other
-// nodes that the new secrets affect.
+// nodes that the new secrets affect. The modules in asPushed do not get pending changes to their shared secrets.
 func composeDeclaration(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices,
-	sections extension.Section, mesh compose.Mesh, node string,
+	sections extension.Section, mesh compose.Mesh, node string, asPushed ...string,
 ) (out compose.Output, stale []string, err error) {
-	ensured, err := secretStore.Ensure(ctx, tx, mesh, node)
+	ensured, err := secretStore.EnsureAsPushed(ctx, tx, mesh, node, asPushed)
 	if err != nil {
 		return out, nil, err
 	}

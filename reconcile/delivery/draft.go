@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -74,7 +75,8 @@ func (d *Delivery) ComposeDraft(
 			assignments[i].Pinned, assignments[i].Settings, assignments[i].Bindings = &manifest, version.Settings, version.Bindings
 		}
 	}
-	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), node)
+	pinned := slices.Collect(maps.Keys(versions))
+	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), node, pinned...)
 	draft.Declaration, draft.Resolution, draft.Blocked, draft.Stale = out.Declaration, out.Resolution, out.Blocked, append(affected, stale...)
 	return draft, err
 }

@@ -28,6 +28,12 @@ type Kept struct {
 // Ensure returns all the encrypted secrets that the node's declaration needs. It generates any that are
 // missing or were encrypted to an old node key. It also deletes unused credentials.
 func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (Kept, error) {
+	return s.EnsureAsPushed(ctx, tx, mesh, node, nil)
+}
+
+// EnsureAsPushed is like [Secrets.Ensure], but gives the listed modules the values of their shared secrets that
+// were last pushed. A new replica then agrees with the running ones while a change is pending.
+func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string, modules []string) (Kept, error) {
 	recipient, err := lockNodeAndReadSealingKey(ctx, tx, node)
 	if err != nil {
 		return Kept{}, err
@@ -43,7 +49,7 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 	if err != nil {
 		return result, err
 	}
-	n := nodeSecrets{Secrets: s, tx: tx, recipient: recipient, stale: map[string]bool{}, usedCredentials: map[string]bool{}}
+	n := nodeSecrets{Secrets: s, tx: tx, recipient: recipient, asPushed: modules, stale: map[string]bool{}, usedCredentials: map[string]bool{}}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
 		manifest, _ := mesh.Manifest(placed.Assignment)
 		for _, name := range slices.Sorted(maps.Keys(manifest.Document.OwnSecrets)) {
@@ -76,6 +82,7 @@ type nodeSecrets struct {
 	*Secrets
 	tx              pgx.Tx
 	recipient       recipientNode
+	asPushed        []string        // see [Secrets.EnsureAsPushed]
 	stale           map[string]bool // nodes to recompose
 	usedCredentials map[string]bool // keyed by "module provision"
 	keyPairModules  []string
@@ -84,7 +91,7 @@ type nodeSecrets struct {
 
 func (n *nodeSecrets) ensureOwnSecret(ctx context.Context, module, name string, declared schema.OwnSecret) error {
 	if declared.Shared {
-		secret, err := n.ensureSharedSecret(ctx, n.tx, n.recipient, module, name, declared.Given)
+		secret, err := n.ensureSharedSecret(ctx, module, name, declared.Given)
 		if secret != nil {
 			n.shared = append(n.shared, *secret)
 		}

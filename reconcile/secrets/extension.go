@@ -129,7 +129,7 @@ SELECT c.node, c.consumer, c.provision, $2, c.made_at, c.landing->>'recipient' =
   c.provider || CASE c.provider_node WHEN '' THEN '' ELSE '@' || c.provider_node END
 FROM mesh.credentials c JOIN mesh.nodes n ON n.name = c.node
 UNION ALL
-SELECT '', module, name, origin, made_at, true, '' FROM mesh.shared_secrets
+SELECT '', module, name, origin, max(made_at), true, '' FROM mesh.shared_secrets GROUP BY module, name, origin
 ORDER BY 1, 2, 3`, compose.FoundationModule, OriginGenerated)
 	if err != nil {
 		return api.SecretListOut{}, fmt.Errorf("list module secrets: %w", err)

@@ -32,6 +32,8 @@ type mesh struct {
 	store  *secrets.Secrets
 	open   map[string]func(schema.Sealed) ([]byte, error)
 	pushed map[string]schema.Declaration
+
+	asPushed []string // modules that are composed without pending changes to their secrets
 }
 
 func newMesh(t *testing.T) *mesh {
@@ -141,7 +143,7 @@ func (m *mesh) compose(node string) (out compose.Output) {
 		if err != nil {
 			return err
 		}
-		kept, err := m.store.Ensure(m.t.Context(), tx, state, node)
+		kept, err := m.store.EnsureAsPushed(m.t.Context(), tx, state, node, m.asPushed)
 		if err != nil {
 			return err
 		}

@@ -16,9 +16,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// RecordPush records the logins in a declaration that is being pushed. From now on, the database of each
+// RecordPush records the secrets in a declaration that is being pushed. From now on, the database of each
 // grant may contain data, and each credential stays valid until the node applies a declaration without it.
 func RecordPush(ctx context.Context, tx pgx.Tx, d schema.Declaration) error {
+	if err := recordPushedSecrets(ctx, tx, d); err != nil {
+		return err
+	}
 	credentials, grants := sealedLogins(d)
 	var before []string
 	err := tx.QueryRow(ctx, `

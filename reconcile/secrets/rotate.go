@@ -27,9 +27,7 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 	if len(nodes) == 0 {
 		return out, &api.Error{Code: api.CodeNotFound, Message: in.Module + " is not assigned to any node", Remedy: "mesh secret ls"}
 	}
-	// Ensure generates the new value of a shared secret for the first node that needs it.
-	_, err = tx.Exec(ctx, `DELETE FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3)`, in.Module, in.Name, OriginGenerated)
-	if err != nil {
+	if err := s.rotateShared(ctx, tx, in.Module, in.Name); err != nil {
 		return out, fmt.Errorf("rotate secret %s of module %s: %w", in.Name, in.Module, err)
 	}
 	for _, in.Node = range slices.Sorted(maps.Keys(nodes)) {

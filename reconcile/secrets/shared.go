@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -19,7 +20,12 @@ func (k sharedKey) associatedData() []byte {
 	return []byte("shared " + k.module + " " + k.name + " " + k.origin)
 }
 
-// storeShared encrypts and stores a shared secret. Unless replace is set, an existing value wins.
+// pushedVersionSQL selects the most recently pushed version of the shared secret whose key is $1, $2 and $3.
+const pushedVersionSQL = `(SELECT version FROM mesh.shared_secret_copies
+  WHERE (module, name, origin) = ($1, $2, $3) AND pushed_at IS NOT NULL ORDER BY pushed_at DESC, version DESC LIMIT 1)`
+
+// storeShared encrypts and stores a version of a shared secret, and deletes those before the last pushed one.
+// Unless replace is set, an existing value wins.
 func (s *Secrets) storeShared(ctx context.Context, tx pgx.Tx, key sharedKey, value []byte, replace bool) error {
 	aead, err := s.newAEAD()
 	if err != nil {
@@ -27,8 +33,10 @@ func (s *Secrets) storeShared(ctx context.Context, tx pgx.Tx, key sharedKey, val
 	}
 	encrypted := aead.Seal(nil, nil, value, key.associatedData()) //nolint:gosec // this cipher makes its own nonce
 	_, err = tx.Exec(ctx, `
-INSERT INTO mesh.shared_secrets AS s (module, name, origin, value) VALUES ($1, $2, $3, $4)
-ON CONFLICT (module, name, origin) DO UPDATE SET value = excluded.value, version = s.version + 1, made_at = excluded.made_at WHERE $5`,
+WITH obsolete AS (DELETE FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3) AND version < `+pushedVersionSQL+`)
+INSERT INTO mesh.shared_secrets (module, name, origin, value, version)
+SELECT $1::text, $2::text, $3::text, $4::bytea, coalesce(max(version), 0) + 1 FROM mesh.shared_secrets
+WHERE (module, name, origin) = ($1, $2, $3) HAVING $5 OR count(*) = 0 ON CONFLICT DO NOTHING`,
 		key.module, key.name, key.origin, encrypted, replace)
 	if err != nil {
 		return fmt.Errorf("store shared secret %s of module %s: %w", key.name, key.module, err)
@@ -36,41 +44,72 @@ ON CONFLICT (module, name, origin) DO UPDATE SET value = excluded.value, version
 	return nil
 }
 
+// rotateShared generates a new version of a shared secret. It does nothing if there is no such secret.
+func (s *Secrets) rotateShared(ctx context.Context, tx pgx.Tx, module, name string) error {
+	found, err := tx.Exec(ctx, `SELECT FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3)`, module, name, OriginGenerated)
+	if err != nil || found.RowsAffected() == 0 {
+		return err
+	}
+	return s.storeShared(ctx, tx, sharedKey{module, name, OriginGenerated}, []byte(generateSecret()), true)
+}
+
+// recordPushedSecrets notes which versions of shared secrets a declaration contains.
+func recordPushedSecrets(ctx context.Context, tx pgx.Tx, d schema.Declaration) error {
+	var infos []string
+	for _, resource := range d.Resources {
+		for _, sealed := range resource.Secrets {
+			infos = append(infos, sealed.Info)
+		}
+		if resource.Sealed != nil {
+			infos = append(infos, resource.Sealed.Info)
+		}
+	}
+	if len(infos) == 0 {
+		return nil
+	}
+	_, err := tx.Exec(ctx, `UPDATE mesh.shared_secret_copies SET pushed_at = mesh.mesh_now() WHERE node = $1 AND sealed->>'info' = ANY($2)`,
+		d.Node, infos)
+	if err != nil {
+		return fmt.Errorf("record the shared secrets pushed to node %s: %w", d.Node, err)
+	}
+	return nil
+}
+
 // ensureSharedSecret returns the node's copy of a shared secret, or nil if an operator has yet to supply it.
-func (s *Secrets) ensureSharedSecret(
-	ctx context.Context, tx pgx.Tx, recipient recipientNode, module, name string, given bool,
-) (*compose.Secret, error) {
+func (n *nodeSecrets) ensureSharedSecret(ctx context.Context, module, name string, given bool) (*compose.Secret, error) {
 	key := sharedKey{module, name, OriginGenerated}
 	if given {
 		key.origin = OriginGiven
 	}
-	sealed, err := s.sealShared(ctx, tx, recipient, key)
+	sealed, err := n.sealShared(ctx, key)
 	if errors.Is(err, pgx.ErrNoRows) {
 		if given {
 			return nil, nil
 		}
-		if err = s.storeShared(ctx, tx, key, []byte(generateSecret()), false); err == nil {
-			sealed, err = s.sealShared(ctx, tx, recipient, key)
+		if err = n.storeShared(ctx, n.tx, key, []byte(generateSecret()), false); err == nil {
+			sealed, err = n.sealShared(ctx, key)
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("seal shared secret %s of module %s to node %s: %w", name, module, recipient.node, err)
+		return nil, fmt.Errorf("seal shared secret %s of module %s to node %s: %w", name, module, n.recipient.node, err)
 	}
 	return &compose.Secret{Module: module, Name: name, Given: given, Sealed: sealed}, nil
 }
 
 // sealShared returns the node's stored copy, and first replaces it if the value or the node's key has changed.
-func (s *Secrets) sealShared(ctx context.Context, tx pgx.Tx, recipient recipientNode, key sharedKey) (sealed schema.Sealed, err error) {
+func (n *nodeSecrets) sealShared(ctx context.Context, key sharedKey) (sealed schema.Sealed, err error) {
 	var encrypted []byte
 	var version int
-	err = tx.QueryRow(ctx, `
+	err = n.tx.QueryRow(ctx, `
 SELECT s.value, s.version, coalesce(c.sealed, '{}') FROM mesh.shared_secrets s
-LEFT JOIN mesh.shared_secret_copies c ON (c.node, c.module, c.name, c.origin, c.version) = ($1, s.module, s.name, s.origin, s.version)
-WHERE (s.module, s.name, s.origin) = ($2, $3, $4)`, recipient.node, key.module, key.name, key.origin).Scan(&encrypted, &version, &sealed)
-	if err != nil || sealed.Recipient == recipient.fingerprint {
+LEFT JOIN mesh.shared_secret_copies c ON (c.node, c.module, c.name, c.origin, c.version) = ($4, s.module, s.name, s.origin, s.version)
+WHERE (s.module, s.name, s.origin) = ($1, $2, $3)
+ORDER BY ($5 AND s.version = `+pushedVersionSQL+`) IS TRUE DESC, s.version DESC LIMIT 1`,
+		key.module, key.name, key.origin, n.recipient.node, slices.Contains(n.asPushed, key.module)).Scan(&encrypted, &version, &sealed)
+	if err != nil || sealed.Recipient == n.recipient.fingerprint {
 		return sealed, err
 	}
-	aead, err := s.newAEAD()
+	aead, err := n.newAEAD()
 	if err != nil {
 		return sealed, err
 	}
@@ -78,12 +117,12 @@ WHERE (s.module, s.name, s.origin) = ($2, $3, $4)`, recipient.node, key.module, 
 	if err != nil {
 		return sealed, errors.New("it is corrupted or was encrypted with a different key; rotate it or give it again")
 	}
-	if sealed, err = s.sealValue(recipient, key.module, "secret."+key.name, version, value); err != nil {
+	if sealed, err = n.sealValue(n.recipient, key.module, "secret."+key.name, version, value); err != nil {
 		return sealed, err
 	}
-	_, err = tx.Exec(ctx, `
+	_, err = n.tx.Exec(ctx, `
 INSERT INTO mesh.shared_secret_copies (node, module, name, origin, version, sealed) VALUES ($1, $2, $3, $4, $5, $6)
-ON CONFLICT (node, module, name, origin) DO UPDATE SET version = excluded.version, sealed = excluded.sealed`,
-		recipient.node, key.module, key.name, key.origin, version, sealed)
+ON CONFLICT (node, module, name, origin, version) DO UPDATE SET sealed = excluded.sealed`,
+		n.recipient.node, key.module, key.name, key.origin, version, sealed)
 	return sealed, err
 }

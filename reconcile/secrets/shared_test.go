@@ -67,12 +67,32 @@ func TestGivenSharedSecretReachesLaterNodes(t *testing.T) {
 		m.wantSecret("n2", value)
 	}
 	var stored []byte
-	m.check(m.Context().Store.QueryRow(t.Context(), `SELECT value FROM mesh.shared_secrets`).Scan(&stored))
+	m.check(m.Context().Store.QueryRow(t.Context(), `SELECT value FROM mesh.shared_secrets WHERE version = 2`).Scan(&stored))
 	if bytes.Contains(stored, []byte("second")) {
 		t.Error("the secret is stored as plaintext")
 	}
 	m.inTx(func(tx pgx.Tx) error { return secrets.DeleteModule(t.Context(), tx, "shop") })
 	if got := call(m, api.SecretList, api.None{}).Secrets; len(got) > 0 {
 		t.Errorf("secrets after deleting the module = %+v, want none", got)
+	}
+}
+
+func TestNewReplicaGetsThePushedSharedSecret(t *testing.T) {
+	m := newMesh(t)
+	m.buildWithSecret(schema.OwnSecret{Shared: true})
+	m.assign("shop", "n1")
+	for _, node := range []string{"n2", "n3"} {
+		m.asPushed = nil
+		m.deployAll()
+		running := m.secretOn("n1")
+		for range 2 {
+			call(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "key"})
+		}
+		m.assign("shop", node)
+		m.asPushed = []string{"shop"}
+		m.wantSecret(node, running)
+	}
+	if got := call(m, api.SecretList, api.None{}).Secrets; len(got) != 1 {
+		t.Errorf("secrets = %+v, want one", got)
 	}
 }

@@ -1,12 +1,13 @@
--- Own secrets that have one value on all nodes, encrypted under the controller's key.
+-- Own secrets that have one value on all nodes, encrypted under the controller's key. A replaced version stays
+-- for new replicas until its successor has been pushed.
 CREATE TABLE mesh.shared_secrets (
   module text NOT NULL,
   name text NOT NULL,
   origin text NOT NULL CHECK (origin IN ('generated', 'given')),
   value bytea NOT NULL,
-  version int NOT NULL DEFAULT 1,
+  version int NOT NULL,
   made_at timestamptz NOT NULL DEFAULT mesh_now(),
-  PRIMARY KEY (module, name, origin)
+  PRIMARY KEY (module, name, origin, version)
 );
 
 -- Each node's sealed copy. Sealing is randomised, so a copy is stored to keep the declaration's hash stable.
@@ -17,6 +18,7 @@ CREATE TABLE mesh.shared_secret_copies (
   origin text NOT NULL,
   version int NOT NULL,
   sealed jsonb NOT NULL,
-  PRIMARY KEY (node, module, name, origin),
-  FOREIGN KEY (module, name, origin) REFERENCES mesh.shared_secrets ON DELETE CASCADE
+  pushed_at timestamptz, -- when it was last part of a pushed declaration
+  PRIMARY KEY (node, module, name, origin, version),
+  FOREIGN KEY (module, name, origin, version) REFERENCES mesh.shared_secrets ON DELETE CASCADE
 );
