@@ -294,7 +294,7 @@ package schema
 	timeout?: #Count
 	// Containers only: a path that the host requests with GET from the container's own address.
 	path?: =~"^(/|[$][{])" @expect("an HTTP path such as /up")
-	// The container port for `path`. Default: the first published port, or else the lowest exposed one.
+	// The container port for `path`. Default: the first route's port, the first published port, or else the lowest exposed one.
 	port?: #PortNumber
 	// Containers only: ignore the image's `HEALTHCHECK`.
 	disable?: bool

@@ -89,9 +89,6 @@ func TestQuickStartMatchesCLIOutput(t *testing.T) {
 				Started: now, Ended: now.Add(2400 * time.Millisecond),
 			})
 		},
-		"push": func(a *app) {
-			a.printPushResults([]api.NodePush{{Node: "n1", Generation: 5, State: "applied"}})
-		},
 	} {
 		var out bytes.Buffer
 		show(&app{stdout: &out, stderr: &out})

@@ -50,7 +50,7 @@ func (s shop) releaseWithFault(step int, inject func(*lab.Machine)) {
 		s.waitFor("the controller responds", func() bool { _, err := s.tryRun(s.m1, "mesh", "node", "ls"); return err == nil })
 		follow("the release ends", func() bool { return release.Done() })
 	})
-	s.Logf("killed at %q: %s %s", release.Steps[step], release.State, release.Message)
+	s.Logf("killed at %q: %s", release.Steps[step], release.State)
 	if release.State == api.ReleaseSucceeded {
 		s.assertServes(next)
 		return
