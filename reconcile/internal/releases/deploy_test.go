@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -198,7 +199,7 @@ type operator struct {
 }
 
 func (o operator) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	out, err := o.Host.Invoke(ctx, extension.Caller{Name: o.name}, path, body)
+	out, err := o.Host.Invoke(ctx, extension.Caller{Name: o.name}, strings.TrimPrefix(path, "/api/mesh/"), body)
 	if err != nil {
 		return nil, err
 	}
