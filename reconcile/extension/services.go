@@ -34,7 +34,8 @@ type Ports struct {
 	Secrets Secrets
 	// PKI issues join tokens.
 	PKI PKI
-	// Workflows runs releases; see [api.WorkflowRelease].
+	// Workflows runs releases; see [api.WorkflowRelease]. One plugin may implement it too. The plugin then gets all
+	// other workflows, and every Abort; [api.ReleaseCancel] still cancels a release.
 	Workflows Workflows
 	// Usage is reserved for recording tenants' resource usage. No built-in extension provides or calls it.
 	Usage Usage
@@ -213,6 +214,10 @@ func (r *registration) registerProvidedServices(e Extension) {
 			continue
 		}
 		port := provided.Type().Field(i).Name
+		if builtIn, ok := r.ports.Workflows.(selectiveWorkflows); ok && port == "Workflows" {
+			r.providers[port], r.ports.Workflows = e.Name, sharedWorkflows{Workflows: e.Gives.Workflows, builtIn: builtIn}
+			continue
+		}
 		if owner, ok := r.providers[port]; ok {
 			r.addProblem("extensions %s and %s both implement the service Ports.%s", owner, e.Name, port)
 			continue

@@ -58,6 +58,15 @@ func Extension(d *delivery.Delivery) extension.Extension {
 	}
 }
 
+// AcceptsInput identifies the workflows of this extension, so that a plugin can implement [extension.Workflows] too.
+func (s *service) AcceptsInput(input any) bool {
+	switch input.(type) {
+	case delivery.Push, api.ReleaseWorkflow:
+		return true
+	}
+	return false
+}
+
 // Start implements [extension.Workflows].
 func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) (string, error) {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
