@@ -118,12 +118,13 @@ func TestDeployBuildsUnpolledCommitAndPrintsFailedJobLog(t *testing.T) {
 			shop.State, shop.Reasons = "behind", []api.Reason{{Message: "source changed"}}
 			return http.StatusOK, api.None{}
 		},
-		api.ModuleBehind.Path():   always(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}}),
-		api.ModuleGraph.Path():    always(api.GraphOut{}),
-		api.BuildRequest.Path():   always(api.BuildRequestOut{Builds: builds, Consumers: 1}),
-		api.BuildWatch.Path():     always(api.BuildWatchOut{Builds: builds}),
-		api.ReleasePreview.Path(): always(api.ReleasePlan{Module: "shop", Steps: steps}),
-		api.ReleaseStart.Path():   always(api.Release{ID: 7, Module: "shop", State: api.ReleaseQueued}),
+		api.ModuleBehind.Path():    always(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}}),
+		api.ModuleGraph.Path():     always(api.GraphOut{}),
+		api.EnvironmentList.Path(): always(api.None{}),
+		api.BuildRequest.Path():    always(api.BuildRequestOut{Builds: builds, Consumers: 1}),
+		api.BuildWatch.Path():      always(api.BuildWatchOut{Builds: builds}),
+		api.ReleasePreview.Path():  always(api.ReleasePlan{Module: "shop", Steps: steps}),
+		api.ReleaseStart.Path():    always(api.Release{ID: 7, Module: "shop", State: api.ReleaseQueued}),
 		api.ReleaseWatch.Path(): func(call int) (int, any) {
 			if call == 1 {
 				return 0, nil // the controller restarts
