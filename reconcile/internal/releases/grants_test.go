@@ -33,6 +33,8 @@ func TestRefusedGrantFailsOnlyItsConsumer(t *testing.T) {
 
 	l.refuseGrant(l.seen["n4"], "shop") // a grant that the next release does not send
 	l.build("shop", "2")
-	l.runUntil(l.deploy("shop"), -1)
+	id := l.deploy("shop")
+	l.refuseGrant(l.runUntil(id, 0).Steps[0].Generation, "shop")
+	l.finish(id, api.ReleaseRolledBack)
 	l.wantVersions("shop", "n1=1 n2=1 n3=1")
 }
