@@ -82,8 +82,8 @@ type MeshPlacement struct {
 	Bindings     map[string]string `json:"bindings,omitempty"`
 	At           string            `json:"at,omitempty"` // manifest digest to pin the module to; empty follows the newest
 	Heal         bool              `json:"heal,omitzero"`
-	// Overrides is keyed by node.
-	Overrides map[string]MeshOverride `json:"overrides,omitempty"`
+	// Overrides is keyed by node. If it is nil, replicas may keep their differences; an empty map removes them.
+	Overrides map[string]MeshOverride `json:"overrides,omitzero"`
 }
 
 // MeshDevice is a placement's request for devices of one class, such as GPUs.

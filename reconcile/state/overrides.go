@@ -17,7 +17,15 @@ func configsOf(p api.PlaceIn) replicaConfigs {
 	for node, a := range p.PerNode {
 		configs[node] = schema.MeshOverride{Settings: a.Settings, Bindings: a.Bindings, At: explicitPin(a)}
 	}
-	return configs
+	return configs.orNil()
+}
+
+// orNil keeps an empty map out of exports and plans.
+func (r replicaConfigs) orNil() replicaConfigs {
+	if len(r) == 0 {
+		return nil
+	}
+	return r
 }
 
 func baseOf(p schema.MeshPlacement) schema.MeshOverride {
@@ -30,8 +38,9 @@ func sameConfig(a, b schema.MeshOverride) bool {
 
 // describe returns p with the given base, and an override for each replica that differs from it.
 func (r replicaConfigs) describe(p schema.MeshPlacement, base schema.MeshOverride) schema.MeshPlacement {
-	p.Settings, p.Bindings, p.At, p.Overrides = base.Settings, base.Bindings, base.At, maps.Clone(r)
-	maps.DeleteFunc(p.Overrides, func(_ string, config schema.MeshOverride) bool { return sameConfig(config, base) })
+	differing := maps.Clone(r)
+	maps.DeleteFunc(differing, func(_ string, config schema.MeshOverride) bool { return sameConfig(config, base) })
+	p.Settings, p.Bindings, p.At, p.Overrides = base.Settings, base.Bindings, base.At, differing.orNil()
 	return p
 }
 
@@ -62,4 +71,13 @@ func (r replicaConfigs) align(current, wanted schema.MeshPlacement) (before, aft
 		current = r.describe(current, baseOf(wanted))
 	}
 	return current, planned.describe(wanted, baseOf(wanted))
+}
+
+// withImpliedOverrides retains the differences between replicas if p omits "overrides" and describes the oldest
+// replica. The first release exported placements that way, and applying such a file must change nothing.
+func (s snapshot) withImpliedOverrides(p schema.MeshPlacement) schema.MeshPlacement {
+	if p.Overrides != nil || !sameConfig(s.oldest[p.Name()], baseOf(p)) {
+		return p
+	}
+	return s.replicas[p.Name()].describe(p, baseOf(p))
 }

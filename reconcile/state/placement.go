@@ -68,7 +68,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		if !p.To.IsZero() && !p.To.After(current.readAt) {
 			continue // treat an expired placement as absent
 		}
-		p = toMeshPlacement(toPlaceRequest(p)) // round CPUs to millicores, as they are stored
+		p = toMeshPlacement(toPlaceRequest(current.withImpliedOverrides(p))) // round CPUs to millicores, as they are stored
 		before, known := existing[p.Name()]
 		delete(existing, p.Name())
 		if !p.From.After(current.readAt) || known && before.From.IsZero() { // a placement's start time is not stored once it has started, so do not compare it

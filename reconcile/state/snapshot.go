@@ -23,7 +23,8 @@ type snapshot struct {
 	nodes        []inventory.NodeRow
 	assignments  []api.Assignment // includes automatic assignments
 	placements   []schema.MeshPlacement
-	replicas     map[string]replicaConfigs // by placement name
+	replicas     map[string]replicaConfigs      // by placement name
+	oldest       map[string]schema.MeshOverride // the configuration of each placement's oldest replica
 	suspended    []string
 	stopped      []string
 	transient    []string // modules of previews and of removed environments
@@ -47,7 +48,7 @@ func lockAssignmentsAndNodes(ctx context.Context, tx pgx.Tx) error {
 }
 
 func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx) (snapshot, error) {
-	current := snapshot{readAt: c.Clock.Now(), replicas: map[string]replicaConfigs{}}
+	current := snapshot{readAt: c.Clock.Now(), replicas: map[string]replicaConfigs{}, oldest: map[string]schema.MeshOverride{}}
 	var err error
 	if current.repositories, err = builds.Repositories(ctx, tx); err != nil {
 		return current, err
@@ -73,6 +74,7 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx)
 	}
 	for _, p := range placements {
 		entry, configs := toMeshPlacement(p), configsOf(p)
+		current.oldest[entry.Name()] = baseOf(entry)
 		current.placements, current.replicas[entry.Name()] = append(current.placements, configs.export(entry)), configs
 	}
 	err = cmp.Or(
