@@ -28,12 +28,6 @@ func BenchmarkIngress(b *testing.B) {
 	for _, w := range []workload{{name: "HTTP1-GET"}, post, {name: "HTTP2-GET", http2: true}, {name: "NewConnections", reconnect: true}} {
 		b.Run(w.name, func(b *testing.B) { compare(b, site, w, proxies) })
 	}
-	b.Run("PeakMemory", func(b *testing.B) {
-		for _, p := range proxies {
-			b.ReportMetric(float64(testenv.ProcessCost(b, p.pid).Memory)/1e6, "MB-"+p.name)
-		}
-		b.ReportMetric(0, "ns/op")
-	})
 	front := site.startMesh(b, "forwarded", mesh)
 	b.Run("ThroughPeer", func(b *testing.B) { compare(b, site, post, []*proxy{front, mesh}) })
 }
@@ -57,6 +51,7 @@ func compare(b *testing.B, site *site, w workload, proxies []*proxy) {
 	for i, p := range proxies {
 		b.ReportMetric(percentile(rates[i], 50), "req/s-"+p.name)
 		b.ReportMetric(percentile(p99s[i], 50), "p99-ms-"+p.name)
+		b.ReportMetric(float64(testenv.ProcessCost(b, p.pid).Memory)/1e6, "peak-MB-"+p.name) // since it started
 		if i > 0 {
 			b.ReportMetric(medianRatio(rates[0], rates[i]), "req/s-of-"+p.name)
 			b.ReportMetric(medianRatio(p99s[0], p99s[i]), "p99-of-"+p.name)

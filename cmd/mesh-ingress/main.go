@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"syscall"
@@ -82,10 +83,7 @@ func run(ctx context.Context, o options) (err error) {
 	if o.accessLog {
 		o.AccessLog = os.Stdout
 	}
-	// The heap is so small that the collector would run every few hundred requests. Untouched pages raise its target by a
-	// fixed amount, whereas GOGC would multiply the memory of every connection.
-	ballast := make([]byte, 4<<20)
-	defer runtime.KeepAlive(ballast)
+	defer runtime.KeepAlive(tuneCollector())
 	server, err := ingress.Start(ctx, o.Config)
 	if err != nil {
 		return err
@@ -94,6 +92,13 @@ func run(ctx context.Context, o options) (err error) {
 	o.Log.Info("ingress is draining its connections")
 	server.Shutdown()
 	return nil
+}
+
+// tuneCollector lets the heap grow by 6 MiB plus half its size between collections. With Go's default, a small heap is
+// collected every few hundred requests, and a large one doubles. The ballast is never touched, so it uses no memory.
+func tuneCollector() (ballast []byte) {
+	debug.SetGCPercent(50)
+	return make([]byte, 12<<20)
 }
 
 func parseNetworks(list string) ([]netip.Prefix, error) {
