@@ -173,8 +173,7 @@ func (p *prober) probeURL(ctx context.Context, health schema.Health) error {
 	return nil
 }
 
-// probeContainerHTTPPath sends an HTTP GET for health.Path to the container's IP address. It does not follow
-// redirects, because they usually point to the application's public address.
+// probeContainerHTTPPath checks health.Path at the container's IP address.
 func (p *prober) probeContainerHTTPPath(ctx context.Context, health *healthCheck, container string) error {
 	c, err := p.engine.Inspect(ctx, container)
 	switch {
@@ -185,15 +184,26 @@ func (p *prober) probeContainerHTTPPath(ctx context.Context, health *healthCheck
 	case c.Address == "":
 		return errors.New(`health check: the container has no network address; use "exec" instead of "path"`)
 	}
+	return p.probePath(ctx, health, c.Address)
+}
+
+// probePath sends an HTTP GET for health.Path. It does not follow redirects, because they usually point to the
+// application's public address.
+func (p *prober) probePath(ctx context.Context, health *healthCheck, address string) error {
 	port := strconv.Itoa(health.Port)
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(c.Address, port)+health.Path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(address, port)+health.Path, nil)
 	if err != nil {
 		return fmt.Errorf("health check: build HTTP request: %w", err)
 	}
-	request.Host = "localhost:" + port // web frameworks that validate the Host header accept localhost
+	request.Host = "localhost:" + port // more often an allowed host name than the IP address
 	transport := p.httpClient.Transport
-	if slices.ContainsFunc(health.routes, func(r schema.Route) bool { return r.Port == health.Port && r.Protocol == schema.ProtocolH2C }) {
-		transport = p.h2c
+	if i := slices.IndexFunc(health.routes, func(r schema.Route) bool { return r.Port == health.Port }); i >= 0 {
+		// Imitate the ingress. An application may reject other host names, or redirect to HTTPS however broken it is.
+		request.Host = health.routes[i].Host
+		request.Header.Set("X-Forwarded-Proto", "https")
+		if health.routes[i].Protocol == schema.ProtocolH2C {
+			transport = p.h2c
+		}
 	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
@@ -203,5 +213,9 @@ func (p *prober) probeContainerHTTPPath(ctx context.Context, health *healthCheck
 	if slices.Contains(health.Status, response.StatusCode) || len(health.Status) == 0 && response.StatusCode < http.StatusBadRequest {
 		return nil
 	}
-	return fmt.Errorf("health check: GET %s on port %s returned %s", health.Path, port, response.Status)
+	err = fmt.Errorf("health check: GET %s on port %s returned %s", health.Path, port, response.Status)
+	if response.StatusCode == http.StatusBadRequest || response.StatusCode == http.StatusForbidden {
+		return fmt.Errorf("%w; check that the application allows the host name %s", err, request.Host)
+	}
+	return err
 }

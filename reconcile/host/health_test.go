@@ -1,11 +1,15 @@
 package host
 
 import (
+	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -82,5 +86,57 @@ func TestHTTPProbeStatusCodes(t *testing.T) {
 		if err := newProber(nil).runCheck(t.Context(), &healthCheck{Health: check}, ""); (err == nil) != c.healthy {
 			t.Errorf("status %s, accepting %v: probe = %v, want healthy = %t", c.code, c.status, err, c.healthy)
 		}
+	}
+}
+
+// startStrictApp starts a server that validates the host name like Django and enforces HTTPS like Rails. It returns a
+// function that checks a path of that server, given the host name of its route.
+func startStrictApp(t *testing.T) func(ctx context.Context, host, path string) error {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Host != "shop.test":
+			w.WriteHeader(http.StatusBadRequest)
+		case r.Header.Get("X-Forwarded-Proto") != "https":
+			w.WriteHeader(http.StatusMovedPermanently)
+		case r.URL.Path == "/broken":
+			w.WriteHeader(http.StatusInternalServerError)
+		case r.URL.Path == "/busy":
+			<-r.Context().Done()
+		}
+	}))
+	t.Cleanup(server.Close)
+	port := server.Listener.Addr().(*net.TCPAddr).Port
+	return func(ctx context.Context, host, path string) error {
+		routes := []schema.Route{{Host: "www.shop.test", Redirect: "https://shop.test"}, {Host: host, Port: port}}
+		return newProber(nil).probePath(ctx, &healthCheck{Health: schema.Health{Path: path, Port: port}, routes: routes}, "127.0.0.1")
+	}
+}
+
+func TestPathProbeImitatesTheIngress(t *testing.T) {
+	t.Parallel()
+	probe := startStrictApp(t)
+	for _, c := range []struct{ host, path, want string }{
+		{"shop.test", "/up", "<nil>"},
+		{"shop.test", "/broken", "returned 500"},
+		{"staging.shop.test", "/up", "allows the host name staging.shop.test"},
+	} {
+		if got := fmt.Sprint(probe(t.Context(), c.host, c.path)); !strings.Contains(got, c.want) {
+			t.Errorf("%s%s: probe = %s, want %s", c.host, c.path, got, c.want)
+		}
+	}
+}
+
+func TestRequestsWaitForBusyButNotBrokenContainer(t *testing.T) {
+	t.Parallel()
+	probe := startStrictApp(t)
+	var process processHealth
+	process.record(nil)
+	if process.record(probe(t.Context(), "shop.test", "/broken")); process.worthWaitingFor() {
+		t.Errorf("requests wait after %v, want them refused", process.err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if process.record(probe(ctx, "shop.test", "/busy")); !process.worthWaitingFor() {
+		t.Errorf("requests are refused after %v, want them to wait", process.err)
 	}
 }

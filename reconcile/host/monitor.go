@@ -94,6 +94,12 @@ func (p *processHealth) starting(check *healthCheck) bool {
 	return !p.passed && time.Since(p.started) < check.startupTimeout()
 }
 
+// worthWaitingFor reports whether an unavailable container is starting, or is too busy to answer its check, as a server
+// with one worker is during a long request.
+func (p *processHealth) worthWaitingFor() bool {
+	return !p.passed || errors.Is(p.err, context.DeadlineExceeded)
+}
+
 // needsRestart reports whether "restart-after" is reached. The quicker checks after a failure do not bring that forward.
 func (p *processHealth) needsRestart(check *healthCheck) bool {
 	return check.RestartAfter > 0 && p.failures >= check.RestartAfter && !p.starting(check) &&
@@ -179,8 +185,8 @@ func (m *containerMonitor) runCheck(ctx context.Context, c engine.Container, che
 	}
 }
 
-// updateBackend gives the backend the container's address if it is available. While the container restarts, the
-// ingress holds requests, for at most one startup timeout.
+// updateBackend gives the backend the container's address if it is available. While the container restarts or is busy,
+// the ingress holds requests, for at most one startup timeout.
 func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Backend, c engine.Container, check *healthCheck) {
 	if stored.Container == "" { // the resource has no routes, or a reconcile pass is replacing its container
 		return
@@ -190,7 +196,7 @@ func (m *containerMonitor) updateBackend(ctx context.Context, stored control.Bac
 		b.Address, b.PID, m.downSince = c.Address, c.PID, time.Time{}
 	} else {
 		m.downSince = cmp.Or(m.downSince, time.Now())
-		b.Held = !m.process.passed && time.Since(m.downSince) < check.startupTimeout()
+		b.Held = m.process.worthWaitingFor() && time.Since(m.downSince) < check.startupTimeout()
 	}
 	if b.Address == stored.Address && b.PID == stored.PID && b.Held == stored.Held && stored.Running() {
 		return
