@@ -16,6 +16,7 @@ var (
 	// errNoReplica marks the failures after which a request can safely go to another replica.
 	errNoReplica = errors.New("no healthy replica")
 	errHeld      = fmt.Errorf("%w: the container is being replaced", errNoReplica)
+	errCrashed   = fmt.Errorf("%w: the container on another node accepts no connection", errNoReplica)
 	errQueueFull = fmt.Errorf("%w: %d requests are already waiting", errNoReplica, maxWaiting)
 )
 
@@ -24,15 +25,18 @@ type failover struct{}
 
 func (failover) RoundTrip(out *http.Request) (*http.Response, error) {
 	x := exchangeOf(out)
+	var waitingSince time.Time // not x.start: a long poll can be minutes old when its replica stops
 	for misses := 0; ; {
 		response, err := x.tryReplicas(out)
 		if !errors.Is(err, errNoReplica) {
 			return response, err
 		}
-		if !errors.Is(err, errHeld) && !x.expectsRepair() && !x.outdated() {
+		waitingSince = cmp.Or(waitingSince, time.Now())
+		waited := time.Since(waitingSince)
+		if !errors.Is(err, errHeld) && !x.expectsRepair(err, waited) && !x.outdated() {
 			misses++
 		}
-		if misses == minRounds || time.Since(x.start) > x.server.config.timeouts.hold {
+		if misses == minRounds || waited > x.server.config.timeouts.hold {
 			return nil, err
 		}
 		if err := x.awaitNextRound(out.Context()); err != nil {
@@ -41,30 +45,31 @@ func (failover) RoundTrip(out *http.Request) (*http.Response, error) {
 	}
 }
 
-// expectsRepair reports whether a local replica that should have accepted the request may be about to restart.
-func (x *exchange) expectsRepair() bool {
-	return time.Since(x.start) < x.server.config.timeouts.crash &&
-		slices.ContainsFunc(x.route.local, func(r replica) bool { return r.Address != "" })
+// expectsRepair reports whether a replica that should have accepted the request may be about to restart.
+func (x *exchange) expectsRepair(refusal error, waited time.Duration) bool {
+	return waited < x.server.config.timeouts.crash &&
+		(errors.Is(refusal, errCrashed) || slices.ContainsFunc(x.route.local, func(r replica) bool { return r.Address != "" }))
 }
 
 func (x *exchange) outdated() bool { return x.snapshot != x.server.inputs.current.Load() }
 
-// tryReplicas tries the local replicas, then the peers. If none accepts, it returns errHeld or else the first refusal.
+// tryReplicas tries the local replicas, then the peers, until one accepts or the inputs change. If all refuse, it returns
+// errHeld, or else errCrashed, or else the first refusal.
 func (x *exchange) tryReplicas(out *http.Request) (*http.Response, error) {
 	var refusal error
-	refused := func(err error) bool {
-		if errors.Is(err, errHeld) || refusal == nil {
+	tryNext := func(err error) bool {
+		if refusal == nil || errors.Is(err, errHeld) || errors.Is(err, errCrashed) && !errors.Is(refusal, errHeld) {
 			refusal = err
 		}
-		return errors.Is(err, errNoReplica)
+		return errors.Is(err, errNoReplica) && !x.outdated()
 	}
 	for _, replica := range x.route.local {
-		if response, err := x.tryLocal(out, replica); !refused(err) {
+		if response, err := x.tryLocal(out, replica); !tryNext(err) {
 			return response, err
 		}
 	}
 	for _, peer := range x.snapshot.peers.candidates(x.route.nodes) {
-		if response, err := x.tryPeer(out, peer); !refused(err) {
+		if response, err := x.tryPeer(out, peer); !tryNext(err) {
 			return response, err
 		}
 	}

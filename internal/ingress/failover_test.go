@@ -30,6 +30,35 @@ func TestHeldRequestReachesTheNextBackend(t *testing.T) {
 	})
 }
 
+func TestRequestWaitsForACrashedReplica(t *testing.T) {
+	eachPath(t, func(t *testing.T, front, back *node) {
+		back.deploy(reply("crashed "))()
+		response := make(chan string)
+		go func() { response <- post(front.client(true), "order") }()
+		eventually(t, "a waiting request", func() bool { return front.server.waiting.Load() == 1 })
+		time.Sleep(minRounds * retryInterval) // a request that expects no repair has failed by now
+		back.deploy(reply("restarted "))
+		expect(t, "response", <-response, "200 restarted order")
+	}, func(c *Config) { c.timeouts.crash = time.Minute })
+}
+
+// The other node may be the next to be replaced, and the request can be repeated only once.
+func TestInterruptedLongPollMovesToTheLocalSuccessor(t *testing.T) {
+	const hold = 500 * time.Millisecond
+	nodes := startMesh(t, 2, func(c *Config) { c.timeouts.hold, c.timeouts.drain = hold, hold })
+	nodes[1].deploy(reply("other node"))
+	arrived, response := make(chan struct{}), make(chan string)
+	kill := nodes[0].deploy(func(_ http.ResponseWriter, r *http.Request) {
+		close(arrived)
+		<-r.Context().Done()
+	})
+	go func() { response <- send(nodes[0].dial(true), "GET /", shop) }()
+	<-arrived
+	nodes[0].deploy(reply("successor")) // returns when the request is older than the hold timeout
+	kill()
+	expect(t, "response", <-response, "200 successor")
+}
+
 func TestHoldAndDrainTimeOut(t *testing.T) {
 	n := startMesh(t, 1, func(c *Config) { c.timeouts.hold, c.timeouts.drain = time.Millisecond, time.Millisecond })[0]
 	arrived := make(chan struct{})

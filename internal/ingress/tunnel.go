@@ -23,6 +23,7 @@ const (
 	headerH2C       = "Mesh-H2c"
 	headerStripPath = "Mesh-Strip-Path"
 	statusHeld      = http.StatusLocked
+	statusCrashed   = http.StatusBadGateway
 )
 
 var errPeerRestarting = errors.New("the ingress is restarting")
@@ -62,8 +63,11 @@ func (ps *peers) openTunnel(ctx context.Context, p *peer, r *route, upgrade bool
 	if response.StatusCode != http.StatusOK {
 		cancel()
 		response.Body.Close()
-		if response.StatusCode == statusHeld {
+		switch response.StatusCode {
+		case statusHeld:
 			return nil, errHeld
+		case statusCrashed:
+			return nil, errCrashed
 		}
 		return nil, errNoReplica
 	}
@@ -115,10 +119,13 @@ func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
 	}
 	status := http.StatusServiceUnavailable
 	for _, replica := range route.local {
-		if replica.Held {
+		switch {
+		case replica.Held:
 			status = statusHeld
-		} else if s.tunnelTo(replica, w, r, query.Get("upgrade") == "true") {
+		case s.tunnelTo(replica, w, r, query.Get("upgrade") == "true"):
 			return
+		case replica.Address != "" && status != statusHeld:
+			status = statusCrashed
 		}
 	}
 	w.WriteHeader(status)
