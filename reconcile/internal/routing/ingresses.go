@@ -109,7 +109,7 @@ func forgetSentTables(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ ex
 }
 
 // isAwaited reports whether an ingress is out of date and can be expected to catch up.
-func (s *meshState) isAwaited(i ingress) bool { return i.reachable && !s.isCurrent(i) }
+func (s *meshState) isAwaited(i ingress) bool { return i.reachable && !s.isCurrent(i) && !s.isStuck(i) }
 
 func (s *meshState) ingressNodes(match func(ingress) bool) []string {
 	nodes := []string{}

@@ -64,8 +64,7 @@ func (s *meshState) needsOrder(host string) bool {
 
 // hostsToOrder lists the hosts whose order can start now. The CA may call any ingress, so all must know the account.
 func (s *meshState) hostsToOrder() []string {
-	updating := func(i ingress) bool { return s.isAwaited(i) && !s.isStuck(i) }
-	if s.account.thumbprint == "" || len(s.ingresses) == 0 || slices.ContainsFunc(s.ingresses, updating) {
+	if s.account.thumbprint == "" || len(s.ingresses) == 0 || slices.ContainsFunc(s.ingresses, s.isAwaited) {
 		return nil
 	}
 	return slices.DeleteFunc(s.hosts(), func(host string) bool {

@@ -61,6 +61,9 @@ func (s *meshState) readiness(module string) Readiness {
 	for _, node := range s.ingressNodes(func(i ingress) bool { return !i.reachable && !s.isCurrent(i) }) {
 		r.Warnings = append(r.Warnings, "the ingress on "+node+" is unreachable; it gets the current routes when it returns")
 	}
+	for _, node := range s.ingressNodes(func(i ingress) bool { return i.reachable && s.isStuck(i) }) {
+		r.Warnings = append(r.Warnings, "the ingress on "+node+" has outdated routes; see mesh doctor")
+	}
 	r.Warnings = slices.Compact(r.Warnings)
 	return r
 }
