@@ -14,7 +14,7 @@ func TestSoakReplicatedApplication(t *testing.T) {
 	s.runMesh("build", "worker")
 	s.runMesh("place", "worker", "--replicas", "1", "--exclude", "m3", "--share", "postgresql=shop")
 	s.runMesh("deploy", "worker", "-y")
-	t.Cleanup(func() { s.runMesh("scale", "worker", "0", "-y") })
+	t.Cleanup(func() { s.remove("worker") })
 
 	s.run(t, "shared database and secret", shop.testSharedState)
 	s.run(t, "releases with three replicas", shop.testReleases)

@@ -50,9 +50,14 @@ func deployShop(t testing.TB, replicas string) shop {
 	s.runMesh("assign", "postgres", "--node", "m2")
 	s.runMesh("repo", "add", s.url)
 	t.Log(s.runMesh("deploy", "shop", "--replicas", replicas, "-y"))
-	t.Cleanup(func() { s.runMesh("scale", "shop", "0", "-y") })
+	t.Cleanup(func() { s.remove("shop") })
 	s.roots.AppendCertsFromPEM([]byte(s.runMesh("cert", "ca")))
 	return s
+}
+
+func (s shop) remove(module string) {
+	s.runMesh("place", module, "--replicas", "0")
+	s.runMesh("push", "--behind", "-y")
 }
 
 // run runs a subtest.
