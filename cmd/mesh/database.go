@@ -41,8 +41,8 @@ func (a *app) databaseUseCommand() *cobra.Command {
 	in := api.DatabaseUseIn{}
 	command := &cobra.Command{
 		Use:   "use MODULE [NAME] [--provider MODULE@NODE] [--empty]",
-		Short: "Choose the database for all replicas of a module",
-		Long: "Choose the database for all replicas of a module; they switch at the next deploy or push. No data is\n" +
+		Short: "Set the database for all replicas of a module",
+		Long: "Set the database for all replicas of a module; they switch at the next deploy or push. No data is\n" +
 			"copied or deleted. If the database does not exist, that deploy fails, unless you pass --empty.",
 		Example: "  mesh database use shop shop_n1\n  mesh database use shop --provider postgres@n2 --empty",
 		Args:    cobra.RangeArgs(1, 2),

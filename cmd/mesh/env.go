@@ -34,7 +34,7 @@ func (a *app) envCommand() *cobra.Command {
 func (a *app) envAllowCommand(allow bool) *cobra.Command {
 	verb, short := "deny", "Revoke an environment's permissions; modules that already use them keep running"
 	if allow {
-		verb, short = "allow", "Let an environment use features that can give its branch's authors root on a node"
+		verb, short = "allow", "Allow an environment to use features that can give its branch's authors root on a node"
 	}
 	var in api.EnvironmentAllowIn
 	command := &cobra.Command{
