@@ -63,9 +63,48 @@ func (m Mesh) CheckRouteClaim(claim RouteClaim, pending []RouteClaim) *api.Block
 // CheckRoutes returns the reasons for which an assignment's routes would hold its module back. It skips routes whose
 // references cannot be expanded yet.
 func CheckRoutes(mesh Mesh, a Assignment) []api.Blocked {
-	manifest, _ := mesh.Manifest(a)
-	settings, _ := resolveSettings(manifest.Document.Settings, a.Settings)
 	c := newComposer(Input{Mesh: mesh.Indexed(), Node: a.Node})
+	return c.checkRoutes(a.Module, c.expandRoutes(a))
+}
+
+// CheckRoutesTogether is like [CheckRoutes] for all assignments of the modules, and also compares them with the routes
+// that are assigned but not pushed yet. It stops at the first assignment that would be held back.
+func CheckRoutesTogether(mesh Mesh, modules []string) []api.Blocked {
+	mesh = mesh.Indexed()
+	var others, checked []Assignment
+	for _, a := range mesh.Assignments {
+		switch manifest, _ := mesh.Manifest(a); {
+		case !schema.HasRoutes(manifest.Document.Resources):
+		case slices.Contains(modules, a.Module):
+			checked = append(checked, a)
+		default:
+			others = append(others, a)
+		}
+	}
+	var pending []RouteClaim
+	for i, a := range slices.Concat(others, checked) {
+		c := newComposer(Input{Mesh: mesh, Node: a.Node})
+		c.routes = pending
+		resources := c.expandRoutes(a)
+		if blocked := c.checkRoutes(a.Module, resources); len(blocked) > 0 {
+			if i < len(others) {
+				continue // a module that is held back claims nothing
+			}
+			return blocked
+		}
+		for _, claim := range routeClaims(a.Module, resources) {
+			if !slices.Contains(pending, claim) {
+				pending = append(pending, claim)
+			}
+		}
+	}
+	return nil
+}
+
+// expandRoutes returns an assignment's resources with only their IDs and expanded routes.
+func (c *composer) expandRoutes(a Assignment) []schema.Resource {
+	manifest, _ := c.input.Mesh.Manifest(a)
+	settings, _ := resolveSettings(manifest.Document.Settings, a.Settings)
 	expander := referenceExpander{composer: c, module: a.Module, document: manifest.Document, settings: settings, given: a.Settings}
 	var resources []schema.Resource
 	for _, declared := range manifest.Document.Resources {
@@ -73,7 +112,7 @@ func CheckRoutes(mesh Mesh, a Assignment) []api.Blocked {
 			resources = append(resources, expanded)
 		}
 	}
-	return c.checkRoutes(a.Module, resources)
+	return resources
 }
 
 // checkRoutes validates a module's expanded routes, and checks that their host names are available to it.

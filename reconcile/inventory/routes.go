@@ -88,19 +88,21 @@ func checkAssignedRoutes(mesh compose.Mesh, manifest compose.Manifest, a api.Ass
 	return nil
 }
 
-// CheckRoutes returns an [api.Error] if an assignment of module has an invalid route or another module's host name.
-func CheckRoutes(ctx context.Context, q Queryer, module string) error {
+// CheckRoutes returns an [api.Error] if an assignment of the modules has an invalid route or another module's host
+// name, even one that has not been pushed yet.
+func CheckRoutes(ctx context.Context, q Queryer, modules ...string) error {
 	var routed bool
-	if err := q.QueryRow(ctx, `SELECT EXISTS (`+routedModulesSQL+` AND module = $1)`, module).Scan(&routed); err != nil || !routed {
+	if err := q.QueryRow(ctx, `SELECT EXISTS (`+routedModulesSQL+` AND module = ANY($1))`, modules).Scan(&routed); err != nil || !routed {
 		return err
 	}
-	mesh, err := loadMesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) { return AssignmentsTo(ctx, q, module) })
-	for _, a := range mesh.Assignments {
-		if blocked := compose.CheckRoutes(mesh, a); len(blocked) > 0 {
-			return routeError(blocked[0])
-		}
+	mesh, err := Mesh(ctx, q)
+	if err != nil {
+		return err
 	}
-	return err
+	if blocked := compose.CheckRoutesTogether(mesh, modules); len(blocked) > 0 {
+		return routeError(blocked[0])
+	}
+	return nil
 }
 
 func routeError(b api.Blocked) error {

@@ -81,15 +81,20 @@ func findMissingReferences(
 	return out, nil
 }
 
-// referencedModules returns the distinct modules that the changes refer to.
-func (d changeSet) referencedModules() []string {
-	names := slices.Clone(d.modules)
+// assignedModules returns the modules whose assignments or placements are added or changed.
+func (d changeSet) assignedModules() (names []string) {
 	for _, a := range d.assign {
 		names = append(names, a.Module)
 	}
 	for _, p := range d.place {
 		names = append(names, p.Module)
 	}
+	return names
+}
+
+// referencedModules returns the distinct modules that the changes refer to.
+func (d changeSet) referencedModules() []string {
+	names := slices.Concat(d.modules, d.assignedModules())
 	for _, s := range d.suspend {
 		if s.Suspended {
 			names = append(names, s.Module)
@@ -127,7 +132,7 @@ func (d changeSet) applyChanges(ctx context.Context, c *extension.MethodContext,
 		}
 		notes = append(notes, pendingReplicaNotes(p, out)...)
 	}
-	return notes, nil
+	return notes, inventory.CheckRoutes(ctx, tx, d.assignedModules()...)
 }
 
 // applyConfiguration makes the changes that assignments and placements depend on.
