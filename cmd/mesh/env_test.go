@@ -153,6 +153,26 @@ func (f *environmentFixture) removePreview() {
 	}
 }
 
+func TestExistingPreviewIsDeployedOnceProductionIsAssigned(t *testing.T) {
+	p := newPipelineFixture(t)
+	p.startCatalogue(t.TempDir())
+	p.startBuilder("n1")
+	url := p.repo.Remotes()[0].URL
+	p.repo.Run("branch", "a")
+	p.run("repo", "add", url, "--previews", "a").wantExit(exitDone)
+	p.run("env", "allow", "previews", "host-paths").wantExit(exitDone)
+	p.run("repo", "auto", url, "deploy").wantExit(exitDone)
+	awaitRow := func(description, query string) {
+		testenv.Eventually(t, reconciletest.Patience, description, func() bool {
+			found, err := p.Pool.Exec(t.Context(), query, "site-preview-a")
+			return err == nil && found.RowsAffected() > 0
+		}, func() string { return p.run("builds").stdout + p.run("doctor").stdout })
+	}
+	awaitRow("the preview is skipped", `SELECT FROM mesh.automatic_attempts WHERE module = $1 AND action = 'deploy'`)
+	p.run("assign", "site", "--node", "n1").wantExit(exitDone)
+	awaitRow("the preview is released", `SELECT FROM mesh.releases WHERE module = $1`)
+}
+
 func TestEnvironmentsHaveTheirOwnNamesAndBuildSecrets(t *testing.T) {
 	p := newPipelineFixture(t)
 	p.startCatalogue(t.TempDir())

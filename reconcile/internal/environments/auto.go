@@ -91,7 +91,11 @@ func applyPolicy(ctx context.Context, tried attempts, s source) (err error) {
 			return err
 		})
 	case s.Mode == api.AutoDeploy:
-		_, err = tried.try(ctx, task{s.Module, actionDeploy}, s.Commit, func() error { return deploy(ctx, tried.run, s) })
+		revision := s.Commit
+		if s.Place { // the commit may have been skipped before production had the module
+			revision += " place"
+		}
+		_, err = tried.try(ctx, task{s.Module, actionDeploy}, revision, func() error { return deploy(ctx, tried.run, s) })
 	}
 	return err
 }
