@@ -41,7 +41,7 @@ func (a *app) envAllowCommand(allow bool) *cobra.Command {
 		Use:   verb + " NAME PERMISSION…",
 		Short: short,
 		Long: short + ".\n\nThe permissions are services, host-paths, host-network, host-ports, devices, capabilities, privileged,\n" +
-			"labels, provides, claims and requires:PROVISION. The name 'previews' means all previews of a repository.",
+			"labels, provides, claims, slow-stop and requires:PROVISION. The name 'previews' means all previews of a repository.",
 		Example: "  mesh env " + verb + " staging host-paths requires:redis",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {

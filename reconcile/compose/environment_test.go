@@ -83,6 +83,7 @@ func TestEnvironmentNeedsPermission(t *testing.T) {
 			appWith(`"privileged": true`), appWith(`"sysctls": {"a": "1"}`), appWith(`"security-options": ["seccomp=unconfined"]`),
 			appWith(`"files": [{"target": "/a", "mode": "4755"}]`),
 		},
+		"slow-stop":              {appWith(`"stop-timeout": 61`)},
 		"labels":                 {appWith(`"labels": {"a": "b"}`)},
 		"claims":                 {`"claims": ["database-server"]`},
 		"provides":               {`"provides": [{"name": "cache", "scope": "mesh"}]`},
@@ -111,6 +112,21 @@ func TestEnvironmentCannotInvalidateTheDeclaration(t *testing.T) {
 	f.assign("shop-staging", settingX("relative")+appWith(`"working-dir": "${x}"`), nil)
 	if got := f.compose().Blocked; len(got) != 1 || got[0].Reason != SettingInvalid {
 		t.Errorf("blocked = %+v, want SettingInvalid", got)
+	}
+}
+
+func TestProductionIsUpdatedBeforeEnvironmentsAndPreviews(t *testing.T) {
+	f := newStagingFixture(t)
+	for _, module := range []string{"api-preview-a", "api-staging", "shop"} {
+		f.assign(module, appWith(`"init": true`), nil)
+	}
+	f.Environments["api-preview-a"] = api.Environment{Name: "preview-a", Preview: true}
+	var got []string
+	for _, r := range f.compose().Declaration.Resources {
+		got = append(got, schema.ModuleOf(r.ID))
+	}
+	if want := []string{"shop", "api-staging", "api-preview-a"}; !slices.Equal(got, want) {
+		t.Errorf("order = %v, want %v", got, want)
 	}
 }
 

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"maps"
 	"path"
 	"slices"
@@ -65,7 +66,7 @@ func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
 	var networkPrograms []string
 	placed := map[string]bool{}
-	for _, module := range sortModules(slices.Sorted(maps.Keys(c.groups)), c.depends) {
+	for _, module := range sortModules(c.modulesByPriority(), c.depends) {
 		provides := false
 		if len(c.usesPrivateAddress) > 0 {
 			_, provides = c.input.Mesh.findProvision(module, c.input.Node, PrivateNetwork)
@@ -87,8 +88,16 @@ func (c *composer) orderedResources() []schema.Resource {
 	return all
 }
 
+// modulesByPriority lists production's modules, then those of named environments, then previews. The host starts
+// updates in this order, so a preview that waits for an unhealthy container does not delay production.
+func (c *composer) modulesByPriority() []string {
+	return slices.SortedFunc(maps.Keys(c.groups), func(a, b string) int {
+		return cmp.Or(cmp.Compare(c.input.Mesh.Scope(a), c.input.Mesh.Scope(b)), cmp.Compare(a, b)) // "" < "env.…" < "preview.…"
+	})
+}
+
 // sortModules orders a node's modules: the foundation first, then each provider before its consumers.
-// Dependency cycles are broken deterministically, by visiting modules in name order.
+// Dependency cycles are broken deterministically, by visiting modules in the given order.
 func sortModules(modules []string, depends map[string][]string) []string {
 	var ordered []string
 	state := map[string]int{} // depth-first search state by module: 1 = being visited, 2 = added to the result

@@ -23,11 +23,12 @@ const (
 	Labels       = "labels"
 	Provides     = "provides"
 	Claims       = "claims"
+	SlowStop     = "slow-stop"
 	Requires     = "requires:" // followed by the name of a provision
 )
 
 var (
-	permissions        = []string{Services, HostPaths, HostNetwork, HostPorts, Devices, Capabilities, Privileged, Labels, Provides, Claims}
+	permissions        = []string{Services, HostPaths, HostNetwork, HostPorts, Devices, Capabilities, Privileged, Labels, Provides, Claims, SlowStop}
 	requiresPermission = regexp.MustCompile(`^` + Requires + `[a-z][a-z0-9-]{0,62}$`)
 )
 

@@ -13,6 +13,10 @@ import (
 // production's cache or the mesh's own registry, or could add a privileged dependency to the node.
 var freeProvisions = []string{"postgresql"}
 
+// maxStopTimeout is the longest "stop-timeout", in seconds, that needs no permission. The host starts no other
+// module's update while it waits for a container to stop.
+const maxStopTimeout = 60
+
 // ManifestUses returns the uses that do not depend on settings or on the node.
 func ManifestUses(m schema.Manifest) []Use {
 	uses := fieldUses(reflect.ValueOf(m), "")
@@ -52,6 +56,7 @@ func valueUses(r schema.Resource) (uses []Use) {
 	add(slices.Contains(r.Networks, "host"), `networks "host"`, HostNetwork)
 	// The host runs these checks, and follows redirects, from the node's network, which includes its loopback services.
 	add(r.RunsImage() && r.Health != nil && r.Health.HTTP+r.Health.TCP != "", "health.http or .tcp (use health.path or .exec)", HostNetwork)
+	add(r.Type == schema.TypeContainer && r.StopTimeout > maxStopTimeout, "stop-timeout above "+strconv.Itoa(maxStopTimeout), SlowStop)
 	for _, option := range r.SecurityOptions {
 		harmless := []string{"no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"}
 		add(!slices.Contains(harmless, option), "security-options", Privileged)
