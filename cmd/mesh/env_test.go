@@ -157,7 +157,7 @@ func TestExistingPreviewIsDeployedOnceProductionIsAssigned(t *testing.T) {
 	p := newPipelineFixture(t)
 	p.startCatalogue(t.TempDir())
 	p.startBuilder("n1")
-	url := p.repo.Remotes()[0].URL
+	url := p.repo.URL()
 	p.repo.Run("branch", "a")
 	p.run("repo", "add", url, "--previews", "a").wantExit(exitDone)
 	p.run("env", "allow", "previews", "host-paths").wantExit(exitDone)
