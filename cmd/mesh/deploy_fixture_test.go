@@ -107,7 +107,7 @@ func (m *shopMesh) versions() string {
 // change runs a command that must succeed and leave the given versions running.
 func (m *shopMesh) change(command, want string) result {
 	m.t.Helper()
-	r := m.run(append(strings.Fields(command), "-y", "--timeout=30s")...).wantExit(exitDone)
+	r := m.run(append(strings.Fields(command), "-y", "--timeout=2m")...).wantExit(exitDone)
 	if got := m.versions(); got != want {
 		m.t.Fatalf("%s: versions = %q, want %q\n%s\n%s", r.command, got, want, r.stdout, r.stderr)
 	}

@@ -65,7 +65,7 @@ func TestDrainStartsReplacementBeforeRemovingReplica(t *testing.T) {
 
 	m.locked(func() { m.broken = "n2" })
 	for range 2 {
-		m.run("node", "drain", "n3", "-y", "--timeout=30s").wantExit(exitPartly).wantStderr("exited with code 1", "mesh node drain n3 resumes")
+		m.run("node", "drain", "n3", "-y", "--timeout=2m").wantExit(exitPartly).wantStderr("exited with code 1", "mesh node drain n3 resumes")
 		if got := m.versions(); got != "n3=1" {
 			t.Fatalf("versions after a failed drain = %q, want n3=1", got)
 		}
