@@ -64,7 +64,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.Pl
 		}
 		out.Nodes = append(out.Nodes, *plan)
 	}
-	return out, nil
+	return out, secrets.WarnAboutOtherNodes(ctx, c.Store, out.Nodes)
 }
 
 // Await waits until the named nodes' declarations have been recomputed, so that callers see their own recent

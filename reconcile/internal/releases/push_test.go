@@ -1,6 +1,8 @@
 package releases_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -86,4 +88,21 @@ func TestPushToProviderSucceedsAfterFailedMigration(t *testing.T) {
 	l.respond()
 	l.wantPushState(push, api.NodeApplied)
 	l.wantPushState(failed, api.PushLeft)
+}
+
+func TestPlanWarnsAboutLoginsOnUnnamedNodes(t *testing.T) {
+	l := newDeployedLab(t)
+	reconciletest.Do(l.Mesh, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "sql", Node: "n2"})
+	reconciletest.Do(l.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n3"})
+	for _, plan := range reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: nodeNames}).Nodes {
+		if got := fmt.Sprint(plan.Warnings); strings.Contains(got, "login") {
+			t.Errorf("warnings for %s in a push to all nodes = %s, want none about logins", plan.Node, got)
+		}
+	}
+	for node, want := range map[string]string{"n2": "also sends to db on n4", "n4": "shop still runs on n3"} {
+		plan := reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: []string{node}}).Nodes[0]
+		if got := fmt.Sprint(plan.Warnings); !strings.Contains(got, want) {
+			t.Errorf("warnings for %s = %s, want %q", node, got, want)
+		}
+	}
 }
