@@ -47,6 +47,16 @@ func ForgetRejections(ctx context.Context, tx pgx.Tx, modules ...string) error {
 	return nil
 }
 
+// WidenRejection holds a module's failed version back from a node whatever its resources are. Call it when a replica is
+// added, removed, stopped or started: the new login or the missing containers would otherwise count as a correction.
+func WidenRejection(ctx context.Context, tx pgx.Tx, module, node string) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.rejected_versions SET content = '' WHERE module = $1 AND node = $2 AND version <> ''`, module, node)
+	if err != nil {
+		return fmt.Errorf("update the failed release of module %s: %w", module, err)
+	}
+	return nil
+}
+
 // FindRejection explains why going from last to next would repeat a failed release of the module, or returns nil.
 // Either a release was rejected, or the node's host rolled back a push.
 func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State, module string) (*api.Blocked, error) {
@@ -59,7 +69,8 @@ func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next s
 	if last.Content(module) != content {
 		// Content includes secrets, so that correcting one counts as a change. It is known only for the release's nodes.
 		err := q.QueryRow(ctx, `
-SELECT node <> $2 OR content = $4, cause FROM mesh.rejected_versions WHERE module = $1 AND (version = $3 OR node = $2 AND content = $4)
+SELECT node <> $2 OR content IN ('', $4), cause FROM mesh.rejected_versions
+WHERE module = $1 AND (version = $3 OR node = $2 AND content = $4)
 ORDER BY node = $2 DESC LIMIT 1`, module, next.Node, next.Version(module).Digest(), content).Scan(&rejected, &cause)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil, nil
@@ -100,4 +111,40 @@ func HoldBackRejected(ctx context.Context, q inventory.Queryer, last Pushed, nex
 	}
 	result, err := result.Arranged(next)
 	return result, held, err
+}
+
+// readStatusesWithRejections is like readNodeStatuses, but also lists a module as blocked if its unpushed version failed.
+func readStatusesWithRejections(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
+	all, err := readNodeStatuses(ctx, q, names)
+	if err != nil {
+		return nil, err
+	}
+	var failed []string
+	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT module FROM mesh.rejected_versions)`).Scan(&failed); err != nil {
+		return nil, fmt.Errorf("list the modules with failed releases: %w", err)
+	}
+	for i, f := range all {
+		if f.Hash == f.PushedHash || !slices.ContainsFunc(failed, func(module string) bool { return f.Composed[module] != "" }) {
+			continue
+		}
+		held, err := unpushedRejections(ctx, q, f.Name)
+		if err != nil {
+			return nil, err
+		}
+		all[i].Blocked = append(all[i].Blocked, held...)
+	}
+	return all, nil
+}
+
+func unpushedRejections(ctx context.Context, q inventory.Queryer, node string) ([]api.Blocked, error) {
+	last, err := ReadPushed(ctx, q, node)
+	if err != nil {
+		return nil, err
+	}
+	next, err := ReadComposed(ctx, q, node)
+	if err != nil {
+		return nil, err
+	}
+	_, held, err := HoldBackRejected(ctx, q, last, next)
+	return slices.DeleteFunc(held, func(b api.Blocked) bool { return last.Content(b.Module) == next.Content(b.Module) }), err
 }

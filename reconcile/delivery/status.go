@@ -132,7 +132,7 @@ func (r statusRow) reportWithoutStaleResults() schema.Report {
 
 // Nodes returns the status of the named nodes, or of all nodes if names is nil.
 func (d *Delivery) Nodes(ctx context.Context, q inventory.Queryer, names []string, now time.Time) ([]api.Node, error) {
-	all, err := readNodeStatuses(ctx, q, names)
+	all, err := readStatusesWithRejections(ctx, q, names)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.Behin
 }
 
 func (d *Delivery) readNodeDetails(ctx context.Context, q inventory.Queryer, node string, now time.Time) (api.NodeShowOut, error) {
-	all, err := readNodeStatuses(ctx, q, []string{node})
+	all, err := readStatusesWithRejections(ctx, q, []string{node})
 	if err != nil {
 		return api.NodeShowOut{}, err
 	}

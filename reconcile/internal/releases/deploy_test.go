@@ -88,6 +88,7 @@ func TestFailureCancelAndRollbackRestoreEveryReplica(t *testing.T) {
 	l.wantLog("n4 grant:n4, n4 shop=1")
 	l.wantBehind()
 
+	l.wantRefused(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback}, "already rolled back")
 	l.wantRefused(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, To: id}, "not a successful deploy")
 	l.finish(l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, To: good.ID}), api.ReleaseSucceeded)
 	l.wantLog("n1 shop=4, n2 shop=4, n3 shop=4, n4 shop=4")

@@ -2,6 +2,7 @@ package releases_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -61,6 +62,21 @@ func TestPushDoesNotRepeatFailedVersion(t *testing.T) {
 	l.finish(id, api.ReleaseRolledBack)
 	l.finish(push.Release, api.ReleaseSucceeded)
 	l.wantLog("migrate, n1 shop=2 fails, n2 blog=1")
+
+	for _, move := range [][2]string{{"n1", "n4"}, {"n4", "n1"}} { // n1 gets a new login, which corrects nothing
+		l.move(move[0], move[1])
+		l.finish(l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale}), api.ReleaseSucceeded)
+	}
+	l.log = nil
+	if held := l.push("n1").Blocked; len(held) != 1 || held[0].Reason != delivery.RolledBack {
+		t.Fatalf("held back = %+v, want the failed version of shop", held)
+	}
+	why := reconciletest.Do(l.Mesh, api.ModuleWhy, api.WhyIn{Module: "shop", Node: "n1"})
+	if !slices.ContainsFunc(why.Facts, func(f api.Fact) bool {
+		return f.Reason == delivery.RolledBack && strings.Contains(f.Message, "unhealthy")
+	}) {
+		t.Errorf("why = %+v, want the cause of the failed release", why)
+	}
 
 	l.build("blog", "2")
 	l.broken = "n2 blog=2"

@@ -126,11 +126,17 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string) (
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(changes, versionChange.replacesVersion)
-	if i >= 0 && !(versionChange{Before: changes[i].After, After: declared}).replacesVersion() {
-		return changes[i].Before, nil
+	i := slices.IndexFunc(changes, pastChange.replacesVersion)
+	if i < 0 || (versionChange{Before: changes[i].After, After: declared}).replacesVersion() {
+		return versionsBeforePush(ctx, q, module, declared)
 	}
-	return versionsBeforePush(ctx, q, module, declared)
+	if changes[i].Kind == api.ReleaseRollback {
+		return nil, &api.Error{
+			Code: api.CodeConflict, Message: module + " was already rolled back from its previous version, " + api.Short(changes[i].Before.pick().Manifest),
+			Remedy: fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to RELEASE", module),
+		}
+	}
+	return changes[i].Before, nil
 }
 
 // versionsBeforePush undoes the module's last change by a push. Replicas that it did not reach keep their version.

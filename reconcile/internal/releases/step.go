@@ -101,6 +101,9 @@ func (r *runner) send(ctx context.Context, tx pgx.Tx, s *step) (err error) {
 		}
 	}
 	s.Generation, err = r.delivery.Send(ctx, r.ext, tx, update)
+	if err == nil && r.Kind == api.ReleaseScale && s.Module == r.Module {
+		return delivery.WidenRejection(ctx, tx, s.Module, s.Node)
+	}
 	return err
 }
 

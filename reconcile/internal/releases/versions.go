@@ -113,10 +113,17 @@ WHERE $2 IN ('', node) AND outcome = 'applied' AND body->'modules' ? $1 AND (rel
 	return all, nil
 }
 
+// pastChange is the effect of a successful release.
+type pastChange struct {
+	versionChange
+	Kind string `json:"kind"`
+}
+
 // pastChanges returns the changes made by the module's successful releases, newest first.
-func pastChanges(ctx context.Context, q extension.Queryer, module string) (all []versionChange, err error) {
+func pastChanges(ctx context.Context, q extension.Queryer, module string) (all []pastChange, err error) {
 	err = q.QueryRow(ctx, `
-SELECT coalesce(jsonb_agg(versions ORDER BY id DESC), '[]') FROM mesh.releases WHERE module = $1 AND status->>'state' = 'succeeded'`,
+SELECT coalesce(jsonb_agg(versions || jsonb_build_object('kind', status->'kind') ORDER BY id DESC), '[]')
+FROM mesh.releases WHERE module = $1 AND status->>'state' = 'succeeded'`,
 		module).Scan(&all)
 	if err != nil {
 		return nil, fmt.Errorf("read the releases of module %s: %w", module, err)
@@ -130,7 +137,7 @@ func lastVersions(ctx context.Context, q extension.Queryer, module string) (vers
 	if err != nil {
 		return nil, err
 	}
-	changes = slices.DeleteFunc(changes, func(c versionChange) bool { return len(c.Before)+len(c.After) == 0 })
+	changes = slices.DeleteFunc(changes, func(c pastChange) bool { return len(c.Before)+len(c.After) == 0 })
 	if len(changes) > 0 && len(changes[0].After) == 0 { // a release removed it
 		return changes[0].Before, nil
 	}
