@@ -103,12 +103,18 @@ func CheckRoutesTogether(mesh Mesh, modules []string) []api.Blocked {
 
 // expandRoutes returns an assignment's resources with only their IDs and expanded routes.
 func (c *composer) expandRoutes(a Assignment) []schema.Resource {
+	return c.expandFields(a, func(r schema.Resource) schema.Resource { return schema.Resource{ID: r.ID, Routes: r.Routes} })
+}
+
+// expandFields expands the fields that pick copies from each of an assignment's resources. It skips resources whose
+// references cannot be expanded yet.
+func (c *composer) expandFields(a Assignment, pick func(schema.Resource) schema.Resource) []schema.Resource {
 	manifest, _ := c.input.Mesh.Manifest(a)
 	settings, _ := resolveSettings(manifest.Document.Settings, a.Settings)
 	expander := referenceExpander{composer: c, module: a.Module, document: manifest.Document, settings: settings, given: a.Settings}
 	var resources []schema.Resource
 	for _, declared := range manifest.Document.Resources {
-		if expanded, blocked := expander.expandResource(schema.Resource{ID: declared.ID, Routes: declared.Routes}); blocked == nil {
+		if expanded, blocked := expander.expandResource(pick(declared)); blocked == nil {
 			resources = append(resources, expanded)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -132,7 +133,22 @@ func (d changeSet) applyChanges(ctx context.Context, c *extension.MethodContext,
 		}
 		notes = append(notes, pendingReplicaNotes(p, out)...)
 	}
-	return notes, inventory.CheckRoutes(ctx, tx, d.assignedModules()...)
+	return notes, checkAssignments(ctx, tx, d.assignedModules())
+}
+
+// checkAssignments refuses schedules and routes that would hold one of the modules back.
+func checkAssignments(ctx context.Context, q extension.Queryer, modules []string) error {
+	if len(modules) == 0 {
+		return nil
+	}
+	mesh, err := inventory.Mesh(ctx, q)
+	if err != nil {
+		return err
+	}
+	if blocked := compose.CheckSchedules(mesh, modules); len(blocked) > 0 {
+		return &api.Error{Code: api.CodeInvalidInput, Message: blocked[0].Message, Remedy: "correct the settings of " + blocked[0].Module + " in the file"}
+	}
+	return inventory.CheckRoutes(ctx, q, modules...)
 }
 
 // applyConfiguration makes the changes that assignments and placements depend on.
