@@ -22,6 +22,14 @@ func SplitSourceKey(key string) (url, environment string) {
 	return key, ""
 }
 
+// unwatchedMessage explains the removal of the module in file, whose repository or environment has the given key.
+func unwatchedMessage(key, file string) string {
+	if _, environment := SplitSourceKey(key); environment != "" {
+		return "its environment " + environment + " was removed"
+	}
+	return file + ": repository " + key + " is no longer watched"
+}
+
 // remote returns the URL to fetch from.
 func (r repository) remote() string {
 	url, _ := SplitSourceKey(r.URL)

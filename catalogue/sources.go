@@ -195,7 +195,7 @@ func (p *sourceChangePlanner) removeSourceRow(r *sourceRow) {
 		return
 	}
 	if p.commit.Unwatched {
-		p.markRemoved(r, fmt.Sprintf("%s: repository %s is no longer watched", p.moduleFilePath(r.Path), p.commit.URL))
+		p.markRemoved(r, unwatchedMessage(p.commit.URL, p.moduleFilePath(r.Path)))
 		return
 	}
 	p.markRemoved(r, fmt.Sprintf("%s: not in %s at commit %s; a module's directory must contain a %s",

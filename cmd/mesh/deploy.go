@@ -136,7 +136,7 @@ func (a *app) awaitActiveReleases(ctx context.Context, client *apiclient.Client,
 		return explainMissingReleases(err)
 	}
 	for _, release := range slices.Backward(active.Releases) {
-		fmt.Fprintf(a.stderr, "following release %d, which %s started %s\n", release.ID, release.By, timeAgo(release.Created))
+		fmt.Fprintf(a.stderr, "following release %d, which %s started %s\n", release.ID, startedBy(release), timeAgo(release.Created))
 		if release, err = a.followRelease(ctx, client, release); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestDeployScaleStopAndRollBackOneModule(t *testing.T) {
@@ -30,14 +31,17 @@ func TestDeployScaleStopAndRollBackOneModule(t *testing.T) {
 	m.run("deploy", "shop", "-y", "--detach").wantExit(exitDone)
 	m.change("deploy shop", "n1=2 n2=2 n3=2").wantStdout("shop is up to date")
 	m.change("rollback shop", "n1=1 n2=1 n3=1")
+	m.run("plan").wantExit(exitDone) // waits until the nodes are composed
+	m.run("status").wantExit(exitDone).wantStdout("3/3    "+shortID(shopBuild("1").Digest), "on n1, n2, n3 rolled back")
+	m.run("rollback", "shop", "-y").wantExit(exitFailed).wantStderr("already rolled back", "--to")
 
 	m.Hold(shopBuild("3"))
 	m.run("scale", "shop", "1", "-y").wantExit(exitDone)
 	m.run("status", "shop").wantExit(exitDone).wantStdout("1/1 ready")
 	m.change("scale shop 4", "n1=1 n2=1 n3=1").wantStdout("no node for 1 of 4 replicas")
-	m.change("stop shop", "")
+	m.change("stop shop", "").wantStdout("1. stop shop on n1").wantStderr("stop shop on n3: done")
 	m.run("status", "shop").wantExit(exitDone).wantStdout("shop: stopped, 0/0 ready")
-	m.change("start shop", "n1=1 n2=1 n3=1")
+	m.change("start shop", "n1=1 n2=1 n3=1").wantStdout("start shop on n1")
 	m.run("history", "shop").wantExit(exitDone).wantStdout("rollback", "scale to 4", "stop")
 	m.run("history", "n1").wantExit(exitDone).wantStdout("GENERATION")
 	m.run("status", "n1", "--module").wantExit(exitFailed).wantStderr("there is no module n1")
@@ -136,6 +140,30 @@ func TestDeployBuildsUnpolledCommitAndPrintsFailedJobLog(t *testing.T) {
 	r := m.run("deploy", "shop", "-y", "-o", "json").wantExit(exitPartly).wantStderr("built     shop", "| relation orders does not exist")
 	if got := decodeOutput[api.Release](r).State; got != api.ReleaseFailed {
 		t.Errorf("state = %q, want failed", got)
+	}
+}
+
+func TestInvalidScheduleSettingIsRefused(t *testing.T) {
+	m := newMesh(t)
+	m.Join("n1", shopHostCapabilities...)
+	m.Hold(builtResult("report", "1", func(m *schema.Manifest) {
+		m.Settings = map[string]schema.Setting{"cron": {Type: "string", Default: []byte(`"0 3 * * *"`)}}
+		m.Resources[0].Type, m.Resources[0].Schedule = schema.TypeJob, "${cron}"
+	}))
+	m.run("deploy", "report", "--set", "cron=daily", "-y").wantExit(exitBlocked).wantStderr("mesh deploy report --set")
+	_, err := api.StatePlan.Do(t.Context(), m.Mesh, api.StateIn{File: "mesh.json", Document: []byte(
+		`{"schema": 1, "assignments": [{"module": "report", "node": "n1", "settings": {"cron": "daily"}}]}`)})
+	if err == nil || !strings.Contains(err.Error(), "job report/run") {
+		t.Errorf("error = %v, want a refusal of the job's schedule", err)
+	}
+}
+
+func TestAutomaticReleaseIsStartedByMesh(t *testing.T) {
+	t.Parallel()
+	for by, want := range map[string]string{"extension environments": "mesh", "operator": "operator"} {
+		if got := startedBy(api.Release{By: by}); got != want {
+			t.Errorf("startedBy(%q) = %q, want %q", by, got, want)
+		}
 	}
 }
 

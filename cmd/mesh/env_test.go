@@ -120,7 +120,7 @@ func (f *environmentFixture) deployPreview() {
 		f.t.Errorf("build with a host mount = %+v, want a refusal", r)
 	}
 	f.commitShop("preview/a", "three", `"mounts": [{"volume": "data", "target": "/data"}]`)
-	f.run("repo", "auto", f.url, "deploy", "--env", "previews").wantExit(exitDone)
+	f.run("repo", "auto", f.url, "deploy", "--env", "previews").wantExit(exitDone).wantStdout("each branch to its own preview")
 	f.awaitVersion("shop-preview-a", "three")
 	f.run("exec", "shop-preview-a/app", "--", "/app", "append", "/data/rows", "kept", "/word", "0").wantExit(exitDone)
 	if got := f.containers(); !strings.Contains(got["shop-preview-a"], "[mesh.n2.preview.") ||

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -46,7 +47,15 @@ func (a *app) printReleases(out api.ReleaseListOut) {
 		if r.ID != 0 {
 			id = strconv.FormatInt(r.ID, 10)
 		}
-		rows[i] = []string{id, timeAgo(r.Created), r.By, r.Kind, shortID(r.Manifest), r.State, cmp.Or(firstLine(r.Message), r.Reason, "-")}
+		rows[i] = []string{id, timeAgo(r.Created), startedBy(r), r.Kind, shortID(r.Manifest), r.State, cmp.Or(firstLine(r.Message), r.Reason, "-")}
 	}
 	printTable(a.stdout, "this module has never been deployed", []string{"RELEASE", "STARTED", "BY", "KIND", "MANIFEST", "STATE", "NOTE"}, rows)
+}
+
+// startedBy returns the operator who started a release, or "mesh" for an automatic one.
+func startedBy(r api.Release) string {
+	if strings.HasPrefix(r.By, "extension ") {
+		return "mesh"
+	}
+	return r.By
 }

@@ -51,8 +51,8 @@ func (a *app) printModuleStatus(out moduleStatusOutput, note string) {
 		fmt.Fprintln(a.stdout, "  heal policy: on")
 	}
 	if out.Release != nil {
-		fmt.Fprintf(a.stdout, "  %s (%s, %s)\n", firstLine(describeRelease(*out.Release)), out.Release.By, timeAgo(out.Release.Created))
-		for _, step := range out.Release.Steps {
+		fmt.Fprintf(a.stdout, "  %s (%s, %s)\n", firstLine(describeRelease(*out.Release)), startedBy(*out.Release), timeAgo(out.Release.Created))
+		for _, step := range labelSteps(out.Release.Steps, out.Release.Kind, out.Release.Reason) {
 			if step.State == api.StepRunning {
 				fmt.Fprintln(a.stdout, "    "+describeStep(step))
 			}

@@ -27,6 +27,7 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 		unchanged := api.Release{Module: in.Module, Kind: plan.Kind, Manifest: plan.Manifest, State: api.ReleaseSucceeded, Steps: plan.Steps}
 		return a.printResult(unchanged, func() { a.printReleasePlan(plan, false) })
 	}
+	plan.Steps = labelSteps(plan.Steps, in.Kind, in.Reason)
 	if err := a.confirmPlan(ctx, func() { a.printReleasePlan(plan, !a.yes) }, question); err != nil {
 		return err
 	}
@@ -71,10 +72,34 @@ func refuseBlockedRelease(plan api.ReleasePlan) error {
 	var messages, hints []string
 	for _, b := range blocked {
 		if !slices.Contains(messages, b.Message) { // every node may have the same problem
-			messages, hints = append(messages, b.Message), append(hints, b.Remedy)
+			messages, hints = append(messages, b.Message), append(hints, releaseRemedy(plan, b.Remedy))
 		}
 	}
 	return &exitError{code: exitBlocked, message: plan.Module + " is held back: " + strings.Join(messages, "; "), hints: slices.Compact(hints)}
+}
+
+// releaseRemedy adapts a hint about one node's settings to a deploy that places the module.
+func releaseRemedy(plan api.ReleasePlan, remedy string) string {
+	command, setting, found := strings.Cut(remedy, " --set ")
+	if found && plan.Kind == api.ReleaseDeploy && plan.Placed != nil && strings.HasPrefix(command, "mesh assign "+plan.Module+" ") {
+		return "mesh deploy " + plan.Module + " --set " + setting
+	}
+	return remedy
+}
+
+// labelSteps returns steps for printing, in which the replicas of a stop or start have that verb instead of "deploy".
+func labelSteps(steps []api.ReleaseStep, kind, reason string) []api.ReleaseStep {
+	verb := map[string]string{"start": "start", "stop": "stop", "scale to 0": "stop"}[reason]
+	if kind != api.ReleaseScale || verb == "" {
+		return steps
+	}
+	steps = slices.Clone(steps)
+	for i := range steps {
+		if steps[i].Kind == api.StepReplica {
+			steps[i].Kind = verb
+		}
+	}
+	return steps
 }
 
 func unplacedReplicas(plan api.ReleasePlan) []api.Reservation {
@@ -120,7 +145,7 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 func (a *app) followRelease(ctx context.Context, client *apiclient.Client, release api.Release) (api.Release, error) {
 	printed := map[int]string{}
 	for lastOutput := time.Now(); ; {
-		for i, step := range release.Steps {
+		for i, step := range labelSteps(release.Steps, release.Kind, release.Reason) {
 			line := describeStep(step)
 			if line == printed[i] {
 				continue

@@ -14,7 +14,7 @@ import (
 var autoEffects = map[string]string{
 	api.AutoOff:    "neither built nor deployed automatically",
 	api.AutoBuild:  "built automatically",
-	api.AutoDeploy: "built automatically, and released for modules that are already deployed and for their previews",
+	api.AutoDeploy: "built and deployed automatically",
 }
 
 func (a *app) repoAutoCommand() *cobra.Command {
@@ -34,11 +34,22 @@ func (a *app) repoAutoCommand() *cobra.Command {
 				if _, err := api.RepositoryAuto.Do(ctx, client, in); err != nil {
 					return err
 				}
-				return a.printDone("new commits of %s are %s", cmp.Or(in.Environment, in.URL), autoEffects[in.Mode])
+				return a.printDone("%s", describeAutoPolicy(in))
 			})
 		},
 	}
 	command.Flags().StringVar(&in.Environment, "env", "",
 		"set the policy of this environment, or of 'previews'; by default they follow the repository's")
 	return command
+}
+
+func describeAutoPolicy(in api.RepositoryAutoIn) string {
+	text := "new commits of " + cmp.Or(in.Environment, in.URL) + " are " + autoEffects[in.Mode]
+	switch {
+	case in.Mode != api.AutoDeploy:
+		return text
+	case in.Environment == "previews":
+		return text + ", each branch to its own preview"
+	}
+	return text + ", after a module's first mesh deploy"
 }

@@ -27,6 +27,8 @@ func TestRunJobOnARealHost(t *testing.T) {
 	})
 	c.run("run", "app").wantExit(exitUsage).wantStderr("not MODULE/JOB")
 	c.run("run", "app/reprot").wantExit(exitFailed).wantStderr(`no deployed job "reprot"`, "app/report")
+	c.run("job", "logs", "app/reprot").wantExit(exitFailed).wantStderr(`no deployed job "reprot"`, "app/report")
+	c.run("run", "app/report", "--node", "n9").wantExit(exitFailed).wantStderr("node n9 not found")
 	c.run("run", "app/report").wantExit(42).wantStdout("words before the end\n").wantStderr("failed (exited with code 42)")
 	c.run("job", "ls").wantExit(exitDone).wantStdout("0 0 29 2 *", "-02-29 00:00 UTC", "failed")
 

@@ -50,6 +50,9 @@ func (a *app) printStatus(status api.Status) {
 	for _, m := range status.Modules {
 		state, note := moduleStateWithReplicas(status, m)
 		ready := formatReady(replicasOf(status, m.Module))
+		if pin := commonPin(m, status.Nodes); pin != nil && pin.At != m.Digest {
+			m.Digest, m.BuiltFrom = pin.At, "" // the status has only the newest build's commit
+		}
 		rows = append(rows, []string{m.Module, state, ready, shortID(m.Digest), shortID(m.BuiltFrom), orDash(strings.Join(m.Nodes, ",")), note})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "READY", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
@@ -91,11 +94,30 @@ func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 			case on.Outcome != "" || on.Running != on.Told:
 				state, note = api.NodeModulePending, "pushed to "+node.Name+", not applied yet"
 			case on.Pin != nil:
-				note = "on " + node.Name + " " + on.Pin.String()
+				note = "on " + strings.Join(nodesWithPin(nodes, m.Module, *on.Pin), ", ") + " " + on.Pin.String()
 			}
 		}
 	}
 	return state, note
+}
+
+// commonPin returns the pin that all of a module's nodes have, or nil.
+func commonPin(m api.ModuleStatus, nodes []api.Node) *api.Pin {
+	for _, node := range nodes {
+		if on := node.On(m.Module); on != nil && on.Pin != nil && len(nodesWithPin(nodes, m.Module, *on.Pin)) == len(m.Nodes) {
+			return on.Pin
+		}
+	}
+	return nil
+}
+
+func nodesWithPin(nodes []api.Node, module string, pin api.Pin) (names []string) {
+	for _, node := range nodes {
+		if on := node.On(module); on != nil && on.Pin != nil && *on.Pin == pin {
+			names = append(names, node.Name)
+		}
+	}
+	return names
 }
 
 // printNodes prints a table of nodes.

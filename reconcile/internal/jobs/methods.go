@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -116,7 +118,15 @@ func findDeployed(ctx context.Context, q extension.Queryer, in api.JobStartIn) (
 		Remedy: "mesh job ls lists the deployed jobs; a new one needs mesh deploy " + in.Module,
 	}
 	if in.Node != "" {
+		known, err := inventory.NodeNames(ctx, q)
+		if err != nil {
+			return deployedJob{}, err
+		}
+		if !slices.Contains(known, in.Node) {
+			return deployedJob{}, api.NoNode(in.Node)
+		}
 		problem.Message += " on node " + in.Node
+		problem.Remedy = "omit --node, or choose a node from mesh status " + in.Module
 	}
 	if len(others) > 0 {
 		problem.Remedy = "deployed jobs: " + strings.Join(others, ", ")
@@ -137,6 +147,9 @@ ORDER BY ended_at IS NULL AND command IS NOT NULL DESC, position DESC LIMIT 1`, 
 
 func findRun(ctx context.Context, q extension.Queryer, ref api.JobRunRef) (*api.JobRun, error) {
 	run, err := lookupRun(ctx, q, ref)
+	if err == nil && run == nil && ref.Job != "" && ref.ID == "" {
+		_, err = findDeployed(ctx, q, api.JobStartIn{Module: ref.Module, Job: ref.Job})
+	}
 	if err == nil && run == nil {
 		message := strings.TrimSpace(path.Join(ref.Module, ref.Job) + " has no run " + ref.ID)
 		err = &api.Error{Code: api.CodeNotFound, Message: message, Remedy: "mesh job history " + ref.Module}
