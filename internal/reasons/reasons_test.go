@@ -26,7 +26,10 @@ var declared = []struct {
 		{"builder/failure.go", "ReasonMalformedJob"}, {"reconcile/builds/cancel.go", "reasonCancelled"}, {"schema/build.go", "ReasonBaseNotPublished"},
 		{"reconcile/builds/features.go", "reasonOutdated"}, {"reconcile/builds/isolation.go", "reasonNotAllowed"},
 	}},
-	{HeldBack, []struct{ file, name string }{{"reconcile/compose/reasons.go", "NotBuilt"}}},
+	{HeldBack, []struct{ file, name string }{
+		{"reconcile/compose/reasons.go", "NotBuilt"}, {"reconcile/compose/routes.go", "HostNameTaken"},
+		{"reconcile/delivery/rejected.go", "RolledBack"}, {"reconcile/internal/releases/check.go", "nodeNotReady"},
+	}},
 	{Nodes, []struct{ file, name string }{{"reconcile/delivery/state.go", "NeverPushed"}}},
 	{State, []struct{ file, name string }{{"reconcile/state/apply.go", "NodeNotJoined"}}},
 	{Commands, []struct{ file, name string }{{"reconcile/command/answer.go", "Malformed"}}},
