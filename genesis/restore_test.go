@@ -170,7 +170,7 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 	}
 
 	// Suspend the unassigned built-in modules, which would be slow to rebuild.
-	s.run(useMesh(first) + "for module in host networking postgres registry resolver wireguard; do mesh module suspend $module; done")
+	s.run(useMesh(first) + "for module in host ingress networking postgres registry resolver wireguard; do mesh module suspend $module; done")
 	if out, err := s.tryRun(useMesh(first) + "mesh backup -o none"); err == nil || !strings.Contains(out, "mesh backup key") {
 		t.Errorf("backup without a key: err = %v, output %q; want a hint to run mesh backup key", err, out)
 	}

@@ -221,7 +221,7 @@ func (f fleet) deployDatabaseAndClient() {
 	f.Helper()
 	f.runMesh("assign", "postgres", "--node", "m2")
 	f.runMesh("assign", "asker", "--node", "m3")
-	f.runMesh("push", "m2", "-y") // push the database's node first, so that the client's account exists when the client starts
+	f.runMesh("push", "m2", "-y") // push the database's node first, because pushing m3 does not start a provider there
 	f.runMesh("push", "m3", "-y")
 }
 

@@ -63,7 +63,7 @@ func TestDoctorNamesBothClonedMachines(t *testing.T) {
 	f := sharedFleet(t)
 	const state = "/var/lib/mesh/host/"
 	t.Cleanup(func() {
-		f.mustRun(f.git, "sh", "-c", "mesh-host stop; rm -rf /var/lib/mesh")
+		f.mustRun(f.git, "sh", "-c", "mesh-host stop --services; rm -rf /var/lib/mesh") // the clone also starts m3's services
 		f.mustRun(f.m3, "sh", "-c", f.runMesh("node", "invite", "m3", "--rejoin"))
 		f.runMesh("push", "m3", "-y")
 		f.waitAllApplied()

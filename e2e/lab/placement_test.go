@@ -42,7 +42,7 @@ func (f fleet) unassignEverywhere(modules ...string) {
 func TestReplicasMoveOffSilentAndDrainedNodes(t *testing.T) {
 	f := sharedFleet(t)
 	all := []string{"m1", "m2", "m3"}
-	f.unassignEverywhere("page", "asker") // if "asker" stayed assigned, its database provider would have to be pushed first
+	f.unassignEverywhere("page", "asker") // if "asker" stayed assigned, its database could not be drained
 	for _, node := range all {
 		f.runMesh("node", "label", node, "rack="+node)
 	}
