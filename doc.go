@@ -21,7 +21,8 @@
 //
 // Pushed. "mesh push" checks that the declaration still matches the plan shown, then signs and
 // stores it with the next generation number. A reconciler publishes it until the host
-// acknowledges it.
+// acknowledges it. "mesh deploy" instead starts a release, which sends one module's changes the
+// same way: providers first, then release jobs, then one replica at a time.
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a
@@ -70,6 +71,7 @@ var _ = []any{
 
 	// Pushed: the controller signs the declaration and sends it to the node.
 	api.DeliveryPush.Path, // called by "mesh push"
+	api.ReleaseStart.Path, // called by "mesh deploy"
 	delivery.Sign,
 	delivery.Record,
 
