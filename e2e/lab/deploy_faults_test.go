@@ -37,18 +37,18 @@ func (s shop) releaseWithFault(step int, inject func(*lab.Machine)) {
 	previous, next := s.replica(s.m1, shopHost).Release, s.commit("main", "slow-migration")
 	var release api.Release
 	s.runMeshJSON(&release, "deploy", "shop", "--detach", "-y")
-	follow := func(description string, reached func() bool) {
+	follow := func(description string, reached func(api.Release) bool) {
 		s.waitFor(description, func() bool {
 			s.runMeshJSON(&release, "call", "releases/watch", fmt.Sprintf(`{"id": %d, "after": %d}`, release.ID, release.Revision))
-			return reached()
+			return reached(release)
 		})
 	}
-	follow("the step starts", func() bool { return len(release.Steps) > step && release.Steps[step].State != api.StepPending })
+	follow("the step starts", func(r api.Release) bool { return len(r.Steps) > step && r.Steps[step].State != api.StepPending })
 	s.waitFor("the migration starts", func() bool { return s.migrationRuns(next) != "0" })
 	s.underLoad(func() {
 		inject(s.machine(release.Steps[step].Node))
 		s.waitFor("the controller responds", func() bool { _, err := s.tryRun(s.m1, "mesh", "node", "ls"); return err == nil })
-		follow("the release ends", func() bool { return release.Done() })
+		follow("the release ends", api.Release.Done)
 	})
 	s.Logf("killed at %q: %s", release.Steps[step], release.State)
 	if release.State == api.ReleaseSucceeded {

@@ -77,6 +77,7 @@ func (d *Delivery) ComposeDraft(
 	}
 	pinned := slices.Collect(maps.Keys(versions))
 	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), node, pinned...)
-	draft.Declaration, draft.Resolution, draft.Blocked, draft.Stale = out.Declaration, out.Resolution, out.Blocked, append(affected, stale...)
+	draft.Declaration, draft.Resolution, draft.Blocked = out.Declaration, out.Resolution, out.Blocked
+	draft.Stale = slices.Concat(affected, stale)
 	return draft, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,7 +80,8 @@ func TestJobSeesItsOwnReleaseOfFilesAndSecrets(t *testing.T) {
 		assertEqual(t, "files with a secret", filesContaining(t, n.root, "canary"), nil)
 
 		server := n.appContainer("m/server", "run")
-		server.After, server.Mounts = []string{"m/job", "m/version", "m/tree"}, append(first.Job.Mounts, schema.Mount{Volume: "data", Target: "/state"})
+		server.After = []string{"m/job", "m/version", "m/tree"}
+		server.Mounts = append(slices.Clone(first.Job.Mounts), schema.Mount{Volume: "data", Target: "/state"})
 		n.mustApply(append(first.Paths, first.Job, server)...)
 		assertContains(t, "the log of the next release", n.runJob(release("2"), api.JobSucceeded).Log, "2[redacted]2[redacted]")
 

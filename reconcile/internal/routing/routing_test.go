@@ -148,7 +148,7 @@ func TestRouteCertificateIsNotAcceptedAsMeshServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Stop()
-	m.Config.Certificate, m.Config.Key = chain, append(key, caKey...)
+	m.Config.Certificate, m.Config.Key = chain, slices.Concat(key, caKey)
 	m.Start()
 	m.build("shop", pki.ControllerName, "")
 	m.deploy("shop", "n1")
