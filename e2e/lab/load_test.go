@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/net/websocket"
+
+	"github.com/mesh-control/mesh/internal/testenv"
 )
 
 // load counts the requests of concurrent clients.
@@ -38,15 +40,18 @@ func (l *load) during(action func()) {
 	ctx, stop := context.WithCancel(l.Context())
 	defer l.clients.Wait()
 	defer stop()
+	// The pauses leave processor time for the deploy and, in `make test`, for other tests.
+	interval := testenv.Scale(250*time.Millisecond, 50*time.Millisecond)
+	pauses := map[string]time.Duration{"/": interval, "/sql": testenv.Scale(3*time.Second, time.Second), "/slow": 0}
 	for _, m := range l.nodes {
 		kept, http2 := l.transport(m), l.transport(m)
 		kept.DisableKeepAlives = false
 		http2.DisableKeepAlives, http2.ForceAttemptHTTP2 = false, true
 		for kind, transport := range map[string]*http.Transport{"new connection": l.transport(m), "keep-alive": kept, "HTTP/2": http2} {
 			l.Cleanup(transport.CloseIdleConnections)
-			for path, pause := range map[string]time.Duration{"/": 50 * time.Millisecond, "/sql": time.Second, "/slow": 0} {
+			for path, pause := range pauses {
 				l.clients.Go(func() {
-					for ; ctx.Err() == nil; time.Sleep(pause) { // leaves processor time for the deploy
+					for ; ctx.Err() == nil; time.Sleep(pause) {
 						l.send(m.Name+", "+kind, transport, path)
 					}
 				})
