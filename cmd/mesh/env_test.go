@@ -159,6 +159,8 @@ func TestExistingPreviewIsDeployedOnceProductionIsAssigned(t *testing.T) {
 	p.startBuilder("n1")
 	url := p.repo.URL()
 	p.repo.Run("branch", "a")
+	p.repo.Write("site/module.json", `{"name": "site", "resources": [{"id": "files", "type": "directory", "path": "/srv/production"}]}`)
+	p.repo.Commit("leave /srv/site to the preview")
 	p.run("repo", "add", url, "--previews", "a").wantExit(exitDone)
 	p.run("env", "allow", "previews", "host-paths").wantExit(exitDone)
 	p.run("repo", "auto", url, "deploy").wantExit(exitDone)
