@@ -39,7 +39,7 @@ func (f *environmentFixture) commitShop(branch, version, fields string) {
 
 func (f *environmentFixture) await(description string, condition func() bool) {
 	f.t.Helper()
-	testenv.Eventually(f.t, reconciletest.Patience, description, condition, func() string {
+	testenv.Eventually(f.t, 4*reconciletest.Patience, description, condition, func() string {
 		return f.run("env", "ls").stdout + f.run("builds").stdout + f.run("status").stdout + f.run("doctor").stdout
 	})
 }

@@ -130,7 +130,7 @@ func (a *app) ensureWatched(ctx context.Context, client *apiclient.Client, in ap
 func (a *app) confirmEnvironmentChange(ctx context.Context, client *apiclient.Client, in api.EnvironmentIn) error {
 	all, err := api.EnvironmentList.Do(ctx, client, api.None{})
 	for _, e := range all.Environments {
-		if e.URL != in.URL || e.Name != in.Name || e.Removed || e.Ref == in.Ref {
+		if e.URL != in.URL || e.Name != in.Name || e.Preview || e.Removed || e.Ref == in.Ref {
 			continue
 		}
 		to := cmp.Or(in.Ref, "HEAD")
