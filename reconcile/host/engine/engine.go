@@ -345,7 +345,7 @@ func (e *Engine) SetRestart(ctx context.Context, id, policy string) error {
 
 // HasImage returns an image's id and whether the engine has the image.
 func (e *Engine) HasImage(ctx context.Context, reference string) (string, bool) {
-	image, err := e.cli.ImageInspect(ctx, reference)
+	image, err := e.inspectImageWithRetry(ctx, reference)
 	return image.ID, err == nil
 }
 

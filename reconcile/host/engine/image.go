@@ -43,7 +43,7 @@ func (h *Healthcheck) Command() []string {
 // InspectImage returns the configuration of a locally stored image. On Podman, Healthcheck is nil for an
 // image in OCI format, even if the image defines a check.
 func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, error) {
-	found, err := e.cli.ImageInspect(ctx, reference)
+	found, err := e.inspectImageWithRetry(ctx, reference)
 	if err != nil || found.Config == nil {
 		return Image{ID: found.ID}, wrapEngineError("inspect image", reference, err)
 	}
