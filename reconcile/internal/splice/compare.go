@@ -48,12 +48,15 @@ func SameResource(a, b State, id string) bool {
 // consumer, which may be on another node.
 func Changed(a, b State) []string {
 	changed := map[string]bool{}
-	for _, state := range []State{a, b} {
-		for module := range state.Modules {
-			if a.Content(module) != b.Content(module) {
-				changed[module] = true
-			}
+	modules := map[string]string{}
+	maps.Copy(modules, a.Modules)
+	maps.Copy(modules, b.Modules)
+	for module := range modules {
+		if a.Content(module) != b.Content(module) {
+			changed[module] = true
 		}
+	}
+	for _, state := range []State{a, b} {
 		for _, resource := range state.Resources {
 			if grant, ok := schema.ParseGrantID(resource.ID); ok && !SameResource(a, b, resource.ID) {
 				changed[grant.Consumer] = true
