@@ -71,7 +71,7 @@ func (r Report) inferModuleOutcome(module string) (outcome, cause string) {
 		case owner == culprit:
 			outcome, cause = "applied", ""
 		case owner != module:
-		case strings.HasPrefix(status.Message, "rolled back"), strings.HasPrefix(status.Message, "put back"):
+		case strings.HasPrefix(status.Message, "rolled back"), strings.HasPrefix(status.Message, "put back"): // older hosts send the second
 			return "rolled-back", status.ID + ": " + status.Message
 		case status.Failing(), status.Message != "":
 			return "failed", status.ID + ": " + status.Message

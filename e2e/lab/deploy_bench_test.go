@@ -75,7 +75,7 @@ func (s shop) secondsUntil(condition func() bool, m *lab.Machine, program string
 		if time.Since(start) > time.Minute {
 			s.Fatalf("%s did not serve the release: %v", program, <-done)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(20 * time.Millisecond) // the resolution of the measurement
 	}
 	took := time.Since(start).Seconds()
 	s.must(<-done)

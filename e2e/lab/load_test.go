@@ -51,7 +51,7 @@ func (l *load) during(action func()) {
 			l.Cleanup(transport.CloseIdleConnections)
 			for path, pause := range pauses {
 				l.clients.Go(func() {
-					for ; ctx.Err() == nil; time.Sleep(pause) {
+					for ; ctx.Err() == nil; time.Sleep(pause) { // sets the request rate
 						l.send(m.Name+", "+kind, transport, path)
 					}
 				})

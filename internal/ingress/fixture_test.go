@@ -49,7 +49,7 @@ func expect[T comparable](t testing.TB, what string, got, want T) {
 
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !condition(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(20 * time.Second); !condition(); time.Sleep(2 * time.Millisecond) { // polling interval
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for %s", what)
 		}

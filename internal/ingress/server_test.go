@@ -29,7 +29,7 @@ func (l *load) app(w http.ResponseWriter, r *http.Request) {
 		l.t.Errorf("request %s arrived twice", id)
 	}
 	if strings.HasSuffix(id, "0") {
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond) // keeps some requests in progress during a switch
 	}
 	fmt.Fprint(w, id)
 }

@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 
 const shopHost = "shop.example.test"
 
-// mesh is a controller and three nodes with real ingress servers. One HTTP server stands in for all containers.
+// mesh is a controller and three nodes with real ingress servers. One HTTP server simulates all containers.
 type mesh struct {
 	*reconciletest.Mesh
 	nodes   []*node

@@ -23,7 +23,7 @@ func serveWeb(behaviour string) {
 		case "/break", "/recover":
 			unhealthy.Store(r.URL.Path == "/break")
 		case "/slow":
-			time.Sleep(2 * time.Second)
+			time.Sleep(2 * time.Second) // keeps the request in progress during a switch
 		}
 		if unhealthy.Load() {
 			w.WriteHeader(http.StatusInternalServerError)

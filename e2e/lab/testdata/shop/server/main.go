@@ -33,7 +33,7 @@ func main() {
 	http.HandleFunc("POST /sql", query)
 	http.HandleFunc("/slow", func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).Flush()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // keeps the response open across a switch
 		describe(w, r)
 	})
 	http.Handle("/echo", websocket.Handler(func(c *websocket.Conn) { _, _ = io.Copy(c, c) }))
@@ -49,7 +49,7 @@ func migrate() {
 	case strings.Contains(release, "bad-migration"):
 		log.Fatal("this migration fails")
 	case strings.Contains(release, "slow-migration"):
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second) // leaves the test time to inject a fault
 	}
 }
 
