@@ -42,6 +42,9 @@ type ResourceLogsIn struct {
 	Wait  int       `json:"wait,omitempty"` // seconds to wait for new lines
 	// Cursors holds the read positions from the previous response, keyed by node and then resource.
 	Cursors map[string]map[string]string `json:"cursors,omitempty"`
+	// Previous selects the output of the run before the current one: a container or service that crashed, was
+	// replaced or was rolled back. It cannot be combined with Wait or Cursors.
+	Previous bool `json:"previous,omitempty"`
 }
 
 // ResourceExecIn runs a command in one container.

@@ -12,6 +12,9 @@ type LogsIn struct {
 	Since     time.Time `json:"since,omitzero"`   // omit older lines
 	Cursors   Cursors   `json:"cursors,omitzero"` // positions to resume from, overriding Tail and Since
 	Wait      int       `json:"wait,omitempty"`   // seconds to wait for new lines
+	// Previous selects the run before the current one, and excludes Cursors and Wait. A host that predates
+	// this field fails the command with [Malformed].
+	Previous bool `json:"previous,omitempty"`
 }
 
 // Cursors maps a resource ID to a read position in its log.
@@ -29,4 +32,6 @@ type Log struct {
 	Cut      bool   `json:"cut,omitempty"`    // earlier lines were dropped to fit [MaxOutput]
 	Cursor   string `json:"cursor,omitempty"` // position for the next request
 	Note     string `json:"note,omitempty"`   // why the log is empty or incomplete
+	// Times holds the time of each line of Text in Unix nanoseconds, or 0 if it is unknown. Older hosts omit it.
+	Times []int64 `json:"times,omitempty"`
 }
