@@ -5,14 +5,16 @@ import "time"
 // AuditListIn requests one page of audit records. The Before field is an exclusive upper bound on the record
 // number; 0 selects the newest records.
 type AuditListIn struct {
-	Before int64  `json:"before,omitempty"`
-	Caller string `json:"caller,omitempty"` // filter by operator
-	Limit  int    `json:"limit,omitempty"`  // default 50, maximum 500
+	Before   int64  `json:"before,omitempty"`
+	Caller   string `json:"caller,omitempty"`   // filter by operator
+	Limit    int    `json:"limit,omitempty"`    // default 50, maximum 500
+	Resource string `json:"resource,omitempty"` // filter by resource, such as module/shop
 }
 
 // AuditListOut lists audit records, newest first.
 type AuditListOut struct {
 	Records []AuditRecord `json:"records"`
+	More    bool          `json:"more,omitempty"` // there are older records
 }
 
 // AuditRecord describes one mutating or forbidden API call.

@@ -63,11 +63,15 @@ type BuildCancelIn struct {
 type BuildListIn struct {
 	Module string `json:"module,omitempty"`
 	Limit  int    `json:"limit,omitempty"`
+	Offset int    `json:"offset,omitempty"` // number of builds to skip
 }
 
 // BuildListOut lists builds, newest first.
 type BuildListOut struct {
 	Builds []Build `json:"builds"`
+	More   bool    `json:"more,omitempty"` // there are older builds
+	// Commits describes the commits of the builds, keyed by hash, if the catalogue recorded them.
+	Commits map[string]Commit `json:"commits,omitempty"`
 }
 
 // BuildShowIn selects a build by ID, unique ID prefix or module name. A module name selects the module's

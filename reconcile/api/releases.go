@@ -181,9 +181,11 @@ type ReleaseListIn struct {
 	Module string `json:"module,omitempty"`
 	Active bool   `json:"active,omitempty"` // only unfinished releases
 	Limit  int    `json:"limit,omitempty"`  // 20 by default, at most 1000
+	Offset int    `json:"offset,omitempty"` // number of releases to skip
 }
 
 // ReleaseListOut lists releases, newest first.
 type ReleaseListOut struct {
 	Releases []Release `json:"releases"`
+	More     bool      `json:"more,omitempty"` // there are older releases
 }

@@ -1,0 +1,210 @@
+package api
+
+import (
+	"slices"
+	"time"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// The read methods behind the dashboard, `mesh ps` and `mesh module`. Each returns only the modules and nodes
+// that the caller may read.
+var (
+	ModuleOverview = Call[ModuleOverviewIn, ModuleOverviewOut]{"modules", "overview", "mesh:modules:read", Query}
+	ModuleShow     = Call[ModuleRef, ModuleDetail]{"modules", "show", "mesh:modules:read", Query}
+	NodeOverview   = Call[NodeOverviewIn, NodeOverviewOut]{"nodes", "overview", "mesh:nodes:read", Query}
+	ResourceList   = Call[ResourceListIn, ResourceListOut]{"resources", "list", "mesh:resources:read", Query}
+	// SystemAccess is open to every authenticated caller.
+	SystemAccess = Call[AccessIn, AccessOut]{"system", "access", "mesh:system:read", Query}
+)
+
+// Limits of a [Page].
+const (
+	DefaultPageSize = 50
+	MaxPageSize     = 1000
+)
+
+// Page selects a part of a list.
+type Page struct {
+	Offset int `json:"offset,omitempty"` // number of entries to skip
+	Limit  int `json:"limit,omitempty"`  // 50 by default, at most 1000
+}
+
+// ModuleRef names a module.
+type ModuleRef struct {
+	Module string `json:"module"`
+}
+
+// ModuleOverviewIn filters modules. An empty field matches all.
+type ModuleOverviewIn struct {
+	Page
+	// Search holds words that must all occur, in any case, in a module's name, repository, environment,
+	// commits, routes or nodes.
+	Search      string `json:"search,omitempty"`
+	Health      string `json:"health,omitempty"` // a value of [ModuleSummary.Health]
+	Environment string `json:"environment,omitempty"`
+}
+
+// ModuleOverviewOut is one page of modules, sorted by health with problems first, and then by name.
+type ModuleOverviewOut struct {
+	Modules []ModuleSummary `json:"modules"`
+	Total   int             `json:"total"` // modules that match the request, on all pages
+	// Totals counts the modules by health. It ignores [ModuleOverviewIn.Health], but not the other filters.
+	Totals       map[string]int `json:"totals"`
+	Environments []string       `json:"environments,omitempty"` // of all the caller's modules, sorted
+	// Catalogue shows whether new commits are being noticed.
+	Catalogue Catalogue `json:"catalogue"`
+}
+
+// The values of [ModuleSummary.Health], in the order in which modules are listed.
+const (
+	HealthProblem     = "problem"     // see [ModuleSummary.Problem]
+	HealthProgressing = "progressing" // a build or release is in progress, or replicas are starting
+	HealthBehind      = "behind"      // a commit, a build or a setting is waiting for an operator
+	HealthLive        = "live"        // the newest build runs on every replica
+	HealthIdle        = "idle"        // stopped, or assigned to no node
+)
+
+// ModuleSummary follows a module from its newest commit to its running replicas.
+type ModuleSummary struct {
+	Module      string `json:"module"`
+	Environment string `json:"environment,omitempty"`
+	Repository  string `json:"repository"`
+	Path        string `json:"path,omitempty"`
+	Health      string `json:"health"`
+	Summary     string `json:"summary"`        // one line that explains Health, such as "built, not deployed"
+	Next        string `json:"next,omitempty"` // the suggested command
+
+	Commit *Commit `json:"commit,omitempty"` // the newest commit that changed the module
+	// Build is the most recently requested build, without its phases. It may be of an older commit.
+	Build *Build `json:"build,omitempty"`
+	Built bool   `json:"built"` // the module needs no build
+	// Manifest is the digest of the newest manifest.
+	Manifest string `json:"manifest,omitempty"`
+	// Release is the newest release, without its steps. A push of a whole node is not included.
+	Release *Release `json:"release,omitempty"`
+	// Deployed is the version on most replicas, or nil if none runs the module.
+	Deployed *Version `json:"deployed,omitempty"`
+	// Current reports whether every replica runs the newest manifest with the current settings.
+	Current  bool           `json:"current"`
+	Replicas ModuleReplicas `json:"replicas"`
+	Routes   []Route        `json:"routes,omitempty"`
+	Problem  *Problem       `json:"problem,omitempty"`
+}
+
+// Commit describes a git commit. Only Hash is set if the catalogue did not record the rest.
+type Commit struct {
+	Hash    string    `json:"hash"`
+	Subject string    `json:"subject,omitempty"` // first line of the message
+	Author  string    `json:"author,omitempty"`  // name, without the address
+	At      time.Time `json:"at,omitzero"`       // when it was committed
+}
+
+// Version is a manifest and the commit that it was built from.
+type Version struct {
+	Manifest string `json:"manifest"`
+	Commit   Commit `json:"commit,omitzero"`
+}
+
+// The values of [Problem.Stage].
+const (
+	StageCommit   = "commit"
+	StageBuild    = "build"
+	StageRelease  = "release"
+	StageReplicas = "replicas"
+)
+
+// Problem is a module's most urgent fault.
+type Problem struct {
+	Stage   string `json:"stage"`
+	Message string `json:"message"`         // one line, such as "release 12 was rolled back"
+	Cause   string `json:"cause,omitempty"` // the underlying error, which can span several lines
+}
+
+// ModuleDetail describes one module.
+type ModuleDetail struct {
+	ModuleSummary
+	Description string             `json:"description,omitempty"`
+	Suspended   string             `json:"suspended,omitempty"` // see [ModuleStatus.Suspended]
+	Resources   []DeployedResource `json:"resources"`           // of every type, sorted by node and ID
+	Settings    []ModuleSetting    `json:"settings"`            // sorted by name
+	Provides    []string           `json:"provides,omitempty"`
+	Requires    []GraphEdge        `json:"requires,omitempty"`
+	Dependents  []string           `json:"dependents,omitempty"` // modules that require one of its provisions
+	// Placed reports whether the scheduler chooses the module's nodes.
+	Placed bool `json:"placed,omitempty"`
+	// Versions holds the commits of the module's recent manifests, keyed by manifest digest.
+	Versions map[string]Commit `json:"versions,omitempty"`
+}
+
+// ModuleSetting is a setting that a module declares, and the values that its assignments set.
+type ModuleSetting struct {
+	Name string `json:"name"`
+	schema.Setting
+	Values map[string]string `json:"values,omitempty"` // by node; other nodes use the default
+}
+
+// NodeOverviewIn filters nodes.
+type NodeOverviewIn struct {
+	Page
+	// Search holds words that must all occur, in any case, in a node's name, address, state, modules or labels
+	// (as key=value).
+	Search string `json:"search,omitempty"`
+	State  string `json:"state,omitempty"` // a value of [Node.State]; empty matches all
+}
+
+// NodeOverviewOut is one page of nodes, sorted with problems first, and then by name.
+type NodeOverviewOut struct {
+	Nodes []NodeSummary `json:"nodes"`
+	Total int           `json:"total"` // nodes that match the request, on all pages
+	// Totals counts the nodes that match the search by state.
+	Totals map[string]int `json:"totals"`
+}
+
+// NodeSummary is a node with the details from its last report.
+type NodeSummary struct {
+	Node
+	Agent   schema.Agent `json:"agent"`
+	Problem string       `json:"problem,omitempty"` // why the node needs attention
+}
+
+// ResourceListIn filters the resources that nodes report. An empty field matches all.
+type ResourceListIn struct {
+	Module string `json:"module,omitempty"`
+	Node   string `json:"node,omitempty"`
+	All    bool   `json:"all,omitempty"` // include types other than containers and services, such as files
+}
+
+// ResourceListOut lists resources, sorted by module, node and ID.
+type ResourceListOut struct {
+	Resources []DeployedResource `json:"resources"`
+}
+
+// DeployedResource is a resource as its node last reported it.
+type DeployedResource struct {
+	schema.ResourceStatus
+	Module   string `json:"module"`
+	Node     string `json:"node"`
+	Manifest string `json:"manifest,omitempty"` // digest of the module's manifest on the node
+	Commit   string `json:"commit,omitempty"`   // the commit that Manifest was built from
+	// Unreachable reports that the status may be outdated, because the node has stopped reporting.
+	Unreachable bool `json:"unreachable,omitempty"`
+}
+
+// AccessIn asks what the caller may do in the whole mesh or, if Module is set, with that module.
+type AccessIn struct {
+	Module string `json:"module,omitempty"`
+}
+
+// AccessOut describes the caller. Use it to hide controls; every method still checks its own permission.
+type AccessOut struct {
+	Name   string  `json:"name"`
+	Grants []Grant `json:"grants"`
+	// Actions lists the actions that the caller may perform on the requested module or the whole mesh, sorted.
+	Actions []string `json:"actions"`
+	// Limited lists the other actions that the caller may perform on some resources only.
+	Limited []string `json:"limited,omitempty"`
+}
+
+// Allows reports whether action, such as a [Call.Action], is in Actions.
+func (a AccessOut) Allows(action string) bool { return slices.Contains(a.Actions, action) }
