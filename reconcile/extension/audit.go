@@ -49,11 +49,12 @@ func (r AuditRecord) Sum() []byte {
 // maxAuditResources limits the number of resources listed in one audit record.
 const maxAuditResources = 100
 
+const nextAuditNumberSQL = `SELECT nextval('mesh.audit_records_number_seq'), mesh.mesh_now()`
+
 // queueAuditNumber requests the sequence number and timestamp for this call's audit record. To save a round
 // trip, the query is sent with the transaction's next statement.
 func (c *apiCall) queueAuditNumber(ctx context.Context, tx pgx.Tx) {
-	c.awaitAuditNumber = work.QueueQueryRow(ctx, tx, "allocate audit record number",
-		`SELECT nextval('mesh.audit_records_number_seq'), mesh.mesh_now()`, &c.auditNumber, &c.auditTime)
+	c.awaitAuditNumber = work.QueueQueryRow(ctx, tx, "allocate audit record number", nextAuditNumberSQL, &c.auditNumber, &c.auditTime)
 }
 
 // writeAudit writes an API call's audit record in tx, so the record and the call's changes commit together.
@@ -75,6 +76,21 @@ func (h *Host) writeAudit(ctx context.Context, tx pgx.Tx, c *apiCall, outcome st
 	}
 	sum := sha256.Sum256(c.body)
 	record.Request = sum[:]
+	return insertAuditRecord(ctx, tx, record)
+}
+
+// Audit records in tx an action that is not an API call, such as a sign-in. It sets the record's number, time
+// and digest.
+func Audit(ctx context.Context, tx pgx.Tx, record AuditRecord) error {
+	if err := tx.QueryRow(ctx, nextAuditNumberSQL).Scan(&record.Number, &record.At); err != nil {
+		return fmt.Errorf("allocate audit record number: %w", err)
+	}
+	// The columns are not nullable, and the digest must match the values that are read back.
+	record.Resources, record.Request = append([]string{}, record.Resources...), append([]byte{}, record.Request...)
+	return insertAuditRecord(ctx, tx, record)
+}
+
+func insertAuditRecord(ctx context.Context, tx pgx.Tx, record AuditRecord) error {
 	return work.QueueExec(ctx, tx, "write audit record", `
 INSERT INTO mesh.audit_records (number, at, caller, method, action, resources, outcome, request, digest) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)`,
 		record.Number, record.At, record.Caller, record.Method, record.Action, record.Resources, record.Outcome, record.Request, record.Sum())
