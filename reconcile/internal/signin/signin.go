@@ -1,0 +1,85 @@
+// Package signin is the extension that signs browsers in to the dashboard, with a single-use link or through
+// an OpenID Connect provider. It sets and reads cookies, but serves no routes: the dashboard does, and also
+// rejects cross-site requests.
+//
+// A session only names an operator. Permissions are read on every request, so role changes apply at once.
+//
+// The methods of [Service] that take a request return an [api.Error] when they refuse it. Its message and
+// remedy are plain text for the user. Any other error is internal, and must be logged instead of shown.
+package signin
+
+import (
+	"context"
+	"embed"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+//go:embed migrations/*.sql
+var migrations embed.FS
+
+// The routes that the dashboard must serve for links and OIDC to work.
+const (
+	// LinkPath is the page of a sign-in link. The link's token is in the query parameter LinkParameter.
+	LinkPath      = "/signin/link"
+	LinkParameter = "token"
+	// CallbackPath is where the OIDC provider sends the browser back to, with GET.
+	CallbackPath = "/signin/callback"
+)
+
+// Service signs browsers in and out. It is usable once the controller has started its extension.
+type Service struct {
+	host *extension.Context
+}
+
+// New returns a Service. The caller must register its [Service.Extension].
+func New() *Service { return &Service{} }
+
+// Extension returns the extension to register with the controller, after iam.
+func (s *Service) Extension() extension.Extension {
+	return extension.Extension{
+		Name:       "signin",
+		Requires:   []string{"iam"},
+		Migrations: extension.Migrations(migrations, "signin"),
+		API: func(c *extension.Context) []extension.Method {
+			s.host = c
+			return s.apiMethods()
+		},
+		AfterRestore: endAllSessions,
+		Prune:        pruneExpired,
+		Catalog:      extension.Catalog{Actions: []string{api.SignInLink.Action}},
+	}
+}
+
+func (s *Service) apiMethods() []extension.Method {
+	return []extension.Method{
+		extension.Handle(api.SignInLink, extension.Options{Own: true, Secret: true, Validate: extension.Valid(validateLink)}, createLink),
+	}
+}
+
+// endAllSessions runs after a restore, because the backup may hold sessions that were since revoked and links
+// that were since used.
+func endAllSessions(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+	if _, err := tx.Exec(ctx, `WITH links AS (DELETE FROM mesh.signin_links) DELETE FROM mesh.sessions`); err != nil {
+		return fmt.Errorf("delete restored sessions and sign-in links: %w", err)
+	}
+	return nil
+}
+
+func pruneExpired(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (more bool, err error) {
+	for _, sql := range []string{
+		`DELETE FROM mesh.signin_links WHERE token_sha256 IN (SELECT token_sha256 FROM mesh.signin_links WHERE expires <= mesh.mesh_now() LIMIT $1)`,
+		`DELETE FROM mesh.sessions WHERE id IN (SELECT id FROM mesh.sessions WHERE expires <= mesh.mesh_now() LIMIT $1)`,
+	} {
+		pruned, err := tx.Exec(ctx, sql, limits.Batch)
+		if err != nil {
+			return false, fmt.Errorf("prune sessions and sign-in links: %w", err)
+		}
+		more = more || pruned.RowsAffected() == int64(limits.Batch)
+	}
+	return more, nil
+}
