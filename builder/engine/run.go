@@ -7,12 +7,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
-
-	"github.com/mesh-control/mesh/builder/lines"
 )
 
 // removeTimeout bounds the removal of a container or volume, which can be slow on a busy disk.
@@ -109,45 +106,4 @@ func (e *Engine) createContainer(ctx context.Context, spec RunSpec) (string, err
 		return "", fmt.Errorf("create container from image %s: %w", spec.Image, err)
 	}
 	return res.ID, nil
-}
-
-// startAndWait starts the container, streams its log and checks its exit status. It calls ContainerWait only
-// after the log has ended, because of a race in Podman: if the container exits just as ContainerWait begins,
-// Podman misses the exit.
-func (e *Engine) startAndWait(ctx context.Context, id string, log func(string)) error {
-	if _, err := e.api.ContainerStart(ctx, id, client.ContainerStartOptions{}); err != nil {
-		return fmt.Errorf("start container: %w", err)
-	}
-	if err := e.streamLogs(ctx, id, log); err != nil {
-		return err
-	}
-	wait := e.api.ContainerWait(ctx, id, client.ContainerWaitOptions{Condition: container.WaitConditionNotRunning})
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case err := <-wait.Error:
-		return fmt.Errorf("wait for container to exit: %w", err)
-	case res := <-wait.Result:
-		if res.Error != nil {
-			return errors.New(res.Error.Message)
-		}
-		if res.StatusCode != 0 {
-			return &ExitError{Status: res.StatusCode}
-		}
-		return nil
-	}
-}
-
-func (e *Engine) streamLogs(ctx context.Context, id string, log func(string)) error {
-	logs, err := e.api.ContainerLogs(ctx, id, client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Follow: true})
-	if err != nil {
-		return fmt.Errorf("stream container logs: %w", err)
-	}
-	defer logs.Close()
-	output := &lines.Writer{Say: log}
-	defer output.Flush()
-	if _, err := stdcopy.StdCopy(output, output, logs); err != nil {
-		return fmt.Errorf("stream container logs: %w", err)
-	}
-	return nil
 }

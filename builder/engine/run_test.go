@@ -9,8 +9,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httputil"
-	"path"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,49 +57,49 @@ func busyboxImageTar(t *testing.T, tag string) io.Reader {
 	return &image
 }
 
-// startDelayedWaitProxy starts a proxy that simulates a busy container engine. For a "wait for container" API
-// request, it returns the response headers at once, but forwards the request to the engine only after the
-// container has exited.
-func startDelayedWaitProxy(t *testing.T, address string) string {
+// startMissedExitProxy starts a proxy for an engine that misses every exit. A wait call never returns, and a followed
+// log stops after the output so far without ending.
+func startMissedExitProxy(t *testing.T, address string) string {
 	t.Helper()
-	api, err := client.New(client.WithHost(address))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = api.Close() })
 	return testenv.StartEngineProxy(t, address, func(engine *httputil.ReverseProxy) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if container, waits := strings.CutSuffix(r.URL.Path, "/wait"); waits {
-				w.WriteHeader(http.StatusOK)
-				_ = http.NewResponseController(w).Flush()
-				for waitForRetry(r.Context()) {
-					found, err := api.ContainerInspect(r.Context(), path.Base(container), client.ContainerInspectOptions{})
-					if err != nil || found.Container.State.Status == "exited" {
-						break
-					}
-				}
+			query := r.URL.Query()
+			switch {
+			case query.Has("follow"):
+				query.Del("follow")
+				r.URL.RawQuery = query.Encode()
+				engine.ServeHTTP(w, r)
+			case !strings.HasSuffix(r.URL.Path, "/wait"):
+				engine.ServeHTTP(w, r)
+				return
 			}
-			engine.ServeHTTP(w, r)
+			_ = http.NewResponseController(w).Flush()
+			<-r.Context().Done()
 		})
 	})
 }
 
-func TestRunDetectsImmediateExit(t *testing.T) {
+func TestRunEndsWhenEngineMissesExit(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		e := openEngine(t, startDelayedWaitProxy(t, address))
+		e := openEngine(t, startMissedExitProxy(t, address))
 		image := e.Tag("run")
 		err := e.Load(t.Context(), busyboxImageTar(t, image))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = e.Sweep(context.Background()) })
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		err = e.Run(ctx, RunSpec{Image: image, Command: []string{"/busybox", "false"}, Network: "none"}, func(string) {})
+		var output []string
+		command := []string{"/busybox", "sh", "-c", "echo first; /busybox sleep 1; echo last >&2; exit 3"}
+		err = e.Run(ctx, RunSpec{Image: image, Command: command, Network: "none"}, func(line string) { output = append(output, line) })
 		var exit *ExitError
-		if !errors.As(err, &exit) || exit.Status != 1 {
-			t.Errorf("Run = %v, want exit status 1", err)
+		if !errors.As(err, &exit) || exit.Status != 3 {
+			t.Errorf("Run = %v, want exit status 3", err)
+		}
+		if want := []string{"first", "last"}; !slices.Equal(output, want) {
+			t.Errorf("output = %q, want %q", output, want)
 		}
 	})
 }
