@@ -24,9 +24,9 @@ func TestEveryEnvironmentVariableIsDocumented(t *testing.T) {
 }
 
 func TestEveryEventIsDocumented(t *testing.T) {
-	lines := sourceLines(t, "Event", "Type", ` = "`)
+	lines := sourceLines(t, "Event", "Type", `= "`, "event = ")
 	events := []string{"rollout.resumed"} // listed by hand, because the regular expression below cannot find this event name in the source
-	for _, name := range findDistinctSubmatches(`(?:Event\{\s*Type: +|publish\w*Event\([^"\n]*|\bevent[\w., ]* = )"([a-z]+\.[a-z-]*)"`, lines) {
+	for _, name := range findDistinctSubmatches(`(?:Event\{\s*Type: +|publish\w*Event\([^"\n]*|\bevent[\w., ]* :?= (?:[\w.]+, )?)"([a-z]+\.[a-z-]*)"`, lines) {
 		subject, isPrefix := strings.CutSuffix(name, ".")
 		if !isPrefix {
 			events = append(events, name)

@@ -138,7 +138,7 @@ func (r *runner) begin(ctx context.Context, sections map[string]extension.Sectio
 	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx, sections) }); err != nil {
 		return err
 	}
-	return r.publish(ctx, "release.started")
+	return r.publishEvent(ctx, "release.started")
 }
 
 func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extension.Section) error {
@@ -248,7 +248,7 @@ func (r *runner) finish(ctx context.Context) error {
 	if err := wake(ctx, r.ext, r.tx, `locks && $1`, r.locks); err != nil {
 		return err
 	}
-	return r.publish(ctx, event)
+	return r.publishEvent(ctx, event)
 }
 
 func (r *release) findStep(kind, state string) *step {
@@ -260,7 +260,7 @@ func (r *release) findStep(kind, state string) *step {
 	return nil
 }
 
-func (r *runner) publish(ctx context.Context, event string) error {
+func (r *runner) publishEvent(ctx context.Context, event string) error {
 	subject := extension.Resource{Type: "module", ID: r.Module}
 	if r.Kind == api.ReleasePush {
 		subject = extension.Resource{Type: "release", ID: r.key()}
