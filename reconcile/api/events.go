@@ -13,12 +13,19 @@ type EventListIn struct {
 	Types  []string `json:"types,omitempty"`
 	Limit  int      `json:"limit,omitempty"` // default 100
 	Wait   int      `json:"wait,omitempty"`
+	// Before requests the events that precede an earlier page; see [EventListOut.Older]. It excludes Cursor.
+	Before  string `json:"before,omitempty"`
+	Subject string `json:"subject,omitempty"` // only events with this [Event.Subject]
+	Module  string `json:"module,omitempty"`  // only events about this module, its builds, releases and jobs
 }
 
 // EventListOut lists events in order, with the cursor for the next request.
 type EventListOut struct {
 	Events []Event `json:"events"`
 	Cursor string  `json:"cursor"`
+	// Older is the value of [EventListIn.Before] for the preceding page. It is empty if there are no older
+	// events, or if the request had a cursor.
+	Older string `json:"older,omitempty"`
 }
 
 // Event records a change in the mesh. Its ID is the same in listings and webhook deliveries.
