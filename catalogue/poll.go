@@ -159,10 +159,8 @@ func (s *Service) fetchAndRecordCommit(ctx context.Context, repo repository, aut
 	if err = errors.Join(err, snapshot.Close()); err != nil {
 		return err
 	}
-	// Copy these fields so that the snapshot's git objects can be garbage collected during the database
-	// transaction.
-	head, at := snapshot.Head, snapshot.CommittedAt
-	changes, err := s.recordCommit(ctx, repo, head, at, found)
+	head := describeCommit(snapshot.Commit)
+	changes, err := s.recordCommit(ctx, repo, head, found)
 	if err != nil {
 		return err
 	}

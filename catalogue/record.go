@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/mesh-control/mesh/internal/git"
 )
 
 // readerVersion is the version of the rules for finding and validating module.json files. Increment it when
@@ -119,7 +117,7 @@ func lockRepository(ctx context.Context, tx pgx.Tx, repo repository) error {
 
 // recordCommit stores a git commit's hash, modules, module name conflicts and change event. It uses one
 // transaction, so the stored hash always matches the stored modules.
-func (s *Service) recordCommit(ctx context.Context, repo repository, head git.Head, committedAt time.Time, diff commitDiff) (changeSummary, error) {
+func (s *Service) recordCommit(ctx context.Context, repo repository, head commitDescription, diff commitDiff) (changeSummary, error) {
 	var changes changeSummary
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockRepository(ctx, tx, repo); err != nil {
@@ -129,8 +127,11 @@ func (s *Service) recordCommit(ctx context.Context, repo repository, head git.He
 		if err != nil {
 			return err
 		}
-		c := commit{Repository: repo.ID, URL: repo.URL, Hash: head.Commit, CommittedAt: committedAt, Now: now}
+		c := commit{Repository: repo.ID, URL: repo.URL, Hash: head.Commit, CommittedAt: head.committedAt, Now: now}
 		if changes, err = writeSourceChanges(ctx, tx, c, diff); err != nil {
+			return err
+		}
+		if err := head.store(ctx, tx); err != nil {
 			return err
 		}
 		if err := recordMeshFile(ctx, tx, c, diff.meshFile); err != nil {
@@ -138,7 +139,7 @@ func (s *Service) recordCommit(ctx context.Context, repo repository, head git.He
 		}
 		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = 'ok', message = '', head_ref = $2, commit = $3,
 committed_at = $4, reader = $5, last_checked = $6, last_success = $6, modules = $7 WHERE id = $1`,
-			repo.ID, head.Ref, head.Commit, committedAt, readerVersion, now, diff.modules); err != nil {
+			repo.ID, head.Ref, head.Commit, head.committedAt, readerVersion, now, diff.modules); err != nil {
 			return err
 		}
 		return publishChange(ctx, tx, "sources", repo.URL, struct {
@@ -308,5 +309,5 @@ func (s *Service) pruneEventsAndWebhookCounts(ctx context.Context) error {
 	if _, err = s.pool.Exec(ctx, `DELETE FROM catalogue.hooks WHERE last_at < catalogue.mesh_now() - $1::interval`, webhookCountRetention); err != nil {
 		return fmt.Errorf("delete expired counters of incoming webhooks: %w", err)
 	}
-	return nil
+	return s.pruneCommits(ctx)
 }

@@ -22,6 +22,8 @@ import (
 type Commit struct {
 	Head
 	CommittedAt time.Time
+	Message     string
+	Author      string        // name, without the address
 	Tree        plumbing.Hash // the root tree
 	Objects     storer.EncodedObjectStorer
 	close       func() error
@@ -176,7 +178,10 @@ func openFetchedCommit(
 	if err != nil {
 		return nil, errors.Join(err, remove())
 	}
-	return &Commit{Head: wanted.Head, CommittedAt: commit.Committer.When, Tree: commit.TreeHash, Objects: objects, close: remove}, nil
+	return &Commit{
+		Head: wanted.Head, CommittedAt: commit.Committer.When, Message: commit.Message, Author: commit.Author.Name,
+		Tree: commit.TreeHash, Objects: objects, close: remove,
+	}, nil
 }
 
 // findContainingRef returns the first branch or tag, in [compareRefNames] order, whose history contains
