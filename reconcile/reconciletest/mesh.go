@@ -90,6 +90,12 @@ func Key(t testing.TB) ed25519.PrivateKey {
 // Start starts the controller and waits until it consumes build results.
 func (m *Mesh) Start() {
 	m.T.Helper()
+	m.startController()
+	m.AwaitReader(bus.BuildResults)
+}
+
+func (m *Mesh) startController() {
+	m.T.Helper()
 	log := slog.New(slog.NewTextHandler(io.MultiWriter(m.T.Output(), &m.Logged), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	var err error
 	if m.Controller, err = reconcile.New(m.T.Context(), m.Config, log); err != nil {
@@ -111,7 +117,6 @@ func (m *Mesh) Start() {
 		m.Close()
 		m.Pool.Close()
 	}
-	m.AwaitReader(bus.BuildResults)
 }
 
 // Stop stops the controller. The database and queues remain, so [Mesh.Start] can restart it.
@@ -132,8 +137,16 @@ type Operator struct{ Host *extension.Host }
 
 // Post calls the controller API method at path in process, with a JSON body.
 func (o Operator) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	caller := extension.Caller{Name: "anna", Actions: []string{"mesh:*:*"}}
-	out, err := o.Host.Invoke(ctx, caller, strings.TrimPrefix(path, "/api/mesh/"), body)
+	return client{o.Host, extension.Caller{Name: "anna", Actions: []string{"mesh:*:*"}}}.Post(ctx, path, body)
+}
+
+type client struct {
+	host   *extension.Host
+	caller extension.Caller
+}
+
+func (c client) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	out, err := c.host.Invoke(ctx, c.caller, strings.TrimPrefix(path, "/api/mesh/"), body)
 	if err != nil {
 		return nil, err
 	}
