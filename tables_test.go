@@ -23,6 +23,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/audit", "audit_records"},
 	{"reconcile/events", "outbox"},
 	{"reconcile/iam", "authz_projection operators"},
+	{"reconcile/internal/signin", "operators"},
 	{"reconcile/tenancy", ""},
 	{"reconcile/inventory", "catalogue.repositories catalogue.sources"},
 	{"reconcile/nodes", "nodes"},
