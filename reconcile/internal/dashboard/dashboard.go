@@ -1,0 +1,145 @@
+// Package dashboard serves the controller's web pages.
+//
+// It has no database access. A page calls API methods as the signed-in operator, so the CLI's permissions and
+// audit log apply. Pages are rendered on the server; stream.go keeps an open page current, and action.go ties
+// each change to the plan that the operator saw.
+package dashboard
+
+import (
+	"log/slog"
+	"net/http"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/signin"
+)
+
+// Config holds the dashboard's dependencies.
+type Config struct {
+	Mesh   string // the mesh's name
+	Host   *extension.Host
+	SignIn *signin.Service
+	Log    *slog.Logger
+}
+
+type server struct {
+	Config
+	submissions submissions
+}
+
+// route is an entry of the routing table.
+type route struct {
+	pattern string
+	serve   func(*request, http.ResponseWriter) error
+	public  bool // served without a session
+}
+
+func routes() []route {
+	all := []route{
+		{pattern: "GET /{$}", serve: live(homePage)},
+		{pattern: "GET /modules/{module}", serve: live(modulePage)},
+		{pattern: "GET /modules/{module}/releases", serve: live(releasesPage)},
+		{pattern: "GET /modules/{module}/releases/{release}", serve: live(releasePage)},
+		{pattern: "GET /modules/{module}/jobs", serve: live(jobsPage)},
+		{pattern: "GET /modules/{module}/runs/{run}", serve: live(runPage)},
+		{pattern: "GET /modules/{module}/logs", serve: live(logsPage)},
+		{pattern: "GET /modules/{module}/settings", serve: live(settingsPage)},
+		{pattern: "GET /nodes", serve: live(nodesPage)},
+		{pattern: "GET /nodes/{node}", serve: live(nodePage)},
+		{pattern: "GET /builds", serve: live(buildsPage)},
+		{pattern: "GET /builds/{build}", serve: live(buildPage)},
+		{pattern: "GET /graph", serve: live(graphPage)},
+		{pattern: "GET /events", serve: live(eventsPage)},
+		{pattern: "GET /audit", serve: live(auditPage)},
+		{pattern: "GET /approvals", serve: live(approvalsPage)},
+		{pattern: "GET " + sessionPath, serve: streamSession},
+
+		{pattern: "GET /signin", serve: showSignIn, public: true},
+		{pattern: "GET " + signin.LinkPath, serve: showLink, public: true},
+		{pattern: "POST " + signin.LinkPath, serve: redeemLink, public: true},
+		{pattern: "GET /signin/oidc", serve: startOIDC, public: true},
+		{pattern: "GET " + signin.CallbackPath, serve: finishOIDC, public: true},
+		{pattern: "POST /signout", serve: signOut, public: true},
+	}
+	for _, a := range actions {
+		all = append(all, route{pattern: "GET " + a.path, serve: a.show}, route{pattern: "POST " + a.path, serve: a.confirm})
+	}
+	return all
+}
+
+// New returns a handler that serves the dashboard, and passes the API's paths to apiHandler.
+func New(config Config, apiHandler http.Handler) http.Handler {
+	s := &server{Config: config}
+	mux := http.NewServeMux()
+	for _, route := range routes() {
+		mux.Handle(route.pattern, s.handle(route))
+	}
+	mux.HandleFunc("GET /static/{version}/{file}", serveAsset)
+	mux.Handle("/", s.handle(route{serve: refuse(errNoPage), public: true}))
+
+	crossOrigin := http.NewCrossOriginProtection()
+	crossOrigin.SetDenyHandler(s.handle(route{serve: refuse(errCrossSite), public: true}))
+	pages := crossOrigin.Handler(mux)
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, pattern := mux.Handler(r); pattern == "/" && !isPageRequest(r) {
+			apiHandler.ServeHTTP(w, r)
+			return
+		}
+		setSecurityHeaders(w.Header())
+		pages.ServeHTTP(w, r)
+	})
+}
+
+// isPageRequest reports whether a request that matches no dashboard route should get the dashboard's
+// "not found" page.
+func isPageRequest(r *http.Request) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	switch first {
+	case "api", "metrics", "healthz", "readyz":
+		return false
+	}
+	return strings.Contains(r.Header.Get("Accept"), "text/html")
+}
+
+func setSecurityHeaders(h http.Header) {
+	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "+
+		"form-action 'self'; frame-ancestors 'none'; base-uri 'none'")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("Cache-Control", "no-store")
+}
+
+var (
+	errNoPage    = &api.Error{Code: api.CodeNotFound, Message: "there is no page at this address"}
+	errCrossSite = &api.Error{
+		Code: api.CodeForbidden, Message: "this form was sent from another site", Remedy: "open the dashboard and try again there",
+	}
+	errNotReady = &api.Error{Code: api.CodeUnavailable, Message: "the controller is starting or stopping", Remedy: "try again in a few seconds"}
+)
+
+func refuse(err error) func(*request, http.ResponseWriter) error {
+	return func(*request, http.ResponseWriter) error { return err }
+}
+
+// maxFormBytes limits a request's body. The dashboard's forms hold only tokens and hashes.
+const maxFormBytes = 16 << 10
+
+func (s *server) handle(route route) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, httpRequest *http.Request) {
+		httpRequest.Body = http.MaxBytesReader(w, httpRequest.Body, maxFormBytes)
+		r := &request{server: s, http: httpRequest, ctx: httpRequest.Context()}
+		err := r.prepare(route.public)
+		if !route.public && hasCode(err, api.CodeUnauthenticated) {
+			r.sendToSignIn(w)
+			return
+		}
+		if err == nil {
+			err = route.serve(r, w)
+		}
+		if err != nil && r.ctx.Err() == nil {
+			r.writePage(w, r.errorPage(err))
+		}
+	})
+}

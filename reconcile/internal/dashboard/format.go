@@ -1,0 +1,200 @@
+package dashboard
+
+import (
+	"fmt"
+	"html/template"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+var templateFuncs = template.FuncMap{
+	"ago":       ago,
+	"asset":     assetURL,
+	"bytes":     formatBytes,
+	"commit":    shortCommit,
+	"cores":     formatCores,
+	"count":     count,
+	"elapsed":   elapsed,
+	"excerpt":   excerpt,
+	"firstLine": firstLine,
+	"inc":       func(i int) int { return i + 1 },
+	"join":      strings.Join,
+	"markIcon":  func(t tone) string { return markIcons[t] },
+	"meter":     newMeter,
+	"millis":    func(n int64) string { return formatDuration(time.Duration(n) * time.Millisecond) },
+	"nodes":     listNodes,
+	"next":      nextAction,
+	"operator":  operatorName,
+	"pipeline":  pipeline,
+	"progress":  progressTone,
+	"plain":     stripEscapes,
+	"resource":  resourceURL,
+	"routeURL":  routeURL,
+	"short":     api.Short,
+	"tone":      toneOf,
+	"words":     func(state string) string { return strings.ReplaceAll(strings.ToLower(state), "-", " ") },
+}
+
+// tone is a status colour, and the name of its CSS class.
+type tone string
+
+const (
+	toneOK      tone = "ok"
+	toneBad     tone = "bad"
+	toneWarning tone = "warn"
+	toneBusy    tone = "busy"
+	toneIdle    tone = "idle"
+)
+
+// markIcons gives each tone a shape, so that colour is never the only signal.
+var markIcons = map[tone]string{toneOK: "check", toneBad: "cross", toneWarning: "pause", toneBusy: "spinner", toneIdle: "check"}
+
+// toneOf returns the tone of any state in the API. "running" means healthy; use [progressTone] where it means
+// unfinished.
+func toneOf(state string) tone {
+	switch strings.ToLower(state) {
+	case "live", "ready", "running", "applied", "succeeded", "done", "built", "unchanged", "approved", "published", "recovered", "heard", "issued":
+		return toneOK
+	case "problem", "failed", "failing", "refused", "rolled-back", "silent", "unreachable", "cloned", "timed-out", "forbidden", "blocked", "unresolved":
+		return toneBad
+	case "behind", "pending", "unplaced", "deferred", "suspended", "never-heard", "unknown", "drifted", "ambiguous":
+		return toneWarning
+	case "progressing", "queued", "starting", "started", "pushed", "rolling-back", "cancelling", "begun":
+		return toneBusy
+	}
+	return toneIdle
+}
+
+// progressTone returns the tone of a build, release, step or job run.
+func progressTone(state string) tone {
+	switch state {
+	case "running":
+		return toneBusy
+	case "pending":
+		return toneIdle
+	}
+	return toneOf(state)
+}
+
+// ago describes how far t is from now. It counts no seconds, so that a quiet page needs few updates.
+func ago(t time.Time) string {
+	format, d := "%s ago", time.Since(t)
+	if d < -time.Minute {
+		format, d = "in %s", -d
+	}
+	switch {
+	case d < time.Minute:
+		return "just now"
+	case d < time.Hour:
+		return fmt.Sprintf(format, strconv.Itoa(int(d.Minutes()))+" min")
+	case d < 48*time.Hour:
+		return fmt.Sprintf(format, count(int(d.Hours()), "hour"))
+	}
+	return fmt.Sprintf(format, count(int(d.Hours()/24), "day"))
+}
+
+// elapsed returns the duration of an operation, up to now if it has not ended, or "" if it has not started.
+func elapsed(start, end time.Time) string {
+	switch {
+	case start.IsZero():
+		return ""
+	case end.IsZero():
+		return formatDuration(time.Since(start).Truncate(time.Second))
+	}
+	return formatDuration(end.Sub(start))
+}
+
+func formatDuration(d time.Duration) string {
+	if d < 10*time.Second {
+		return strings.TrimSuffix(fmt.Sprintf("%.1f", max(d, 0).Seconds()), ".0") + "s"
+	}
+	return strings.NewReplacer("h", "h ", "m", "m ").Replace(d.Round(time.Second).String())
+}
+
+func formatBytes(n int64) string {
+	value, units := float64(n), []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
+	for value >= 1024 && len(units) > 1 {
+		value, units = value/1024, units[1:]
+	}
+	if value >= 100 {
+		return fmt.Sprintf("%.0f %s", value, units[0])
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[0]
+}
+
+func formatCores(thousandths int64) string {
+	if thousandths%1000 == 0 {
+		return count(int(thousandths/1000), "core")
+	}
+	return fmt.Sprintf("%.2f cores", float64(thousandths)/1000)
+}
+
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return strconv.Itoa(n) + " " + noun + "s"
+}
+
+func shortCommit(hash string) string { return hash[:min(len(hash), 7)] }
+
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(text, "\n")
+	return line
+}
+
+// operatorName names the mesh itself instead of the extension that acted.
+func operatorName(by string) string {
+	if strings.HasPrefix(by, "extension ") {
+		return "mesh"
+	}
+	return by
+}
+
+var terminalEscape = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
+
+// stripEscapes removes the colour and cursor sequences that programs write for terminals.
+func stripEscapes(text string) string { return terminalEscape.ReplaceAllString(text, "") }
+
+func moduleURL(module string) string { return "/modules/" + url.PathEscape(module) }
+
+func releaseURL(module string, id int64) string {
+	return moduleURL(module) + "/releases/" + strconv.FormatInt(id, 10)
+}
+
+// resourceURL returns the page of a resource such as module/shop, or "" if it has none.
+func resourceURL(resource string) string {
+	if kind, name, _ := strings.Cut(resource, "/"); name != "" && (kind == "module" || kind == "node") {
+		return "/" + kind + "s/" + url.PathEscape(name)
+	}
+	return ""
+}
+
+func routeURL(route api.Route) string { return route.Host + strings.TrimSuffix(route.Path, "/") }
+
+// Limits of an excerpt.
+const (
+	excerptLines = 6
+	excerptRunes = 800
+)
+
+// excerpt shortens an error. It keeps the first line, which names the failure, and the last lines of output.
+func excerpt(text string) string {
+	lines := strings.Split(strings.TrimSpace(stripEscapes(text)), "\n")
+	if len(lines) > excerptLines {
+		lines = append([]string{lines[0], "…"}, lines[len(lines)-excerptLines+2:]...)
+	}
+	return truncate(strings.Join(lines, "\n"), excerptRunes)
+}
+
+func truncate(text string, limit int) string {
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit-1]) + "…"
+	}
+	return text
+}

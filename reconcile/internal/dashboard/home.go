@@ -1,0 +1,61 @@
+package dashboard
+
+import "github.com/mesh-control/mesh/reconcile/api"
+
+// tile is a count that also filters a list.
+type tile struct {
+	Label, URL string
+	Tone       tone
+	Count      int
+	Current    bool
+}
+
+// filterTile returns a tile that sets a parameter, or clears it if it is already set.
+func (r *request) filterTile(parameter, value, label string, totals map[string]int) tile {
+	t := tile{Label: label, Tone: toneOf(value), Count: totals[value], URL: r.Link(parameter, value), Current: r.Query(parameter) == value}
+	if t.Current {
+		t.URL = r.Link(parameter, "")
+	}
+	return t
+}
+
+func homePage(r *request) (page, error) {
+	window, err := r.window()
+	if err != nil {
+		return page{}, err
+	}
+	in := api.ModuleOverviewIn{Page: window, Search: r.Query("q"), Health: r.Query("health"), Environment: r.Query("environment")}
+	out, err := call(r, api.ModuleOverview, in)
+	return page{template: "home", Title: "Modules", Data: struct {
+		api.ModuleOverviewOut
+		Headline string
+		Filtered bool
+		Tiles    []tile
+		Pager    pager
+	}{
+		out, headline(out.Totals), in.Search+in.Health+in.Environment != "" || window.Offset > 0,
+		[]tile{
+			r.filterTile("health", api.HealthProblem, "Problems", out.Totals),
+			r.filterTile("health", api.HealthProgressing, "In progress", out.Totals),
+			r.filterTile("health", api.HealthBehind, "Behind", out.Totals),
+			r.filterTile("health", api.HealthLive, "Live", out.Totals),
+			r.filterTile("health", api.HealthIdle, "Idle", out.Totals),
+		},
+		r.countedPager(window, len(out.Modules), out.Total),
+	}}, err
+}
+
+// headline answers "did my change go out?" for all modules at once.
+func headline(totals map[string]int) string {
+	switch {
+	case totals[api.HealthProblem] > 0:
+		return count(totals[api.HealthProblem], "module") + " with a problem"
+	case totals[api.HealthProgressing] > 0:
+		return count(totals[api.HealthProgressing], "change") + " in progress"
+	case totals[api.HealthBehind] > 0:
+		return count(totals[api.HealthBehind], "module") + " waiting to be built or deployed"
+	case totals[api.HealthLive] > 0:
+		return "Every deployed module runs its newest commit"
+	}
+	return "Nothing is running"
+}

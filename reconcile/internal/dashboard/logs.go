@@ -1,0 +1,189 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/logmerge"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+const (
+	maxLogNodes  = 10 // replicas whose logs one page merges
+	maxLogLines  = 1000
+	logTailLines = 200 // per container or service, when the page opens
+
+	firstLogsTimeout  = 2 * time.Second // a node that takes longer is filled in by a live update
+	followWaitSeconds = 10              // how long a host waits for new lines
+	logCommandSeconds = 30              // how long a request waits for an unreachable host
+)
+
+// logFollower collects the logs of a module's replicas. It has at most one request outstanding per node, so an
+// unreachable node does not delay the others.
+type logFollower struct {
+	module   string
+	previous bool // read the run before the current one, once
+	cursors  map[string]command.Cursors
+	pending  map[string]string // command ID by node
+	retryAt  map[string]time.Time
+	Notes    map[string]string // by node: why its log is missing
+	Lines    []logLine
+	numbered int
+}
+
+// logLine has a number, so that the browser can tell new lines from old ones.
+type logLine struct {
+	logmerge.Line
+	Number int
+}
+
+func logsPage(r *request) (page, error) {
+	header, err := r.loadModule("Logs")
+	if err != nil {
+		return page{}, err
+	}
+	var all []string
+	for _, replica := range header.Replicas.Nodes {
+		if replica.Node != "" && replica.State != api.ReplicaPending && replica.State != api.ReplicaStopped {
+			all = append(all, replica.Node)
+		}
+	}
+	nodes := all[:min(len(all), maxLogNodes)]
+	if node := r.Query("node"); node != "" {
+		nodes = []string{node}
+	}
+	timeout := time.Duration(0)
+	if r.logs == nil {
+		timeout, r.logs = firstLogsTimeout, &logFollower{
+			module: header.Module, previous: r.Query("previous") != "",
+			cursors: map[string]command.Cursors{}, pending: map[string]string{}, retryAt: map[string]time.Time{}, Notes: map[string]string{},
+		}
+	}
+	if err := r.logs.poll(r, nodes, timeout); err != nil {
+		return page{}, err
+	}
+	search := r.Query("q")
+	lines := slices.DeleteFunc(slices.Clone(r.logs.Lines), func(l logLine) bool { return !matchesSearch(search, l.Text) })
+	return page{template: "logs", Title: "Logs of " + header.Module, Data: struct {
+		moduleHeader
+		AllNodes, ShownNodes []string
+		Lines                []logLine
+		Notes                map[string]string
+	}{header, all, nodes, lines, r.logs.Notes}}, nil
+}
+
+// poll collects the responses that have arrived, and asks idle nodes for more. It waits up to timeout for them.
+func (f *logFollower) poll(r *request, nodes []string, timeout time.Duration) error {
+	if !r.Can(api.ResourceLogs.Action) { // also withdraws the lines that were already collected
+		return r.forbidden(api.ResourceLogs.Action)
+	}
+	if err := f.collect(r, 0); err != nil {
+		return err
+	}
+	for _, node := range nodes {
+		if err := f.request(r, node); err != nil {
+			return err
+		}
+	}
+	if timeout == 0 {
+		return nil
+	}
+	return f.collect(r, timeout)
+}
+
+func (f *logFollower) request(r *request, node string) error {
+	cursors, resumed := f.cursors[node]
+	if f.pending[node] != "" || resumed && f.previous || time.Now().Before(f.retryAt[node]) {
+		return nil
+	}
+	in := api.ResourceLogsIn{Target: api.Target{Module: f.module, Node: node, Within: logCommandSeconds}, Tail: logTailLines, Previous: f.previous}
+	if resumed {
+		in.Wait, in.Cursors = followWaitSeconds, map[string]map[string]string{node: cursors}
+	}
+	out, err := call(r, api.ResourceLogs, in)
+	if hasCode(err, api.CodeNotFound) || hasCode(err, api.CodeUnsupported) || hasCode(err, api.CodeConflict) {
+		f.fail(node, err.Error())
+		return nil
+	}
+	for _, c := range out.Commands {
+		f.pending[node] = c.ID
+	}
+	if !resumed && f.Notes[node] == "" {
+		f.Notes[node] = "waiting for the node to respond"
+	}
+	return err
+}
+
+func (f *logFollower) fail(node, message string) {
+	f.Notes[node], f.retryAt[node] = message, time.Now().Add(followWaitSeconds*time.Second)
+}
+
+// collect appends the lines of the finished requests, after waiting up to timeout for all to finish.
+func (f *logFollower) collect(r *request, timeout time.Duration) error {
+	if len(f.pending) == 0 {
+		return nil
+	}
+	commands, err := r.awaitCommands(slices.Sorted(maps.Values(f.pending)), timeout)
+	if err != nil {
+		return err
+	}
+	clear(f.pending)
+	var logs [][]logmerge.Line
+	for _, c := range commands {
+		if c.Ended {
+			logs = append(logs, f.readResponse(c)...)
+			continue
+		}
+		if f.pending[c.Node] = c.ID; c.Note != "" {
+			f.Notes[c.Node] = c.Note
+		}
+	}
+	for _, line := range logmerge.Merge(logs...) {
+		f.numbered++
+		f.Lines = append(f.Lines, logLine{line, f.numbered})
+	}
+	f.Lines = f.Lines[max(0, len(f.Lines)-maxLogLines):]
+	return nil
+}
+
+func (f *logFollower) readResponse(c api.Command) (logs [][]logmerge.Line) {
+	if c.State != command.StateSucceeded {
+		f.fail(c.Node, cmp.Or(c.Message, c.State))
+		return nil
+	}
+	var out command.LogsOut
+	if err := json.Unmarshal(c.Result, &out); err != nil {
+		f.fail(c.Node, fmt.Sprintf("cannot decode the node's response: %v", err))
+		return nil
+	}
+	delete(f.Notes, c.Node)
+	f.cursors[c.Node] = command.Cursors{}
+	for _, log := range out.Resources {
+		f.cursors[c.Node][log.Resource] = log.Cursor
+		if log.Note != "" {
+			f.Notes[c.Node] = log.Resource + ": " + log.Note
+		}
+		logs = append(logs, logmerge.Split(c.Node, log))
+	}
+	return logs
+}
+
+// awaitCommands returns the states of host commands once all have ended, or after timeout.
+func (r *request) awaitCommands(ids []string, timeout time.Duration) ([]api.Command, error) {
+	out, err := call(r, api.CommandWatch, api.CommandWatchIn{IDs: ids})
+	waiting, cancel := context.WithTimeout(r.ctx, timeout)
+	defer cancel()
+	for err == nil && waiting.Err() == nil && slices.ContainsFunc(out.Commands, func(c api.Command) bool { return !c.Ended }) {
+		next, watchErr := api.CommandWatch.Do(waiting, r, api.CommandWatchIn{IDs: ids, Known: out.Known})
+		if waiting.Err() == nil {
+			out, err = next, watchErr
+		}
+	}
+	return out.Commands, err
+}

@@ -1,0 +1,200 @@
+package dashboard
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// moduleHeader is the part that all tabs of a module share.
+type moduleHeader struct {
+	api.ModuleDetail
+	Tabs, Actions []link
+}
+
+func (r *request) loadModule(tab string) (moduleHeader, error) {
+	m, err := call(r, api.ModuleShow, api.ModuleRef{Module: r.module()})
+	base, deployed := moduleURL(m.Module), m.Deployed != nil
+	header := moduleHeader{
+		ModuleDetail: m,
+		Tabs: allowedLinks(
+			link{Label: "Overview", URL: base, allowed: true},
+			link{Label: "Releases", URL: base + "/releases", allowed: r.Can(api.ReleaseList.Action)},
+			link{Label: "Jobs", URL: base + "/jobs", allowed: r.Can(api.JobList.Action)},
+			link{Label: "Logs", URL: base + "/logs", allowed: r.Can(api.ResourceLogs.Action)},
+			link{Label: "Settings", URL: base + "/settings", allowed: true},
+		),
+		Actions: allowedLinks(
+			link{Label: "Restart", URL: base + "/restart", allowed: r.Can(api.ResourceRestart.Action) && deployed && !m.Replicas.Stopped},
+			link{
+				Label: "Scale", URL: base + "/scale",
+				allowed: r.Can(api.ReleaseStart.Action) && r.CanAnywhere(api.PlacementPut.Action) && m.Placed,
+			},
+			link{Label: "Roll back", URL: base + "/rollback", allowed: r.Can(api.ReleaseStart.Action) && deployed},
+			link{Label: "Build", URL: base + "/build", allowed: r.Can(api.BuildRequest.Action), Current: !m.Built},
+			link{Label: "Deploy", URL: base + "/deploy", allowed: r.Can(api.ReleaseStart.Action) && m.Manifest != "", Current: m.Built},
+		),
+	}
+	for i := range header.Tabs {
+		header.Tabs[i].Current = header.Tabs[i].Label == tab
+	}
+	return header, err
+}
+
+// Version describes a manifest by the commit that it was built from, if that is known.
+func (h moduleHeader) Version(manifest string) api.Version {
+	return api.Version{Manifest: manifest, Commit: h.Versions[manifest]}
+}
+
+// replicaRow is a replica with the resource use of its containers and services.
+type replicaRow struct {
+	api.Replica
+	Measured    bool
+	CPU, Memory int64
+}
+
+func modulePage(r *request) (page, error) {
+	header, err := r.loadModule("Overview")
+	if err != nil {
+		return page{}, err
+	}
+	usage, err := callIfAllowed(r, api.UsageWorkloads, api.WorkloadUsageIn{Module: header.Module})
+	if err != nil {
+		return page{}, err
+	}
+	replicas, pages, err := paginate(r, unreadyFirst(header.Replicas.Nodes))
+	rows := make([]replicaRow, len(replicas))
+	for i, replica := range replicas {
+		rows[i].Replica = replica
+		for _, w := range usage.Workloads {
+			if w.Node == replica.Node && w.Used.Memory != nil {
+				rows[i].Measured = true
+				rows[i].CPU += valueOrZero(w.Used.CPU)
+				rows[i].Memory += *w.Used.Memory
+			}
+		}
+	}
+	return page{template: "module", Title: header.Module, Data: struct {
+		moduleHeader
+		Rows  []replicaRow
+		Pager pager
+	}{header, rows, pages}}, err
+}
+
+func releasesPage(r *request) (page, error) {
+	window, err := r.window()
+	if err != nil {
+		return page{}, err
+	}
+	header, err := r.loadModule("Releases")
+	if err != nil {
+		return page{}, err
+	}
+	list, err := call(r, api.ReleaseList, api.ReleaseListIn{Module: header.Module, Offset: window.Offset, Limit: window.Limit})
+	return page{template: "releases", Title: "Releases of " + header.Module, Data: struct {
+		moduleHeader
+		Releases []api.Release
+		Pager    pager
+	}{header, list.Releases, r.openPager(window, len(list.Releases), list.More)}}, err
+}
+
+func releasePage(r *request) (page, error) {
+	id, err := strconv.ParseInt(r.http.PathValue("release"), 10, 64)
+	if err != nil {
+		return page{}, errNoPage
+	}
+	header, err := r.loadModule("Releases")
+	if err != nil {
+		return page{}, err
+	}
+	release, err := call(r, api.ReleaseWatch, api.ReleaseWatchIn{ID: id, After: -1}) // every revision is later, so the call does not wait
+	if err == nil && release.Module != "" && release.Module != header.Module {
+		err = errNoPage
+	}
+	return page{template: "release", Title: "Release " + strconv.FormatInt(id, 10) + " of " + header.Module, Data: struct {
+		moduleHeader
+		Shown api.Release
+	}{header, release}}, err
+}
+
+func jobsPage(r *request) (page, error) {
+	header, err := r.loadModule("Jobs")
+	if err != nil {
+		return page{}, err
+	}
+	jobs, err := call(r, api.JobList, api.JobListIn{Module: header.Module})
+	if err != nil {
+		return page{}, err
+	}
+	all, err := call(r, api.JobRuns, api.JobRunsIn{Module: header.Module, Limit: api.MaxPageSize})
+	if err != nil {
+		return page{}, err
+	}
+	runs, pages, err := paginate(r, all.Runs)
+	return page{template: "jobs", Title: "Jobs of " + header.Module, Data: struct {
+		moduleHeader
+		Jobs  []api.Job
+		Runs  []api.JobRun
+		Pager pager
+	}{header, jobs.Jobs, runs, pages}}, err
+}
+
+func runPage(r *request) (page, error) {
+	header, err := r.loadModule("Jobs")
+	if err != nil {
+		return page{}, err
+	}
+	log, err := call(r, api.JobLog, api.JobLogIn{JobRunRef: api.JobRunRef{Module: header.Module, ID: r.http.PathValue("run")}})
+	return page{template: "run", Title: "Job " + log.Run.Job + " of " + header.Module, Data: struct {
+		moduleHeader
+		Output api.JobLogOut
+	}{header, log}}, err
+}
+
+// settingRow is a setting with its distinct values, so that 1,000 replicas with one value need one line.
+type settingRow struct {
+	api.ModuleSetting
+	DefaultText string
+	Set         []settingValue
+}
+
+type settingValue struct{ Value, Nodes string }
+
+// maxListedNames is the length above which a list of names is replaced by a count.
+const maxListedNames = 5
+
+func listNodes(nodes []string) string {
+	if len(nodes) > maxListedNames {
+		return count(len(nodes), "node")
+	}
+	return strings.Join(slices.Sorted(slices.Values(nodes)), ", ")
+}
+
+func settingsPage(r *request) (page, error) {
+	header, err := r.loadModule("Settings")
+	rows := make([]settingRow, len(header.Settings))
+	for i, setting := range header.Settings {
+		nodesByValue := map[string][]string{}
+		for node, value := range setting.Values {
+			nodesByValue[value] = append(nodesByValue[value], node)
+		}
+		rows[i] = settingRow{ModuleSetting: setting, DefaultText: string(setting.Default)}
+		for _, value := range slices.Sorted(maps.Keys(nodesByValue)) {
+			rows[i].Set = append(rows[i].Set, settingValue{value, listNodes(nodesByValue[value])})
+		}
+	}
+	return page{template: "settings", Title: "Settings of " + header.Module, Data: struct {
+		moduleHeader
+		Rows []settingRow
+	}{header, rows}}, err
+}
+
+func valueOrZero(n *int64) int64 {
+	if n == nil {
+		return 0
+	}
+	return *n
+}

@@ -1,0 +1,167 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+)
+
+// maxReplicas limits the number in the scale form.
+const maxReplicas = 10_000
+
+func planDeploy(r *request) (*plan, error) {
+	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
+	in := api.ReleaseIn{Module: m.Module, Retry: r.Query("retry") != ""}
+	if len(m.Replicas.Nodes) == 0 && !m.Placed {
+		in.Place = &api.PlaceIn{Module: m.Module} // like `mesh deploy`, start with one replica
+	}
+	p, err := r.planRelease(m, in, "Deploy")
+	if err != nil {
+		return nil, err
+	}
+	if !m.Built {
+		p.Warnings = append(p.Warnings, api.PlanWarning{Message: "the newest commit is not built, so this plan uses the last build"})
+		p.Instead = allowedLinks(link{Label: "Build first", URL: moduleURL(m.Module) + "/build", allowed: r.Can(api.BuildRequest.Action)})
+	}
+	failedBefore := slices.ContainsFunc(p.Blocked, func(b api.Blocked) bool { return b.Reason == delivery.RolledBack })
+	if rolledBack := len(p.Blocked) == 0 && p.To.Manifest != m.Manifest; !in.Retry && (failedBefore || rolledBack) {
+		p.Instead = append(p.Instead, link{Label: "Try the newest build again", URL: r.Link("retry", "1")})
+	}
+	return p, nil
+}
+
+func planRollback(r *request) (*plan, error) {
+	to, err := r.id("to")
+	if err != nil {
+		return nil, err
+	}
+	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
+	p, err := r.planRelease(m, api.ReleaseIn{Module: m.Module, Kind: api.ReleaseRollback, To: to}, "Roll back")
+	if hasCode(err, api.CodeNotFound) || hasCode(err, api.CodeConflict) {
+		p, err = &plan{Title: "Roll back " + m.Module, Back: backToModule(m), Nothing: err.Error()}, nil
+	}
+	if err == nil {
+		p.Instead = []link{{Label: "Choose a release", URL: moduleURL(m.Module) + "/releases"}}
+	}
+	return p, err
+}
+
+func planScale(r *request) (*plan, error) {
+	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
+	if r.Query("replicas") == "" {
+		return &plan{
+			Title: "Scale " + m.Module, Back: backToModule(m), Replicas: &m.Replicas.Wanted,
+			Nothing: "choose the number of replicas; 0 stops the module",
+		}, nil
+	}
+	replicas, err := r.number("replicas", 0, maxReplicas)
+	if err != nil {
+		return nil, err
+	}
+	in := api.ReleaseIn{Module: m.Module, Kind: api.ReleaseScale, Stopped: new(replicas == 0), Reason: "scale to " + strconv.Itoa(replicas)}
+	if replicas > 0 {
+		if in.Place, err = r.placementWithReplicas(m, replicas); err != nil {
+			return nil, err
+		}
+	}
+	p, err := r.planRelease(m, in, "Scale")
+	if err != nil {
+		return nil, err
+	}
+	p.Replicas, p.Verb = &replicas, "Scale to "+strconv.Itoa(replicas)
+	return p, nil
+}
+
+// placementWithReplicas changes the number of replicas in the pool and tenant that the module already uses.
+func (r *request) placementWithReplicas(m moduleHeader, replicas int) (*api.PlaceIn, error) {
+	if !m.Placed && len(m.Replicas.Nodes) > 0 {
+		return nil, &api.Error{
+			Code: api.CodeBlocked, Message: m.Module + " is assigned to its nodes directly, so it has no placement to change",
+			Remedy: "mesh assign " + m.Module + " --node NODE",
+		}
+	}
+	place := &api.PlaceIn{Module: m.Module, Replicas: &replicas}
+	list, err := callIfAllowed(r, api.ReservationList, api.ReservationListIn{Module: m.Module})
+	for i, reservation := range list.Reservations {
+		if i > 0 && reservation.Wanted.Pool != place.Pool {
+			return nil, &api.Error{
+				Code: api.CodeBlocked, Message: m.Module + " has replicas in several pools",
+				Remedy: fmt.Sprintf("mesh scale %s %d --pool POOL", m.Module, replicas),
+			}
+		}
+		place.Pool, place.Tenant = reservation.Wanted.Pool, reservation.Wanted.Tenant
+	}
+	return place, err
+}
+
+func backToModule(m moduleHeader) link { return link{Label: m.Module, URL: moduleURL(m.Module)} }
+
+func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*plan, error) {
+	preview, err := call(r, api.ReleasePreview, in)
+	if err != nil {
+		return nil, err
+	}
+	p := &plan{
+		Title: verb + " " + m.Module, Verb: verb, Back: backToModule(m), From: m.Version(preview.Previous), To: m.Version(preview.Manifest),
+		Warnings: preview.Warnings, Blocked: distinctMessages(preview.Blocked),
+		// The API's hash covers the result. The newest release is added, so that no plan can be applied twice.
+		basis: []any{preview.Hash, cmp.Or(m.Release, &api.Release{}).ID},
+		apply: func(r *request) (string, error) {
+			in.Hash = preview.Hash
+			release, err := call(r, api.ReleaseStart, in)
+			return releaseURL(m.Module, release.ID), err
+		},
+	}
+	for _, step := range preview.Steps {
+		if step.Kind == api.StepReplica && in.Stopped != nil && *in.Stopped {
+			step.Kind = "stop"
+		}
+		p.Steps = append(p.Steps, planStep{Title: step.String(), Changes: step.Changes})
+	}
+	p.explainUnplaced(preview)
+	if len(p.Steps)+len(p.Blocked) == 0 && in.Stopped == nil {
+		p.Nothing = m.Module + " is up to date"
+	}
+	return p, nil
+}
+
+// explainUnplaced warns of replicas that fit on no node, and blocks the plan if none fits.
+func (p *plan) explainUnplaced(preview api.ReleasePlan) {
+	if preview.Placed == nil {
+		return
+	}
+	all := preview.Placed.Reservations
+	waiting := slices.DeleteFunc(slices.Clone(all), func(r api.Reservation) bool { return len(r.Allocations) > 0 })
+	if len(waiting) == 0 {
+		return
+	}
+	message := fmt.Sprintf("no node for %d of %s: %s", len(waiting), count(len(all), "replica"), waiting[0].Reason)
+	if len(preview.Nodes) == 0 {
+		p.Blocked = append(p.Blocked, api.Blocked{Message: message, Remedy: "mesh place " + preview.Module + " --explain"})
+	} else {
+		p.Warnings = append(p.Warnings, api.PlanWarning{Message: message, Remedy: "a node runs at most one replica of a module"})
+	}
+}
+
+// distinctMessages removes repetitions, because every node may have the same problem.
+func distinctMessages(blocked []api.Blocked) []api.Blocked {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(blocked, func(b api.Blocked) bool {
+		repeated := seen[b.Message]
+		seen[b.Message] = true
+		return repeated
+	})
+}

@@ -1,0 +1,148 @@
+package dashboard
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// request is a browser's request, and an [api.Caller] with the permissions of its operator. Templates use its
+// exported methods.
+type request struct {
+	*server
+	http   *http.Request
+	ctx    context.Context
+	caller extension.Caller
+	access api.AccessOut // for the module in the path, or else for the whole mesh
+	logs   *logFollower  // set by the logs page, and reused when its stream renders it again
+}
+
+// maxParameterBytes limits a request's path and each of its form values.
+const maxParameterBytes = 4096
+
+// prepare checks the request's parameters and, unless the route is public, its session.
+func (r *request) prepare(public bool) error {
+	if !r.Host.Ready() {
+		return errNotReady
+	}
+	if err := r.http.ParseForm(); err != nil {
+		return invalidInput("cannot read the form: %v", err)
+	}
+	values := []string{r.http.URL.Path}
+	for _, each := range r.http.Form {
+		values = append(values, each...)
+	}
+	for _, value := range values {
+		if len(value) > maxParameterBytes || !utf8.ValidString(value) || strings.ContainsRune(value, 0) {
+			return invalidInput("the address and each form value must be valid text of at most %d bytes", maxParameterBytes)
+		}
+	}
+	if public {
+		return nil
+	}
+	return r.authenticate()
+}
+
+// authenticate loads the operator and their permissions.
+func (r *request) authenticate() (err error) {
+	if r.caller, err = r.SignIn.Authenticate(r.http.WithContext(r.ctx)); err != nil {
+		return err
+	}
+	r.access, err = call(r, api.SystemAccess, api.AccessIn{Module: r.module()})
+	return err
+}
+
+// Post implements [api.Caller].
+func (r *request) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	out, err := r.Host.Invoke(ctx, r.caller, strings.TrimPrefix(path, "/api/mesh/"), body)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(out)
+}
+
+func call[In, Out any](r *request, method api.Call[In, Out], in In) (Out, error) {
+	return method.Do(r.ctx, r, in)
+}
+
+// callIfAllowed returns an empty result if the operator lacks the method's permission. Trying the call instead
+// would add a refusal to the audit log with every live update.
+func callIfAllowed[In, Out any](r *request, method api.Call[In, Out], in In) (out Out, err error) {
+	if !r.Can(method.Action) {
+		return out, nil
+	}
+	return call(r, method, in)
+}
+
+// Can reports whether the operator may perform action on the module in the path, or else on the whole mesh.
+func (r *request) Can(action string) bool { return r.access.Allows(action) }
+
+// CanAnywhere reports whether the operator may perform action on at least some resources.
+func (r *request) CanAnywhere(action string) bool {
+	return r.Can(action) || slices.Contains(r.access.Limited, action)
+}
+
+// User returns the operator's name, or "" without a session.
+func (r *request) User() string { return r.caller.Name }
+
+// Query returns a parameter of the URL.
+func (r *request) Query(name string) string { return strings.TrimSpace(r.http.URL.Query().Get(name)) }
+
+// Link returns the URL of this page's first results with one parameter replaced. An empty value removes it.
+func (r *request) Link(name, value string) string {
+	query := r.http.URL.Query()
+	query.Del("page")
+	query.Del(name)
+	if value != "" {
+		query.Set(name, value)
+	}
+	return strings.TrimSuffix(r.http.URL.EscapedPath()+"?"+query.Encode(), "?")
+}
+
+func (r *request) module() string { return r.http.PathValue("module") }
+
+// number returns a parameter of the URL that must be a whole number, or fallback if it is absent.
+func (r *request) number(name string, fallback, limit int) (int, error) {
+	text := r.Query(name)
+	if text == "" {
+		return fallback, nil
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 0 || n > limit {
+		return 0, invalidInput("%s must be a whole number from 0 to %d, got %q", name, limit, text)
+	}
+	return n, nil
+}
+
+// id returns a parameter of the URL that holds a record's number, or 0 if it is absent.
+func (r *request) id(name string) (int64, error) {
+	n, err := r.number(name, 0, math.MaxInt)
+	return int64(n), err
+}
+
+func invalidInput(format string, args ...any) error {
+	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
+}
+
+func hasCode(err error, code string) bool {
+	var apiErr *api.Error
+	return errors.As(err, &apiErr) && apiErr.Code == code
+}
+
+// forbidden returns the error for an action that the operator lacks.
+func (r *request) forbidden(action string) error {
+	if r.module() == "" {
+		return extension.Forbidden(r.caller, action)
+	}
+	return extension.Forbidden(r.caller, action, extension.Resource{Type: "module", ID: r.module()})
+}

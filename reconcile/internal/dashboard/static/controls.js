@@ -1,0 +1,31 @@
+// Adds the theme toggle, the search shortcut and form feedback. Pages work without them.
+
+const themeToggle = document.getElementById("theme");
+if (themeToggle) {
+  themeToggle.hidden = false;
+  themeToggle.addEventListener("click", toggleTheme);
+}
+
+// The choice is a cookie, so that the server renders the next page in the right theme from the start.
+function toggleTheme() {
+  const root = document.documentElement.dataset;
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  root.theme = (root.theme || system) === "dark" ? "light" : "dark";
+  const seconds = root.theme === system ? 0 : 365 * 24 * 3600; // choosing the system's theme follows the system again
+  document.cookie = `mesh-theme=${root.theme}; Path=/; Max-Age=${seconds}; SameSite=Lax; Secure`;
+}
+
+document.addEventListener("keydown", (event) => {
+  const typing = event.target instanceof HTMLInputElement || event.target instanceof HTMLSelectElement;
+  if (event.key !== "/" || typing || event.ctrlKey || event.metaKey || event.altKey) return;
+  const search = document.getElementById("search");
+  if (search instanceof HTMLInputElement) {
+    event.preventDefault();
+    search.focus();
+    search.select();
+  }
+});
+
+document.addEventListener("submit", (event) => {
+  if (event.target instanceof HTMLFormElement && event.target.method === "post") event.submitter?.setAttribute("aria-busy", "true");
+});
