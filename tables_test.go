@@ -60,6 +60,9 @@ var tableExceptions = map[string]string{
 	"reconcile/reconciletest/builds.go writes catalogue.instances":    "test fixture that stands in for the catalogue",
 	"reconcile/reconciletest/builds.go writes catalogue.repositories": "test fixture that stands in for the catalogue",
 	"reconcile/reconciletest/builds.go writes catalogue.sources":      "test fixture that stands in for the catalogue",
+	"reconcile/reconciletest/seed.go computes a table name":           "test fixture that fills the tables of a large mesh",
+	"reconcile/reconciletest/seeded.go writes mesh.reports":           "test fixture that stands in for the hosts",
+	"reconcile/reconciletest/seeded.go writes mesh.work":              "test fixture that runs no reconcilers",
 }
 
 func TestTableOwnership(t *testing.T) {
