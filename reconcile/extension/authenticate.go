@@ -121,3 +121,11 @@ func RemoveOperator(ctx context.Context, tx pgx.Tx, name string) error {
 	}
 	return nil
 }
+
+// SetOperatorExpiry changes when an operator's token expires, without replacing the token.
+func SetOperatorExpiry(ctx context.Context, tx pgx.Tx, name string, expires time.Time) error {
+	if _, err := tx.Exec(ctx, `UPDATE mesh.operators SET expires = $2 WHERE name = $1`, name, expires); err != nil {
+		return fmt.Errorf("set the expiry of operator %s: %w", name, err)
+	}
+	return nil
+}

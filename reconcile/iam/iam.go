@@ -4,6 +4,9 @@
 // operator's own permissions apply everywhere. Permissions granted through a role can be limited to a scope:
 // one resource, tenant or label. An action on several resources needs permission for each.
 //
+// A member is an operator who signs in through an identity provider. Its grants are derived from the roles that
+// are mapped to its groups, so permission checks treat it like any other operator.
+//
 // Permission checks use a stored copy of each resource's tenant and labels, called the authorisation
 // projection. Each extension updates the copy for its own resources, and a reconciler repairs it.
 //
@@ -33,7 +36,7 @@ func Extension() extension.Extension {
 		Migrations: extension.Migrations(migrations, "iam"),
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
-			return i.apiMethods()
+			return append(i.apiMethods(), groupMethods()...)
 		},
 		Reconcilers: []extension.Reconciler{{
 			Name: "iam.reconcile", ShardBy: extension.ShardNone, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}},
@@ -46,10 +49,11 @@ func Extension() extension.Extension {
 		Start: func(ctx context.Context, c *extension.Context) error {
 			return c.Transact(ctx, func(tx pgx.Tx) error { return c.Project(ctx, tx) })
 		},
+		Prune: pruneExpiredMembers,
 		Gives: extension.Ports{IAM: i},
 		Catalog: extension.Catalog{
 			Actions:       []string{api.OperatorList.Action, api.OperatorAdd.Action},
-			ResourceTypes: []string{"tenant", "label", "operator", "role"},
+			ResourceTypes: []string{"tenant", "label", "operator", "role", "group"},
 		},
 	}
 }

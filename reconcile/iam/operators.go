@@ -129,14 +129,15 @@ func lockOperator(ctx context.Context, tx pgx.Tx, name string) ([]permission, er
 	return append(granted, direct), err
 }
 
-// checkCallerCanModifyOperator returns an error if the named operator has a permission that the caller lacks.
-func (i *iam) checkCallerCanModifyOperator(ctx context.Context, c *extension.MethodContext, name string) error {
+// CheckCanModifyOperator locks the named operator, and returns an error if it has a permission that the caller
+// lacks.
+func CheckCanModifyOperator(ctx context.Context, c *extension.MethodContext, name string) error {
 	permissions, err := lockOperator(ctx, c.Tx, name)
 	if err != nil || name == c.Caller.Name {
 		return err
 	}
 	for _, p := range permissions {
-		if err := i.checkCanGrant(ctx, c, api.Role{Actions: p.actions}); err != nil {
+		if err := checkCanGrant(ctx, c, api.Role{Actions: p.actions}); err != nil {
 			return err
 		}
 	}
@@ -145,7 +146,10 @@ func (i *iam) checkCallerCanModifyOperator(ctx context.Context, c *extension.Met
 
 // renewToken issues a new token and invalidates the old one.
 func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api.OperatorTokenIn) (api.OperatorToken, error) {
-	if err := i.checkCallerCanModifyOperator(ctx, c, in.Name); err != nil {
+	if err := CheckCanModifyOperator(ctx, c, in.Name); err != nil {
+		return api.OperatorToken{}, err
+	}
+	if err := checkNotMember(ctx, c.Tx, in.Name); err != nil {
 		return api.OperatorToken{}, err
 	}
 	out := newOperatorToken(c, in.Name, in.Days)
@@ -156,7 +160,7 @@ func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api
 }
 
 func (i *iam) removeOperator(ctx context.Context, c *extension.MethodContext, in api.OperatorRef) (api.None, error) {
-	if err := i.checkCallerCanModifyOperator(ctx, c, in.Name); err != nil {
+	if err := CheckCanModifyOperator(ctx, c, in.Name); err != nil {
 		return api.None{}, err
 	}
 	if err := extension.RemoveOperator(ctx, c.Tx, in.Name); err != nil {
@@ -169,21 +173,29 @@ func (i *iam) grantRole(ctx context.Context, c *extension.MethodContext, in api.
 	if _, err := lockOperator(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
 	}
+	if err := checkNotMember(ctx, c.Tx, in.Name); err != nil {
+		return api.None{}, err
+	}
 	return api.None{}, i.grantRoleToOperator(ctx, c, in.Name, in.Grant)
 }
 
-func (i *iam) grantRoleToOperator(ctx context.Context, c *extension.MethodContext, operator string, grant api.Grant) error {
+// checkNewGrant returns an error unless the grant's role and scope are valid, and the caller may grant it.
+func checkNewGrant(ctx context.Context, c *extension.MethodContext, grant api.Grant) error {
 	role, err := findRole(ctx, c.Tx, grant.Role)
 	if err != nil {
 		return err
 	}
-	if err := i.checkCanGrant(ctx, c, role); err != nil {
+	if err := checkCanGrant(ctx, c, role); err != nil {
 		return err
 	}
-	if err := validateGrantScope(c.Registry.ResourceTypes(), grant.Scope); err != nil {
+	return validateGrantScope(c.Registry.ResourceTypes(), grant.Scope)
+}
+
+func (i *iam) grantRoleToOperator(ctx context.Context, c *extension.MethodContext, operator string, grant api.Grant) error {
+	if err := checkNewGrant(ctx, c, grant); err != nil {
 		return err
 	}
-	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+	_, err := c.Tx.Exec(ctx, `INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 		operator, grant.Role, grant.Scope, c.Caller.Name)
 	if err != nil {
 		return fmt.Errorf("grant role %s to operator %s: %w", grant, operator, err)
@@ -212,8 +224,11 @@ func (i *iam) revokeRole(ctx context.Context, c *extension.MethodContext, in api
 	if _, err := lockOperator(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
 	}
+	if err := checkNotMember(ctx, c.Tx, in.Name); err != nil {
+		return api.None{}, err
+	}
 	if role, err := findRole(ctx, c.Tx, in.Role); err == nil {
-		if err := i.checkCanGrant(ctx, c, role); err != nil {
+		if err := checkCanGrant(ctx, c, role); err != nil {
 			return api.None{}, err
 		}
 	}

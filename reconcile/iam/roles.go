@@ -2,6 +2,7 @@ package iam
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -82,13 +83,13 @@ func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Ro
 	if err := lockGrants(ctx, c.Tx); err != nil {
 		return in, err
 	}
-	if err := i.checkCanGrant(ctx, c, in); err != nil {
+	if err := checkCanGrant(ctx, c, in); err != nil {
 		return in, err
 	}
 	// Replacing a role can revoke its current permissions. Revoking a permission requires the right to grant
 	// it, so the caller must also be allowed to grant the existing role.
 	if before, err := findRole(ctx, c.Tx, in.Name); err == nil {
-		if err := i.checkCanGrant(ctx, c, before); err != nil {
+		if err := checkCanGrant(ctx, c, before); err != nil {
 			return in, err
 		}
 	}
@@ -106,11 +107,10 @@ func (i *iam) removeRole(ctx context.Context, c *extension.MethodContext, in api
 	if err := lockGrants(ctx, c.Tx); err != nil {
 		return api.None{}, err
 	}
-	rows, err := c.Tx.Query(ctx, `SELECT operator FROM mesh.grants WHERE role = $1 ORDER BY 1`, in.Name)
-	if err != nil {
-		return api.None{}, fmt.Errorf("list the operators that have role %s: %w", in.Name, err)
+	if err := checkRoleNotMapped(ctx, c.Tx, in.Name); err != nil {
+		return api.None{}, err
 	}
-	holders, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	holders, err := queryNames(ctx, c.Tx, `SELECT operator FROM mesh.grants WHERE role = $1 ORDER BY 1`, in.Name)
 	if err != nil {
 		return api.None{}, fmt.Errorf("list the operators that have role %s: %w", in.Name, err)
 	}
@@ -131,7 +131,7 @@ func (i *iam) removeRole(ctx context.Context, c *extension.MethodContext, in api
 }
 
 // checkCanGrant returns an error unless the caller itself may perform every action of role on all resources.
-func (i *iam) checkCanGrant(ctx context.Context, c *extension.MethodContext, role api.Role) error {
+func checkCanGrant(ctx context.Context, c *extension.MethodContext, role api.Role) error {
 	permissions, err := loadPermissions(ctx, c.Tx, c.Caller.Name)
 	if err != nil {
 		return err
@@ -146,6 +146,17 @@ func (i *iam) checkCanGrant(ctx context.Context, c *extension.MethodContext, rol
 		}
 	}
 	return nil
+}
+
+// RequireAdministrator returns a FORBIDDEN error unless the caller has every permission on all resources. It
+// guards settings with which the caller could act as another operator.
+func RequireAdministrator(ctx context.Context, c *extension.MethodContext) error {
+	admin, _ := findBuiltInRole("admin")
+	err := checkCanGrant(ctx, c, admin)
+	if problem := (*api.Error)(nil); errors.As(err, &problem) {
+		return &api.Error{Code: api.CodeForbidden, Message: c.Caller.Name + " is not an administrator", Remedy: "ask an operator who has the role admin"}
+	}
+	return err
 }
 
 // RolesFor returns the names of the built-in roles that allow action.
