@@ -34,6 +34,9 @@ const (
 	MaxLinkValidity     = 24 * time.Hour
 )
 
+// OIDCCallbackPath follows the dashboard's address in the redirect URI that is registered with the provider.
+const OIDCCallbackPath = "/signin/callback"
+
 // SignInLinkIn requests a sign-in link.
 type SignInLinkIn struct {
 	ValidSeconds int `json:"validSeconds,omitempty"` // at most one day; 0 means five minutes

@@ -12,7 +12,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -24,8 +23,6 @@ const SessionCookie = "__Host-mesh-session"
 // sessionLifetime is not extended by use. It bounds how long a user who was removed at the OIDC provider
 // retains access.
 const sessionLifetime = 12 * time.Hour
-
-const maxUserAgent = 256
 
 func newToken() string { return rand.Text() + rand.Text() }
 
@@ -62,7 +59,8 @@ WHERE s.token_sha256 = $1 AND least(s.expires, o.expires) > mesh.mesh_now()`, ex
 // principal is an operator whose identity has been verified.
 type principal struct {
 	operator  string
-	tokenHash []byte // hash of the operator's token; the session ends when the token is replaced
+	tokenHash []byte   // hash of the operator's token; the session ends when the token is replaced
+	resources []string // added to the sign-in's audit record
 }
 
 // startSession signs in the operator that identify returns, in one transaction with it. The new session
@@ -70,8 +68,6 @@ type principal struct {
 func (s *Service) startSession(w http.ResponseWriter, r *http.Request, method string, identify func(pgx.Tx) (principal, error)) error {
 	ctx, id, token := r.Context(), strings.ToLower(rand.Text()[:12]), newToken()
 	address, _, _ := net.SplitHostPort(r.RemoteAddr)
-	agent := r.UserAgent()
-	agent = store.SanitizeText(agent[:min(len(agent), maxUserAgent)])
 	err := s.host.Transact(ctx, func(tx pgx.Tx) error {
 		who, err := identify(tx)
 		if err != nil {
@@ -83,11 +79,11 @@ func (s *Service) startSession(w http.ResponseWriter, r *http.Request, method st
 		_, err = tx.Exec(ctx, `
 INSERT INTO mesh.sessions (id, token_sha256, operator, operator_token, method, address, user_agent, expires)
 VALUES ($1, $2, $3, $4, $5, $6, $7, mesh.mesh_now() + $8)`,
-			id, extension.TokenHash(token), who.operator, who.tokenHash, method, address, agent, sessionLifetime)
+			id, extension.TokenHash(token), who.operator, who.tokenHash, method, address, excerpt(r.UserAgent()), sessionLifetime)
 		if err != nil {
 			return fmt.Errorf("store a session for %s: %w", who.operator, err)
 		}
-		return audit(ctx, tx, who.operator, method, extension.AuditDone, "session/"+id)
+		return audit(ctx, tx, who.operator, method, extension.AuditDone, append(who.resources, "session/"+id)...)
 	})
 	if err == nil {
 		setCookie(w, SessionCookie, token, sessionLifetime)

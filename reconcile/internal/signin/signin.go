@@ -28,18 +28,19 @@ const (
 	LinkPath      = "/signin/link"
 	LinkParameter = "token"
 	// CallbackPath is where the OIDC provider sends the browser back to, with GET.
-	CallbackPath = "/signin/callback"
+	CallbackPath = api.OIDCCallbackPath
 )
 
 // Service signs browsers in and out. It is usable once the controller has started its extension.
 type Service struct {
-	host *extension.Context
+	host      *extension.Context
+	providers providerCache
 }
 
 // New returns a Service. The caller must register its [Service.Extension].
 func New() *Service { return &Service{} }
 
-// Extension returns the extension to register with the controller, after iam.
+// Extension returns the extension to register with the controller, after iam. OIDC also needs the Secrets port.
 func (s *Service) Extension() extension.Extension {
 	return extension.Extension{
 		Name:       "signin",
@@ -51,13 +52,23 @@ func (s *Service) Extension() extension.Extension {
 		},
 		AfterRestore: endAllSessions,
 		Prune:        pruneExpired,
-		Catalog:      extension.Catalog{Actions: []string{api.SignInLink.Action}},
+		Catalog:      extension.Catalog{Actions: []string{api.SignInLink.Action}, ResourceTypes: []string{"session"}},
 	}
 }
 
 func (s *Service) apiMethods() []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.SignInLink, extension.Options{Own: true, Secret: true, Validate: extension.Valid(validateLink)}, createLink),
+		extension.Handle(api.SignInShow, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.SignInSettings, error) {
+			return readSettings(ctx, c.Tx)
+		}),
+		extension.Handle(api.SignInSetURL, extension.Options{}, setPublicURL),
+		extension.Handle(api.OIDCSet, extension.Options{Validate: extension.Valid(validateProvider)}, setProvider),
+		extension.Handle(api.OIDCRemove, extension.Options{}, removeProvider),
+		extension.Handle(api.SessionList, extension.Options{}, listSessions),
+		extension.Handle(api.SessionRevoke, extension.Options{
+			Resources: extension.OnAll(revokedResources, "session", "operator"), Validate: extension.Valid(validateRevocation),
+		}, revokeSessions),
 	}
 }
 
