@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // rotateSecret generates a new value for a secret, on one node or on all of the module's. The nodes receive
@@ -62,6 +63,11 @@ func (s *Secrets) rotateOnNode(
 	at := slices.IndexFunc(modules, func(p compose.Placed) bool { return p.Assignment.Module == in.Module })
 	if at < 0 {
 		return out, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not assigned to %s", in.Module, in.Node), Remedy: "mesh secret ls"}
+	}
+	// Ensure locks the node's registry token before its other secrets. Use the same order, or a concurrent
+	// composition deadlocks with the updates below.
+	if _, _, err := readAndLockSecret(ctx, tx, in.Node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {
+		return out, err
 	}
 	document := mesh.On(in.Module, in.Node).Document
 	declared, own := document.OwnSecrets[in.Name]
