@@ -232,11 +232,11 @@ func readComposedDeclaration(ctx context.Context, q inventory.Queryer, node stri
 
 // hasPendingComposition reports whether queued work may still change the nodes' declarations. Three kinds of
 // work can: recomputing a declaration, choosing nodes for a module, and copying a build to the active
-// registry.
+// registry. Work that has failed once counts too, because after a deadlock or lost connection the retry succeeds.
 func hasPendingComposition(ctx context.Context, q inventory.Queryer, nodes []string) (bool, error) {
 	keys, err := work.Pending(ctx, q, work.Filter{
 		Kinds: map[string][]string{extension.ComposeKind: nodes, extension.FollowKind: nil, extension.PlaceKind: nil},
-		Ready: true, Limit: 1,
+		Ready: true, Retries: 1, Limit: 1,
 	})
 	return len(keys) > 0, err
 }

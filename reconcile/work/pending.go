@@ -16,7 +16,9 @@ type Queryer interface {
 type Filter struct {
 	Kinds map[string][]string // queue keys to select, by reconciler name; a nil slice selects all of that reconciler's keys
 	Ready bool                // skip work that is not due yet or whose last run failed
-	Limit int                 // maximum number of keys; 0 for no limit
+	// Retries makes Ready also select work that awaits a retry, if it has failed at most this many times.
+	Retries int
+	Limit   int // maximum number of keys; 0 for no limit
 }
 
 // Pending returns the work queue keys that are queued or running, in no particular order.
@@ -37,8 +39,8 @@ func Pending(ctx context.Context, q Queryer, filter Filter) ([]string, error) {
 SELECT key FROM (
   SELECT key, attempts, due FROM mesh.work WHERE kind = ANY($1)
   UNION ALL SELECT key, attempts, due FROM mesh.work WHERE (kind, key) IN (SELECT * FROM unnest($2::text[], $3::text[]))
-) AS selected WHERE NOT $4 OR attempts = 0 AND due <= mesh.mesh_now() LIMIT nullif($5::int, 0)`,
-		wholeKinds, keyKinds, keys, filter.Ready, filter.Limit)
+) AS selected WHERE NOT $4 OR attempts = 0 AND due <= mesh.mesh_now() OR attempts BETWEEN 1 AND $6 LIMIT nullif($5::int, 0)`,
+		wholeKinds, keyKinds, keys, filter.Ready, filter.Limit, filter.Retries)
 	if err != nil {
 		return nil, fmt.Errorf("list pending work: %w", err)
 	}

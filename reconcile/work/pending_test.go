@@ -19,6 +19,7 @@ func TestPendingAppliesFilter(t *testing.T) {
 	for want, filter := range map[string]Filter{
 		"due failed later": {Kinds: kinds{"widgets": nil}},
 		"due":              {Kinds: kinds{"widgets": nil}, Ready: true},
+		"due failed":       {Kinds: kinds{"widgets": nil}, Ready: true, Retries: 1},
 		"later other":      {Kinds: kinds{"widgets": {"later", "other"}, "gadgets": nil}},
 		"":                 {Kinds: kinds{"widgets": {}}},
 	} {
