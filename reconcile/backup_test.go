@@ -247,6 +247,16 @@ func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 		t.Errorf("first declaration is for %s in epoch %d, want n1 in the new epoch", first.Declaration.Node, first.Declaration.Epoch)
 	}
 
+	restored, err := store.Open(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var held int
+	err = restored.QueryRow(t.Context(), `SELECT count(*) FROM mesh.lease_expiry WHERE holder <> ''`).Scan(&held)
+	if restored.Close(); err != nil || held > 0 {
+		t.Errorf("the backed-up controller holds %d leases after the restore, want 0 (error: %v)", held, err)
+	}
+
 	m.Config.Database = url
 	m.Start()
 	defer m.Stop() // stop the controller before test cleanup drops its database
@@ -275,7 +285,9 @@ func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 	if err := json.Unmarshal(value, &account); err != nil || !strings.HasSuffix(account.URL, "@10.0.0.9:5671/") {
 		t.Errorf("builder broker URL = %s, %v; want 10.0.0.9:5671", account.URL, err)
 	}
-	m.planAndPush("n2")
+	if pushed := m.planAndPush("n2"); pushed.State != api.NodePushed {
+		t.Fatalf("push after the restore = %+v, want pushed", pushed)
+	}
 	declaration := n2.nextDeclaration()
 	for declaration.Epoch != in.Epoch {
 		declaration = n2.nextDeclaration()

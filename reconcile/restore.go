@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -60,6 +61,9 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	}
 	if pushed != nil && pushed.Epoch == in.Epoch {
 		return AdoptOutput{Declaration: *pushed}, nil
+	}
+	if err := work.ForgetWorkers(ctx, tx); err != nil {
+		return AdoptOutput{}, err
 	}
 	if err := in.recordRestoreAndRunHooks(ctx, tx); err != nil {
 		return AdoptOutput{}, err
