@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,10 +32,17 @@ func readMeminfo(root, field string) int64 {
 	return 0
 }
 
+// machineCapacity is a machine's size, and the cgroups that determine it.
+type machineCapacity struct {
+	schema.Capacity
+	limitedBy usage.Machine
+}
+
 // readCapacity returns the machine's CPU and memory, capped by this process's cgroup limits, and the size of
 // the disk that holds stateDir. Tests set root to a directory with a fake /proc and /sys; otherwise it is "".
-func readCapacity(root, stateDir string) schema.Capacity {
-	c := schema.Capacity{CPU: 1000 * int64(runtime.NumCPU()), Memory: readMeminfo(root, "MemTotal:"), Disk: files.TotalSpace(stateDir)}
+func readCapacity(root, stateDir string) machineCapacity {
+	var c machineCapacity
+	c.CPU, c.Memory, c.Disk = 1000*int64(runtime.NumCPU()), readMeminfo(root, "MemTotal:"), files.TotalSpace(stateDir)
 	groups, _ := os.ReadFile(root + "/proc/self/cgroup")
 	for line := range strings.Lines(string(groups)) { // cgroup v1: "4:cpu,cpuacct:/name"; v2: "0::/name"
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
@@ -48,7 +55,7 @@ func readCapacity(root, stateDir string) schema.Capacity {
 			group = path.Dir(group)
 		}
 		for _, controller := range strings.Split(fields[1], ",") {
-			applyCgroupLimits(&c, filepath.Join(root, "/sys/fs/cgroup", controller), group)
+			applyCgroupLimits(&c, root, path.Join("sys/fs/cgroup", controller), group)
 		}
 	}
 	return c
@@ -58,10 +65,11 @@ func readCapacity(root, stateDir string) schema.Capacity {
 //
 // Missing cgroup directories are skipped. They are normal inside a container, which sees only its own cgroup,
 // mounted as the root.
-func applyCgroupLimits(c *schema.Capacity, hierarchy, group string) {
+func applyCgroupLimits(c *machineCapacity, root, hierarchy, group string) {
 	for ; ; group = path.Dir(group) {
+		dir := path.Join(hierarchy, group)
 		read := func(name string) string {
-			text, _ := os.ReadFile(filepath.Join(hierarchy, group, name))
+			text, _ := os.ReadFile(path.Join(root, "/", dir, name))
 			return string(text)
 		}
 		// A machine has either the cgroup v2 files or the v1 files. Missing files read as "", so
@@ -70,11 +78,11 @@ func applyCgroupLimits(c *schema.Capacity, hierarchy, group string) {
 		var memory, quota, period int64
 		_, _ = fmt.Sscan(read("memory.max")+read("memory.limit_in_bytes"), &memory)
 		_, _ = fmt.Sscan(read("cpu.max")+read("cpu.cfs_quota_us")+read("cpu.cfs_period_us"), &quota, &period)
-		if memory > 0 {
-			c.Memory = min(c.Memory, memory)
+		if memory > 0 && memory < c.Memory {
+			c.Memory, c.limitedBy.MemoryCgroup = memory, dir
 		}
-		if quota > 0 && period > 0 {
-			c.CPU = min(c.CPU, 1000*quota/period)
+		if quota > 0 && period > 0 && 1000*quota/period < c.CPU {
+			c.CPU, c.limitedBy.CPUCgroup = 1000*quota/period, dir
 		}
 		if group == "/" {
 			return

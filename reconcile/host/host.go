@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/lock"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
@@ -39,6 +40,7 @@ type Host struct {
 	adopted        *adoptedVolumes
 	store          *artifactStore
 	prober         *prober
+	sampler        *usage.Sampler
 	httpClient     *http.Client
 	passDue        chan struct{} // starts a reconcile pass without waiting for backoff; signalled on a new declaration or engine reconnect
 	machineChanged chan struct{} // a container or service changed state
@@ -65,7 +67,8 @@ type Host struct {
 	volumes     []schema.Volume    // volumes for the next report; nil if they could not be listed
 	failures    map[string]resourceFailure
 	statuses    []schema.ResourceStatus
-	readiness   map[string]bool // by module
+	readiness   map[string]bool           // by module
+	workloads   map[string]usage.Workload // replaced, never modified
 	health      map[string]probeResult
 	restarts    map[string]restartHistory
 	// lastDevicesWarning is the last warning logged about the file that lists this machine's devices, or ""
@@ -139,7 +142,7 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 			return err
 		}
 	}
-	h.prober = newProber(h.engine)
+	h.prober, h.sampler = newProber(h.engine), usage.NewSampler(os.DirFS("/"))
 	if h.supervisor, err = services.Open(services.Config{
 		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: h.notifyMachineChanged,
 		Held: func() { h.callFaultInjectionHook(PointHeld) }, Recorded: func() { h.callFaultInjectionHook(PointRecorded) },

@@ -71,6 +71,7 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	if ctx.Err() != nil || h.declaration.Epoch != d.Epoch || h.declaration.Generation != d.Generation {
 		return
 	}
+	h.workloads = runningWorkloads(wanted, s)
 	if !reflect.DeepEqual(h.statuses, statuses) || !reflect.DeepEqual(h.volumes, volumes) || !maps.Equal(h.readiness, readiness) {
 		h.statuses, h.volumes, h.readiness = statuses, volumes, readiness
 		trySignal(h.reportDue)
@@ -270,6 +271,8 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	if slices.Contains(capabilities, schema.CapabilityContainers) {
 		images = h.pulledImages(ctx)
 	}
+	capacity, diskFree := readCapacity("", h.layout.State), files.FreeSpace(h.layout.State)
+	used := h.measureUsage(capacity, diskFree)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := schema.Report{
@@ -280,11 +283,12 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 		Agent: schema.Agent{
 			Version: h.cfg.Version, Schema: schema.Version, Clock: clock.Now().UTC(),
 			Platform: runtime.GOOS + "/" + runtime.GOARCH, Address: h.cfg.Address,
-			DiskFree: files.FreeSpace(h.layout.State), MemoryFree: availableMemory(),
+			DiskFree: diskFree, MemoryFree: availableMemory(),
 		},
 	}
 	setInventory(&r, schema.InventoryDevices, devices)
-	setInventory(&r, schema.InventoryCapacity, readCapacity("", h.layout.State))
+	setInventory(&r, schema.InventoryCapacity, capacity.Capacity)
+	setInventory(&r, schema.InventoryUsage, used)
 	if h.volumes != nil {
 		setInventory(&r, schema.InventoryVolumes, h.volumes)
 	}

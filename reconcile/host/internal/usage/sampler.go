@@ -1,0 +1,106 @@
+// Package usage measures the CPU and memory use of a machine and its workloads. It reads procfs and cgroup files,
+// because a container engine's stats call costs far more, and takes a second per container.
+package usage
+
+import (
+	"io/fs"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// minInterval is the shortest time over which CPU use is averaged. The kernel counts CPU time in ticks of 10 ms.
+const minInterval = 2 * time.Second
+
+// Workload is a running container or service.
+type Workload struct {
+	PID       int    // of the main process
+	Container string // the container's ID; empty for a service
+	Limits    schema.Limits
+}
+
+// Machine names the cgroup directories that limit the machine's CPU and memory, as they do if the machine is itself a
+// container. An empty field selects the kernel's totals.
+type Machine struct{ CPUCgroup, MemoryCgroup string }
+
+// Sampler turns the kernel's cumulative counters into rates. It is safe for concurrent use.
+type Sampler struct {
+	root fs.FS
+
+	mu        sync.Mutex
+	last      schema.Usage
+	lastAt    time.Time
+	machine   []cpuReading // about the last minute's, oldest first
+	workloads map[Workload]cpuReading
+}
+
+// NewSampler returns a sampler that reads proc and sys under root.
+func NewSampler(root fs.FS) *Sampler { return &Sampler{root: root} }
+
+// cpuReading is the value of a CPU time counter.
+type cpuReading struct {
+	at   time.Time
+	used time.Duration
+}
+
+// millicoresSince returns the average use between two readings, or nil if there is no earlier one or the counter
+// was reset.
+func (r cpuReading) millicoresSince(earlier cpuReading) *int64 {
+	if earlier.at.IsZero() || r.used < earlier.used {
+		return nil
+	}
+	return new(int64(1000*float64(r.used-earlier.used)/float64(r.at.Sub(earlier.at)) + 0.5))
+}
+
+// Sample measures the machine and the workloads, which are keyed by resource ID. A workload's CPU use is known from
+// its second sample on. A call within two seconds of the last sample returns that sample, so the caller must not
+// modify the result's map.
+func (s *Sampler) Sample(now time.Time, machine Machine, workloads map[string]Workload) schema.Usage {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.lastAt) < minInterval {
+		return s.last
+	}
+	s.last, s.lastAt = s.sampleMachine(now, machine), now
+	s.last.Workloads = s.sampleWorkloads(now, workloads)
+	return s.last
+}
+
+func (s *Sampler) sampleMachine(now time.Time, machine Machine) schema.Usage {
+	cpu, memory := systemCPU(s.root), systemMemory(s.root)
+	if machine.CPUCgroup != "" {
+		cpu = cgroupCPU(s.root, machine.CPUCgroup)
+	}
+	if machine.MemoryCgroup != "" {
+		memory = cgroupMemory(s.root, machine.MemoryCgroup)
+	}
+	sample := schema.Usage{Memory: memory}
+	if cpu == nil {
+		return sample
+	}
+	for len(s.machine) > 1 && now.Sub(s.machine[1].at) >= time.Minute {
+		s.machine = s.machine[1:]
+	}
+	reading := cpuReading{now, *cpu}
+	if n := len(s.machine); n > 0 {
+		sample.CPU, sample.CPUMinute = reading.millicoresSince(s.machine[n-1]), reading.millicoresSince(s.machine[0])
+	}
+	s.machine = append(s.machine, reading)
+	return sample
+}
+
+func (s *Sampler) sampleWorkloads(now time.Time, workloads map[string]Workload) map[string]schema.WorkloadUsage {
+	samples, readings := map[string]schema.WorkloadUsage{}, map[Workload]cpuReading{}
+	for id, w := range workloads {
+		cpu, memory := measure(s.root, w)
+		sample := schema.WorkloadUsage{Memory: memory, CPULimit: int64(1000*w.Limits.CPUs + 0.5), MemoryLimit: w.Limits.Memory}
+		if cpu != nil {
+			readings[w] = cpuReading{now, *cpu}
+			sample.CPU = readings[w].millicoresSince(s.workloads[w])
+		}
+		samples[id] = sample
+	}
+	s.workloads = readings
+	return samples
+}

@@ -1,0 +1,38 @@
+package host
+
+import (
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// runningWorkloads returns the containers and services to measure, by resource ID.
+func runningWorkloads(wanted []DesiredResource, s machineSnapshot) map[string]usage.Workload {
+	workloads := map[string]usage.Workload{}
+	for _, w := range wanted {
+		if c := s.containers[w.ID]; c.Running() {
+			workload := usage.Workload{PID: c.PID, Container: c.ID}
+			if w.Limits != nil && s.observed.Items[w.ID].Spec == w.Spec { // an older version may have other limits
+				workload.Limits = *w.Limits
+			}
+			workloads[w.ID] = workload
+		} else if service := s.services[w.ID]; service.Running {
+			workloads[w.ID] = usage.Workload{PID: service.Pid}
+		}
+	}
+	return workloads
+}
+
+// measureUsage samples the machine and its workloads. Use is measured only for a report, and a change in use never
+// causes one.
+func (h *Host) measureUsage(capacity machineCapacity, diskFree int64) schema.Usage {
+	h.mu.Lock()
+	workloads := h.workloads
+	h.mu.Unlock()
+	sample := h.sampler.Sample(time.Now(), capacity.limitedBy, workloads)
+	if capacity.Disk > 0 {
+		sample.Disk = new(capacity.Disk - diskFree)
+	}
+	return sample
+}
