@@ -1,10 +1,13 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"net/url"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -39,48 +43,77 @@ func certificatesExtension(config Config) extension.Extension {
 type tlsServer struct {
 	name, fix  string
 	fetchChain func(context.Context) ([]*x509.Certificate, error)
+	chain      []*x509.Certificate // empty if the server is unreachable or does not use TLS
 }
 
 func checkCertificateExpiry(ctx context.Context, config Config, pool *store.Pool, now time.Time) ([]api.Finding, error) {
+	servers, err := fetchServerCertificates(ctx, config, pool, now)
+	var findings []api.Finding
+	for _, server := range servers {
+		findings = append(findings, server.checkExpiry(server.chain, now)...)
+	}
+	return findings, err
+}
+
+// newMonitoring returns the monitoring extension, with access to the control plane's certificates.
+func newMonitoring(config Config, pool *store.Pool) *monitoring.Monitoring {
+	return monitoring.New(monitoring.Config{
+		Chain: func() ([]*x509.Certificate, error) {
+			if len(config.Certificate) == 0 {
+				return nil, &api.Error{Code: api.CodeUnsupported, Message: "the controller has no certificate"}
+			}
+			return controllerCertificates(config, time.Now())
+		},
+		ServerExpiries: func(ctx context.Context) (map[string]time.Time, error) {
+			servers, err := fetchServerCertificates(ctx, config, pool, time.Now())
+			expiries := map[string]time.Time{}
+			for _, server := range servers {
+				if len(server.chain) > 0 {
+					first := slices.MinFunc(server.chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+					expiries[strings.TrimPrefix(server.name, "the ")] = first.NotAfter
+				}
+			}
+			return expiries, cmp.Or(err, ctx.Err())
+		},
+	})
+}
+
+// fetchServerCertificates returns the control plane's servers with their certificate chains.
+func fetchServerCertificates(ctx context.Context, config Config, pool *store.Pool, now time.Time) ([]tlsServer, error) {
 	registries, err := inventory.Registries(ctx, pool)
 	if err != nil {
 		return nil, err
 	}
 	servers := []tlsServer{
-		{"the broker", foundationRenewalRemedy, newTLSCertificateFetcher(config.Broker.URL)},
-		{"the database", foundationRenewalRemedy, func(ctx context.Context) ([]*x509.Certificate, error) { return fetchDatabaseCertificates(ctx, pool) }},
+		{name: "the broker", fix: foundationRenewalRemedy, fetchChain: newTLSCertificateFetcher(config.Broker.URL)},
+		{
+			name: "the database", fix: foundationRenewalRemedy,
+			fetchChain: func(ctx context.Context) ([]*x509.Certificate, error) { return fetchDatabaseCertificates(ctx, pool) },
+		},
 	}
 	for _, r := range registries {
 		fix := foundationRenewalRemedy
 		if r.Node != "" {
 			fix = "mesh registry issue --node " + r.Node + ", then mesh push --behind"
 		}
-		servers = append(servers, tlsServer{"registry " + r.Name(), fix, newTLSCertificateFetcher(r.URL)})
+		servers = append(servers, tlsServer{name: "registry " + r.Name(), fix: fix, fetchChain: newTLSCertificateFetcher(r.URL)})
 	}
 	if len(config.Certificate) > 0 {
 		servers = append(servers, tlsServer{
-			"the controller", "give the controller the CA key so that it can renew its own certificate; see docs/operations/certificates.md",
-			func(context.Context) ([]*x509.Certificate, error) { return controllerCertificates(config, now) },
+			name: "the controller", fix: "give the controller the CA key so that it can renew its own certificate; see docs/operations/certificates.md",
+			fetchChain: func(context.Context) ([]*x509.Certificate, error) { return controllerCertificates(config, now) },
 		})
 	}
-	found := make([][]api.Finding, len(servers))
 	var wg sync.WaitGroup
-	for i, server := range servers {
+	for i := range servers {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
 			defer cancel()
-			chain, err := server.fetchChain(ctx)
-			if err == nil {
-				found[i] = server.checkExpiry(chain, now)
-			}
+			servers[i].chain, _ = servers[i].fetchChain(ctx) // other self-checks report unreachable servers
 		})
 	}
 	wg.Wait()
-	var findings []api.Finding
-	for _, f := range found {
-		findings = append(findings, f...)
-	}
-	return findings, nil
+	return servers, nil
 }
 
 // checkExpiry returns a finding if a certificate in the chain has expired or is about to. It reports the

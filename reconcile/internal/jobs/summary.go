@@ -1,0 +1,43 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Summary describes a deployed job, for monitoring. A field is nil if there is no such run.
+type Summary struct {
+	Module, Job   string
+	Active        int        // runs that have not ended
+	Next          *time.Time // when the next scheduled run is due
+	LastSucceeded *time.Time
+	// These describe the last run that ended, other than by being skipped or cancelled.
+	LastState              *string
+	LastStarted, LastEnded *time.Time
+}
+
+// Summaries describes all deployed jobs.
+func Summaries(ctx context.Context, q extension.Queryer) ([]Summary, error) {
+	rows, err := q.Query(ctx, `
+SELECT j.module, j.job, runs.active, s.next_at, runs.succeeded, last.state, last.started_at, last.ended_at
+FROM (`+deployedSQL+`) AS deployed (id)
+CROSS JOIN LATERAL (VALUES (split_part(deployed.id, '/', 1), split_part(deployed.id, '/', 2))) AS j (module, job)
+CROSS JOIN LATERAL (
+  SELECT count(*) FILTER (WHERE ended_at IS NULL) AS active, max(ended_at) FILTER (WHERE state = 'succeeded') AS succeeded
+  FROM mesh.job_runs r WHERE (r.module, r.job) = (j.module, j.job)) AS runs
+LEFT JOIN LATERAL (
+  SELECT state, started_at, ended_at FROM mesh.job_runs r
+  WHERE (r.module, r.job) = (j.module, j.job) AND ended_at IS NOT NULL AND state NOT IN ('skipped', 'cancelled')
+  ORDER BY position DESC LIMIT 1) AS last ON true
+LEFT JOIN mesh.job_schedules s ON s.job = deployed.id`, "", "", api.SilentAfter)
+	if err != nil {
+		return nil, fmt.Errorf("summarise jobs: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[Summary])
+}

@@ -1,0 +1,81 @@
+// Package monitoring serves the resource use of nodes and workloads, and the fleet's Prometheus metrics and targets.
+//
+// Hosts put their use in their regular reports, and this package reads it from the stored reports. A report therefore
+// causes no additional write.
+package monitoring
+
+import (
+	"context"
+	"crypto/x509"
+	"embed"
+	"encoding/pem"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+//go:embed migrations/*.sql
+var migrations embed.FS
+
+// Config supplies the certificates of the control plane.
+type Config struct {
+	// Chain returns the controller's certificate chain, which ends with the CA's.
+	Chain func() ([]*x509.Certificate, error)
+	// ServerExpiries returns, by name, when the certificate of each reachable server expires.
+	ServerExpiries func(context.Context) (map[string]time.Time, error)
+}
+
+// Monitoring is the extension's state in one controller.
+type Monitoring struct {
+	config   Config
+	ext      *extension.Context
+	expiries expiryCache
+}
+
+// New creates the extension. It does no I/O until it is started.
+func New(config Config) *Monitoring { return &Monitoring{config: config} }
+
+// Extension returns the extension for the controller to register.
+func (m *Monitoring) Extension() extension.Extension {
+	return extension.Extension{
+		Name:       "monitoring",
+		Requires:   []string{"inventory"},
+		Migrations: extension.Migrations(migrations, "monitoring"),
+		Catalog:    extension.Catalog{Actions: []string{api.UsageNodes.Action, api.MonitoringCA.Action}},
+		API:        m.apiMethods,
+		Reconcilers: []extension.Reconciler{{
+			Name: "usage.history", ShardBy: extension.ShardNone, Run: recordHistory,
+			Periodic: []extension.Periodic{{Key: "all", Every: recordInterval}},
+		}},
+	}
+}
+
+func (m *Monitoring) apiMethods(c *extension.Context) []extension.Method {
+	m.ext = c
+	return []extension.Method{
+		extension.Handle(api.UsageNodes, extension.Options{
+			Resources: extension.OnEach("node", func(in api.NodeUsageIn) []string { return in.Nodes }),
+		}, listNodeUsage),
+		extension.Handle(api.UsageWorkloads, extension.Options{
+			Resources: extension.OnAll(func(in api.WorkloadUsageIn) []extension.Resource {
+				if in.Module != "" {
+					return []extension.Resource{{Type: "module", ID: in.Module}}
+				}
+				return []extension.Resource{{Type: "node", ID: in.Node}}
+			}, "module", "node"),
+		}, listWorkloadUsage),
+		extension.Handle(api.UsageHistory, extension.Options{
+			Resources: extension.On("node", func(in api.UsageHistoryIn) string { return in.Node }),
+		}, showHistory),
+		extension.Handle(api.MonitoringCA, extension.Options{}, m.showCA),
+	}
+}
+
+func (m *Monitoring) showCA(context.Context, *extension.MethodContext, api.None) (api.CertificateCAOut, error) {
+	chain, err := m.config.Chain()
+	if err != nil {
+		return api.CertificateCAOut{}, err
+	}
+	return api.CertificateCAOut{PEM: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[len(chain)-1].Raw}))}, nil
+}

@@ -1,0 +1,71 @@
+package monitoring
+
+import (
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Handler serves [api.FleetMetricsPath] and [api.MetricsTargetsPath]. They name every module and node, so unlike
+// /metrics they require a token, and the permission for the whole mesh.
+func (m *Monitoring) Handler(host *extension.Host, auth extension.Authenticator) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+api.FleetMetricsPath, m.serveMetrics)
+	mux.HandleFunc("GET "+api.MetricsTargetsPath, m.serveTargets)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !host.Ready() {
+			http.Error(w, "the controller is starting or stopping", http.StatusServiceUnavailable)
+			return
+		}
+		caller, err := auth.Authenticate(r)
+		if err == nil {
+			err = m.ext.IAM.Decide(r.Context(), caller, api.MonitoringCA.Action)
+		}
+		if err != nil {
+			m.writeError(w, r, err)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+}
+
+func (m *Monitoring) serveMetrics(w http.ResponseWriter, r *http.Request) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(m.collect(r.Context()))
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+		ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(m.ext.Log.Handler(), slog.LevelWarn),
+	}).ServeHTTP(w, r)
+}
+
+func (m *Monitoring) serveTargets(w http.ResponseWriter, r *http.Request) {
+	targets, err := readTargets(r.Context(), m.ext.Store)
+	if err != nil {
+		m.writeError(w, r, err) // Prometheus keeps its last list
+		return
+	}
+	// The request's own address is the one at which Prometheus is known to reach the controller.
+	controller := targetGroup{Targets: []string{r.Host}, Labels: map[string]string{"job": "mesh-controller", "__scheme__": "https"}}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(append([]targetGroup{controller}, targets...))
+}
+
+func (m *Monitoring) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	problem, _ := errors.AsType[*api.Error](err)
+	switch {
+	case problem != nil && problem.Code == api.CodeUnauthenticated:
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		http.Error(w, problem.Message+"; mesh monitoring init creates a token for Prometheus", http.StatusUnauthorized)
+	case problem != nil && problem.Code == api.CodeForbidden:
+		http.Error(w, problem.Message+"; grant it the role "+api.RoleMetricsScraper, http.StatusForbidden)
+	default:
+		m.ext.Log.Error("request failed", "path", r.URL.Path, "error", err)
+		http.Error(w, "internal controller error; check the controller's log", http.StatusInternalServerError)
+	}
+}
