@@ -1,0 +1,181 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) capacityCommand() *cobra.Command {
+	var in api.CapacityIn
+	root := &cobra.Command{
+		Use:   "capacity [--pool POOL]",
+		Short: "Show each node's unreserved and unused CPU, memory and disk, and the devices and ports in use",
+		Long: "Show each node's unreserved and unused CPU, memory and disk. The scheduler places replicas by what is\n" +
+			"unreserved. Unused is measured on the node, and also reflects programs that reserved nothing.\n\n" +
+			"The table also shows which module or reservation holds each device, port and exclusive role.\n" +
+			"For CPU and memory reservations, use 'mesh reservation ls --node NODE'.\n" +
+			"For manual assignments, use 'mesh node show NODE'.",
+		Example: "  mesh capacity --pool training",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.showCapacity(ctx, client, in) })
+		},
+	}
+	root.Flags().StringVar(&in.Pool, "pool", "", "show only the nodes of this pool")
+	var filter api.CapacityIn
+	moves := &cobra.Command{
+		Use:     "moves [--pool POOL]",
+		Short:   "Suggest better nodes for the replicas scheduled by 'mesh place', without moving them",
+		Example: "  mesh capacity moves",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(a, cmd, api.PlacementRebalance, filter, func(out api.RebalanceOut) {
+				rows := [][]string{}
+				for _, m := range out.Moves {
+					rows = append(rows, []string{m.Module, m.From, m.To, fmt.Sprintf("+%.2f", m.Gain), m.Reservation})
+				}
+				printTable(a.stdout, "no moves to suggest", []string{"MODULE", "NODE", "SUGGESTED NODE", "SCORE", "RESERVATION"}, rows)
+			})
+		},
+	}
+	moves.Flags().StringVar(&filter.Pool, "pool", "", "consider only the replicas in this node pool")
+	var since string
+	var usageIn api.UsageIn
+	usage := &cobra.Command{
+		Use:     "usage [--tenant TENANT] [--since TIME]",
+		Short:   "Show how much capacity a tenant reserved over a period, in core-hours, GB-hours and device-hours",
+		Example: "  mesh capacity usage --tenant acme --since 168h",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if age, parseErr := time.ParseDuration(since); parseErr == nil {
+				since = (-age).String()
+			}
+			if usageIn.From, err = parseTimeOrOffset(since); err != nil {
+				return usageError("--since %s: expected a duration (24h) or a timestamp (2027-01-31T08:00:00Z)", since)
+			}
+			return callAndPrint(a, cmd, api.CapacityUsage, usageIn, func(out api.UsageOut) {
+				rows := [][]string{}
+				for _, resource := range slices.Sorted(maps.Keys(out.Used)) {
+					rows = append(rows, []string{resource, formatResourceHours(resource, out.Used[resource])})
+				}
+				printTable(a.stdout, "nothing was reserved", []string{"RESOURCE", "HOURS"}, rows)
+			})
+		},
+	}
+	usage.Flags().StringVar(&usageIn.Tenant, "tenant", "", "tenant to report on (default: report on the reservations that have no tenant)")
+	usage.Flags().StringVar(&since, "since", "24h", "start of the reporting period, as a duration before now (24h) or a timestamp (2027-01-31T08:00:00Z)")
+	root.AddCommand(moves, usage)
+	return root
+}
+
+// formatResourceHours formats accumulated usage in a unit that suits the resource.
+func formatResourceHours(resource string, hours float64) string {
+	switch resource {
+	case "cpu":
+		return fmt.Sprintf("%.1f core hours", hours/1000)
+	case "memory", "disk":
+		return fmt.Sprintf("%.1f GB hours", hours/1e9)
+	}
+	return fmt.Sprintf("%.1f hours", hours)
+}
+
+// nodeHeadroom adds measurements to a node's capacity, whose field Used holds the reserved amounts.
+type nodeHeadroom struct {
+	api.NodeCapacity
+	Unused api.Use `json:"unused,omitzero"`
+}
+
+func (a *app) showCapacity(ctx context.Context, client api.Caller, in api.CapacityIn) error {
+	capacity, err := api.CapacityShow.Do(ctx, client, in)
+	if err != nil {
+		return err
+	}
+	usage, err := api.UsageNodes.Do(ctx, client, api.NodeUsageIn{})
+	if hasErrorCode(err, api.CodeNotFound) || hasErrorCode(err, api.CodeForbidden) {
+		fmt.Fprintln(a.stderr, "unused amounts are not shown:", explainMissingMonitoring(err))
+	} else if err != nil {
+		return err
+	}
+	unused := map[string]api.Use{}
+	for _, n := range usage.Nodes {
+		unused[n.Node] = api.Use{
+			CPU: remainder(n.Total.CPU, n.Used.CPU), Memory: remainder(n.Total.Memory, n.Used.Memory), Disk: remainder(n.Total.Disk, n.Used.Disk),
+		}
+	}
+	nodes := make([]nodeHeadroom, len(capacity.Nodes))
+	for i, n := range capacity.Nodes {
+		nodes[i] = nodeHeadroom{n, unused[n.Node]}
+	}
+	return a.printResult(map[string]any{"nodes": nodes}, func() { a.printCapacity(nodes) })
+}
+
+func remainder(total, used *int64) *int64 {
+	if total == nil || used == nil {
+		return nil
+	}
+	return new(max(0, *total-*used))
+}
+
+func formatHeadroom(total, reserved int64, unused *int64, format func(int64) string) string {
+	if total == 0 {
+		return "-"
+	}
+	text := format(total-reserved) + " of " + format(total) + " unreserved"
+	if unused != nil {
+		text += "\n" + format(*unused) + " unused"
+	}
+	return text
+}
+
+func (a *app) printCapacity(nodes []nodeHeadroom) {
+	rows := [][]string{}
+	for _, n := range nodes {
+		devices, held := map[string][2]int{}, []string{}
+		for _, d := range n.Devices {
+			freeAndTotal := devices[d.Class]
+			freeAndTotal[1]++
+			if d.By == "" {
+				freeAndTotal[0]++
+			} else {
+				line := d.Name + " by " + d.By
+				if !d.Until.IsZero() {
+					line += " until " + d.Until.Local().Format(time.DateTime)
+				}
+				held = append(held, line)
+			}
+			devices[d.Class] = freeAndTotal
+		}
+		var counts []string
+		for _, class := range slices.Sorted(maps.Keys(devices)) {
+			counts = append(counts, fmt.Sprintf("%d of %d %s", devices[class][0], devices[class][1], class))
+		}
+		for _, c := range n.Claims {
+			held = append(held, c.Claim+" by "+c.By)
+		}
+		name := n.Node
+		if n.Closed != "" {
+			// The API describes a node that has sent no report as "never heard of", and that text cannot
+			// change for compatibility reasons. Print "never reported" instead.
+			name += " (" + strings.Replace(n.Closed, "never heard of", "never reported", 1) + ")"
+		}
+		if n.By != "" {
+			held = append(held, "the whole node by "+n.By)
+		}
+		rows = append(rows, []string{
+			name, formatHeadroom(n.Total.CPU, n.Used.CPU, n.Unused.CPU, formatCores),
+			formatHeadroom(n.Total.Memory, n.Used.Memory, n.Unused.Memory, formatBinaryBytes),
+			formatHeadroom(n.Total.Disk, n.Used.Disk, n.Unused.Disk, formatBinaryBytes),
+			orDash(strings.Join(counts, "\n")), orDash(strings.Join(held, "\n")),
+		})
+	}
+	printTable(a.stdout, "there are no nodes", []string{"NODE", "CORES", "MEMORY", "DISK", "DEVICES FREE", "CLAIMS"}, rows)
+}
