@@ -57,10 +57,12 @@ func TestBlockedFileReadsTimeOut(t *testing.T) {
 		{"status --context " + pipe, "timed out waiting for " + pipe, exitTimeout},
 	} {
 		words := strings.Fields(c.command)
-		o.run(append(words, "--timeout", "100ms")...).wantExit(c.code).wantStderr(c.want)
+		timeout := "1m" // a refusal must not race with the timeout
 		if c.code == exitTimeout {
+			timeout = "100ms"
 			o.runWithInput(interrupted, "", nil, words...).wantExit(exitInterrupted)
 		}
+		o.run(append(words, "--timeout", timeout)...).wantExit(c.code).wantStderr(c.want)
 	}
 }
 
