@@ -33,6 +33,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
+	"github.com/mesh-control/mesh/reconcile/internal/signin"
 	"github.com/mesh-control/mesh/reconcile/internal/status"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -52,6 +53,7 @@ type Controller struct {
 	pool   *store.Pool
 	bus    *bus.Conn
 	server *http.Server
+	signIn *signin.Service
 }
 
 // shutdownTimeout is how long in-flight calls may run once the controller is stopping.
@@ -107,6 +109,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	statusExt := status.Extension(status.Config{
 		Mesh: config.Mesh, Version: config.Version, Builds: buildsExt, Delivery: deliveryExt, Registry: registriesExt.Client,
 	})
+	c.signIn = signin.New()
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
@@ -126,7 +129,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	return extension.New(extension.Config{
 		Store: c.pool, Log: c.log, ID: id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
-			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), audit.New(config.DeclarationKey),
+			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),

@@ -67,7 +67,7 @@ func (a *app) rootCommand() *cobra.Command {
 			root.AddCommand(command)
 		}
 	}
-	add("look", a.statusCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
+	add("look", a.statusCommand(), a.dashboardCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
 		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(),
 		a.auditCommand(), a.exportCommand(), a.capacityCommand(), a.releaseHistoryCommand())
 	add("change", a.deployCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
@@ -75,7 +75,7 @@ func (a *app) rootCommand() *cobra.Command {
 		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.volumeCommand(), a.runJobCommand(), a.jobCommand(),
 		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
-	add("people", a.operatorCommand(), a.roleCommand(), a.tenantCommand(), a.quotaCommand())
+	add("people", a.operatorCommand(), a.roleCommand(), a.sessionCommand(), a.oidcCommand(), a.tenantCommand(), a.quotaCommand())
 	add("machines", a.nodeCommand(), a.poolCommand())
 	add("modules", a.moduleCommand(), a.repoCommand(), a.envCommand(), a.schemaCommand())
 	root.AddCommand(a.versionCommand())
