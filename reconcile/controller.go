@@ -29,6 +29,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/fleet"
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
@@ -149,9 +150,10 @@ func (c *Controller) Start(ctx context.Context) error {
 	return err
 }
 
-// Handler returns the HTTP handler of the operator API.
+// Handler returns the HTTP handler of the operator API and the dashboard.
 func (c *Controller) Handler() http.Handler {
-	return c.Host.Handler(extension.Operators{Store: c.pool})
+	pages := dashboard.Config{Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Log: c.log}
+	return dashboard.New(pages, c.Host.Handler(extension.Operators{Store: c.pool}))
 }
 
 // Serve starts the controller and serves HTTPS on every configured address. When ctx is done, it waits for
