@@ -105,7 +105,7 @@ groups:
           summary: The last release of {{ $labels.module }} failed or was cancelled.
           check: mesh history {{ $labels.module }}
       - alert: MeshReleaseStuck
-        expr: time() - mesh_release_oldest_unfinished_timestamp_seconds > 3600
+        expr: mesh_release_unfinished_age_seconds > 3600
         labels: { severity: warning }
         annotations:
           summary: A release of {{ $labels.module }} has not finished after an hour.

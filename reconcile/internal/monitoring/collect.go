@@ -93,7 +93,7 @@ func (m *Monitoring) collectReleases(ctx context.Context, s *series) error {
 	modules, err := releases.Summaries(ctx, m.ext.Store)
 	for _, r := range modules {
 		s.add(releasesUnfinished, float64(r.Unfinished), r.Module)
-		s.addTime(releaseOldest, r.OldestUnfinished, r.Module)
+		s.add(releaseAge, r.UnfinishedFor.Seconds(), r.Module)
 		if r.Last != nil {
 			s.addBool(releaseSucceeded, r.Last.State == api.ReleaseSucceeded, r.Module)
 			s.addTime(releaseFinished, &r.Last.Finished, r.Module)
@@ -121,12 +121,19 @@ func (m *Monitoring) collectJobs(ctx context.Context, s *series) error {
 
 func (m *Monitoring) collectRouteCertificates(ctx context.Context, s *series) error {
 	listed, err := api.CertificateList.Do(ctx, m.ext.API, api.None{})
+	failed := map[string]bool{}
 	for _, c := range listed.Certificates {
+		if c.Source != api.CertificateFromOperator {
+			failed[c.Name] = false
+		}
 		s.addTime(certificateExpiry, &c.Expires, c.Name, c.Source)
 		s.addTime(certificateRenewal, &c.Renews, c.Name, c.Source)
 	}
 	for _, order := range listed.Orders {
-		s.addBool(orderFailed, order.Error != "", order.Host)
+		failed[order.Host] = order.Error != ""
+	}
+	for host := range failed {
+		s.addBool(orderFailed, failed[host], host)
 	}
 	return err
 }

@@ -89,6 +89,9 @@ func showHistory(ctx context.Context, c *extension.MethodContext, in api.UsageHi
 	if !known {
 		return api.UsageHistoryOut{}, &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("unknown range %.40q", in.Range), Remedy: "use hour or day"}
 	}
+	if in.Node == "" {
+		return api.UsageHistoryOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "the field node is required", Remedy: "mesh node ls"}
+	}
 	nodes, err := readNodes(ctx, c.Tx, in.Node)
 	if err != nil {
 		return api.UsageHistoryOut{}, err

@@ -53,7 +53,7 @@ var (
 	buildersConnected = gauge("mesh_builders_connected", "Builders that are connected to the broker.")
 
 	releasesUnfinished = gauge("mesh_releases_unfinished", "Releases that are queued, running or rolling back.", "module")
-	releaseOldest      = gauge("mesh_release_oldest_unfinished_timestamp_seconds", "When the oldest unfinished release was requested.", "module")
+	releaseAge         = gauge("mesh_release_unfinished_age_seconds", "Age of the oldest unfinished release, or 0.", "module")
 	releaseSucceeded   = gauge("mesh_release_last_succeeded", "Whether the last finished release succeeded.", "module")
 	releaseFinished    = gauge("mesh_release_last_finished_timestamp_seconds", "When the last release finished.", "module")
 	releaseDuration    = gauge("mesh_release_last_duration_seconds", "Time from the request to the end of the last finished release.", "module")
@@ -67,7 +67,7 @@ var (
 
 	certificateExpiry  = gauge("mesh_certificate_expiry_timestamp_seconds", "When the certificate expires.", "name", "source")
 	certificateRenewal = gauge("mesh_certificate_renewal_timestamp_seconds", "When Mesh is due to renew a route's certificate.", "name", "source")
-	orderFailed        = gauge("mesh_certificate_order_failed", "Whether the last attempt at a pending ACME order failed.", "name")
+	orderFailed        = gauge("mesh_certificate_order_failed", "Whether the last ACME order for the host name failed.", "name")
 )
 
 // series holds the values of one scrape. It is an unchecked [prometheus.Collector].

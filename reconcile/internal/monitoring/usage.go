@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -29,9 +28,6 @@ type nodeSample struct {
 
 // readNodes returns the named nodes, or all if names is empty, sorted by name.
 func readNodes(ctx context.Context, q extension.Queryer, names ...string) ([]nodeSample, error) {
-	if i := slices.IndexFunc(names, func(name string) bool { return store.SanitizeText(name) != name }); i >= 0 {
-		return nil, api.NoNode(store.SanitizeText(names[i]))
-	}
 	rows, err := q.Query(ctx, `
 SELECT n.name, r.received_at, coalesce(r.received_at > mesh.mesh_now() - $2::interval, false),
   r.body->'inventory'->'capacity', CASE jsonb_typeof(used) WHEN 'object' THEN used - 'workloads' END
@@ -108,7 +104,7 @@ func listWorkloadUsage(ctx context.Context, c *extension.MethodContext, in api.W
 func readWorkloads(ctx context.Context, q extension.Queryer, filter api.WorkloadUsageIn) ([]api.WorkloadUsage, error) {
 	prefix := ""
 	if filter.Module != "" {
-		prefix = store.SanitizeText(filter.Module) + "/"
+		prefix = filter.Module + "/"
 	}
 	rows, err := q.Query(ctx, `
 SELECT node, statuses, body->'inventory'->'usage'->'workloads'

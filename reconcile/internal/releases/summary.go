@@ -13,17 +13,17 @@ import (
 
 // Summary describes a module's releases, for monitoring.
 type Summary struct {
-	Module           string
-	Unfinished       int
-	OldestUnfinished *time.Time   // when it was created; nil if Unfinished is zero
-	Last             *api.Release // the last finished release, without its steps; may be nil
+	Module        string
+	Unfinished    int
+	UnfinishedFor time.Duration // age of the oldest unfinished release
+	Last          *api.Release  // the last finished release, without its steps; may be nil
 }
 
 // Summaries describes the modules that have releases. It omits a module that has had neither an assignment nor a
 // release for a day, so that removed modules disappear.
 func Summaries(ctx context.Context, q extension.Queryer) ([]Summary, error) {
 	rows, err := q.Query(ctx, `
-SELECT m.module, m.unfinished, m.oldest, (SELECT status - 'steps' FROM mesh.releases WHERE id = m.last)
+SELECT m.module, m.unfinished, coalesce(mesh.mesh_now() - m.oldest, '0'), (SELECT status - 'steps' FROM mesh.releases WHERE id = m.last)
 FROM (
   SELECT module, count(*) FILTER (WHERE finished_at IS NULL) AS unfinished,
     min((status->>'created')::timestamptz) FILTER (WHERE finished_at IS NULL) AS oldest,

@@ -1,0 +1,40 @@
+package promconfig_test
+
+import (
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/golden"
+	"github.com/mesh-control/mesh/internal/promconfig"
+	"github.com/mesh-control/mesh/internal/promconfig/promtest"
+)
+
+func TestRulesFireForFaultsOnly(t *testing.T) {
+	const tests = "testdata/rules_test.yml"
+	if out, err := exec.CommandContext(t.Context(), promtest.Program(t, "promtool"), "test", "rules", tests).CombinedOutput(); err != nil {
+		t.Errorf("promtool test rules: %v\n%s", err, out)
+	}
+	tested, manual := golden.Read(t, tests), golden.Read(t, "../../docs/operations/monitoring.md")
+	for _, alert := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(promconfig.Rules, -1) {
+		if !strings.Contains(tested, "alertname: "+alert[1]+"\n        exp_alerts:\n") {
+			t.Errorf("no test in %s expects %s to fire", tests, alert[1])
+		}
+		if !strings.Contains(manual, "`"+alert[1]+"`") {
+			t.Errorf("docs/operations/monitoring.md does not describe %s", alert[1])
+		}
+	}
+}
+
+func TestConfigQuotesNamesAndRejectsBadURL(t *testing.T) {
+	config, err := promconfig.Config("lab\nglobal:", "https://[fd00::1]:7408/")
+	for _, want := range []string{`mesh "lab\nglobal:"`, `["[fd00::1]:7408"]`, `url: "https://[fd00::1]:7408/metrics/targets"`} {
+		if !strings.Contains(config, want) {
+			t.Errorf("configuration lacks %s; error %v:\n%s", want, err, config)
+		}
+	}
+	if _, err := promconfig.Config("lab", "controller"); err == nil || !strings.Contains(err.Error(), "https://HOST:PORT") {
+		t.Errorf("error = %v, want one with the expected form", err)
+	}
+}
