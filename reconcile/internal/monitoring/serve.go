@@ -13,26 +13,30 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Register adds [api.FleetMetricsPath] and [api.MetricsTargetsPath] to mux. They name every module and node, so unlike
-// /metrics they require a token, and the permission for the whole mesh.
-func (m *Monitoring) Register(mux *http.ServeMux, host *extension.Host, auth extension.Authenticator) {
-	for path, serve := range map[string]http.HandlerFunc{api.FleetMetricsPath: m.serveMetrics, api.MetricsTargetsPath: m.serveTargets} {
-		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
-			if !host.Ready() {
-				http.Error(w, "the controller is starting or stopping", http.StatusServiceUnavailable)
-				return
-			}
-			caller, err := auth.Authenticate(r)
-			if err == nil {
-				err = m.ext.IAM.Decide(r.Context(), caller, api.MonitoringCA.Action)
-			}
-			if err != nil {
-				m.writeError(w, r, err)
-				return
-			}
-			serve(w, r)
-		})
-	}
+// Handler serves [api.FleetMetricsPath] and [api.MetricsTargetsPath], and passes other requests to next. The two name
+// every module and node, so unlike /metrics they require a token, and the permission for the whole mesh.
+func (m *Monitoring) Handler(host *extension.Host, auth extension.Authenticator, next http.Handler) http.Handler {
+	endpoints := map[string]http.HandlerFunc{api.FleetMetricsPath: m.serveMetrics, api.MetricsTargetsPath: m.serveTargets}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		serve := endpoints[r.URL.Path]
+		if serve == nil {
+			next.ServeHTTP(w, r)
+			return
+		}
+		if !host.Ready() {
+			http.Error(w, "the controller is starting or stopping", http.StatusServiceUnavailable)
+			return
+		}
+		caller, err := auth.Authenticate(r)
+		if err == nil {
+			err = m.ext.IAM.Decide(r.Context(), caller, api.MonitoringCA.Action)
+		}
+		if err != nil {
+			m.writeError(w, r, err)
+			return
+		}
+		serve(w, r)
+	})
 }
 
 func (m *Monitoring) serveMetrics(w http.ResponseWriter, r *http.Request) {
