@@ -36,17 +36,12 @@ func isLoopbackRegistry(reference string) bool {
 }
 
 func (e *Engine) pullWithPodmanOverHTTP(ctx context.Context, reference string) error {
-	dial := e.cli.Dialer()
-	podman := &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
-	}}
 	query := url.Values{"reference": {reference}, "tlsVerify": {"false"}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://podman/v4.0.0/libpod/images/pull?"+query.Encode(), nil)
 	if err != nil {
 		return err
 	}
-	response, err := podman.Do(request)
+	response, err := e.rawClient().Do(request)
 	if err != nil {
 		return err
 	}
@@ -68,4 +63,13 @@ func (e *Engine) pullWithPodmanOverHTTP(ctx context.Context, reference string) e
 			return errors.New(progress.Error)
 		}
 	}
+}
+
+// rawClient returns an HTTP client for the requests that the Docker client cannot make.
+func (e *Engine) rawClient() *http.Client {
+	dial := e.cli.Dialer()
+	return &http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+	}}
 }

@@ -42,6 +42,19 @@ func main() {
 		fmt.Fprintln(os.Stderr, "copied")
 		code, _ := strconv.Atoi(os.Args[2])
 		os.Exit(code)
+	case "noise": // noise SIZE
+		printNoise(os.Args[2])
+		return
+	case "checksum": // checksum [FILE]
+		printChecksum(os.Args[2:])
+		return
+	case "flood": // flood FILE
+		flood(os.Args[2])
+		return
+	case "terminal":
+		useTerminal()
+	case "echo": // echo ADDRESS
+		go serveEcho(os.Args[2])
 	case "cat": // cat FILE...: prints the files
 		for _, name := range os.Args[2:] {
 			data, err := os.ReadFile(name)
