@@ -32,6 +32,8 @@ const (
 	TimedOut       = "TimedOut"
 	NotRunning     = "NotRunning"
 	Refused        = "Refused"
+
+	ControllerUnreachable = "ControllerUnreachable"
 )
 
 // Answer is a host's response to a command. The host sends one on accepting the command and another with the

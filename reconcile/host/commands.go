@@ -8,6 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/commands"
+	"github.com/mesh-control/mesh/reconcile/host/streams"
 )
 
 // consumeCommands runs the one-off commands that the controller sends, until ctx is done.
@@ -17,6 +18,11 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 		return h.publishSigned(ctx, conn, command.JobTopic, status.Run, status)
 	})
 	defer jobs.running.Wait()
+	tunnels := streams.New(ctx, streams.Config{
+		Node: h.cfg.Node, SealingKey: h.identity.Sealing, Engine: h.engine, RunningContainer: machine.RunningContainer,
+		ServicePID: func(resource string) int { return h.supervisor.Status()[resource].Pid }, Log: h.log,
+	})
+	defer tunnels.Wait()
 	var runner *commands.Runner
 	collect := func(ctx context.Context, _ command.Order) (any, error) {
 		return h.collectSupportBundle(ctx, machine, runner.Journal)
@@ -32,6 +38,8 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.StopJob, Do: jobs.handleStop},
 			commands.Handler{Kind: command.DropDatabase, Do: h.handleDropDatabase},
 			commands.Handler{Kind: command.IngressTable, Do: h.handleIngressTable},
+			commands.Handler{Kind: command.TunnelExec, Do: tunnels.Open, RefusedWith: command.Exec.Name},
+			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open},
 			commands.Handler{Kind: command.Collect, Do: collect},
 			commands.Handler{Kind: command.Upgrade, Do: h.prepareUpgrade, Leave: h.requestRestart, Back: h.verifyUpgrade},
 		),

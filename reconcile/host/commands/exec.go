@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
 // handleExec runs a command in a container.
@@ -15,12 +16,9 @@ func (m *Machine) handleExec(ctx context.Context, order command.Order) (any, err
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	c, err := m.findContainer(ctx, in.Resource)
+	c, err := m.RunningContainer(ctx, in.Resource)
 	if err != nil {
 		return nil, err
-	}
-	if !c.Running() {
-		return nil, command.Refuse(command.NotRunning, "cannot exec: container %s on %s is %s, not running", in.Resource, m.Node, c.Status)
 	}
 	timeout := time.Duration(in.Seconds) * time.Second
 	execCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -39,6 +37,15 @@ func (m *Machine) handleExec(ctx context.Context, order command.Order) (any, err
 		return nil, err
 	}
 	return out, nil
+}
+
+// RunningContainer returns a resource's current container, or a [command.NotRunning] error.
+func (m *Machine) RunningContainer(ctx context.Context, resource string) (engine.Container, error) {
+	c, err := m.findContainer(ctx, resource)
+	if err == nil && !c.Running() {
+		err = command.Refuse(command.NotRunning, "container %s on %s is %s, not running", resource, m.Node, c.Status)
+	}
+	return c, err
 }
 
 // tailBuffer is a writer that retains only the end of its input, up to a size limit in bytes.

@@ -29,6 +29,8 @@ const acceptedResponseDelay = time.Second
 type Handler struct {
 	Kind command.Kind
 	Do   func(ctx context.Context, order command.Order) (any, error)
+	// RefusedWith optionally names another kind. A node that refuses that kind also refuses this one.
+	RefusedWith string
 	// Leave and Back implement commands that restart mesh-host. Such a command has three steps. First, Do
 	// returns state to save to disk, and changes nothing. Next, Leave stops the process. Finally, the new
 	// process calls Back with the saved state and sends the result as the command's response.
@@ -156,8 +158,11 @@ func (r *Runner) validateCommand(order command.Order) error {
 	case !handler.Kind.For(command.RoleNode):
 		return command.Refuse(command.OtherRole,
 			"command %s requires an agent with role %s, but this agent is mesh-host", order.Kind, strings.Join(handler.Kind.Roles, " or "))
-	case slices.Contains(r.config.Refuse, order.Kind):
-		return command.Refuse(command.Refused, `%s refuses %s: it is listed under "refuse" in %s on that node`, r.config.Node, order.Kind, r.config.Settings)
+	}
+	for _, kind := range []string{order.Kind, handler.RefusedWith} {
+		if kind != "" && slices.Contains(r.config.Refuse, kind) {
+			return command.Refuse(command.Refused, `%s refuses %s: it is listed under "refuse" in %s on that node`, r.config.Node, kind, r.config.Settings)
+		}
 	}
 	if err := handler.Kind.Check(order.Payload); err != nil {
 		return command.Refuse(command.Malformed, "invalid payload for command %s: %v", order.Kind, err)
