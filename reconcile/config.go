@@ -101,11 +101,13 @@ type Config struct {
 	// RetentionInterval is how often the registry is scanned for unreferenced content; 0 disables periodic
 	// scans.
 	RetentionInterval time.Duration
-	Approvals         int // approvals required for a batch of commands
-	Placer            string
-	Scheduler         Scheduler
-	Plugins           []extension.Extension // created with extension.Plugin
-	Parts             []extension.Part      // pluggable components, such as node scorers, in addition to those from Plugins
+	// StreamRecheckInterval is how often the permission of each open stream is checked; 0 means 20 seconds.
+	StreamRecheckInterval time.Duration
+	Approvals             int // approvals required for a batch of commands
+	Placer                string
+	Scheduler             Scheduler
+	Plugins               []extension.Extension // created with extension.Plugin
+	Parts                 []extension.Part      // pluggable components, such as node scorers, in addition to those from Plugins
 }
 
 // defaultRetentionInterval is how often the registry is scanned for unreferenced content. It is much shorter

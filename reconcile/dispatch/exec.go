@@ -20,11 +20,7 @@ func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in ap
 	if len(in.Command) == 0 || in.Command[0] == "" {
 		return api.CommandsOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "no command was given", Remedy: "mesh exec MODULE -- COMMAND"}
 	}
-	found, err := findTargetResources(ctx, c.Tx, in.Target)
-	if err != nil {
-		return api.CommandsOut{}, err
-	}
-	node, resource, err := selectSingleContainer(found)
+	node, resource, err := FindContainer(ctx, c.Tx, in.Target)
 	if err != nil {
 		return api.CommandsOut{}, err
 	}
@@ -43,19 +39,52 @@ func enqueueContainerExec(ctx context.Context, c *extension.MethodContext, in ap
 	return out, publishCommandEvent(ctx, c, "resource.exec", target, in.Command[0][:min(len(in.Command[0]), 200)])
 }
 
+// FindContainer returns the node and resource ID of the only container that matches t. If there are none or several,
+// the error tells the user what to choose.
+func FindContainer(ctx context.Context, q extension.Queryer, t api.Target) (node, resource string, err error) {
+	found, err := findTargetResources(ctx, q, t)
+	if err != nil {
+		return "", "", err
+	}
+	return selectSingleContainer(found)
+}
+
+// FindResource is like [FindContainer], but also accepts a service if no container matches.
+func FindResource(ctx context.Context, q extension.Queryer, t api.Target) (string, api.RunningResource, error) {
+	found, err := findTargetResources(ctx, q, t)
+	if err != nil {
+		return "", api.RunningResource{}, err
+	}
+	kind := schema.TypeContainer
+	if len(resourcesOfType(found[0], kind)) == 0 {
+		kind = schema.TypeService
+	}
+	node, id, err := selectSingleResource(found, kind)
+	return node, api.RunningResource{ID: id, Type: kind}, err
+}
+
 // selectSingleContainer returns the only container among the matched resources, or an error if there are none
 // or several.
 func selectSingleContainer(matches []api.NodeResources) (node, resource string, err error) {
-	first := matches[0].Resources[0].ID
-	module, _, _ := strings.Cut(first, "/")
-	containers := slices.DeleteFunc(slices.Clone(matches[0].Resources), func(r api.RunningResource) bool { return r.Type != schema.TypeContainer })
-	switch {
-	case len(containers) == 0:
+	if len(resourcesOfType(matches[0], schema.TypeContainer)) == 0 {
 		return "", "", &api.Error{
 			Code:    api.CodeUnsupported,
-			Message: first + " is a service: exec works only in containers",
+			Message: matches[0].Resources[0].ID + " is a service: exec works only in containers",
 			Remedy:  "log in to " + matches[0].Node,
 		}
+	}
+	return selectSingleResource(matches, schema.TypeContainer)
+}
+
+func resourcesOfType(n api.NodeResources, kind string) []api.RunningResource {
+	return slices.DeleteFunc(slices.Clone(n.Resources), func(r api.RunningResource) bool { return r.Type != kind })
+}
+
+// selectSingleResource returns the only matched resource of a type, of which the first node must have at least one.
+func selectSingleResource(matches []api.NodeResources, kind string) (node, resource string, err error) {
+	candidates := resourcesOfType(matches[0], kind)
+	module, _, _ := strings.Cut(candidates[0].ID, "/")
+	switch {
 	case len(matches) > 1:
 		var nodes []string
 		for _, n := range matches {
@@ -64,12 +93,12 @@ func selectSingleContainer(matches []api.NodeResources) (node, resource string, 
 		return "", "", &api.Error{
 			Code: api.CodeInvalidInput, Message: module + " runs on " + strings.Join(nodes, ", "), Remedy: "choose one: --node " + nodes[0],
 		}
-	case len(containers) == 1:
-		return matches[0].Node, containers[0].ID, nil
+	case len(candidates) == 1:
+		return matches[0].Node, candidates[0].ID, nil
 	}
 	return "", "", &api.Error{
-		Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s has %d containers", module, len(containers)),
-		Remedy: "choose one: " + strings.Join(resourceIDs(containers), ", or "),
+		Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s has %d %ss", module, len(candidates), kind),
+		Remedy: "choose one: " + strings.Join(resourceIDs(candidates), ", or "),
 	}
 }
 
