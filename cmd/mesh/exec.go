@@ -4,29 +4,39 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
+	"github.com/mesh-control/mesh/internal/tunnel"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
+type execFlags struct {
+	node        string
+	interactive bool
+	tty         bool
+}
+
 func (a *app) execCommand() *cobra.Command {
-	var node string
+	var flags execFlags
 	cmd := &cobra.Command{
 		Use:   "exec MODULE[/RESOURCE] -- COMMAND…",
-		Short: "Run a command in a module's container",
-		Long: "Run a command in a module's container and exit with its exit code. Standard input is forwarded\n" +
-			"unless it is a terminal. The command is stopped after --timeout, or ten minutes at most. Output\n" +
-			"over 256 KiB per stream is truncated; truncation always causes a non-zero exit code.\n\n" + exitHelp,
-		Example: "  mesh exec shop/server --node n1 -- ls /data",
+		Short: "Run a command or a shell in a module's container",
+		Long: "Run a command in a module's container and exit with its exit code. Input and output are streamed\n" +
+			"without a limit. Standard input is forwarded unless it is a terminal; use -it for a shell. The\n" +
+			"command is killed if the stream breaks, or after --timeout if you set that flag.\n\n" +
+			"With -o json, or an older controller or host, the limits are ten minutes, 1 MiB of input and\n" +
+			"256 KiB of each output. Truncated output always causes a non-zero exit code.\n\n" + exitHelp,
+		Example: "  mesh exec shop/server --node n1 -- ls /data\n  mesh exec -it shop -- sh\n" +
+			"  mesh exec postgres -- pg_dump -U postgres shop > shop.sql",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
 				return fmt.Errorf("expected one module, followed by -- and the command")
@@ -34,75 +44,94 @@ func (a *app) execCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if flags.tty && !a.isInteractive() {
+				return usageError("-t requires that standard input is a terminal; omit it to pipe data")
+			}
+			if a.output == "json" && a.needsStream(flags) {
+				return usageError("-o json prints the result at the end, and cannot be used with an interactive session")
+			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				// Make the remote command time out one second before the CLI does, so that the CLI still
-				// receives the result.
-				in := api.ResourceExecIn{Target: a.parseResourceTarget(args[0], node), Command: args[1:], Seconds: max(1, int(a.timeout/time.Second)-1)}
-				var err error
-				if in.Input, err = a.readStdinUnlessTerminal(ctx); err != nil {
-					return err
-				}
-				submitted, err := api.ResourceExec.Do(ctx, client, in)
-				if err != nil {
-					return err
-				}
-				var finished api.Command
-				if err := a.awaitCommands(ctx, client, submitted, func(c api.Command) { finished = c }); err != nil {
-					return err
-				}
-				return a.printExecResult(finished)
+				return a.exec(ctx, cmd, client, flags, args)
 			})
 		},
 	}
-	addSingleNodeFlag(cmd, &node, "node to run the command on, if the module runs on several nodes")
+	addSingleNodeFlag(cmd, &flags.node, "node to run the command on, if the module runs on several nodes")
+	cmd.Flags().BoolVarP(&flags.interactive, "interactive", "i", false, "forward standard input even if it is a terminal")
+	cmd.Flags().BoolVarP(&flags.tty, "tty", "t", false, "give the command a terminal; implies -i")
 	return cmd
 }
 
-// readStdinUnlessTerminal returns the input to forward for `mesh exec`, or nil if stdin is a terminal.
-func (a *app) readStdinUnlessTerminal(ctx context.Context) ([]byte, error) {
-	if file, ok := a.stdin.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-		return nil, nil
-	}
-	text, err := readWithTimeout(ctx, a, "standard input", func() ([]byte, error) { return io.ReadAll(io.LimitReader(a.stdin, command.MaxInput+1)) })
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > command.MaxInput {
-		return nil, usageError("standard input exceeds %d KiB; put the data in a file that the container can read", command.MaxInput>>10)
-	}
-	return text, nil
+// needsStream reports whether the user will type input, which the bounded exec cannot forward.
+func (a *app) needsStream(flags execFlags) bool {
+	return flags.tty || flags.interactive && a.isInteractive()
 }
 
-// isProgramNotFound reports whether `mesh exec` failed because the program does not exist in the container.
-// It searches the command's output, because that is where the container engine reports this error.
-func isProgramNotFound(out command.ExecOut) bool {
-	return (out.ExitCode == 126 || out.ExitCode == 127) && bytes.Contains(slices.Concat(out.Stdout, out.Stderr), []byte("OCI runtime"))
-}
-
-func (a *app) printExecResult(c api.Command) error {
-	var out command.ExecOut
-	if err := decodeCommandResult(c, &out); err != nil {
-		return err
-	}
+// exec runs a command over a stream if possible. ctx ends after --timeout.
+func (a *app) exec(ctx context.Context, cmd *cobra.Command, client *apiclient.Client, flags execFlags, args []string) error {
+	in := api.TunnelExecIn{Target: a.parseResourceTarget(args[0], flags.node), Command: args[1:]}
 	if a.output == "json" {
-		if err := a.printResult(c, nil); err != nil {
-			return err
+		return a.execBounded(ctx, client, in.Target, in.Command)
+	}
+	if flags.tty {
+		in.Terminal = cmp.Or(a.getenv("TERM"), "xterm")
+	}
+	sessionCtx := cmd.Context()
+	if cmd.Flags().Changed("timeout") {
+		sessionCtx, in.Seconds = ctx, a.remoteTimeout()
+	}
+	session, err := openStream(ctx, a, client, api.TunnelExec, in)
+	if isStreamUnavailable(err) && !a.needsStream(flags) {
+		if command.ReasonOf(err) == command.ControllerUnreachable {
+			a.printError(err.Error() + "; running the command with limited input and output")
 		}
-	} else {
-		_, _ = unsanitizedWriter(a.stdout).Write(out.Stdout)
-		_, _ = unsanitizedWriter(a.stderr).Write(out.Stderr)
-		if isProgramNotFound(out) {
-			fmt.Fprintln(a.stderr, "hint: a bundle's image contains only its program and has no shell")
-		}
+		return a.execBounded(ctx, client, in.Target, in.Command)
 	}
-	if err := commandError(c); err != nil {
-		return err
+	if err != nil {
+		return streamError(err)
 	}
-	if out.Cut {
-		return &exitError{code: cmp.Or(out.ExitCode, exitFailed), message: out.Truncation()}
+	defer session.Close()
+	return a.execStreamed(sessionCtx, session, flags)
+}
+
+func (a *app) execStreamed(ctx context.Context, session *tunnel.Session, flags execFlags) error {
+	start := &headBuffer{}
+	stdout, stderr := io.MultiWriter(start, unsanitizedWriter(a.stdout)), io.MultiWriter(start, unsanitizedWriter(a.stderr))
+	var code int
+	var err error
+	switch {
+	case flags.tty:
+		code, err = execInTerminal(ctx, session, a.stdin.(*os.File), stdout)
+	case a.isInteractive() && !flags.interactive:
+		code, err = session.Exec(ctx, tunnel.Size{}, nil, stdout, stderr)
+	default:
+		code, err = session.Exec(ctx, tunnel.Size{}, a.stdin, stdout, stderr)
 	}
-	if len(c.Result) == 0 {
-		return &exitError{code: exitFailed, message: "the command ran, but its output and exit code have expired"}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return &exitError{code: exitTimeout, message: fmt.Sprintf("timed out after %s; the node kills the command", a.timeout)}
 	}
-	return silentExit(out.ExitCode)
+	if err != nil {
+		return streamError(err)
+	}
+	a.hintIfProgramNotFound(code, *start)
+	return silentExit(code)
+}
+
+// remoteTimeout returns the command's timeout in seconds. It is one second less than the CLI's, so that the CLI still
+// receives the result.
+func (a *app) remoteTimeout() int { return max(1, int(min(a.timeout/time.Second, math.MaxInt32))-1) }
+
+// hintIfProgramNotFound explains a program that does not exist in the container. It searches the command's output,
+// because that is where the container engine reports this error.
+func (a *app) hintIfProgramNotFound(exitCode int, output []byte) {
+	if (exitCode == 126 || exitCode == 127) && bytes.Contains(output, []byte("OCI runtime")) {
+		fmt.Fprintln(a.stderr, "hint: a bundle's image contains only its program and has no shell")
+	}
+}
+
+// headBuffer is a writer that retains the first kilobyte.
+type headBuffer []byte
+
+func (b *headBuffer) Write(p []byte) (int, error) {
+	*b = append(*b, p[:min(len(p), 1<<10-len(*b))]...)
+	return len(p), nil
 }

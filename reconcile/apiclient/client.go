@@ -103,11 +103,20 @@ func (e *connectError) Unwrap() []error { return []error{ErrUnreachable, e.cause
 
 // Post sends body to the method at path and returns the response body. The error is an [*api.Error] if the
 // controller reported one, or wraps [ErrUnreachable] if it did not respond.
-func (c *Client) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+func (c *Client) Post(ctx context.Context, path string, body []byte) (response []byte, err error) {
+	err = c.retryUntilStarted(ctx, func(ctx context.Context) error {
+		response, err = c.postAndReadResponse(ctx, path, body)
+		return err
+	})
+	return response, err
+}
+
+// retryUntilStarted repeats a request for up to [Client.Patience] while the controller does not start processing it.
+func (c *Client) retryUntilStarted(ctx context.Context, request func(context.Context) error) error {
 	for start, notified := time.Now(), false; ; {
-		response, started, err := c.postOnce(ctx, path, body)
+		started, err := tryOnce(ctx, request)
 		if err == nil || started || time.Since(start) > c.Patience {
-			return response, err
+			return err
 		}
 		if !notified && c.Waiting != nil && time.Since(start) > notifyWaitingAfter {
 			c.Waiting(err)
@@ -115,7 +124,7 @@ func (c *Client) Post(ctx context.Context, path string, body []byte) ([]byte, er
 		}
 		select {
 		case <-ctx.Done():
-			return nil, err
+			return err
 		case <-time.After(retryInterval):
 		}
 	}
@@ -126,13 +135,13 @@ const (
 	notifyWaitingAfter = 2 * time.Second
 )
 
-// postOnce sends an API request without retrying. On error, started reports whether the controller may have
+// tryOnce sends an API request without retrying. On error, started reports whether the controller may have
 // begun to process the request. If it is false, a retry is safe: the controller was not listening, or was
 // starting or stopping.
-func (c *Client) postOnce(ctx context.Context, path string, body []byte) (response []byte, started bool, err error) {
+func tryOnce(ctx context.Context, request func(context.Context) error) (started bool, err error) {
 	sent := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent = true }})
-	response, err = c.postAndReadResponse(ctx, path, body)
+	err = request(ctx)
 	problem := (*api.Error)(nil)
 	switch {
 	case errors.As(err, &problem):
@@ -140,7 +149,7 @@ func (c *Client) postOnce(ctx context.Context, path string, body []byte) (respon
 	case err != nil:
 		started = sent || !isControllerRestartError(err)
 	}
-	return response, started, err
+	return started, err
 }
 
 // isControllerRestartError reports whether err is typical of a controller that has just closed its port or not yet
@@ -164,6 +173,19 @@ func (c *Client) postAndReadResponse(ctx context.Context, path string, body []by
 
 // Fetch is like [Client.Post] but streams a response of any size and does not retry.
 func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCloser, error) {
+	response, err := c.send(ctx, path, body, c.http.Do)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode/100 == 2 {
+		return response.Body, nil
+	}
+	defer response.Body.Close()
+	return nil, readProblem(response)
+}
+
+// send passes an authenticated request to do, and explains a failure to reach the controller.
+func (c *Client) send(ctx context.Context, path string, body []byte, do func(*http.Request) (*http.Response, error)) (*http.Response, error) {
 	var connecting atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { connecting.Store(ctx.Err() == nil) },
@@ -175,7 +197,7 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 	}
 	request.Header.Set("Authorization", "Bearer "+c.token)
 	request.Header.Set("Content-Type", "application/json")
-	response, err := c.http.Do(request)
+	response, err := do(request)
 	if err != nil {
 		if connecting.Load() && !errors.Is(ctx.Err(), context.Canceled) {
 			return nil, &connectError{c.url + c.proxyHint, err}
@@ -185,17 +207,18 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 		}
 		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, c.url+c.proxyHint, err)
 	}
-	if response.StatusCode/100 == 2 {
-		return response.Body, nil
-	}
-	defer response.Body.Close()
+	return response, nil
+}
+
+// readProblem returns the error that a failed response describes.
+func readProblem(response *http.Response) error {
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return nil, fmt.Errorf("%w: response body was cut short: %w", ErrUnreachable, err)
+		return fmt.Errorf("%w: response body was cut short: %w", ErrUnreachable, err)
 	}
 	problem := &api.Error{}
 	if json.Unmarshal(text, problem) != nil || problem.Message == "" {
 		problem = &api.Error{Code: api.CodeInternal, Message: fmt.Sprintf("the controller returned %s", response.Status)}
 	}
-	return nil, problem
+	return problem
 }

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+
+	"golang.org/x/term"
+
+	"github.com/mesh-control/mesh/internal/tunnel"
+)
+
+// execInTerminal runs the session's program with the local terminal in raw mode, so that keys such as Ctrl-C reach the
+// remote terminal. It restores the terminal before it returns.
+func execInTerminal(ctx context.Context, session *tunnel.Session, terminal *os.File, stdout io.Writer) (int, error) {
+	// By default, these signals would end the process with the terminal still in raw mode.
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGQUIT)
+	defer stop()
+	brokenPipe := make(chan os.Signal, 1)
+	signal.Notify(brokenPipe, syscall.SIGPIPE)
+	defer signal.Stop(brokenPipe)
+
+	fd := int(terminal.Fd())
+	saved, err := term.MakeRaw(fd)
+	if err != nil {
+		return 0, fmt.Errorf("put the terminal in raw mode: %w", err)
+	}
+	restore := sync.OnceFunc(func() { _ = term.Restore(fd, saved) })
+	defer restore()
+	context.AfterFunc(ctx, restore) // even if a write to standard output is blocked
+
+	resized := make(chan os.Signal, 1)
+	signal.Notify(resized, syscall.SIGWINCH)
+	defer signal.Stop(resized)
+	go func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-resized:
+				_ = session.Resize(ctx, terminalSize(fd)) // Exec reports a broken stream
+			}
+		}
+	}()
+	code, err := session.Exec(ctx, terminalSize(fd), terminal, stdout, stdout)
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+		return 0, &exitError{code: exitInterrupted, message: "interrupted"}
+	}
+	return code, err
+}
+
+// terminalSize returns a terminal's size, or the conventional 24 by 80 if it has none.
+func terminalSize(fd int) tunnel.Size {
+	columns, rows, err := term.GetSize(fd)
+	if err != nil || rows == 0 || columns == 0 {
+		return tunnel.Size{Rows: 24, Columns: 80}
+	}
+	return tunnel.Size{Rows: uint16(rows), Columns: uint16(columns)}
+}

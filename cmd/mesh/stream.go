@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// openStream opens a stream to a node. It waits at most until ctx is done, but the stream outlives ctx.
+func openStream[In any](ctx context.Context, a *app, client *apiclient.Client, call api.Call[In, api.None], in In) (*tunnel.Session, error) {
+	conn, err := client.Upgrade(ctx, call.Path(), in)
+	if err != nil {
+		return nil, err
+	}
+	session, err := tunnel.Open(ctx, conn, func(note string) {
+		a.printError("waiting for "+note, "mesh node ls shows its last heartbeat")
+	})
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, &exitError{
+			code: exitTimeout, message: "timed out waiting for the node to connect; nothing was started",
+			hints: []string{"mesh node ls shows each node's last heartbeat"},
+		}
+	}
+	return session, err
+}
+
+// isStreamUnavailable reports whether a stream did not open because the controller or the host is too old, or because
+// the host cannot reach the controller.
+func isStreamUnavailable(err error) bool {
+	reason := command.ReasonOf(err)
+	return hasErrorCode(err, api.CodeUnsupported) || reason == command.UnknownKind || reason == command.ControllerUnreachable
+}
+
+// streamError gives a stream's failure its exit code.
+func streamError(err error) error {
+	var failure *command.Refusal
+	if !errors.As(err, &failure) {
+		return err
+	}
+	exit := &exitError{code: exitFailed, message: failure.Message}
+	switch failure.Reason {
+	case command.TimedOut, command.Expired:
+		exit.code = exitTimeout
+	case command.Interrupted:
+		exit.code, exit.message = exitUnreachable, "the stream broke: "+failure.Message
+	case command.ControllerUnreachable:
+		exit.code, exit.hints = exitUnreachable, []string{"streams require that the node can connect to the controller's API port"}
+	}
+	return exit
+}

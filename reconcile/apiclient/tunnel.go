@@ -1,0 +1,37 @@
+package apiclient
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// Upgrade calls a method that opens a stream, such as [api.TunnelExec], and returns the connection, which outlives ctx.
+// It retries like [Client.Post]. If the controller predates streams, the error has the code UNSUPPORTED.
+func (c *Client) Upgrade(ctx context.Context, path string, in any) (net.Conn, error) {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return nil, fmt.Errorf("encode request for %s: %w", path, err)
+	}
+	var conn net.Conn
+	err = c.retryUntilStarted(ctx, func(ctx context.Context) error {
+		response, err := c.send(ctx, path, body, func(request *http.Request) (response *http.Response, err error) {
+			conn, response, err = tunnel.Dial(c.http.Transport.(*http.Transport), request)
+			return response, err
+		})
+		if err != nil || conn != nil {
+			return err
+		}
+		defer response.Body.Close()
+		if response.StatusCode == http.StatusNotFound && response.Header.Get("Upgrade") != tunnel.Protocol {
+			return &api.Error{Code: api.CodeUnsupported, Message: "the controller does not support streams", Remedy: "upgrade the mesh"}
+		}
+		return readProblem(response)
+	})
+	return conn, err
+}
