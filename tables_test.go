@@ -33,6 +33,7 @@ var tableLayers = []tableLayer{
 		catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.sources`},
 	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports"},
 	{"reconcile/dispatch", "declarations nodes reports"},
+	{"reconcile/internal/tunnels", "nodes"},
 	{"reconcile/internal/routing", "assignments declarations nodes reports routes"},
 	{"reconcile/internal/jobs", "commands cordoned_nodes declarations node_state nodes reports"},
 	{"reconcile/registries", "nodes registries"},

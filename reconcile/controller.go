@@ -36,6 +36,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/signin"
 	"github.com/mesh-control/mesh/reconcile/internal/status"
+	"github.com/mesh-control/mesh/reconcile/internal/tunnels"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/quorum"
@@ -55,6 +56,8 @@ type Controller struct {
 	bus    *bus.Conn
 	server *http.Server
 	signIn *signin.Service
+
+	tunnels *tunnels.Tunnels
 }
 
 // shutdownTimeout is how long in-flight calls may run once the controller is stopping.
@@ -111,6 +114,9 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Mesh: config.Mesh, Version: config.Version, Builds: buildsExt, Delivery: deliveryExt, Registry: registriesExt.Client,
 	})
 	c.signIn = signin.New()
+	c.tunnels = tunnels.New(tunnels.Config{
+		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate), RecheckInterval: config.StreamRecheckInterval,
+	})
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
@@ -118,7 +124,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
 		certificatesExtension(config),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
-		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), jobs.Extension(),
+		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.tunnels.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),
 		backup.New(backup.Config{
 			Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
@@ -153,7 +159,8 @@ func (c *Controller) Start(ctx context.Context) error {
 // Handler returns the HTTP handler of the operator API and the dashboard.
 func (c *Controller) Handler() http.Handler {
 	pages := dashboard.Config{Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Log: c.log}
-	return dashboard.New(pages, c.Host.Handler(extension.Operators{Store: c.pool}))
+	operators := extension.Operators{Store: c.pool}
+	return c.tunnels.Handler(c.Host, operators, dashboard.New(pages, c.Host.Handler(operators)))
 }
 
 // Serve starts the controller and serves HTTPS on every configured address. When ctx is done, it waits for
