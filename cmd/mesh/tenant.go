@@ -36,7 +36,7 @@ func (a *app) tenantCommand() *cobra.Command {
 	}
 	remove := &cobra.Command{
 		Use:     "delete TENANT",
-		Short:   "Delete a tenant and all its resources permanently",
+		Short:   "Delete a tenant and all its data permanently",
 		Example: "  mesh tenant delete acme",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -95,11 +95,11 @@ func (e referenceExpander) checkPermissions(resources []schema.Resource) *api.Bl
 	if slices.Contains(environment.Allow, isolation.HostPorts) {
 		return nil
 	}
-	return e.checkOperatorChosePorts()
+	return e.checkHostPortsSetByOperator()
 }
 
-// checkOperatorChosePorts refuses a setting's default as a host port, because the branch chooses the default.
-func (e referenceExpander) checkOperatorChosePorts() *api.Blocked {
+// checkHostPortsSetByOperator refuses a setting's default as a host port, because the branch chooses the default.
+func (e referenceExpander) checkHostPortsSetByOperator() *api.Blocked {
 	for _, r := range e.document.Resources {
 		for _, port := range r.Ports {
 			if _, given := e.given[port.HostSetting]; !given {

@@ -46,7 +46,7 @@ func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context
 		// Cancel unfinished moves to other registries. Otherwise a stalled move could finish later and
 		// activate its own destination, overriding the registry chosen here.
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies WHERE use AND state <> 'done'`); err != nil {
-			return fmt.Errorf("cancel unfinished moves to other registries: %w", err)
+			return fmt.Errorf("cancel the earlier, unfinished registry moves: %w", err)
 		}
 		if err := r.activateRegistry(ctx, c, tx, to.Node); err != nil {
 			return err
