@@ -42,6 +42,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
 	{"reconcile/internal/status", "declarations reports"},
 	{"reconcile/internal/environments", "assignments declarations manifests nodes suspended_modules catalogue.repositories catalogue.sources"},
+	{"reconcile/internal/monitoring", "declarations nodes reports"},
 	{"reconcile", "declarations"},
 	{"reconcile/simulator", "work"},
 	{"bench/queue", "work"},
@@ -64,6 +65,7 @@ var tableExceptions = map[string]string{
 	"reconcile/reconciletest/seed.go computes a table name":           "test fixture that fills the tables of a large mesh",
 	"reconcile/reconciletest/seeded.go writes mesh.reports":           "test fixture that stands in for the hosts",
 	"reconcile/reconciletest/seeded.go writes mesh.work":              "test fixture that runs no reconcilers",
+	"reconcile/reconciletest/usage.go writes mesh.reports":            "test fixture that stands in for the hosts",
 }
 
 func TestTableOwnership(t *testing.T) {

@@ -32,6 +32,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/signin"
@@ -49,13 +50,14 @@ import (
 
 // Controller is one controller process.
 type Controller struct {
-	Host   *extension.Host
-	config Config
-	log    *slog.Logger
-	pool   *store.Pool
-	bus    *bus.Conn
-	server *http.Server
-	signIn *signin.Service
+	Host       *extension.Host
+	config     Config
+	log        *slog.Logger
+	pool       *store.Pool
+	bus        *bus.Conn
+	server     *http.Server
+	monitoring *monitoring.Monitoring
+	signIn     *signin.Service
 
 	tunnels *tunnels.Tunnels
 }
@@ -117,6 +119,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	c.tunnels = tunnels.New(tunnels.Config{
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate), RecheckInterval: config.StreamRecheckInterval,
 	})
+	c.monitoring = newMonitoring(config, c.pool)
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
@@ -136,7 +139,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	return extension.New(extension.Config{
 		Store: c.pool, Log: c.log, ID: id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
-			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
+			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.monitoring.Extension(),
+			c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),
@@ -160,7 +164,7 @@ func (c *Controller) Start(ctx context.Context) error {
 func (c *Controller) Handler() http.Handler {
 	pages := dashboard.Config{Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Log: c.log}
 	operators := extension.Operators{Store: c.pool}
-	return c.tunnels.Handler(c.Host, operators, dashboard.New(pages, c.Host.Handler(operators)))
+	return c.tunnels.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, c.Host.Handler(operators))))
 }
 
 // Serve starts the controller and serves HTTPS on every configured address. When ctx is done, it waits for

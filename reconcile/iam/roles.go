@@ -24,6 +24,7 @@ var builtInRoles = []api.Role{
 		"mesh:*:read", "mesh:repositories:refresh", "mesh:builds:*", "mesh:assignments:write", "mesh:delivery:push", "mesh:rollouts:write",
 		"mesh:nodes:cordon", "mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel", "mesh:jobs:*",
 	}},
+	{Name: api.RoleMetricsScraper, Summary: "read Prometheus metrics and targets", Actions: []string{api.MonitoringCA.Action}, BuiltIn: true},
 }
 
 func findBuiltInRole(name string) (api.Role, bool) {
