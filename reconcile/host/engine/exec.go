@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	cerrdefs "github.com/containerd/errdefs"
 	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/client"
 
@@ -52,15 +54,15 @@ const detachKeys = "ctrl-^,ctrl-@,ctrl-_,ctrl-],ctrl-@,ctrl-],ctrl-_,ctrl-@"
 // execPollInterval is the delay between two requests that wait for an exec's state to change.
 const execPollInterval = 50 * time.Millisecond
 
-// RunProcess runs a command in a container and returns its exit code. When ctx is done or one of the command's streams
+// RunProcess runs a command in a container and returns its exit code. When parent is done or one of the command's streams
 // fails, RunProcess tries to kill the command and returns an error that wraps the cause. The kill works only if the
 // caller can see the container's processes.
-func (e *Engine) RunProcess(ctx context.Context, id string, p Process) (int, error) {
-	exec, attached, err := e.startExec(ctx, id, p)
+func (e *Engine) RunProcess(parent context.Context, id string, p Process) (int, error) {
+	exec, attached, err := e.startExec(parent, id, p)
 	if err != nil {
 		return 0, wrapEngineError("exec in container", id, err)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(parent)
 	output := newSpool()
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -89,9 +91,7 @@ func (e *Engine) RunProcess(ctx context.Context, id string, p Process) (int, err
 	if err == nil {
 		return code, nil
 	}
-	if err = wrapEngineError("exec in container", id, err); ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
+	err = cmp.Or(parent.Err(), context.Cause(ctx), wrapEngineError("exec in container", id, err))
 	// Kill before detaching. Detaching closes the command's input, and it would take partial input for the whole.
 	if !e.killExec(exec, id) {
 		err = fmt.Errorf("%w; the command may still be running in the container", err)
@@ -162,10 +162,14 @@ func (e *Engine) inspectExec(ctx context.Context, exec string) (state execState,
 		return state, err
 	}
 	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return state, fmt.Errorf("read the command's state: the engine returned %s", response.Status)
+	switch response.StatusCode {
+	case http.StatusOK:
+		err = json.NewDecoder(response.Body).Decode(&state)
+	case http.StatusNotFound: // the container was removed
+		err = cerrdefs.ErrNotFound
+	default:
+		err = fmt.Errorf("read the command's state: the engine returned %s", response.Status)
 	}
-	err = json.NewDecoder(response.Body).Decode(&state)
 	return state, err
 }
 

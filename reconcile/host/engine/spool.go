@@ -14,7 +14,7 @@ import (
 // what an engine can hold for one command.
 const (
 	spoolLimit          = 64 << 10
-	spoolLimitAfterExit = 8 << 20
+	spoolLimitAfterExit = 4 << 20
 )
 
 // exitCheckInterval is how often a full spool's command is checked, and how long each check may take.
