@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/tunnel"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // forwardedPort is a local listener and the port that it leads to.
@@ -123,7 +124,7 @@ func (a *app) forwardPorts(ctx context.Context, session *tunnel.Session, target 
 	defer cancel()
 	var printing sync.Mutex
 	report := func(port forwardedPort, err error) {
-		if err != nil && ctx.Err() == nil && session.Err() == nil {
+		if ctx.Err() == nil && session.Err() == nil {
 			printing.Lock()
 			defer printing.Unlock()
 			a.printError(port.Local + ": " + err.Error())
@@ -138,7 +139,12 @@ func (a *app) forwardPorts(ctx context.Context, session *tunnel.Session, target 
 					backoff.Sleep(ctx, time.Second) // the process may be out of file descriptors
 					continue
 				}
-				running.Go(func() { report(port, session.Forward(ctx, port.Remote, conn)) })
+				running.Go(func() {
+					// Any other error means that the local client hung up.
+					if err := session.Forward(ctx, port.Remote, conn); errors.As(err, new(*command.Refusal)) {
+						report(port, err)
+					}
+				})
 			}
 		})
 	}
