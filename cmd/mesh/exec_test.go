@@ -30,28 +30,29 @@ func TestExecRunsOneCommandInAContainer(t *testing.T) {
 		t.Errorf("container = %+v, %v, want it running", web, err)
 	}
 
-	events := c.readExecEvents()
+	events := c.readEvents("resource.exec")
 	if len(events) != 3 || !strings.Contains(events[0], `"by":"anna"`) || !strings.Contains(events[0], `"program":"/app"`) {
 		t.Errorf("events = %q, want 3 with the operator and program", events)
 	}
-	if all := strings.Join(events, ""); strings.Contains(all, "given") || strings.Contains(all, "42") {
+	if all := strings.Join(events, ""); strings.Contains(all, "given") || strings.Contains(all, "copy") {
 		t.Error("an event contains the command's input or arguments")
 	}
 
 	// The machine's owner can disable exec in the host's configuration.
 	file := c.reconfigureHost(func(config *host.Config) { config.Refuse = []string{"resource.exec"} })
 	c.run("exec", "app", "--", "/app", "copy", "0").wantExit(exitFailed).wantStderr("n2 refuses resource.exec", file)
+	c.run("exec", "app", "-o", "json", "--", "/app", "copy", "0").wantExit(exitFailed).wantStderr("n2 refuses resource.exec", file)
 	c.run("logs", "app/web").wantExit(exitDone).wantStdout("started")
 }
 
-// readExecEvents returns the JSON data of each recorded "resource.exec" event, oldest first.
-func (c *hostFixture) readExecEvents() []string {
+// readEvents returns the JSON data of each recorded event of a type, oldest first.
+func (c *hostFixture) readEvents(kind string) []string {
 	c.t.Helper()
 	var all []string
 	c.Transact(func(tx pgx.Tx) error {
 		entries, err := extension.ReadOutbox(c.t.Context(), tx, extension.Cursor{}, 1000)
 		for _, entry := range entries {
-			if entry.Type == "resource.exec" {
+			if entry.Type == kind {
 				text, _ := json.Marshal(entry.Data)
 				all = append(all, string(text))
 			}

@@ -36,26 +36,26 @@ var (
 
 // operator runs CLI commands with its own context file.
 type operator struct {
-	t       *testing.T
+	t       testing.TB
 	file    apiclient.ContextFile
 	context string // path of the context file
 }
 
 // newOperator serves handler over HTTPS on loopback and returns an operator whose context file points to it.
-func newOperator(t *testing.T, handler http.Handler) *operator {
+func newOperator(t testing.TB, handler http.Handler) *operator {
 	t.Helper()
 	return newControllerEndpoint(t, "127.0.0.1").serve(handler)
 }
 
 // controllerEndpoint is the listener and certificate of a test controller.
 type controllerEndpoint struct {
-	t                *testing.T
+	t                testing.TB
 	listener         net.Listener
 	authority        *pki.CA
 	certificate, key []byte
 }
 
-func newControllerEndpoint(t *testing.T, host string) *controllerEndpoint {
+func newControllerEndpoint(t testing.TB, host string) *controllerEndpoint {
 	t.Helper()
 	f := &controllerEndpoint{t: t}
 	var err error
@@ -107,7 +107,7 @@ type mesh struct {
 	*operator
 }
 
-func newMesh(t *testing.T, changes ...func(*reconcile.Config)) *mesh {
+func newMesh(t testing.TB, changes ...func(*reconcile.Config)) *mesh {
 	t.Helper()
 	m := reconciletest.New(t, changes...)
 	reconciletest.Until(t, "the controller is ready", m.Host.Ready)
@@ -118,7 +118,7 @@ func newMesh(t *testing.T, changes ...func(*reconcile.Config)) *mesh {
 
 // result is a command's output and exit code.
 type result struct {
-	t              *testing.T
+	t              testing.TB
 	command        string
 	code           int
 	stdout, stderr string

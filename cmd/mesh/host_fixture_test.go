@@ -25,7 +25,7 @@ type hostFixture struct {
 	image   string // image reference of app/web
 }
 
-func newHostFixture(t *testing.T, join ...string) *hostFixture {
+func newHostFixture(t testing.TB, join ...string) *hostFixture {
 	t.Helper()
 	c := &hostFixture{joinableMesh: newJoinableMesh(t, "127.0.0.1")}
 	address := testenv.Engine(t)

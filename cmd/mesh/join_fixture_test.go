@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -36,7 +37,7 @@ type joinableMesh struct {
 	onJoinResponse atomic.Pointer[func()]
 }
 
-func newJoinableMesh(t *testing.T, host string) *joinableMesh {
+func newJoinableMesh(t testing.TB, host string) *joinableMesh {
 	t.Helper()
 	j := &joinableMesh{store: registrytest.Start(t, net.JoinHostPort(host, "0")), program: testenv.Program(t, "../mesh-host")}
 	endpoint := newControllerEndpoint(t, host)
@@ -45,6 +46,7 @@ func newJoinableMesh(t *testing.T, host string) *joinableMesh {
 		c.BrokerAddress = testenv.StartRelay(t, net.JoinHostPort(host, "0"),
 			c.Broker.URL[strings.LastIndex(c.Broker.URL, "@")+1:len(c.Broker.URL)-1]).Address
 		c.RegistryKey = j.store.Key
+		c.StreamRecheckInterval = 200 * time.Millisecond
 	})
 	m.Uses(inventory.Registry{URL: "https://" + j.store.Addresses[1], CA: j.store.CA, Fingerprint: j.store.Fingerprint})
 	j.mesh = &mesh{m, endpoint.serve(j.dropJoinResponses(m.Handler()))}
@@ -178,7 +180,7 @@ func (n *hostMachine) readFile(name string) string {
 
 // remoteNetwork creates a network namespace for a second machine. It returns this machine's address, the
 // second machine's, and the command prefix that enters the namespace. Without root it falls back to loopback.
-func remoteNetwork(t *testing.T) (host, remote string, commandPrefix []string) {
+func remoteNetwork(t testing.TB) (host, remote string, commandPrefix []string) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Log("not root: the machine that joins shares this one's network")

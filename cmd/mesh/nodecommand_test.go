@@ -79,7 +79,7 @@ func TestNodeCollectRedactsSecrets(t *testing.T) {
 		}
 	}
 	for name, word := range map[string]string{
-		"host.json": `"node": "n2"`, "report.json": "app/web", "declaration.json": "/etc/mesh/app/key", "commands.json": "resource.exec",
+		"host.json": `"node": "n2"`, "report.json": "app/web", "declaration.json": "/etc/mesh/app/key", "commands.json": "tunnel.exec",
 		"logs/app.daemon.log": "said", "logs/app.web.log": "started", "engine.txt": "mesh.n2.app.web", "machine.txt": "MemAvailable",
 	} {
 		if !strings.Contains(files["n2/"+name], word) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -252,6 +253,30 @@ func TestForwardHalfClosesAndIsolatesConnections(t *testing.T) {
 			t.Errorf("after the tunnel broke, the %s read %v, want a reset", name, err)
 		}
 	}
+}
+
+func TestRequestsBeyondTheLimitWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dialing atomic.Int64
+		f := newFixture(t, Target{Ports: []uint16{80}, Dial: func(context.Context, uint16) (*net.TCPConn, error) {
+			dialing.Add(1)
+			time.Sleep(time.Hour)
+			return nil, command.Refuse(command.NotRunning, "stopped")
+		}})
+		var calls sync.WaitGroup
+		for range MaxConnections + 10 {
+			calls.Go(func() {
+				if _, err := f.call(t.Context(), pathForward, url.Values{"port": {"80"}}, nil, nil); command.ReasonOf(err) != command.NotRunning {
+					t.Errorf("error = %v, want the target's", err)
+				}
+			})
+			synctest.Wait()
+		}
+		if got := dialing.Load(); got != MaxConnections {
+			t.Errorf("%d requests run at once, want %d", got, MaxConnections)
+		}
+		calls.Wait()
+	})
 }
 
 func TestResultShortensLongMessage(t *testing.T) {
