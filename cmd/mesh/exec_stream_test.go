@@ -316,8 +316,9 @@ func (c *hostFixture) testHostDies(t *testing.T) {
 	upload.wait().wantExit(exitUnreachable).wantStderr("the node disconnected")
 
 	// A new stream waits for the host.
-	reconciletest.Until(t, "the broker has noticed", func() bool {
-		return strings.Contains(c.as(t).run("exec", "app", "--timeout", "1s", "--", "/app", "exit", "0").wantExit(exitTimeout).stderr, "its host is not connected")
+	reconciletest.Until(t, "a command times out while it waits", func() bool {
+		got := c.as(t).run("exec", "app", "--timeout", "1s", "--", "/app", "exit", "0")
+		return got.code == exitTimeout && strings.Contains(got.stderr, "its host is not connected")
 	})
 	waiting := c.start(t, "waiting for n2: its host is not connected", "exec", "app", "--", "/app", "exit", "4")
 	c.machine.run("run", "--detach").wantExit(0)

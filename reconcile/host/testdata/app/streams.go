@@ -41,7 +41,7 @@ func flood(file string) {
 			os.Stdout.Write(block)
 		}
 	}()
-	for last := int64(-1); printed.Load() != last; time.Sleep(500 * time.Millisecond) {
+	for last := int64(0); last == 0 || printed.Load() != last; time.Sleep(500 * time.Millisecond) {
 		last = printed.Load()
 	}
 	must(os.WriteFile(file, fmt.Append(nil, printed.Load()), 0o644))
