@@ -12,8 +12,8 @@ type Operator struct {
 	Expires time.Time `json:"expires,omitzero"` // token expiry; zero means never
 }
 
-// Grant gives an operator a role. Scope limits it to one resource (module/shop, node/n1), a tenant (tenant/a)
-// or a label (label/zone=eu). An empty Scope covers all resources.
+// Grant gives an operator a role. Scope limits it to one resource (module/shop, node/n1), a tenant (tenant/a),
+// a label (label/zone=eu) or an environment's modules (environment/staging). An empty Scope covers all resources.
 type Grant struct {
 	Role  string `json:"role"`
 	Scope string `json:"scope,omitempty"`

@@ -60,6 +60,7 @@ type apiCall struct {
 	body      []byte
 	in        any
 	resources []Resource
+	scope     Scope // set only for a filtered method
 
 	awaitAuditNumber func() error // waits until auditNumber and auditTime are set
 	auditNumber      int64
@@ -71,7 +72,7 @@ func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (any, error) {
 		return nil, err
 	}
 	callContext := *h.contexts[c.method.owner]
-	m := &MethodContext{Context: &callContext, Caller: c.caller}
+	m := &MethodContext{Context: &callContext, Caller: c.caller, Scope: c.scope}
 	if c.method.Options.LongPoll {
 		if c.needsAudit() { // audit first, so that no change goes unrecorded
 			if err := h.auditInNewTx(ctx, c, AuditBegun); err != nil {
@@ -112,8 +113,8 @@ func (c *apiCall) decodeAndCheckRequest(ctx context.Context) (err error) {
 	if i := slices.IndexFunc(c.resources, func(r Resource) bool { return len(r.ID) > maxResourceID }); i >= 0 {
 		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s name must be at most %d bytes", c.resources[i].Type, maxResourceID)}
 	}
-	if err := c.host.checkCallerPermission(ctx, c.method, c.caller, c.resources); err != nil {
-		if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) && apiErr.Code == api.CodeForbidden {
+	if err := c.authorize(ctx); err != nil {
+		if isForbidden(err) {
 			c.host.auditForbidden(ctx, c)
 		}
 		return err
@@ -173,19 +174,6 @@ func validateIdempotencyKey(m *route, key string) error {
 		return &api.Error{Code: api.CodeUnsupported, Message: m.path + " does not accept an idempotency key", Remedy: "omit the Idempotency-Key header"}
 	}
 	return nil
-}
-
-func (h *Host) checkCallerPermission(ctx context.Context, m *route, caller Caller, resources []Resource) error {
-	if m.Options.Open || m.Options.Own {
-		return nil
-	}
-	if iam := h.context.IAM; iam != nil {
-		return iam.Decide(ctx, caller, m.Action, resources...)
-	}
-	if caller.Allows(m.Action) {
-		return nil
-	}
-	return Forbidden(caller, m.Action, resources...)
 }
 
 // Forbidden returns the error for a caller that lacks permission for action.

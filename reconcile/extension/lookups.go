@@ -3,6 +3,7 @@ package extension
 import (
 	"context"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -33,4 +34,9 @@ type ModuleSecrets interface {
 type Reservations interface {
 	// UnplacedModules returns the modules that have a reservation and no assignment.
 	UnplacedModules(ctx context.Context, q Queryer) ([]string, error)
+}
+
+// Environments lists the environments of the watched repositories.
+type Environments interface {
+	ListEnvironments(ctx context.Context, q Queryer) ([]api.Environment, error)
 }

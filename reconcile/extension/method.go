@@ -31,6 +31,9 @@ type Options struct {
 	// Own lets any authenticated operator call the method, without a permission check. The handler must
 	// therefore return only data that belongs to the caller.
 	Own bool
+	// Filtered also admits a caller who has the permission for some resources only. The handler must neither return
+	// nor change anything outside [MethodContext.Scope]. Any Resources that the input names are checked as usual.
+	Filtered bool
 	// Secret marks a method whose response contains a secret. The method accepts no idempotency key, because
 	// that would require storing the response.
 	Secret bool
@@ -103,6 +106,7 @@ type MethodContext struct {
 	*Context
 	Tx     pgx.Tx
 	Caller Caller
+	Scope  Scope // set only for an [Options.Filtered] method
 }
 
 // Caller is the authenticated identity that makes a call.

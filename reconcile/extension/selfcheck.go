@@ -91,10 +91,10 @@ func (h *Host) serverExtension() Extension {
 				Handle(api.SystemSelfCheck, Options{LongPoll: true}, func(ctx context.Context, _ *MethodContext, _ api.None) (api.SelfCheck, error) {
 					return h.SelfCheck(ctx), nil
 				}),
-				Handle(api.SystemVersion, Options{LongPoll: true}, func(context.Context, *MethodContext, api.None) (api.VersionInfo, error) {
+				Handle(api.SystemVersion, Options{LongPoll: true, Filtered: true}, func(context.Context, *MethodContext, api.None) (api.VersionInfo, error) {
 					return api.VersionInfo{Version: h.config.Version, Mesh: h.config.Mesh}, nil
 				}),
-				Handle(api.SystemCommands, Options{LongPoll: true}, func(context.Context, *MethodContext, api.None) (api.CLICommands, error) {
+				Handle(api.SystemCommands, Options{LongPoll: true, Filtered: true}, func(context.Context, *MethodContext, api.None) (api.CLICommands, error) {
 					return api.CLICommands{Commands: h.registry.CLI()}, nil
 				}),
 			}

@@ -46,6 +46,8 @@ type Ports struct {
 	Declarations  Declarations
 	ModuleSecrets ModuleSecrets
 	Reservations  Reservations
+	// Environments resolves the roles that are limited to an environment.
+	Environments Environments
 }
 
 // Commands is the durable queue of commands to hosts.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -30,26 +29,16 @@ func (r permission) allowsAction(action string) bool {
 // Decide returns a FORBIDDEN error unless the caller may perform action on every given resource. If no
 // resources are given, the caller needs the permission for the whole mesh.
 func (i *iam) Decide(ctx context.Context, caller extension.Caller, action string, resources ...extension.Resource) error {
-	if caller.Allows(action) {
-		return nil
-	}
-	granted, err := loadPermissions(ctx, i.host.Store, caller.Name)
+	scopes, err := i.Scopes(ctx, caller, action)
 	if err != nil {
 		return err
 	}
-	granted = slices.DeleteFunc(granted, func(r permission) bool { return !r.allowsAction(action) })
-	if slices.ContainsFunc(granted, func(r permission) bool { return r.scope == "" }) {
-		return nil
-	}
-	if len(granted) == 0 || len(resources) == 0 {
+	scope := scopes[action]
+	if scope.Denied() || scope.Limited && len(resources) == 0 {
 		return extension.Forbidden(caller, action, resources...)
 	}
-	known, err := loadTenantsAndLabels(ctx, i.host.Store, resources)
-	if err != nil {
-		return err
-	}
 	for _, resource := range resources {
-		if !slices.ContainsFunc(granted, func(r permission) bool { return scopeCovers(r.scope, resource, known[resource]) }) {
+		if !scope.Covers(resource.Type, resource.ID) {
 			return extension.Forbidden(caller, action, resource)
 		}
 	}
@@ -97,51 +86,4 @@ SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN m
 		return nil, fmt.Errorf("list the roles granted to operator %s: %w", operator, err)
 	}
 	return all, nil
-}
-
-// loadTenantsAndLabels returns the tenant and labels of each object in a permission check, such as a node or
-// module.
-//
-// An object is omitted if it is marked [extension.Projected.Pending], or if its tenant is suspended or
-// deleted. Roles limited to a tenant or label then cannot match the object, and so grant no access.
-func loadTenantsAndLabels(ctx context.Context, q queryer, resources []extension.Resource) (map[extension.Resource]extension.Projected, error) {
-	types, ids := make([]string, len(resources)), make([]string, len(resources))
-	for i, r := range resources {
-		types[i], ids[i] = r.Type, r.ID
-	}
-	rows, err := q.Query(ctx, `
-SELECT r.type, r.id, r.tenant, r.labels FROM (
-  SELECT r.type, r.id, CASE r.type WHEN 'tenant' THEN r.id ELSE coalesce(p.tenant, '') END AS tenant, coalesce(p.labels, '{}') AS labels
-  FROM unnest($1::text[], $2::text[]) AS r (type, id)
-  LEFT JOIN mesh.authz_projection p ON p.type = r.type AND p.id = r.id
-  WHERE NOT coalesce(p.pending, false)) AS r
-WHERE NOT EXISTS (SELECT FROM mesh.authz_projection t WHERE t.type = 'tenant' AND t.id = r.tenant AND t.pending)`, types, ids)
-	if err != nil {
-		return nil, fmt.Errorf("read resource tenants and labels for a permission check: %w", err)
-	}
-	known := map[extension.Resource]extension.Projected{}
-	_, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (struct{}, error) {
-		var p extension.Projected
-		err := row.Scan(&p.Type, &p.ID, &p.Tenant, &p.Labels)
-		known[p.Resource] = p
-		return struct{}{}, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("check permissions: read the tenant and labels of each object being accessed: %w", err)
-	}
-	return known, nil
-}
-
-// scopeCovers reports whether a role grant's scope, such as "tenant/a" or "node/n1", includes resource. row
-// holds the resource's tenant and labels.
-func scopeCovers(scope string, resource extension.Resource, row extension.Projected) bool {
-	kind, value, _ := strings.Cut(scope, "/")
-	switch kind {
-	case "tenant":
-		return row.Tenant == value
-	case "label":
-		key, want, _ := strings.Cut(value, "=")
-		return want != "" && row.Labels[key] == want
-	}
-	return scope == resource.String()
 }

@@ -44,6 +44,11 @@ func Environments(ctx context.Context, q Queryer) ([]api.Environment, error) {
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.Environment])
 }
 
+// ListEnvironments implements [extension.Environments].
+func (*Inventory) ListEnvironments(ctx context.Context, q Queryer) ([]api.Environment, error) {
+	return Environments(ctx, q)
+}
+
 // EnvironmentsByModule returns the environment of each module that belongs to one.
 func EnvironmentsByModule(ctx context.Context, q Queryer) (map[string]api.Environment, error) {
 	all, err := Environments(ctx, q)

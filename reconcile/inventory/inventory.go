@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,13 +72,13 @@ func (i *Inventory) Extension() extension.Extension {
 		},
 		Nodes:     listNodes,
 		Projected: listNodeLabels,
-		Gives:     extension.Ports{Inventory: i, PKI: i},
+		Gives:     extension.Ports{Inventory: i, PKI: i, Environments: i},
 		Catalog: extension.Catalog{
 			Actions: []string{
 				api.NodeAdd.Action, api.NodeForget.Action, api.NodeLabel.Action, api.NodeInvite.Action, api.NodeJoin.Action, api.NodeCordon.Action,
 				api.AssignmentAdd.Action, api.AssignmentList.Action,
 			},
-			ResourceTypes: []string{"node"},
+			ResourceTypes: []string{"node", "environment"},
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workAccounts, ShardBy: extension.ShardNone, Run: i.syncAccounts, Periodic: []extension.Periodic{{Key: "all", Every: accountSyncInterval}}},
@@ -169,8 +170,9 @@ func (i *Inventory) apiMethods() []extension.Method {
 		}, func(ctx context.Context, c *mc, in api.UnassignIn) (api.UnassignOut, error) {
 			return unassignModule(ctx, c.Context, c.Tx, in)
 		}),
-		extension.Handle(api.AssignmentList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.AssignmentListOut, error) {
+		extension.Handle(api.AssignmentList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.AssignmentListOut, error) {
 			all, err := Assignments(ctx, c.Tx)
+			all = slices.DeleteFunc(all, func(a api.Assignment) bool { return !c.Scope.Module(a.Module) && !c.Scope.Node(a.Node) })
 			if all == nil {
 				all = []api.Assignment{}
 			}
