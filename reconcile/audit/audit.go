@@ -49,7 +49,7 @@ func New(key ed25519.PrivateKey) extension.Extension {
 		Migrations: extension.Migrations(migrations, "audit"),
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
-				extension.Handle(api.AuditList, extension.Options{}, listAuditRecords),
+				extension.Handle(api.AuditList, extension.Options{Filtered: true}, listAuditRecords),
 				extension.Handle(api.AuditVerify, extension.Options{}, a.verifyLogPage),
 			}
 		},
@@ -59,21 +59,6 @@ func New(key ed25519.PrivateKey) extension.Extension {
 		Catalog:   extension.Catalog{Actions: []string{api.AuditList.Action}},
 		SelfCheck: checkRecordsMissingFromHashChain,
 	}
-}
-
-func listAuditRecords(ctx context.Context, c *extension.MethodContext, in api.AuditListIn) (api.AuditListOut, error) {
-	limit := in.Limit
-	if limit <= 0 {
-		limit = 50
-	}
-	records, err := extension.AuditBefore(ctx, c.Tx, in.Before, in.Caller, min(limit, 500))
-	out := api.AuditListOut{Records: []api.AuditRecord{}}
-	for _, r := range records {
-		out.Records = append(out.Records, api.AuditRecord{
-			Number: r.Number, At: r.At.UTC(), Caller: r.Caller, Method: r.Method, Resources: r.Resources, Outcome: r.Outcome,
-		})
-	}
-	return out, err
 }
 
 // hashChainLink is one entry of the hash chain.

@@ -67,7 +67,7 @@ func New(config Config) extension.Extension {
 		API: func(c *extension.Context) []extension.Method {
 			e.host = c
 			return []extension.Method{
-				extension.Handle(api.EventList, extension.Options{LongPoll: true}, listEvents),
+				extension.Handle(api.EventList, extension.Options{LongPoll: true, Filtered: true, Validate: extension.Valid(validateEventList)}, listEvents),
 				extension.Handle(api.WebhookList, extension.Options{}, listWebhooks),
 				extension.Handle(api.WebhookAdd, extension.Options{Secret: true, Validate: extension.Valid(validateWebhookURL)}, addWebhook),
 				extension.Handle(api.WebhookRemove, extension.Options{}, removeWebhook),

@@ -6,6 +6,7 @@ import (
 	"context"
 	"embed"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -51,8 +52,12 @@ func methods(*extension.Context) []extension.Method {
 	type mc = extension.MethodContext
 	plain := extension.Options{}
 	return []extension.Method{
-		extension.Handle(api.EnvironmentList, plain, func(ctx context.Context, c *mc, _ api.None) (api.EnvironmentListOut, error) {
+		extension.Handle(api.EnvironmentList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.EnvironmentListOut, error) {
 			all, err := inventory.Environments(ctx, c.Tx)
+			for i := range all {
+				all[i].Modules = slices.DeleteFunc(all[i].Modules, func(module string) bool { return !c.Scope.Module(module) })
+			}
+			all = slices.DeleteFunc(all, func(e api.Environment) bool { return c.Scope.Limited && len(e.Modules) == 0 })
 			return api.EnvironmentListOut{Environments: all}, err
 		}),
 		extension.Handle(api.EnvironmentPut, plain, func(ctx context.Context, c *mc, in api.EnvironmentIn) (api.Environment, error) {

@@ -24,8 +24,8 @@ func apiMethods(*extension.Context) []extension.Method {
 	log := onModule(func(in api.JobLogIn) string { return in.Module })
 	log.LongPoll = true
 	return []extension.Method{
-		extension.Handle(api.JobList, onModule(func(in api.JobListIn) string { return in.Module }), listJobs),
-		extension.Handle(api.JobRuns, onModule(func(in api.JobRunsIn) string { return in.Module }), listRuns),
+		extension.Handle(api.JobList, filtered(func(in api.JobListIn) string { return in.Module }), listJobs),
+		extension.Handle(api.JobRuns, filtered(func(in api.JobRunsIn) string { return in.Module }), listRuns),
 		extension.Handle(api.JobStart, onModule(func(in api.JobStartIn) string { return in.Module }), startManualRun),
 		extension.Handle(api.JobCancel, onModule(func(in api.JobRunRef) string { return in.Module }), cancelRun),
 		extension.Handle(api.JobLog, log, watchLog),
@@ -36,43 +36,55 @@ func onModule[In any](module func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("module", module)}
 }
 
+func filtered[In any](module func(In) string) extension.Options {
+	return extension.Options{Filtered: true, Resources: extension.On("module", module)}
+}
+
 func listJobs(ctx context.Context, c *extension.MethodContext, in api.JobListIn) (api.JobListOut, error) {
 	deployed, err := listDeployed(ctx, c.Tx, in.Module, "")
 	if err != nil {
 		return api.JobListOut{}, err
 	}
+	deployed = extension.KeepModules(c.Scope, deployed, func(job deployedJob) string { return schema.ModuleOf(job.ID) })
+	last, err := lookupLastRuns(ctx, c.Tx, deployed)
+	if err != nil {
+		return api.JobListOut{}, err
+	}
+	due, err := readDueTimes(ctx, c.Tx, deployed...)
+	if err != nil {
+		return api.JobListOut{}, err
+	}
 	out := api.JobListOut{Jobs: make([]api.Job, len(deployed))}
 	for i, job := range deployed {
-		if out.Jobs[i], err = describeJob(ctx, c.Tx, job); err != nil {
+		if out.Jobs[i], err = describeJob(job, last[job.ID], due[i]); err != nil {
 			return out, err
 		}
 	}
 	return out, nil
 }
 
-func describeJob(ctx context.Context, q extension.Queryer, deployed deployedJob) (api.Job, error) {
-	job := api.Job{Trigger: cmp.Or(deployed.When, api.TriggerManual), Schedule: deployed.Schedule, TimeZone: deployed.TimeZone}
+func describeJob(deployed deployedJob, last *api.JobRun, due dueTime) (api.Job, error) {
+	job := api.Job{Trigger: cmp.Or(deployed.When, api.TriggerManual), Schedule: deployed.Schedule, TimeZone: deployed.TimeZone, Last: last}
 	job.Module, job.Name, _ = strings.Cut(deployed.ID, "/")
-	var err error
-	if job.Last, err = lookupRun(ctx, q, api.JobRunRef{Module: job.Module, Job: job.Name}); err != nil || job.Schedule == "" {
-		return job, err
+	if job.Schedule == "" {
+		return job, nil
 	}
 	schedule, err := schema.ParseSchedule(job.Schedule, job.TimeZone)
 	if err != nil {
 		return job, err
 	}
-	job.Trigger = api.TriggerSchedule
-	job.Next, _, err = readNextRun(ctx, q, deployed, schedule)
-	return job, err
+	job.Trigger, job.Next = api.TriggerSchedule, due.next(schedule)
+	return job, nil
 }
 
 func listRuns(ctx context.Context, c *extension.MethodContext, in api.JobRunsIn) (api.JobRunsOut, error) {
 	if in.Limit < 0 || in.Limit > maxRuns {
 		return api.JobRunsOut{}, &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("the limit must be between 1 and %d", maxRuns)}
 	}
-	runs, err := queryRuns(ctx, c.Tx, `WHERE $1::text IN ('', module) AND $2::text IN ('', job) ORDER BY position DESC LIMIT $3`,
-		in.Module, in.Job, cmp.Or(in.Limit, defaultRuns))
-	if err == nil && len(runs) == 0 && in.Job != "" {
+	runs, err := queryRuns(ctx, c.Tx, `
+WHERE $1::text IN ('', module) AND $2::text IN ('', job) AND ($4::text[] IS NULL OR module = ANY($4)) ORDER BY position DESC LIMIT $3`,
+		in.Module, in.Job, cmp.Or(in.Limit, defaultRuns), c.Scope.IDs("module"))
+	if err == nil && len(runs) == 0 && in.Job != "" && c.Scope.Module(in.Module) {
 		_, err = findDeployed(ctx, c.Tx, api.JobStartIn{Module: in.Module, Job: in.Job})
 	}
 	return api.JobRunsOut{Runs: runs}, err
@@ -134,11 +146,29 @@ func findDeployed(ctx context.Context, q extension.Queryer, in api.JobStartIn) (
 	return deployedJob{}, problem
 }
 
+// latestRunSQL picks a job's run in progress, or else its newest.
+const latestRunSQL = ` ORDER BY ended_at IS NULL AND command IS NOT NULL DESC, position DESC LIMIT 1`
+
+// lookupLastRuns returns the latest run of each job that was not skipped, keyed by the job's ID.
+func lookupLastRuns(ctx context.Context, q extension.Queryer, jobs []deployedJob) (map[string]*api.JobRun, error) {
+	ids := make([]string, len(jobs))
+	for i, job := range jobs {
+		ids[i] = job.ID
+	}
+	runs, err := queryRuns(ctx, q, `
+WHERE id = ANY(ARRAY(SELECT (SELECT id FROM mesh.job_runs
+  WHERE module = split_part(name, '/', 1) AND job = split_part(name, '/', 2) AND state <> 'skipped'`+latestRunSQL+`) FROM unnest($1::text[]) name))`, ids)
+	last := map[string]*api.JobRun{}
+	for i := range runs {
+		last[jobOf(runs[i])] = &runs[i]
+	}
+	return last, err
+}
+
 // lookupRun returns the run that ref names, or nil.
 func lookupRun(ctx context.Context, q extension.Queryer, ref api.JobRunRef) (*api.JobRun, error) {
 	runs, err := queryRuns(ctx, q, `
-WHERE module = $1 AND $2::text IN ('', job) AND (id = $3 OR $3 = '' AND state <> 'skipped')
-ORDER BY ended_at IS NULL AND command IS NOT NULL DESC, position DESC LIMIT 1`, ref.Module, ref.Job, ref.ID)
+WHERE module = $1 AND $2::text IN ('', job) AND (id = $3 OR $3 = '' AND state <> 'skipped')`+latestRunSQL, ref.Module, ref.Job, ref.ID)
 	if err != nil || len(runs) == 0 {
 		return nil, err
 	}

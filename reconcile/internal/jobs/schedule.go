@@ -45,9 +45,13 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx, job deploy
 	if err != nil {
 		return err
 	}
-	next, now, err := readNextRun(ctx, tx, job, schedule)
-	if err != nil || next.IsZero() {
+	due, err := readDueTimes(ctx, tx, job)
+	if err != nil {
 		return err
+	}
+	next, now := due[0].next(schedule), due[0].Now
+	if next.IsZero() {
+		return nil
 	}
 	if !next.After(now) && job.Online {
 		if err := startOrSkip(ctx, c, tx, job, active); err != nil {
@@ -62,24 +66,40 @@ ON CONFLICT (job) DO UPDATE SET schedule = $2, time_zone = $3, next_at = $4 WHER
 	return err
 }
 
-// readNextRun returns when a job is due, and the database's time.
-func readNextRun(ctx context.Context, q extension.Queryer, job deployedJob, schedule schema.Schedule) (next, now time.Time, err error) {
-	var stored *time.Time
-	var from time.Time
+// dueTime holds the facts that determine when a scheduled job runs next.
+type dueTime struct {
+	Now    time.Time
+	Stored *time.Time // nil if the schedule is new or has changed
+	From   time.Time
+}
+
+// next returns the time of the job's next run, which may have passed, or the zero time if there is none.
+func (d dueTime) next(schedule schema.Schedule) time.Time {
+	if d.Stored != nil {
+		return *d.Stored
+	}
+	return schedule.Next(d.From)
+}
+
+// readDueTimes returns one entry for each job, in order.
+func readDueTimes(ctx context.Context, q extension.Queryer, jobs ...deployedJob) ([]dueTime, error) {
+	var ids, schedules, zones []string
+	var pushed []time.Time
+	for _, job := range jobs {
+		ids, schedules, zones, pushed = append(ids, job.ID), append(schedules, job.Schedule), append(zones, job.TimeZone), append(pushed, job.Pushed)
+	}
 	// A new or changed schedule counts from its push, but from no earlier than the previous check or run.
-	err = q.QueryRow(ctx, `
-SELECT mesh.mesh_now(), (SELECT next_at FROM mesh.job_schedules WHERE job = $1 AND schedule = $2 AND time_zone = $3),
-  greatest($4, mesh.mesh_now() - interval '1 minute', (
+	rows, err := q.Query(ctx, `
+SELECT mesh.mesh_now(), (SELECT next_at FROM mesh.job_schedules WHERE job = j.id AND schedule = j.schedule AND time_zone = j.zone),
+  greatest(j.pushed, mesh.mesh_now() - interval '1 minute', (
     SELECT max(created_at) FROM mesh.job_runs
-    WHERE module = split_part($1, '/', 1) AND job = split_part($1, '/', 2) AND trigger = 'schedule'))`,
-		job.ID, job.Schedule, job.TimeZone, job.Pushed).Scan(&now, &stored, &from)
+    WHERE module = split_part(j.id, '/', 1) AND job = split_part(j.id, '/', 2) AND trigger = 'schedule'))
+FROM unnest($1::text[], $2::text[], $3::text[], $4::timestamptz[]) WITH ORDINALITY AS j (id, schedule, zone, pushed, place) ORDER BY place`,
+		ids, schedules, zones, pushed)
 	if err != nil {
-		return next, now, fmt.Errorf("read the next run of job %s: %w", job.ID, err)
+		return nil, fmt.Errorf("read when jobs run next: %w", err)
 	}
-	if stored != nil {
-		return *stored, now, nil
-	}
-	return schedule.Next(from), now, nil
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[dueTime])
 }
 
 func startOrSkip(ctx context.Context, c *extension.Context, tx pgx.Tx, job deployedJob, active []api.JobRun) error {
