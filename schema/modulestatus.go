@@ -22,10 +22,13 @@ type ModuleStatus struct {
 	RefusedGrants map[string]string `json:"refusedGrants,omitempty"`
 }
 
-func (r Report) moduleStatus(module string) (ModuleStatus, bool) {
-	var all map[string]ModuleStatus
+func (r Report) moduleStatuses() (all map[string]ModuleStatus) {
 	_ = json.Unmarshal(r.Inventory[InventoryModules], &all) // absent from an older host's report
-	status, reported := all[module]
+	return all
+}
+
+func (r Report) moduleStatus(module string) (ModuleStatus, bool) {
+	status, reported := r.moduleStatuses()[module]
 	return status, reported
 }
 
@@ -82,21 +85,20 @@ func (r Report) inferModuleOutcome(module string) (outcome, cause string) {
 
 // ModuleReady reports whether a version of the module runs on the node and is healthy. The caller must check
 // that the report is recent.
-func (r Report) ModuleReady(module string) bool {
-	if status, reported := r.moduleStatus(module); reported {
-		return status.Ready
-	}
-	found := false
+func (r Report) ModuleReady(module string) bool { return r.ReadyModules()[module] }
+
+// ReadyModules returns the result of [Report.ModuleReady] for every module in the report.
+func (r Report) ReadyModules() map[string]bool {
+	ready := map[string]bool{}
 	for _, status := range r.Resources {
-		if ModuleOf(status.ID) != module {
-			continue
-		}
-		if !status.Ready() {
-			return false
-		}
-		found = true
+		module := ModuleOf(status.ID)
+		others, seen := ready[module]
+		ready[module] = status.Ready() && (others || !seen)
 	}
-	return found
+	for module, status := range r.moduleStatuses() {
+		ready[module] = status.Ready
+	}
+	return ready
 }
 
 // Ready reports whether the resource is in place, runs and is healthy, or has exited successfully.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -72,7 +73,7 @@ func joinWithPrefix(prefix string, names []string) string {
 // describeProviders returns the comma-separated names of the modules that can satisfy a requirement. If the
 // operator must choose one, it adds the command to run.
 func describeProviders(edge api.GraphEdge) string {
-	text := strings.Join(edge.Providers, ", ")
+	text := cmp.Or(strings.Join(edge.Providers, ", "), "modules that you may not read")
 	switch edge.State {
 	case api.EdgeUnresolved:
 		text = "no provider"

@@ -1,6 +1,9 @@
 package api
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // The methods that release one module at a time.
 var (
@@ -88,7 +91,7 @@ const (
 	StepDeferred = "deferred" // the node is unreachable, and applies the step when it returns
 )
 
-// ReleaseStep is one change on one node.
+// ReleaseStep is one change on one node. If the caller may not read its module, it has only Kind, Node and State.
 type ReleaseStep struct {
 	Kind       string   `json:"kind"`
 	Node       string   `json:"node"`
@@ -103,6 +106,7 @@ type ReleaseStep struct {
 
 // String describes the step for display.
 func (s ReleaseStep) String() string {
+	s.Module, s.Job = cmp.Or(s.Module, "a dependency"), cmp.Or(s.Job, "a dependency's job")
 	switch s.Kind {
 	case StepProvider:
 		return "prepare " + s.Module + " on " + s.Node

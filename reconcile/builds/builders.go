@@ -121,6 +121,9 @@ FROM mesh.builders b ORDER BY b.node`)
 	if err != nil {
 		return nil, fmt.Errorf("list registered builders: %w", err)
 	}
+	if len(builders) == 0 {
+		return []api.Builder{}, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	connections, err := b.config.Admin.ListConnections(ctx)
@@ -134,9 +137,6 @@ FROM mesh.builders b ORDER BY b.node`)
 				builders[i].Outdated = connection.ClientName != "" && !connection.HasFeature(bus.FeatureApplications)
 			}
 		}
-	}
-	if builders == nil {
-		builders = []api.Builder{}
 	}
 	return builders, nil
 }

@@ -107,6 +107,7 @@ var actions = []string{
 func (b *Builds) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
 	plain := extension.Options{}
+	filtered := extension.Options{Filtered: true}
 	longPoll := extension.Options{LongPoll: true}
 	repository := extension.Options{Resources: extension.On("repository", func(in api.RepositoryRef) string { return in.URL })}
 	return []extension.Method{
@@ -114,28 +115,21 @@ func (b *Builds) apiMethods() []extension.Method {
 			func(ctx context.Context, c *mc, in api.BuildRequestIn) (api.BuildRequestOut, error) {
 				return b.requestBuilds(ctx, c.Context, c.Tx, c.Caller.Name, in)
 			}),
-		extension.Handle(api.BuildList, plain, func(ctx context.Context, c *mc, in api.BuildListIn) (api.BuildListOut, error) {
-			return b.listBuilds(ctx, c.Tx, in)
-		}),
-		extension.Handle(api.BuildShow, plain, func(ctx context.Context, c *mc, in api.BuildShowIn) (api.BuildShowOut, error) {
-			return b.showBuild(ctx, c.Tx, in)
-		}),
-		extension.Handle(api.BuildCancel, plain, func(ctx context.Context, c *mc, in api.BuildCancelIn) (api.Build, error) {
-			return b.cancelBuild(ctx, c.Context, c.Tx, c.Caller.Name, in)
-		}),
-		extension.Handle(api.BuildWatch, extension.Options{LongPoll: true, Own: true},
-			func(ctx context.Context, c *mc, in api.BuildWatchIn) (api.BuildWatchOut, error) {
-				return b.watchBuilds(ctx, c.Context, in)
-			}),
-		extension.Handle(api.ModuleList, plain, func(ctx context.Context, c *mc, _ api.None) (api.ModuleListOut, error) {
-			modules, err := b.Statuses(ctx, c.Tx)
+		extension.Handle(api.BuildList, extension.Options{
+			Filtered: true, Resources: extension.On("module", func(in api.BuildListIn) string { return in.Module }),
+		}, listBuilds),
+		extension.Handle(api.BuildShow, filtered, showBuild),
+		extension.Handle(api.BuildCancel, filtered, b.cancelBuild),
+		extension.Handle(api.BuildWatch, extension.Options{LongPoll: true, Own: true}, b.watchBuilds),
+		extension.Handle(api.ModuleList, filtered, func(ctx context.Context, c *mc, _ api.None) (api.ModuleListOut, error) {
+			modules, err := b.StatusesOf(ctx, c.Tx, c.Scope.IDs("module"))
 			return api.ModuleListOut{Modules: modules}, err
 		}),
 		extension.Handle(api.RepositoryAdd, plain, func(ctx context.Context, c *mc, in api.RepositoryAddIn) (api.Repository, error) {
 			return AddRepository(ctx, c.Tx, in)
 		}),
-		extension.Handle(api.RepositoryList, plain, func(ctx context.Context, c *mc, _ api.None) (api.RepositoryListOut, error) {
-			return listRepositories(ctx, c.Tx)
+		extension.Handle(api.RepositoryList, filtered, func(ctx context.Context, c *mc, _ api.None) (api.RepositoryListOut, error) {
+			return b.ListRepositories(ctx, c.Tx, c.Scope)
 		}),
 		extension.Handle(api.RepositoryRemove, repository, func(ctx context.Context, c *mc, in api.RepositoryRef) (api.None, error) {
 			return api.None{}, RequestRepository(ctx, c.Tx, "request_remove_repository", in.URL)

@@ -29,8 +29,8 @@ const cancelTimeout = time.Minute
 
 // cancelBuild cancels a build. A queued build ends immediately; a running one ends when its builder confirms,
 // usually within seconds.
-func (b *Builds) cancelBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.BuildCancelIn) (api.Build, error) {
-	found, err := findBuild(ctx, tx, in.ID, true)
+func (b *Builds) cancelBuild(ctx context.Context, c *extension.MethodContext, in api.BuildCancelIn) (api.Build, error) {
+	found, err := findBuild(ctx, c.Tx, c.Scope, in.ID, true)
 	if err != nil {
 		return api.Build{}, err
 	}
@@ -40,11 +40,11 @@ func (b *Builds) cancelBuild(ctx context.Context, c *extension.Context, tx pgx.T
 			Remedy: "mesh builds show " + found.ID,
 		}
 	}
-	cause := schema.BuildError{Reason: reasonCancelled, Message: "cancelled by " + caller, Remedy: "run mesh build to start it again"}
-	if err := b.requestBuildCancellation(ctx, c, tx, found.ID, cause); err != nil {
+	cause := schema.BuildError{Reason: reasonCancelled, Message: "cancelled by " + c.Caller.Name, Remedy: "run mesh build to start it again"}
+	if err := b.requestBuildCancellation(ctx, c.Context, c.Tx, found.ID, cause); err != nil {
 		return api.Build{}, err
 	}
-	return findBuild(ctx, tx, found.ID, false)
+	return findBuild(ctx, c.Tx, c.Scope, found.ID, false)
 }
 
 // supersedeBuilds cancels the older builds that are still pending, naming the newer build as the reason.

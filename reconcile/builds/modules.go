@@ -38,6 +38,13 @@ type moduleBuildState struct {
 type moduleIndex struct {
 	modules map[string]*moduleBuildState
 	refs    map[string]string // watched ref by repository URL
+
+	only          []string // if not nil, the entries of other modules are incomplete
+	withDocuments bool     // whether each module.json is loaded
+}
+
+func newModuleIndex(only []string, withDocuments bool) *moduleIndex {
+	return &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}, only: only, withDocuments: withDocuments}
 }
 
 func (index *moduleIndex) sortedNames() []string { return slices.Sorted(maps.Keys(index.modules)) }
@@ -71,7 +78,10 @@ func (b *Builds) reasonsModuleNeedsBuild(m *moduleBuildState) []catalogue.Reason
 
 // loadModules reads every module's catalogue entry, manifest, last build and assignments.
 func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleIndex, error) {
-	index := &moduleIndex{modules: map[string]*moduleBuildState{}, refs: map[string]string{}}
+	return b.fillIndex(ctx, q, newModuleIndex(nil, true))
+}
+
+func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) (*moduleIndex, error) {
 	if err := addCatalogueModulesToIndex(ctx, q, index); err != nil {
 		return nil, err
 	}
@@ -104,12 +114,23 @@ func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleI
 	if err := markSuspendedModules(ctx, q, index); err != nil {
 		return nil, err
 	}
-	assignments, err := inventory.Assignments(ctx, q)
-	for _, a := range assignments {
-		m := index.getOrCreate(a.Module)
-		m.nodes = append(m.nodes, a.Node)
+	return index, addAssignedNodesToIndex(ctx, q, index)
+}
+
+func addAssignedNodesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
+	rows, err := q.Query(ctx, `SELECT module, array_agg(node) FROM mesh.assignments WHERE $1::text[] IS NULL OR module = ANY($1) GROUP BY module`, index.only)
+	if err == nil {
+		var module string
+		var nodes []string
+		_, err = pgx.ForEachRow(rows, []any{&module, &nodes}, func() error {
+			index.getOrCreate(module).nodes = slices.Sorted(slices.Values(nodes))
+			return nil
+		})
 	}
-	return index, err
+	if err != nil {
+		return fmt.Errorf("list each module's nodes: %w", err)
+	}
+	return nil
 }
 
 func addCatalogueModulesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
@@ -118,9 +139,9 @@ func addCatalogueModulesToIndex(ctx context.Context, q inventory.Queryer, index 
 		return err
 	}
 	rows, err := q.Query(ctx, `
-SELECT s.module, s.holder, r.url, r.ref, r.suspended, s.path, s.commit, s.tree, s.document, s.error, s.state, s.seen_at
+SELECT s.module, s.holder, r.url, r.ref, r.suspended, s.path, s.commit, s.tree, CASE WHEN $1 THEN s.document END, s.error, s.state, s.seen_at
 FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
-WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
+WHERE s.module <> '' AND ($2::text[] IS NULL OR s.module = ANY($2)) ORDER BY s.module, s.holder DESC, r.url, s.path`, index.withDocuments, index.only)
 	if err != nil {
 		return fmt.Errorf("read module sources from the catalogue: %w", err)
 	}
@@ -166,19 +187,19 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 
 // lastBuildsSQL selects the last finished build of each module. Every status request runs this query, and the
 // builds table grows without limit. To avoid scanning the table, the query steps through the distinct module
-// names in the index and looks up one build for each.
+// names in the index and looks up one build for each. $1, unless null, replaces those names.
 const lastBuildsSQL = `
 WITH RECURSIVE names AS (
-  SELECT min(module) AS module FROM mesh.builds WHERE module > ''
+  SELECT min(module) AS module FROM mesh.builds WHERE module > '' AND $1::text[] IS NULL
   UNION ALL SELECT (SELECT min(b.module) FROM mesh.builds b WHERE b.module > n.module) FROM names n WHERE n.module IS NOT NULL
 )
-SELECT last.* FROM names n CROSS JOIN LATERAL (
+SELECT last.* FROM (SELECT module FROM names UNION ALL SELECT unnest($1)) n CROSS JOIN LATERAL (
   SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', '')
   FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' ORDER BY requested_at DESC LIMIT 1) AS last`
 
 // addLastBuildsToIndex adds each module's last finished build to the index, ignoring cancelled builds.
 func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
-	rows, err := q.Query(ctx, lastBuildsSQL)
+	rows, err := q.Query(ctx, lastBuildsSQL, index.only)
 	if err != nil {
 		return fmt.Errorf("read each module's last build: %w", err)
 	}
@@ -222,13 +243,24 @@ func (b *Builds) moduleStatus(m *moduleBuildState) api.ModuleStatus {
 
 // Statuses returns the status of every module, sorted by name.
 func (b *Builds) Statuses(ctx context.Context, q inventory.Queryer) ([]api.ModuleStatus, error) {
-	index, err := b.loadModules(ctx, q)
+	return b.StatusesOf(ctx, q, nil)
+}
+
+// StatusesOf is like [Builds.Statuses], but returns only the named modules unless names is nil. Each status lists
+// its nodes in sorted order.
+func (b *Builds) StatusesOf(ctx context.Context, q inventory.Queryer, names []string) ([]api.ModuleStatus, error) {
+	index, err := b.fillIndex(ctx, q, newModuleIndex(names, false))
 	if err != nil {
 		return nil, err
 	}
-	out := make([]api.ModuleStatus, 0, len(index.modules))
-	for _, name := range index.sortedNames() {
-		out = append(out, b.moduleStatus(index.modules[name]))
+	if names == nil {
+		names = index.sortedNames()
+	}
+	out := make([]api.ModuleStatus, 0, len(names))
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		if module := index.modules[name]; module != nil {
+			out = append(out, b.moduleStatus(module))
+		}
 	}
 	return out, nil
 }
@@ -237,13 +269,16 @@ func (b *Builds) Statuses(ctx context.Context, q inventory.Queryer) ([]api.Modul
 // from the module's source. For a module that is in no watched repository, it uses the built manifest
 // instead.
 func (b *Builds) Parts(ctx context.Context, q inventory.Queryer) ([]graph.Module, error) {
-	index, err := b.loadModules(ctx, q)
-	if err != nil {
+	index := newModuleIndex(nil, true)
+	if err := addCatalogueModulesToIndex(ctx, q, index); err != nil {
 		return nil, err
 	}
 	manifests, err := inventory.Manifests(ctx, q)
 	if err != nil {
 		return nil, err
+	}
+	for name := range manifests {
+		index.getOrCreate(name)
 	}
 	var parts []graph.Module
 	for _, name := range index.sortedNames() {

@@ -69,7 +69,7 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 		current := other.started.IsZero() || !job.seen.IsZero() && other.started.After(job.seen)
 		switch {
 		case same && current:
-			build, err := findBuild(ctx, tx, other.id, false)
+			build, err := findBuild(ctx, tx, extension.Scope{}, other.id, false)
 			build.Joined = true
 			return build, err
 		case other.started.IsZero():

@@ -1,10 +1,12 @@
 package builds
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -71,33 +73,45 @@ func queryBuilds(ctx context.Context, q inventory.Queryer, where string, args ..
 	return out, nil
 }
 
-func (b *Builds) listBuilds(ctx context.Context, q inventory.Queryer, in api.BuildListIn) (api.BuildListOut, error) {
-	limit := in.Limit
-	if limit <= 0 {
-		limit = 50
+func listBuilds(ctx context.Context, c *extension.MethodContext, in api.BuildListIn) (api.BuildListOut, error) {
+	if in.Offset < 0 {
+		return api.BuildListOut{}, &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("offset %d must not be negative", in.Offset)}
 	}
-	builds, err := queryBuilds(ctx, q, `WHERE $1 = '' OR module = $1 ORDER BY requested_at DESC, id LIMIT $2`, in.Module, limit)
-	if builds == nil {
-		builds = []api.Build{}
+	limit, modules := min(cmp.Or(max(in.Limit, 0), api.DefaultPageSize), math.MaxInt32-1), c.Scope.IDs("module")
+	if in.Module != "" {
+		modules = []string{in.Module}
 	}
-	return api.BuildListOut{Builds: builds}, err
+	builds, err := queryBuilds(ctx, c.Tx, `
+WHERE $1::text[] IS NULL OR module = ANY($1) ORDER BY requested_at DESC, id OFFSET $2 LIMIT $3`, modules, in.Offset, limit+1)
+	if err != nil {
+		return api.BuildListOut{}, err
+	}
+	out := api.BuildListOut{Builds: builds[:min(len(builds), limit)], More: len(builds) > limit}
+	var hashes []string
+	for _, build := range out.Builds {
+		hashes = append(hashes, build.Commit, build.Noticed)
+	}
+	out.Commits, err = Commits(ctx, c.Tx, hashes)
+	return out, err
 }
 
 // findBuild looks up name as a build ID, then as a module name, then as a unique ID prefix. For a module it
-// returns the newest build, favouring unfinished ones if preferPending is set.
-func findBuild(ctx context.Context, q inventory.Queryer, name string, preferPending bool) (api.Build, error) {
+// returns the newest build, favouring unfinished ones if preferPending is set. Builds outside the scope are not found.
+func findBuild(ctx context.Context, q inventory.Queryer, scope extension.Scope, name string, preferPending bool) (api.Build, error) {
 	if name == "" {
 		return api.Build{}, &api.Error{Code: api.CodeInvalidInput, Message: "a build ID or module name is required", Remedy: "mesh builds lists them"}
 	}
-	found, err := queryBuilds(ctx, q, `WHERE id = $1 OR module = $1 ORDER BY id = $1 DESC, $2 AND outcome = '' DESC, requested_at DESC, id LIMIT 1`,
-		name, preferPending)
+	modules := scope.IDs("module")
+	found, err := queryBuilds(ctx, q, `
+WHERE (id = $1 OR module = $1) AND ($3::text[] IS NULL OR module = ANY($3))
+ORDER BY id = $1 DESC, $2 AND outcome = '' DESC, requested_at DESC, id LIMIT 1`, name, preferPending, modules)
 	if err != nil {
 		return api.Build{}, err
 	}
 	if len(found) == 1 {
 		return found[0], nil
 	}
-	found, err = queryBuilds(ctx, q, `WHERE starts_with(id, $1) ORDER BY id LIMIT 2`, name)
+	found, err = queryBuilds(ctx, q, `WHERE starts_with(id, $1) AND ($2::text[] IS NULL OR module = ANY($2)) ORDER BY id LIMIT 2`, name, modules)
 	switch {
 	case err != nil:
 		return api.Build{}, err
@@ -112,14 +126,14 @@ func findBuild(ctx context.Context, q inventory.Queryer, name string, preferPend
 	return found[0], nil
 }
 
-func (b *Builds) showBuild(ctx context.Context, q inventory.Queryer, in api.BuildShowIn) (api.BuildShowOut, error) {
+func showBuild(ctx context.Context, c *extension.MethodContext, in api.BuildShowIn) (api.BuildShowOut, error) {
 	var out api.BuildShowOut
 	var err error
-	if out.Build, err = findBuild(ctx, q, in.ID, in.Open); err != nil {
+	if out.Build, err = findBuild(ctx, c.Tx, c.Scope, in.ID, in.Open); err != nil {
 		return out, err
 	}
 	var document []byte
-	err = q.QueryRow(ctx, `SELECT log, artifacts FROM mesh.builds WHERE id = $1`, out.Build.ID).Scan(&out.Log, &document)
+	err = c.Tx.QueryRow(ctx, `SELECT log, artifacts FROM mesh.builds WHERE id = $1`, out.Build.ID).Scan(&out.Log, &document)
 	if err != nil {
 		return out, fmt.Errorf("read the log and artifacts of build %s: %w", out.Build.ID, err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -127,13 +128,26 @@ func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arg
 	return nil
 }
 
-func listRepositories(ctx context.Context, q inventory.Queryer) (api.RepositoryListOut, error) {
+// ListRepositories returns the repositories that the scope covers, or that hold one of its modules.
+func (b *Builds) ListRepositories(ctx context.Context, q inventory.Queryer, scope extension.Scope) (api.RepositoryListOut, error) {
 	var out api.RepositoryListOut
 	var err error
 	if out.Repositories, err = Repositories(ctx, q); err != nil {
 		return out, err
 	}
-	out.Notices, err = UnmatchedWebhooks(ctx, q)
+	if !scope.Limited {
+		out.Notices, err = UnmatchedWebhooks(ctx, q)
+		return out, err
+	}
+	modules, err := b.StatusesOf(ctx, q, scope.IDs("module"))
+	out.Repositories = slices.DeleteFunc(out.Repositories, func(r api.Repository) bool {
+		return !scope.Covers("repository", r.URL) && !slices.ContainsFunc(modules, func(m api.ModuleStatus) bool { return m.Repository == r.URL })
+	})
+	for i, r := range out.Repositories {
+		if !scope.Covers("repository", r.URL) {
+			out.Repositories[i].Message = "" // it can quote any path of the repository
+		}
+	}
 	return out, err
 }
 

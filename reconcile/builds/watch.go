@@ -143,8 +143,24 @@ WHERE id = $1 AND outcome = ''`, id, builder)
 	return err
 }
 
+// watchableBuilds returns those of ids that belong to a module which the caller may build or read the builds of.
+func watchableBuilds(ctx context.Context, c *extension.MethodContext, ids []string) (watchable []string, err error) {
+	scopes, err := c.Scopes(ctx, api.BuildWatch.Action, api.BuildRequest.Action)
+	read, request := scopes[api.BuildWatch.Action], scopes[api.BuildRequest.Action]
+	if err != nil || !read.Limited || !request.Limited {
+		return ids, err
+	}
+	err = c.Store.QueryRow(ctx, `SELECT ARRAY(SELECT id FROM mesh.builds WHERE id = ANY($1) AND module = ANY($2))`,
+		ids, append(read.IDs("module"), request.IDs("module")...)).Scan(&watchable)
+	return watchable, err
+}
+
 // watchBuilds long-polls until one of the builds reports progress or changes state.
-func (b *Builds) watchBuilds(ctx context.Context, c *extension.Context, in api.BuildWatchIn) (api.BuildWatchOut, error) {
+func (b *Builds) watchBuilds(ctx context.Context, c *extension.MethodContext, in api.BuildWatchIn) (api.BuildWatchOut, error) {
+	var err error
+	if in.IDs, err = watchableBuilds(ctx, c, in.IDs); err != nil {
+		return api.BuildWatchOut{}, err
+	}
 	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	changed, unsubscribe := b.progress.subscribe(in.IDs)

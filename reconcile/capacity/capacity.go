@@ -167,6 +167,7 @@ func (c *Capacity) apiMethods(ext *extension.Context) []extension.Method {
 			return c.admitAndCreateReservation(ctx, m.Context, m.Tx, in, &admission, m.Caller.Name)
 		}),
 		extension.Handle(api.ReservationList, extension.Options{
+			Filtered:  true,
 			Resources: extension.On("pool", func(in api.ReservationListIn) string { return in.Pool }), Validate: extension.Valid(validateListFilter),
 		}, listReservations),
 		extension.Handle(api.ReservationShow, ref, func(ctx context.Context, m *mc, in api.ReservationRef) (api.Reservation, error) {

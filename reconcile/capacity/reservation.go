@@ -114,8 +114,9 @@ func listReservations(ctx context.Context, c *extension.MethodContext, in api.Re
 	}
 	found, err := readReservations(ctx, c.Tx, `
 WHERE $1 IN ('', r.module) AND $2 IN ('', r.tenant) AND $3 IN ('', r.pool) AND $4 IN ('', r.state) AND (r.ended_at IS NULL OR $5)
-  AND ($6 = '' OR EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $6)) ORDER BY r.created_at, r.id LIMIT 10000`,
-		in.Module, in.Tenant, in.Pool, in.State, in.Ended || in.State == api.ReservationEnded, in.Node)
+  AND ($6 = '' OR EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $6))
+  AND ($7::text[] IS NULL OR r.module = ANY($7) OR r.pool = ANY($8)) ORDER BY r.created_at, r.id LIMIT 10000`,
+		in.Module, in.Tenant, in.Pool, in.State, in.Ended || in.State == api.ReservationEnded, in.Node, c.Scope.IDs("module"), c.Scope.IDs("pool"))
 	out := api.ReservationListOut{Reservations: make([]api.Reservation, len(found))}
 	for i, r := range found {
 		out.Reservations[i] = r.Reservation

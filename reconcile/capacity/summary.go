@@ -28,3 +28,14 @@ WHERE r.module <> '' AND r.ended_at IS NULL AND (r.state = 'bound' OR r.starts_a
 	}
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[ScheduledReplica])
 }
+
+// HasReplicas reports whether the scheduler maintains replicas of a module in a pool, for the given tenant.
+func HasReplicas(ctx context.Context, q extension.Queryer, module, pool, tenant string) (found bool, err error) {
+	err = q.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.reservations WHERE module = $1 AND module <> '' AND pool = $2 AND tenant = $3 AND replica AND ended_at IS NULL)`,
+		module, pool, tenant).Scan(&found)
+	if err != nil {
+		return false, fmt.Errorf("look up the replicas of module %s: %w", module, err)
+	}
+	return found, nil
+}

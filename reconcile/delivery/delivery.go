@@ -114,15 +114,11 @@ func (d *Delivery) apiMethods() []extension.Method {
 		}, func(ctx context.Context, c *mc, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
 			return d.listPushHistory(ctx, c.Tx, in)
 		}),
-		extension.Handle(api.NodeList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.NodeListOut, error) {
-			nodes, err := d.Nodes(ctx, c.Tx, nil, c.Clock.Now())
-			return api.NodeListOut{Nodes: nodes}, err
+		extension.Handle(api.NodeList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.NodeListOut, error) {
+			nodes, err := Observe(ctx, c.Tx, NodeFilter{Scope: c.Scope}, c.Clock.Now())
+			return api.NodeListOut{Nodes: APINodes(nodes)}, err
 		}),
-		extension.Handle(api.NodeShow, extension.Options{
-			LongPoll: true, Resources: extension.On("node", func(in api.NodeRef) string { return in.Node }),
-		}, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeShowOut, error) {
-			return d.readNodeDetails(ctx, c.Store, in.Node, c.Clock.Now())
-		}),
+		extension.Handle(api.NodeShow, extension.Options{LongPoll: true, Filtered: true}, d.readNodeDetails),
 	}
 }
 

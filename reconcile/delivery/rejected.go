@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -57,36 +56,67 @@ func WidenRejection(ctx context.Context, tx pgx.Tx, module, node string) error {
 	return nil
 }
 
+// rejection is a row of mesh.rejected_versions.
+type rejection struct{ Module, Node, Version, Content, Cause string }
+
+// readRejections returns the failed versions of the given modules, or of all if modules is nil, keyed by module.
+func readRejections(ctx context.Context, q inventory.Queryer, modules []string) (map[string][]rejection, error) {
+	rows, err := q.Query(ctx, `
+SELECT module, node, version, content, cause FROM mesh.rejected_versions WHERE $1::text[] IS NULL OR module = ANY($1) ORDER BY node`, modules)
+	if err != nil {
+		return nil, fmt.Errorf("look up failed releases: %w", err)
+	}
+	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[rejection])
+	byModule := map[string][]rejection{}
+	for _, r := range all {
+		byModule[r.Module] = append(byModule[r.Module], r)
+	}
+	return byModule, err
+}
+
 // FindRejection explains why going from last to next would repeat a failed release of the module, or returns nil.
 // Either a release was rejected, or the node's host rolled back a push.
 func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State, module string) (*api.Blocked, error) {
 	if !next.Has(module) {
 		return nil, nil
 	}
-	content := next.Content(module)
-	outcome, cause := last.Outcome(module)
-	rejected := outcome == api.NodeRolledBack
-	if last.Content(module) != content {
-		// Content includes secrets, so that correcting one counts as a change. It is known only for the release's nodes.
-		err := q.QueryRow(ctx, `
-SELECT node <> $2 OR content IN ('', $4), cause FROM mesh.rejected_versions
-WHERE module = $1 AND (version = $3 OR node = $2 AND content = $4)
-ORDER BY node = $2 DESC LIMIT 1`, module, next.Node, next.Version(module).Digest(), content).Scan(&rejected, &cause)
-		if errors.Is(err, pgx.ErrNoRows) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("look up failed releases of module %s: %w", module, err)
+	if content := next.Content(module); last.Content(module) != content {
+		rejections, err := readRejections(ctx, q, []string{module})
+		return matchRejection(rejections[module], next, content), err
+	}
+	if outcome, cause := last.Outcome(module); outcome == api.NodeRolledBack {
+		return failedBefore(module, cause), nil
+	}
+	return nil, nil
+}
+
+// matchRejection looks for the version in next among one module's failed versions. The module's content includes
+// secrets, so that correcting one counts as a change, but it is known only for the failed release's nodes.
+func matchRejection(rejections []rejection, next splice.State, content string) *api.Blocked {
+	if len(rejections) == 0 {
+		return nil
+	}
+	var elsewhere *api.Blocked
+	version := next.Version(rejections[0].Module).Digest()
+	for _, r := range rejections {
+		switch here := r.Node == next.Node; {
+		case here && (r.Content == content || r.Content == "" && r.Version == version):
+			return failedBefore(r.Module, r.Cause)
+		case here && r.Version == version:
+			return nil
+		case r.Version == version && elsewhere == nil:
+			elsewhere = failedBefore(r.Module, r.Cause)
 		}
 	}
-	if !rejected {
-		return nil, nil
-	}
+	return elsewhere
+}
+
+func failedBefore(module, cause string) *api.Blocked {
 	line, _, _ := strings.Cut(cause, "\n")
 	return &api.Blocked{
 		Module: module, Reason: RolledBack, Message: "this version failed before: " + line,
 		Remedy: "change its source or settings, or try it again: mesh deploy " + module + " --retry",
-	}, nil
+	}
 }
 
 // HoldBackRejected returns next without the changes that would repeat a failed release, and the reasons.
@@ -113,38 +143,51 @@ func HoldBackRejected(ctx context.Context, q inventory.Queryer, last Pushed, nex
 	return result, held, err
 }
 
-// readStatusesWithRejections is like readNodeStatuses, but also lists a module as blocked if its unpushed version failed.
-func readStatusesWithRejections(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
-	all, err := readNodeStatuses(ctx, q, names)
+// addRejections lists a module as blocked on each node where its unpushed version failed before.
+func addRejections(ctx context.Context, q inventory.Queryer, all []nodeStatus) error {
+	rejections, err := readRejections(ctx, q, nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	var failed []string
-	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT module FROM mesh.rejected_versions)`).Scan(&failed); err != nil {
-		return nil, fmt.Errorf("list the modules with failed releases: %w", err)
-	}
-	for i, f := range all {
-		if f.Hash == f.PushedHash || !slices.ContainsFunc(failed, func(module string) bool { return f.Composed[module] != "" }) {
-			continue
+	suspects := map[string]*nodeStatus{}
+	for i := range all {
+		for module := range all[i].Composed {
+			if all[i].Hash != all[i].PushedHash && rejections[module] != nil {
+				suspects[all[i].Name] = &all[i]
+			}
 		}
-		held, err := unpushedRejections(ctx, q, f.Name)
-		if err != nil {
-			return nil, err
-		}
-		all[i].Blocked = append(all[i].Blocked, held...)
 	}
-	return all, nil
+	if len(suspects) == 0 {
+		return nil
+	}
+	rows, err := q.Query(ctx, `
+SELECT s.node, s.document, coalesce(s.assignments, '[]'), coalesce((
+  SELECT body FROM mesh.declarations WHERE node = s.node ORDER BY epoch DESC, generation DESC LIMIT 1), '{}')
+FROM mesh.node_state s WHERE s.node = ANY($1)`, slices.Collect(maps.Keys(suspects)))
+	if err != nil {
+		return fmt.Errorf("read the unpushed versions of modules with failed releases: %w", err)
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var node string
+		var last, next splice.State
+		if err := rows.Scan(&node, &next.Declaration, &next.Assignments, &last.Declaration); err != nil {
+			return fmt.Errorf("decode the declarations of a node with a failed release: %w", err)
+		}
+		suspects[node].Blocked = append(suspects[node].Blocked, unpushedRejections(rejections, last, next)...)
+	}
+	return rows.Err()
 }
 
-func unpushedRejections(ctx context.Context, q inventory.Queryer, node string) ([]api.Blocked, error) {
-	last, err := ReadPushed(ctx, q, node)
-	if err != nil {
-		return nil, err
+func unpushedRejections(rejections map[string][]rejection, last, next splice.State) (held []api.Blocked) {
+	for _, module := range slices.Sorted(maps.Keys(next.Modules)) {
+		if rejections[module] == nil {
+			continue
+		}
+		content := next.Content(module)
+		if blocked := matchRejection(rejections[module], next, content); blocked != nil && last.Content(module) != content {
+			held = append(held, *blocked)
+		}
 	}
-	next, err := ReadComposed(ctx, q, node)
-	if err != nil {
-		return nil, err
-	}
-	_, held, err := HoldBackRejected(ctx, q, last, next)
-	return slices.DeleteFunc(held, func(b api.Blocked) bool { return last.Content(b.Module) == next.Content(b.Module) }), err
+	return held
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -73,6 +74,11 @@ func timeOrZero(t *time.Time) time.Time {
 
 // readNodeStatuses returns the status of the named nodes, or of all nodes if names is nil, sorted by name.
 func readNodeStatuses(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
+	return queryNodeStatuses(ctx, q, names, nil)
+}
+
+// queryNodeStatuses is like readNodeStatuses. Unless modules is nil, it omits the nodes that have none of them.
+func queryNodeStatuses(ctx context.Context, q inventory.Queryer, names, modules []string) ([]nodeStatus, error) {
 	rows, err := q.Query(ctx, `
 SELECT n.name, n.address, n.labels, n.capabilities, `+inventory.ClonesColumn()+` AS clones,
   NOT n.capabilities @> ARRAY[$2::text] AND EXISTS (SELECT FROM mesh.assignments a WHERE a.node = n.name AND a.module = ANY(ARRAY(
@@ -95,7 +101,9 @@ LEFT JOIN LATERAL (SELECT d.epoch, d.hash, d.body, d.body->'modules' AS modules 
   WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1) t ON true
 LEFT JOIN mesh.declarations ran ON ran.node = n.name AND ran.epoch = r.epoch AND ran.generation = r.applied AND r.applied_hash IN ('', ran.hash)
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name
-WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork)
+WHERE ($1::text[] IS NULL OR n.name = ANY($1)) AND ($4::text[] IS NULL OR n.name IN (SELECT node FROM mesh.assignments WHERE module = ANY($4))
+  OR ran.body->'modules' ?| $4 OR r.applied <> s.pushed AND (t.modules ?| $4 OR r.body->'inventory'->'releases' ?| $4))
+ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, modules)
 	if err != nil {
 		return nil, fmt.Errorf("read node statuses: %w", err)
 	}
@@ -130,19 +138,6 @@ func (r statusRow) reportWithoutStaleResults() schema.Report {
 	return report
 }
 
-// Nodes returns the status of the named nodes, or of all nodes if names is nil.
-func (d *Delivery) Nodes(ctx context.Context, q inventory.Queryer, names []string, now time.Time) ([]api.Node, error) {
-	all, err := readStatusesWithRejections(ctx, q, names)
-	if err != nil {
-		return nil, err
-	}
-	out := make([]api.Node, 0, len(all))
-	for _, f := range all {
-		out = append(out, f.toAPINode(now))
-	}
-	return out, nil
-}
-
 // Behind lists the nodes that have not applied their latest desired state, with the reasons for each.
 func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.BehindNode, error) {
 	all, err := readNodeStatuses(ctx, q, nil)
@@ -161,17 +156,20 @@ func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.Behin
 	return out, nil
 }
 
-func (d *Delivery) readNodeDetails(ctx context.Context, q inventory.Queryer, node string, now time.Time) (api.NodeShowOut, error) {
-	all, err := readStatusesWithRejections(ctx, q, []string{node})
+// readNodeDetails reports a node that the caller may not read as not found, so that the CLI goes on to look for a
+// module of that name.
+func (d *Delivery) readNodeDetails(ctx context.Context, c *extension.MethodContext, in api.NodeRef) (api.NodeShowOut, error) {
+	node := in.Node
+	all, err := Observe(ctx, c.Store, NodeFilter{Names: []string{node}, Scope: c.Scope}, c.Clock.Now())
 	if err != nil {
 		return api.NodeShowOut{}, err
 	}
 	if len(all) == 0 {
 		return api.NodeShowOut{}, api.NoNode(node)
 	}
-	out := api.NodeShowOut{Node: all[0].toAPINode(now), Resources: all[0].report.Resources, Agent: all[0].report.Agent}
+	out := api.NodeShowOut{Node: all[0].Node, Resources: all[0].Report.Resources, Agent: all[0].Report.Agent}
 	for i, reason := range out.Node.Reasons {
-		if reason.Code == Silent || reason.Code == NeverHeard {
+		if (reason.Code == Silent || reason.Code == NeverHeard) && c.Scope.Node(node) {
 			out.Node.Reasons[i].Message += d.describeHostBrokerConnection(ctx, node)
 		}
 	}

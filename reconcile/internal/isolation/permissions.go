@@ -40,6 +40,11 @@ func CheckPermission(name string) error {
 	return fmt.Errorf("unknown permission %q: use %s or %sPROVISION", name, strings.Join(permissions, ", "), Requires)
 }
 
+// GivesRoot reports whether a module with the permission can be assumed to get root on its node.
+func GivesRoot(permission string) bool {
+	return slices.Contains([]string{Services, HostPaths, HostNetwork, HostPorts, Devices, Capabilities, Privileged}, permission)
+}
+
 // Use is a place in a module that needs a permission.
 type Use struct{ Place, Permission string }
 

@@ -15,26 +15,57 @@ import (
 const (
 	defaultListLimit = 20
 	maxListLimit     = 1000
+	maxListOffset    = 10_000
 )
 
 func list(ctx context.Context, c *extension.MethodContext, in api.ReleaseListIn) (out api.ReleaseListOut, err error) {
-	limit := min(cmp.Or(max(in.Limit, 0), defaultListLimit), maxListLimit)
+	if in.Offset < 0 || in.Offset > maxListOffset {
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("offset %d must be between 0 and %d", in.Offset, maxListOffset)}
+	}
+	// Releases and pushes are merged, so both are read from their start. One more shows whether there is another page.
+	end := in.Offset + min(cmp.Or(max(in.Limit, 0), defaultListLimit), maxListLimit)
+	var all []api.Release
 	// A push that was sent is listed from its declarations, which have its outcome.
 	err = c.Tx.QueryRow(ctx, `
 SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
   WHERE ($1 IN ('', module) OR $1 = ANY(locks) AND status->>'state' <> 'succeeded') AND (finished_at IS NULL OR NOT $2)
-  ORDER BY id DESC LIMIT $3))`, in.Module, in.Active, limit).Scan(&out.Releases)
+    AND ($4::text[] IS NULL OR module = ANY($4))
+  ORDER BY id DESC LIMIT $3))`, in.Module, in.Active, end+1, c.Scope.IDs("module")).Scan(&all)
 	if err != nil {
 		return out, fmt.Errorf("list releases: %w", err)
 	}
-	if in.Module == "" || in.Active {
-		return out, nil
+	if in.Module != "" && !in.Active {
+		pushes, err := listPushes(ctx, c.Tx, in.Module, end+1)
+		if err != nil {
+			return out, err
+		}
+		hideOtherCauses(c.Scope, pushes)
+		all = append(all, pushes...)
+		slices.SortStableFunc(all, func(a, b api.Release) int { return b.Created.Compare(a.Created) })
 	}
-	pushes, err := listPushes(ctx, c.Tx, in.Module, limit)
-	out.Releases = append(out.Releases, pushes...)
-	slices.SortStableFunc(out.Releases, func(a, b api.Release) int { return b.Created.Compare(a.Created) })
-	out.Releases = out.Releases[:min(len(out.Releases), limit)]
-	return out, err
+	out.Releases, out.More = all[min(len(all), in.Offset):min(len(all), end)], len(all) > end
+	for i := range out.Releases {
+		limitRelease(c.Scope, &out.Releases[i])
+	}
+	return out, nil
+}
+
+// Newest returns the last release of each module that has one, without its steps.
+func Newest(ctx context.Context, q extension.Queryer, scope extension.Scope, modules []string) (map[string]*api.Release, error) {
+	// The steps of a failed release show which module its message is about.
+	rows, err := q.Query(ctx, `
+SELECT CASE WHEN $2 THEN last.status ELSE last.status - 'steps' END FROM unnest($1::text[]) name, LATERAL (
+  SELECT status FROM mesh.releases WHERE module = name ORDER BY id DESC LIMIT 1) last`, modules, scope.Limited)
+	if err != nil {
+		return nil, fmt.Errorf("read each module's last release: %w", err)
+	}
+	found, err := pgx.CollectRows(rows, pgx.RowTo[*api.Release])
+	newest := make(map[string]*api.Release, len(found))
+	for _, release := range found {
+		limitRelease(scope, release)
+		release.Steps, newest[release.Module] = []api.ReleaseStep{}, release
+	}
+	return newest, err
 }
 
 // listPushes returns the pushes that changed a module's manifest, one per node and newest first.

@@ -30,7 +30,7 @@ var errDryRun = errors.New("dry run")
 func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 	s.ext = ext
 	request := extension.Options{
-		LongPoll: true, Validate: extension.Valid(validateRequest),
+		LongPoll: true, Filtered: true, Validate: extension.Valid(validateRequest),
 		Resources: extension.On("module", func(in api.ReleaseIn) string { return in.Module }),
 	}
 	byID := extension.Options{LongPoll: true, Own: true} // the handler checks the permission on the release's module
@@ -40,7 +40,7 @@ func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 		extension.Handle(api.ReleaseWatch, byID, s.watch),
 		extension.Handle(api.ReleaseCancel, byID, s.cancelByOperator),
 		extension.Handle(api.ReleaseList, extension.Options{
-			Resources: extension.On("module", func(in api.ReleaseListIn) string { return in.Module }),
+			Filtered: true, Resources: extension.On("module", func(in api.ReleaseListIn) string { return in.Module }),
 		}, list),
 	}
 }
@@ -68,6 +68,7 @@ func (s *service) preview(ctx context.Context, c *extension.MethodContext, in ap
 	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) (err error) {
 		plan, err = d.describe(ctx, tx, d.blocked)
 		plan.Placed = d.placed
+		limitPlan(c.Scope, &plan)
 		return cmp.Or(err, errDryRun)
 	})
 	if errors.Is(err, errDryRun) {
@@ -85,7 +86,9 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		return status, err
 	}
 	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) error {
-		if err := blockedError(d.blocked); err != nil {
+		plan := api.ReleasePlan{Module: in.Module, Blocked: d.blocked}
+		limitPlan(c.Scope, &plan)
+		if err := blockedError(plan.Blocked); err != nil {
 			return err
 		}
 		if hash := d.hash(); in.Hash != "" && in.Hash != hash || authorized != "" && authorized != hash {
@@ -109,6 +112,7 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		}
 		err = s.insert(ctx, tx, d.release)
 		status = d.status()
+		limitRelease(c.Scope, &status)
 		return err
 	})
 	return status, err
@@ -196,18 +200,21 @@ func requireBuilt(ctx context.Context, q extension.Queryer, module string) error
 }
 
 func (s *service) cancelByOperator(ctx context.Context, c *extension.MethodContext, in api.ReleaseRef) (status api.Release, err error) {
-	if err := authorizeRelease(ctx, c, api.ReleaseCancel.Action, in.ID); err != nil {
+	scope, err := authorizeRelease(ctx, c, api.ReleaseCancel.Action, in.ID)
+	if err != nil {
 		return status, err
 	}
 	err = c.Transact(ctx, func(tx pgx.Tx) (err error) {
 		status, err = s.cancel(ctx, tx, in.ID, c.Caller.Name)
 		return err
 	})
+	limitRelease(scope, &status)
 	return status, err
 }
 
 func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.ReleaseWatchIn) (api.Release, error) {
-	if err := authorizeRelease(ctx, c, api.ReleaseWatch.Action, in.ID); err != nil {
+	scope, err := authorizeRelease(ctx, c, api.ReleaseWatch.Action, in.ID)
+	if err != nil {
 		return api.Release{}, err
 	}
 	waiting, cancel := c.Linger(ctx, watchTimeout)
@@ -218,6 +225,7 @@ func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.
 		s.mu.Unlock()
 		status, err := loadStatus(ctx, c.Store, in.ID)
 		if err != nil || status.Done() || status.Revision > in.After || waiting.Err() != nil {
+			limitRelease(scope, &status)
 			return status, err
 		}
 		select {

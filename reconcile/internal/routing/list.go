@@ -11,22 +11,43 @@ import (
 )
 
 func listRoutes(ctx context.Context, c *extension.MethodContext, _ api.None) (api.RouteListOut, error) {
-	out := api.RouteListOut{Routes: []api.Route{}, Ingresses: []api.Ingress{}}
+	out := api.RouteListOut{Ingresses: []api.Ingress{}}
 	s, err := readState(ctx, c.Tx)
 	if err != nil {
 		return out, err
 	}
-	for _, r := range s.routes {
-		out.Routes = append(out.Routes, api.Route{
-			Host: r.Host, Path: schema.Route(r.Route).Prefix(), Module: r.Module, Port: r.Port, Redirect: r.Redirect, Nodes: r.Nodes,
-			Certificate: s.certificateFor(r.Host).source,
-		})
-	}
+	out.Routes = extension.KeepModules(c.Scope, s.describeRoutes(), func(r api.Route) string { return r.Module })
 	for _, i := range s.ingresses {
-		out.Ingresses = append(out.Ingresses, api.Ingress{Node: i.node, Address: i.httpsAddress(), Current: s.isCurrent(i)})
+		if c.Scope.Node(i.node) {
+			out.Ingresses = append(out.Ingresses, api.Ingress{Node: i.node, Address: i.httpsAddress(), Current: s.isCurrent(i)})
+		}
 	}
 	out.SharedHosts, err = inventory.SharedHosts(ctx, c.Tx)
+	for i, shared := range out.SharedHosts {
+		out.SharedHosts[i].Modules = slices.DeleteFunc(shared.Modules, func(module string) bool { return !c.Scope.Module(module) })
+	}
+	out.SharedHosts = slices.DeleteFunc(out.SharedHosts, func(shared api.SharedHost) bool { return len(shared.Modules) == 0 })
 	return out, err
+}
+
+// Routes returns the deployed routes, sorted by host and path.
+func Routes(ctx context.Context, q extension.Queryer) ([]api.Route, error) {
+	s, err := readState(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return s.describeRoutes(), nil
+}
+
+func (s *meshState) describeRoutes() []api.Route {
+	routes := make([]api.Route, len(s.routes))
+	for i, r := range s.routes {
+		routes[i] = api.Route{
+			Host: r.Host, Path: schema.Route(r.Route).Prefix(), Module: r.Module, Port: r.Port, Redirect: r.Redirect, Nodes: r.Nodes,
+			Certificate: s.certificateFor(r.Host).source,
+		}
+	}
+	return routes
 }
 
 func listCertificates(ctx context.Context, c *extension.MethodContext, _ api.None) (api.CertificateListOut, error) {

@@ -51,7 +51,7 @@ func Extension(mesh string) extension.Extension {
 func apiMethods(mesh string) []extension.Method {
 	type mc = extension.MethodContext
 	return []extension.Method{
-		extension.Handle(api.RouteList, extension.Options{}, listRoutes),
+		extension.Handle(api.RouteList, extension.Options{Filtered: true}, listRoutes),
 		extension.Handle(api.RouteShare, extension.Options{}, func(ctx context.Context, c *mc, in api.SharedHost) (api.None, error) {
 			return api.None{}, inventory.ShareHost(ctx, c.Context, c.Tx, in)
 		}),

@@ -40,6 +40,13 @@ var (
 	module = reconciletest.SeededModule(reconciletest.SeededRolledBack)
 	reads  = []read{
 		readOf(api.SystemStatus, api.None{}, ""),
+		readOf(api.SystemAccess, api.AccessIn{Module: module}, ""),
+		readOf(api.ModuleOverview, api.ModuleOverviewIn{}, ""),
+		readOf(api.ModuleOverview, api.ModuleOverviewIn{Search: "release app-000"}, "/search"),
+		readOf(api.ModuleShow, api.ModuleRef{Module: module}, ""),
+		readOf(api.ModuleShow, api.ModuleRef{Module: schema.IngressModule}, "/ingress"),
+		readOf(api.NodeOverview, api.NodeOverviewIn{}, ""),
+		readOf(api.ResourceList, api.ResourceListIn{}, ""),
 		readOf(api.ModuleWhy, api.WhyIn{Module: module}, ""),
 		readOf(api.ModuleGraph, api.GraphIn{}, ""),
 		readOf(api.NodeShow, api.NodeRef{Node: reconciletest.SeededNode(2)}, ""),

@@ -7,14 +7,15 @@ import (
 	"github.com/mesh-control/mesh/catalogue/graph"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // dependencyGraph returns the dependency graph of all modules, or the subgraph around in.Module.
-func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer, in api.GraphIn) (api.GraphOut, error) {
+func (s *statusService) dependencyGraph(ctx context.Context, c *extension.MethodContext, in api.GraphIn) (api.GraphOut, error) {
 	out := api.GraphOut{Modules: []api.GraphModule{}, Edges: []api.GraphEdge{}}
-	parts, err := s.Builds.Parts(ctx, q)
+	parts, err := s.Builds.Parts(ctx, c.Store)
 	if err != nil {
 		return out, err
 	}
@@ -26,7 +27,8 @@ func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer
 		}
 		shown = relatedModules(deps, in)
 	}
-	statuses, err := s.Builds.Statuses(ctx, q)
+	shown = extension.KeepModules(c.Scope, append([]string{}, shown...), identity)
+	statuses, err := s.Builds.StatusesOf(ctx, c.Store, shown)
 	if err != nil {
 		return out, err
 	}
@@ -34,26 +36,23 @@ func (s *statusService) dependencyGraph(ctx context.Context, q inventory.Queryer
 	for _, status := range statuses {
 		byName[status.Module] = status
 	}
-	activeRegistry, err := inventory.RegistryInUse(ctx, q)
+	activeRegistry, err := inventory.RegistryInUse(ctx, c.Store)
 	if err != nil {
 		return out, err
 	}
 	for _, part := range parts {
-		if !slices.Contains(shown, part.Name) {
+		status, isShown := byName[part.Name]
+		if !isShown {
 			continue
 		}
-		module := api.GraphModule{Module: part.Name, State: byName[part.Name].State, Nodes: byName[part.Name].Nodes}
-		for _, provision := range part.Provides {
-			module.Provides = append(module.Provides, provision.Name)
-		}
-		out.Modules = append(out.Modules, module)
+		out.Modules = append(out.Modules, api.GraphModule{Module: part.Name, State: status.State, Provides: provisionNames(part), Nodes: status.Nodes})
 		for _, requirement := range part.Requires {
-			out.Edges = append(out.Edges, graphEdgeForRequirement(deps, part.Name, requirement, activeRegistry))
+			out.Edges = append(out.Edges, graphEdgeForRequirement(deps, part.Name, requirement, activeRegistry, c.Scope))
 		}
 	}
 	for _, cycle := range deps.Cycles() {
 		if slices.ContainsFunc(cycle, func(m string) bool { return slices.Contains(shown, m) }) {
-			out.Cycles = append(out.Cycles, cycle)
+			out.Cycles = append(out.Cycles, extension.KeepModules(c.Scope, slices.Clone(cycle), identity))
 		}
 	}
 	return out, nil
@@ -76,7 +75,19 @@ func relatedModules(deps *graph.Graph, in api.GraphIn) []string {
 	return slices.Compact(shown)
 }
 
-func graphEdgeForRequirement(deps *graph.Graph, module string, requirement schema.Requirement, activeRegistry *inventory.Registry) api.GraphEdge {
+func provisionNames(module graph.Module) (names []string) {
+	for _, provision := range module.Provides {
+		names = append(names, provision.Name)
+	}
+	return names
+}
+
+func identity(module string) string { return module }
+
+// graphEdgeForRequirement resolves a requirement. Providers outside the scope count, but are not named.
+func graphEdgeForRequirement(
+	deps *graph.Graph, module string, requirement schema.Requirement, activeRegistry *inventory.Registry, scope extension.Scope,
+) api.GraphEdge {
 	e := api.GraphEdge{Module: module, Provision: requirement.Name, Optional: requirement.Optional, Providers: deps.Providers(requirement.Name)}
 	if len(e.Providers) == 0 && activeRegistry != nil && requirement.Name == schema.ConfigArtifactStore {
 		e.Providers = []string{compose.FoundationModule}
@@ -89,6 +100,7 @@ func graphEdgeForRequirement(deps *graph.Graph, module string, requirement schem
 	default:
 		e.State = api.EdgeAmbiguous
 	}
+	e.Providers = extension.KeepModules(scope, slices.Clone(e.Providers), identity)
 	return e
 }
 

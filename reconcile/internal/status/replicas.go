@@ -3,14 +3,12 @@ package status
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -19,51 +17,73 @@ import (
 // replicaCounter holds the desired and reported state from which replicas are counted.
 type replicaCounter struct {
 	now       time.Time
-	nodes     []api.Node
-	reports   map[string]schema.Report               // by node
+	nodes     []delivery.ObservedNode
+	byName    map[string]*delivery.ObservedNode
+	nodesOf   map[string][]*delivery.ObservedNode    // by module
+	ready     map[string]map[string]bool             // by node and module
 	scheduled map[string][]capacity.ScheduledReplica // by module
 	stopped   []string
 }
 
-// countReplicas returns the replicas of each module that has or should have any.
-func countReplicas(ctx context.Context, c *extension.Context, status api.Status) ([]api.ModuleReplicas, error) {
-	counter := replicaCounter{now: c.Clock.Now(), nodes: status.Nodes, scheduled: map[string][]capacity.ScheduledReplica{}}
+func loadReplicaCounter(ctx context.Context, c *extension.Context, filter delivery.NodeFilter) (*replicaCounter, error) {
+	now := c.Clock.Now()
+	nodes, err := delivery.Observe(ctx, c.Store, filter, now)
+	if err != nil {
+		return nil, err
+	}
 	scheduled, err := capacity.ScheduledReplicas(ctx, c.Store)
 	if err != nil {
 		return nil, err
 	}
-	for _, replica := range scheduled {
-		counter.scheduled[replica.Module] = append(counter.scheduled[replica.Module], replica)
+	counter := newReplicaCounter(now, nodes, scheduled)
+	counter.stopped, err = inventory.Stopped(ctx, c.Store)
+	return counter, err
+}
+
+func newReplicaCounter(now time.Time, nodes []delivery.ObservedNode, scheduled []capacity.ScheduledReplica) *replicaCounter {
+	c := &replicaCounter{
+		now: now, nodes: nodes, byName: map[string]*delivery.ObservedNode{}, nodesOf: map[string][]*delivery.ObservedNode{},
+		ready: map[string]map[string]bool{}, scheduled: map[string][]capacity.ScheduledReplica{},
 	}
-	if counter.stopped, err = inventory.Stopped(ctx, c.Store); err != nil {
-		return nil, err
-	}
-	if counter.reports, err = readReports(ctx, c.Store); err != nil {
-		return nil, err
-	}
-	var all []api.ModuleReplicas
-	for _, module := range status.Modules {
-		if replicas := counter.count(module); len(replicas.Nodes) > 0 || replicas.Stopped {
-			all = append(all, replicas)
+	for i := range nodes {
+		node := &nodes[i]
+		c.byName[node.Name], c.ready[node.Name] = node, node.Report.ReadyModules()
+		for _, on := range node.Modules {
+			c.nodesOf[on.Module] = append(c.nodesOf[on.Module], node)
 		}
 	}
-	return all, nil
+	for _, replica := range scheduled {
+		c.scheduled[replica.Module] = append(c.scheduled[replica.Module], replica)
+	}
+	return c
 }
 
-func readReports(ctx context.Context, q extension.Queryer) (map[string]schema.Report, error) {
-	rows, err := q.Query(ctx, `SELECT body FROM mesh.reports`)
-	if err != nil {
-		return nil, fmt.Errorf("read node reports: %w", err)
-	}
-	reports, err := pgx.CollectRows(rows, pgx.RowTo[schema.Report])
-	byNode := map[string]schema.Report{}
-	for _, report := range reports {
-		byNode[report.Node] = report
-	}
-	return byNode, err
+func isAssigned(module api.ModuleStatus, node string) bool {
+	_, found := slices.BinarySearch(module.Nodes, node)
+	return found
 }
 
-func (c replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
+func isUnreachable(node api.Node, now time.Time) bool {
+	return now.Sub(node.LastReport) > api.UnreachableAfter
+}
+
+func isWorkload(resource schema.ResourceStatus) bool {
+	return resource.Type == schema.TypeContainer || resource.Type == schema.TypeService
+}
+
+// replicaNodes returns the nodes that have a module or are assigned it, sorted by name.
+func (c *replicaCounter) replicaNodes(module api.ModuleStatus) []*delivery.ObservedNode {
+	nodes := slices.Clone(c.nodesOf[module.Module])
+	for _, name := range module.Nodes {
+		if node := c.byName[name]; node != nil && node.On(module.Module) == nil {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.SortFunc(nodes, func(a, b *delivery.ObservedNode) int { return cmp.Compare(a.Name, b.Name) })
+	return nodes
+}
+
+func (c *replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 	out := api.ModuleReplicas{
 		Module: module.Module, Wanted: len(module.Nodes), Stopped: slices.Contains(c.stopped, module.Module), Nodes: []api.Replica{},
 	}
@@ -76,15 +96,10 @@ func (c replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 			unplaced = append(unplaced, api.Replica{State: api.ReplicaUnplaced, Message: scheduled.Reason})
 		}
 	}
-	for _, node := range c.nodes {
-		on := node.On(module.Module)
-		assigned := slices.Contains(module.Nodes, node.Name)
-		if on == nil && !assigned {
-			continue
-		}
-		replica := c.observe(node, *cmp.Or(on, &api.NodeModule{Module: module.Module}), out.Stopped)
+	for _, node := range c.replicaNodes(module) {
+		replica := c.observe(node, *cmp.Or(node.On(module.Module), &api.NodeModule{Module: module.Module}), out.Stopped)
 		replica.Message = cmp.Or(reasons[node.Name], replica.Message)
-		if !assigned {
+		if !isAssigned(module, node.Name) {
 			replica.Message = "no longer assigned to this node"
 		}
 		if replica.State == api.ReplicaReady {
@@ -101,23 +116,22 @@ func (c replicaCounter) count(module api.ModuleStatus) api.ModuleReplicas {
 }
 
 // observe derives a replica's state from its node's last report.
-func (c replicaCounter) observe(node api.Node, on api.NodeModule, stopped bool) api.Replica {
+func (c *replicaCounter) observe(node *delivery.ObservedNode, on api.NodeModule, stopped bool) api.Replica {
 	replica := api.Replica{Node: node.Name, Manifest: on.Running, Message: cmp.Or(on.Cause, api.Messages(on.Blocked))}
-	report := c.reports[node.Name]
 	var hasResources, hasWorkloads bool
-	for _, resource := range report.Resources {
+	for _, resource := range node.Report.Resources {
 		if schema.ModuleOf(resource.ID) == on.Module {
 			replica.Restarts += resource.Restarts
 			hasResources = true
-			hasWorkloads = hasWorkloads || resource.Type == schema.TypeContainer || resource.Type == schema.TypeService
+			hasWorkloads = hasWorkloads || isWorkload(resource)
 		}
 	}
 	switch {
-	case c.now.Sub(node.LastReport) > api.UnreachableAfter:
+	case isUnreachable(node.Node, c.now):
 		replica.State = api.ReplicaUnreachable
 	case stopped && !hasWorkloads:
 		replica.State = api.ReplicaStopped
-	case report.ModuleReady(on.Module), !hasResources && on.Running != "" && on.Outcome == "":
+	case c.ready[node.Name][on.Module], !hasResources && on.Running != "" && on.Outcome == "":
 		replica.State = api.ReplicaReady
 	case on.State == api.NodeModuleFailing, api.ApplyFailed(on.Outcome):
 		replica.State = api.ReplicaFailing

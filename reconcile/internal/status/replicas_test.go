@@ -7,24 +7,24 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
 
 func TestReplicasAreCountedFromReports(t *testing.T) {
 	t.Parallel()
 	module := api.ModuleStatus{Module: "web"}
-	counter := replicaCounter{
-		now: time.Now(), reports: map[string]schema.Report{},
-		scheduled: map[string][]capacity.ScheduledReplica{"web": {{Module: "web", Reason: "no node fits"}}},
-	}
+	now := time.Now()
+	var nodes []delivery.ObservedNode
 	// Each node is named after the state that it should have.
 	add := func(name, phase string, age time.Duration, on api.NodeModule) {
 		on.Module = "web"
 		module.Nodes = append(module.Nodes, name)
-		counter.nodes = append(counter.nodes, api.Node{Name: name, LastReport: counter.now.Add(-age), Modules: []api.NodeModule{on}})
+		node := delivery.ObservedNode{Node: api.Node{Name: name, LastReport: now.Add(-age), Modules: []api.NodeModule{on}}}
 		if phase != "" {
-			counter.reports[name] = schema.Report{Resources: []schema.ResourceStatus{{ID: "web/run", Type: schema.TypeContainer, Phase: phase}}}
+			node.Report.Resources = []schema.ResourceStatus{{ID: "web/run", Type: schema.TypeContainer, Phase: phase}}
 		}
+		nodes = append(nodes, node)
 	}
 	add(api.ReplicaReady, "running", 0, api.NodeModule{Running: "a", Told: "b", Outcome: api.NodeRolledBack})
 	add(api.ReplicaUnreachable, "running", time.Minute, api.NodeModule{Running: "a", Told: "a"})
@@ -32,7 +32,8 @@ func TestReplicasAreCountedFromReports(t *testing.T) {
 	add(api.ReplicaStarting, "starting", 0, api.NodeModule{Told: "a", Outcome: api.NodePushed})
 	add(api.ReplicaPending, "", 0, api.NodeModule{Declared: "a"})
 
-	got := counter.count(module)
+	slices.Sort(module.Nodes)
+	got := newReplicaCounter(now, nodes, []capacity.ScheduledReplica{{Module: "web", Reason: "no node fits"}}).count(module)
 	var states []string
 	for _, replica := range got.Nodes {
 		states = append(states, replica.State)

@@ -1,9 +1,12 @@
-// Package status serves the read-only methods that combine data from several extensions: status, behind, why,
-// trace and graph. It owns no tables.
+// Package status serves the read-only methods that combine data from several extensions: status, the
+// overviews, behind, why, trace and graph. It owns no tables.
 package status
 
 import (
 	"context"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -30,91 +33,107 @@ type statusService struct{ Config }
 // which must not change because plugins may depend on it.
 func Extension(config Config) extension.Extension {
 	s := &statusService{config}
-	type mc = extension.MethodContext
 	return extension.Extension{
 		Name:     "glance",
 		Requires: []string{"builds", "delivery"},
 		Catalog:  extension.Catalog{Actions: []string{api.SystemStatus.Action, api.ModuleBehind.Action}},
-		API: func(*extension.Context) []extension.Method {
-			return []extension.Method{
-				// The LongPoll option runs the handler outside a transaction, so that none stays open while
-				// it queries the broker.
-				extension.Handle(api.SystemStatus, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.Status, error) {
-					return s.meshStatus(ctx, c.Context)
-				}),
-				// The next three methods are long polls, because they wait for the nodes' declarations to
-				// reflect recent changes.
-				extension.Handle(api.ModuleBehind, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.BehindOut, error) {
-					return s.listOutOfDateModulesAndNodes(ctx, c.Context)
-				}),
-				extension.Handle(api.ModuleWhy, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, in api.WhyIn) (api.WhyOut, error) {
-					return s.explainModule(ctx, c.Context, in)
-				}),
-				extension.Handle(api.ModuleTrace, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, in api.TraceIn) (api.TraceOut, error) {
-					return s.traceDeployment(ctx, c.Context, in)
-				}),
-				extension.Handle(api.ModuleGraph, extension.Options{}, func(ctx context.Context, c *mc, in api.GraphIn) (api.GraphOut, error) {
-					return s.dependencyGraph(ctx, c.Tx, in)
-				}),
-			}
-		},
+		API:      s.apiMethods,
 	}
 }
 
-func (s *statusService) meshStatus(ctx context.Context, c *extension.Context) (api.Status, error) {
-	status := api.Status{Mesh: s.Mesh, Version: s.Version}
-	var err error
+func (s *statusService) apiMethods(*extension.Context) []extension.Method {
+	// LongPoll runs a handler outside a transaction. Most of these need that to query the broker, to run queries in
+	// parallel, or to wait for the nodes' declarations to reflect recent changes.
+	filtered := extension.Options{LongPoll: true, Filtered: true}
+	return []extension.Method{
+		extension.Handle(api.SystemStatus, filtered, s.meshStatus),
+		extension.Handle(api.SystemAccess, extension.Options{LongPoll: true, Own: true}, describeAccess),
+		extension.Handle(api.ModuleBehind, filtered, s.listOutOfDateModulesAndNodes),
+		extension.Handle(api.ModuleTrace, filtered, s.traceDeployment),
+		extension.Handle(api.ModuleShow, onModule(func(in api.ModuleRef) string { return in.Module }), s.showModule),
+		extension.Handle(api.ModuleWhy, onModule(func(in api.WhyIn) string { return in.Module }), s.explainModule),
+		extension.Handle(api.ModuleGraph, onModule(func(in api.GraphIn) string { return in.Module }), s.dependencyGraph),
+		extension.Handle(api.ModuleOverview, extension.Options{
+			LongPoll: true, Filtered: true, Validate: extension.Valid(validateModuleOverview),
+		}, s.moduleOverview),
+		extension.Handle(api.NodeOverview, extension.Options{
+			Filtered: true, Validate: extension.Valid(func(in api.NodeOverviewIn) error { return validateListing(in.Page, in.Search) }),
+		}, nodeOverview),
+		extension.Handle(api.ResourceList, extension.Options{
+			Filtered: true, Resources: extension.On("module", func(in api.ResourceListIn) string { return in.Module }),
+		}, s.listResources),
+	}
+}
+
+func onModule[In any](module func(In) string) extension.Options {
+	return extension.Options{LongPoll: true, Filtered: true, Resources: extension.On("module", module)}
+}
+
+func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.Status, error) {
+	status := api.Status{Mesh: s.Mesh, Version: s.Version, Builders: []api.Builder{}}
+	var counter *replicaCounter
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() (err error) {
+		counter, err = loadReplicaCounter(ctx, c.Context, delivery.NodeFilter{Scope: c.Scope})
+		return err
+	})
+	group.Go(func() error { return s.addSources(ctx, c, &status) })
+	if !c.Scope.Limited {
+		group.Go(func() (err error) {
+			status.Builders, err = s.Builds.Builders(ctx, c.Store)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return api.Status{}, err
+	}
+	status.Nodes = delivery.APINodes(counter.nodes)
+	for _, module := range status.Modules {
+		if replicas := counter.count(module); len(replicas.Nodes) > 0 || replicas.Stopped {
+			status.Replicas = append(status.Replicas, replicas)
+		}
+	}
+	return status, nil
+}
+
+// addSources fills in the parts of the status that describe repositories, modules and builds.
+func (s *statusService) addSources(ctx context.Context, c *extension.MethodContext, status *api.Status) (err error) {
 	if status.Catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
-		return status, err
+		return err
 	}
-	if status.Repositories, err = builds.Repositories(ctx, c.Store); err != nil {
-		return status, err
+	repositories, err := s.Builds.ListRepositories(ctx, c.Store, c.Scope)
+	if err != nil {
+		return err
 	}
-	if status.Notices, err = builds.UnmatchedWebhooks(ctx, c.Store); err != nil {
-		return status, err
+	status.Repositories, status.Notices = repositories.Repositories, repositories.Notices
+	if status.Modules, err = s.Builds.StatusesOf(ctx, c.Store, c.Scope.IDs("module")); err != nil {
+		return err
 	}
-	if status.Modules, err = s.Builds.Statuses(ctx, c.Store); err != nil {
-		return status, err
-	}
-	if status.Nodes, err = s.Delivery.Nodes(ctx, c.Store, nil, c.Clock.Now()); err != nil {
-		return status, err
-	}
-	if status.Replicas, err = countReplicas(ctx, c, status); err != nil {
-		return status, err
-	}
-	if status.Builders, err = s.Builds.Builders(ctx, c.Store); err != nil {
-		return status, err
-	}
-	if status.State, err = state.Watched(ctx, c); err != nil {
-		return status, err
+	if !c.Scope.Limited {
+		if status.State, err = state.Watched(ctx, c.Context); err != nil {
+			return err
+		}
 	}
 	status.Queue, err = s.Builds.Queue(ctx, c.Store)
-	return status, err
+	return err
 }
 
-func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
+func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *extension.MethodContext, _ api.None) (api.BehindOut, error) {
 	out := api.BehindOut{Modules: []api.ModuleStatus{}}
-	if err := s.Delivery.Await(ctx, c, nil); err != nil {
+	if err := s.Delivery.Await(ctx, c.Context, nil); err != nil {
 		return out, err
 	}
-	var err error
-	if out.Catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
+	var status api.Status
+	if err := s.addSources(ctx, c, &status); err != nil {
 		return out, err
 	}
-	repositories, err := builds.Repositories(ctx, c.Store)
-	if err != nil {
-		return out, err
-	}
-	for _, repository := range repositories {
+	out.Catalogue, out.State = status.Catalogue, status.State
+	for _, repository := range status.Repositories {
 		if repository.State != catalogue.StateOK {
 			out.Unread = append(out.Unread, repository)
 		}
 	}
-	modules, err := s.Builds.Statuses(ctx, c.Store)
-	if err != nil {
-		return out, err
-	}
-	for _, module := range modules {
+	for _, module := range status.Modules {
 		if len(module.Reasons) > 0 {
 			out.Modules = append(out.Modules, module)
 		}
@@ -122,9 +141,7 @@ func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *ext
 			out.Broken = append(out.Broken, module)
 		}
 	}
-	if out.State, err = state.Watched(ctx, c); err != nil {
-		return out, err
-	}
-	out.Nodes, err = s.Delivery.Behind(ctx, c.Store)
+	nodes, err := s.Delivery.Behind(ctx, c.Store)
+	out.Nodes = slices.DeleteFunc(nodes, func(n api.BehindNode) bool { return !c.Scope.Node(n.Node) })
 	return out, err
 }

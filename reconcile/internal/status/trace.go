@@ -11,7 +11,6 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -23,9 +22,9 @@ var hexPrefixPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 // traceDeployment implements `mesh trace`, which links a commit to its builds and to the nodes that run them.
 // in.Subject is a node, module, commit, digest or build ID. Node and module names take precedence over hex
 // prefixes.
-func (s *statusService) traceDeployment(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
+func (s *statusService) traceDeployment(ctx context.Context, c *extension.MethodContext, in api.TraceIn) (api.TraceOut, error) {
 	out := api.TraceOut{Subject: in.Subject, Chains: []api.TraceChain{}}
-	if err := s.Delivery.Await(ctx, c, nil); err != nil {
+	if err := s.Delivery.Await(ctx, c.Context, nil); err != nil {
 		return out, err
 	}
 	t := &deploymentTracer{api: s, c: c}
@@ -61,16 +60,17 @@ func (s *statusService) traceDeployment(ctx context.Context, c *extension.Contex
 // deploymentTracer holds the module and node statuses that one `mesh trace` call reads.
 type deploymentTracer struct {
 	api     *statusService
-	c       *extension.Context
+	c       *extension.MethodContext
 	modules []api.ModuleStatus
 	nodes   []api.Node
 }
 
 func (t *deploymentTracer) loadModuleAndNodeStatuses(ctx context.Context) (err error) {
-	if t.modules, err = t.api.Builds.Statuses(ctx, t.c.Store); err != nil {
+	if t.modules, err = t.api.Builds.StatusesOf(ctx, t.c.Store, t.c.Scope.IDs("module")); err != nil {
 		return err
 	}
-	t.nodes, err = t.api.Delivery.Nodes(ctx, t.c.Store, nil, t.c.Clock.Now())
+	nodes, err := delivery.Observe(ctx, t.c.Store, delivery.NodeFilter{Scope: t.c.Scope}, t.c.Clock.Now())
+	t.nodes = delivery.APINodes(nodes)
 	return err
 }
 
@@ -130,7 +130,7 @@ func (t *deploymentTracer) addTracesForAbbreviatedID(ctx context.Context, out *a
 	type key struct{ module, commit string }
 	groups := map[key][]api.Build{}
 	for _, build := range matches {
-		if build.Module == "" {
+		if build.Module == "" || !t.c.Scope.Module(build.Module) {
 			continue
 		}
 		groups[key{build.Module, build.Commit}] = append(groups[key{build.Module, build.Commit}], build)
@@ -182,11 +182,11 @@ func buildFieldMatchingPrefix(build api.Build, prefix string) string {
 // source or build. The prefix may still name the latest commit of a watched repository. If so, out gets a
 // note that the commit changed no module. If not, the result is a not-found error.
 func (t *deploymentTracer) explainCommitWithoutModuleChanges(ctx context.Context, out *api.TraceOut, prefix string) error {
-	repositories, err := builds.Repositories(ctx, t.c.Store)
+	repositories, err := t.api.Builds.ListRepositories(ctx, t.c.Store, t.c.Scope)
 	if err != nil {
 		return err
 	}
-	for _, repository := range repositories {
+	for _, repository := range repositories.Repositories {
 		if strings.HasPrefix(repository.Commit, prefix) {
 			out.Kind = "commit"
 			out.Chains = append(out.Chains, api.TraceChain{

@@ -17,8 +17,8 @@ import (
 )
 
 // explainModule returns a module's status at each stage from commit to node, and the suggested next command.
-func (s *statusService) explainModule(ctx context.Context, c *extension.Context, in api.WhyIn) (api.WhyOut, error) {
-	if err := s.Delivery.Await(ctx, c, nil); err != nil {
+func (s *statusService) explainModule(ctx context.Context, c *extension.MethodContext, in api.WhyIn) (api.WhyOut, error) {
+	if err := s.Delivery.Await(ctx, c.Context, nil); err != nil {
 		return api.WhyOut{}, err
 	}
 	details, err := s.loadModuleDetails(ctx, c, in)
@@ -39,17 +39,16 @@ type moduleDetails struct {
 	unplacedReason   string          // why the scheduler has not placed the module, if it is waiting
 }
 
-func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Context, in api.WhyIn) (moduleDetails, error) {
+func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.MethodContext, in api.WhyIn) (moduleDetails, error) {
 	var d moduleDetails
-	modules, err := s.Builds.Statuses(ctx, c.Store)
+	modules, err := s.Builds.StatusesOf(ctx, c.Store, []string{in.Module})
 	if err != nil {
 		return d, err
 	}
-	at := slices.IndexFunc(modules, func(m api.ModuleStatus) bool { return m.Module == in.Module })
-	if at < 0 {
+	if len(modules) == 0 {
 		return d, unknownModuleError(in.Module)
 	}
-	d.module = modules[at]
+	d.module = modules[0]
 	if d.catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
 		return d, err
 	}
@@ -66,13 +65,17 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Cont
 	if d.last != nil && d.last.Ended.IsZero() {
 		d.builderConnected = s.Builds.Consumers(ctx) > 0
 	}
-	nodes, err := s.Delivery.Nodes(ctx, c.Store, nil, c.Clock.Now())
+	filter := delivery.NodeFilter{Names: listOf(in.Node), Scope: c.Scope}
+	if in.Node == "" {
+		filter.Modules = []string{in.Module}
+	}
+	nodes, err := delivery.Observe(ctx, c.Store, filter, c.Clock.Now())
 	if err != nil {
 		return d, err
 	}
 	for _, node := range nodes {
-		if node.Name == in.Node || in.Node == "" && node.On(in.Module) != nil {
-			d.nodes = append(d.nodes, node)
+		if in.Node != "" || node.On(in.Module) != nil {
+			d.nodes = append(d.nodes, node.Node)
 		}
 	}
 	if in.Node == "" {

@@ -1,0 +1,56 @@
+package builds
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// Commits returns the descriptions that the catalogue has of the given commits, keyed by hash.
+func Commits(ctx context.Context, q inventory.Queryer, hashes []string) (map[string]api.Commit, error) {
+	commits := map[string]api.Commit{}
+	if ready, err := hasTable(ctx, q, "catalogue.commits"); err != nil || !ready {
+		return commits, err
+	}
+	rows, err := q.Query(ctx, `SELECT hash, subject, author, committed_at FROM catalogue.commits WHERE hash = ANY($1)`, hashes)
+	if err == nil {
+		var c api.Commit
+		_, err = pgx.ForEachRow(rows, []any{&c.Hash, &c.Subject, &c.Author, &c.At}, func() error {
+			commits[c.Hash] = c
+			return nil
+		})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read commit descriptions: %w", err)
+	}
+	return commits, nil
+}
+
+// Newest returns the most recently requested build of each module that has one, without its phases.
+func Newest(ctx context.Context, q inventory.Queryer, modules []string) (map[string]*api.Build, error) {
+	found, err := queryBuilds(ctx, q, `
+WHERE id = ANY(ARRAY(SELECT (SELECT id FROM mesh.builds WHERE module = name ORDER BY requested_at DESC LIMIT 1) FROM unnest($1::text[]) name))`, modules)
+	newest := make(map[string]*api.Build, len(found))
+	for i := range found {
+		found[i].Phases = nil
+		newest[found[i].Module] = &found[i]
+	}
+	return newest, err
+}
+
+// recentBuilds is how many builds [RecentManifests] considers.
+const recentBuilds = 200
+
+// RecentManifests returns the digests of the manifests that a module's latest builds produced.
+func RecentManifests(ctx context.Context, q inventory.Queryer, module string) (digests []string, err error) {
+	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT digest FROM mesh.builds WHERE module = $1 AND digest <> '' ORDER BY requested_at DESC LIMIT $2)`,
+		module, recentBuilds).Scan(&digests)
+	if err != nil {
+		return nil, fmt.Errorf("list the manifests of module %s: %w", module, err)
+	}
+	return digests, nil
+}

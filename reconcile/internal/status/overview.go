@@ -1,0 +1,188 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/routing"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// snapshot holds the state of some modules, from their commits to their nodes. The maps are keyed by module, unless
+// noted otherwise.
+type snapshot struct {
+	modules   []api.ModuleStatus
+	replicas  *replicaCounter
+	builds    map[string]*api.Build
+	releases  map[string]*api.Release
+	routes    map[string][]api.Route
+	manifests map[string]schema.Manifest // by digest
+	commits   map[string]api.Commit      // by hash
+}
+
+// loadSnapshot reads the named modules, or all if names is nil. It also describes the versions in extraManifests.
+func (s *statusService) loadSnapshot(ctx context.Context, c *extension.MethodContext, names []string, extraManifests ...string) (*snapshot, error) {
+	snap := &snapshot{}
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.Go(func() (err error) {
+		snap.replicas, err = loadReplicaCounter(groupCtx, c.Context, delivery.NodeFilter{Modules: names, Scope: c.Scope})
+		return err
+	})
+	group.Go(func() error { return s.loadModuleHistory(groupCtx, c, names, snap) })
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return snap, snap.loadVersions(ctx, c.Store, extraManifests)
+}
+
+func (s *statusService) loadModuleHistory(ctx context.Context, c *extension.MethodContext, names []string, snap *snapshot) (err error) {
+	q := c.Store
+	if snap.modules, err = s.Builds.StatusesOf(ctx, q, names); err != nil {
+		return err
+	}
+	known := make([]string, len(snap.modules))
+	for i, module := range snap.modules {
+		known[i] = module.Module
+	}
+	if snap.builds, err = builds.Newest(ctx, q, known); err != nil {
+		return err
+	}
+	if snap.releases, err = releases.Newest(ctx, q, c.Scope, known); err != nil {
+		return err
+	}
+	routes, err := routing.Routes(ctx, q)
+	snap.routes = map[string][]api.Route{}
+	for _, route := range routes {
+		snap.routes[route.Module] = append(snap.routes[route.Module], route)
+	}
+	return err
+}
+
+// loadVersions reads the newest and running manifests, and the descriptions of the commits.
+func (snap *snapshot) loadVersions(ctx context.Context, q extension.Queryer, digests []string) (err error) {
+	var hashes []string
+	for _, module := range snap.modules {
+		hashes, digests = append(hashes, module.Commit), append(digests, module.Digest)
+		for _, node := range snap.replicas.nodesOf[module.Module] {
+			digests = append(digests, node.On(module.Module).Running)
+		}
+	}
+	if snap.manifests, err = inventory.Documents(ctx, q, distinctNonEmpty(digests)); err != nil {
+		return err
+	}
+	for digest := range snap.manifests {
+		hashes = append(hashes, snap.manifests[digest].Source.Commit)
+	}
+	snap.commits, err = builds.Commits(ctx, q, distinctNonEmpty(hashes))
+	return err
+}
+
+func distinctNonEmpty(values []string) []string {
+	set := map[string]bool{}
+	for _, value := range values {
+		set[value] = true
+	}
+	delete(set, "")
+	return slices.Sorted(maps.Keys(set))
+}
+
+func (snap *snapshot) commit(hash string) api.Commit {
+	commit := snap.commits[hash]
+	commit.Hash = hash
+	return commit
+}
+
+func (snap *snapshot) summarize(module api.ModuleStatus) api.ModuleSummary {
+	name := module.Module
+	summary := api.ModuleSummary{
+		Module: name, Environment: module.Environment, Repository: module.Repository, Path: module.Path,
+		Build: snap.builds[name], Built: module.Digest != "" && len(module.Reasons) == 0, Manifest: module.Digest,
+		Release: snap.releases[name], Replicas: snap.replicas.count(module), Routes: snap.routes[name],
+	}
+	if hash := cmp.Or(module.Commit, module.BuiltFrom); hash != "" {
+		summary.Commit = new(snap.commit(hash))
+	}
+	if digest := commonManifest(summary.Replicas.Nodes); digest != "" {
+		summary.Deployed = &api.Version{Manifest: digest, Commit: snap.commit(snap.manifests[digest].Source.Commit)}
+	}
+	assess(&summary, module, snap.replicas.nodesOf[name])
+	return summary
+}
+
+// commonManifest returns the manifest that most replicas run, or "".
+func commonManifest(replicas []api.Replica) (common string) {
+	counts := map[string]int{}
+	for _, replica := range replicas {
+		if replica.Manifest == "" {
+			continue
+		}
+		if counts[replica.Manifest]++; counts[replica.Manifest] > counts[common] {
+			common = replica.Manifest
+		}
+	}
+	return common
+}
+
+var healthOrder = []string{api.HealthProblem, api.HealthProgressing, api.HealthBehind, api.HealthLive, api.HealthIdle}
+
+func validateModuleOverview(in api.ModuleOverviewIn) error {
+	if in.Health != "" && !slices.Contains(healthOrder, in.Health) {
+		return fmt.Errorf("unknown health %q: use one of %s", in.Health, strings.Join(healthOrder, ", "))
+	}
+	return validateListing(in.Page, in.Search)
+}
+
+func (s *statusService) moduleOverview(ctx context.Context, c *extension.MethodContext, in api.ModuleOverviewIn) (api.ModuleOverviewOut, error) {
+	out := api.ModuleOverviewOut{Totals: map[string]int{}}
+	snap, err := s.loadSnapshot(ctx, c, c.Scope.IDs("module"))
+	if err != nil {
+		return out, err
+	}
+	search := newSearch(in.Search)
+	var matches []*api.ModuleSummary
+	for _, module := range snap.modules {
+		out.Environments = append(out.Environments, module.Environment)
+		summary := snap.summarize(module)
+		if in.Environment != "" && in.Environment != module.Environment || !search.matches(func() []string { return moduleSearchText(summary) }) {
+			continue
+		}
+		if out.Totals[summary.Health]++; in.Health == "" || in.Health == summary.Health {
+			matches = append(matches, &summary)
+		}
+	}
+	slices.SortStableFunc(matches, func(a, b *api.ModuleSummary) int {
+		return slices.Index(healthOrder, a.Health) - slices.Index(healthOrder, b.Health)
+	})
+	out.Environments, out.Total, out.Modules = distinctNonEmpty(out.Environments), len(matches), pageOf(matches, in.Page)
+	out.Catalogue, err = builds.Catalogue(ctx, c.Store)
+	return out, err
+}
+
+func moduleSearchText(m api.ModuleSummary) []string {
+	text := []string{m.Module, m.Repository, m.Environment}
+	if m.Commit != nil {
+		text = append(text, m.Commit.Hash, m.Commit.Subject, m.Commit.Author)
+	}
+	if m.Deployed != nil {
+		text = append(text, m.Deployed.Commit.Hash, m.Deployed.Commit.Subject)
+	}
+	for _, route := range m.Routes {
+		text = append(text, route.Host+route.Path)
+	}
+	for _, replica := range m.Replicas.Nodes {
+		text = append(text, replica.Node)
+	}
+	return text
+}
