@@ -120,7 +120,14 @@ func (f *environmentFixture) deployPreview() {
 		f.t.Errorf("build with a host mount = %+v, want a refusal", r)
 	}
 	f.commitShop("preview/a", "three", `"mounts": [{"volume": "data", "target": "/data"}]`)
+	f.run("node", "cordon", "n2").wantExit(exitDone)
 	f.run("repo", "auto", f.url, "deploy", "--env", "previews").wantExit(exitDone).wantStdout("each branch to its own preview")
+	f.await("the preview waits for a node", func() bool {
+		var waiting bool
+		err := f.Pool.QueryRow(f.t.Context(), `SELECT error LIKE 'no node fits%' FROM mesh.automatic_attempts WHERE action = 'deploy'`).Scan(&waiting)
+		return err == nil && waiting
+	})
+	f.run("node", "uncordon", "n2", "-y").wantExit(exitDone)
 	f.awaitVersion("shop-preview-a", "three")
 	f.run("exec", "shop-preview-a/app", "--", "/app", "append", "/data/rows", "kept", "/word", "0").wantExit(exitDone)
 	if got := f.containers(); !strings.Contains(got["shop-preview-a"], "[mesh.n2.preview.") ||

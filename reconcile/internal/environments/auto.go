@@ -110,14 +110,27 @@ func deploy(ctx context.Context, run *extension.Run, s source) error {
 	if err != nil || !s.Place && (!pushed || len(assignments) == 0) {
 		return err
 	}
-	in := api.ReleaseIn{Module: s.Module, Reason: "new commit " + api.Short(s.Commit)}
 	if len(assignments) == 0 {
-		in.Place = &api.PlaceIn{Module: s.Module}
-		if err := run.Tx(ctx, func(tx pgx.Tx) error { return mirrorShares(ctx, run.Context, tx, s) }); err != nil {
+		if err := placePreview(ctx, run, s); err != nil {
 			return err
 		}
 	}
-	_, err = api.ReleaseStart.Do(ctx, run.API, in)
+	_, err = api.ReleaseStart.Do(ctx, run.API, api.ReleaseIn{Module: s.Module, Reason: "new commit " + api.Short(s.Commit)})
+	return err
+}
+
+// placePreview chooses a node for a new preview. It fails while none fits, so that the deploy is tried again.
+func placePreview(ctx context.Context, run *extension.Run, s source) error {
+	if err := run.Tx(ctx, func(tx pgx.Tx) error { return mirrorShares(ctx, run.Context, tx, s) }); err != nil {
+		return err
+	}
+	if _, err := api.PlacementPut.Do(ctx, run.API, api.PlaceIn{Module: s.Module}); err != nil {
+		return err
+	}
+	assignments, err := inventory.AssignmentsTo(ctx, run.Store, s.Module)
+	if err == nil && len(assignments) == 0 {
+		return &api.Error{Code: api.CodeBlocked, Message: "no node fits it", Remedy: "mesh why " + s.Module}
+	}
 	return err
 }
 
