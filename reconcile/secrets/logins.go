@@ -120,3 +120,14 @@ DELETE FROM mesh.logins WHERE ctid IN (SELECT ctid FROM mesh.logins l
 	}
 	return deleted.RowsAffected() == int64(limits.Batch), nil
 }
+
+// UsesSeveralDatabases reports whether the replicas of a module have different databases for one provision.
+func UsesSeveralDatabases(ctx context.Context, q extension.Queryer, module string) (several bool, err error) {
+	err = q.QueryRow(ctx, `
+SELECT EXISTS (SELECT FROM mesh.logins l WHERE consumer = $1 AND `+isCurrentSQL+`
+  GROUP BY provision HAVING count(DISTINCT (database, provider, provider_node)) > 1)`, module).Scan(&several)
+	if err != nil {
+		return false, fmt.Errorf("count the databases of module %s: %w", module, err)
+	}
+	return several, nil
+}

@@ -37,6 +37,19 @@ func Cancel(ctx context.Context, c *extension.Context, tx pgx.Tx, id, by string)
 	return nil
 }
 
+// Abandon ends a run as [api.JobUnknown] because its node is unreachable, so that later runs need not wait for its
+// timeout. A report from the node still corrects the outcome. Abandon does nothing if the run has ended.
+func Abandon(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
+	if _, err := lockRun(ctx, tx, id); err != nil {
+		return err
+	}
+	run, err := Get(ctx, tx, id)
+	if err != nil || run.Done() {
+		return err
+	}
+	return endRun(ctx, c, tx, id, api.JobUnknown, "node "+run.Node+" became unreachable")
+}
+
 func sendStop(ctx context.Context, c *extension.Context, tx pgx.Tx, r activeRun, by string) error {
 	var expires time.Time
 	err := tx.QueryRow(ctx, `

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
@@ -26,6 +28,9 @@ const (
 func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
 	p.plan()
 	if err := p.recordVersions(ctx, q); err != nil {
+		return nil, err
+	}
+	if err := p.warnAboutOtherDatabases(ctx, q); err != nil {
 		return nil, err
 	}
 	var blocked []api.Blocked
@@ -50,12 +55,18 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	return distinct(blocked), nil
 }
 
-// checkReplica keeps a deploy from repeating a failed version, and an added replica from writing to another database
-// than the running ones.
+// checkReplica keeps a deploy from repeating a failed version, a replica from switching to a database that no release
+// job has prepared, and an added replica from writing to another database than the running ones.
 func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
 	next := p.Targets[node].State
 	if p.Kind == api.ReleaseDeploy && !p.Retry {
 		return delivery.FindRejection(ctx, q, p.last[node], next, p.Module)
+	}
+	if p.Kind != api.ReleaseDeploy && p.switching[replica{Module: p.Module, Node: node}] && len(jobs.ReleaseJobs(p.Module, next.Resources)) > 0 {
+		return &api.Blocked{
+			Module: p.Module, Reason: databasePending, Remedy: "mesh deploy " + p.Module,
+			Message: "it would switch to another database, and only a deploy runs its release jobs there",
+		}, nil
 	}
 	if p.Kind != api.ReleaseScale || p.last[node].Has(p.Module) {
 		return nil, nil
@@ -68,6 +79,21 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		Module: p.Module, Reason: databasePending, Remedy: "mesh deploy " + p.Module,
 		Message: "a new replica would use the database " + database + ", which the running ones do not use yet",
 	}, nil
+}
+
+// warnAboutOtherDatabases warns if the release jobs reach only one of the module's databases.
+func (p *planner) warnAboutOtherDatabases(ctx context.Context, q extension.Queryer) error {
+	i := slices.IndexFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob && s.Module == p.Module })
+	if i < 0 {
+		return nil
+	}
+	several, err := secrets.UsesSeveralDatabases(ctx, q, p.Module)
+	if several {
+		p.Warnings = distinct(append(p.Warnings, fmt.Sprintf(
+			"the replicas use different databases, and %s reaches only that of %s; for each other one, run mesh run %[1]s --node NODE",
+			p.steps[i].Job, p.steps[i].Node)))
+	}
+	return err
 }
 
 // recordVersions notes the module's versions before and after the release.

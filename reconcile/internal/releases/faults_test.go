@@ -11,6 +11,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
@@ -142,4 +144,38 @@ func TestBadNodeDoesNotBarRunningVersionFromOthers(t *testing.T) {
 	l.assign("blog", "n3")
 	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
 	l.wantVersions("blog", "n1=1 n3=1")
+}
+
+func TestLostMigrationDoesNotDelayTheNextDeploy(t *testing.T) {
+	l := newDeployedLab(t)
+	l.build("shop", "2")
+	id := l.deploy("shop")
+	step := l.runUntil(id, 0).Steps[0]
+	l.Transact(func(tx pgx.Tx) error {
+		return jobs.RecordStatus(t.Context(), l.Host.Context(), tx, step.Node, command.JobStatus{Run: step.Run, State: api.JobRunning})
+	})
+	l.powerOff(step.Node)
+	l.finish(id, api.ReleaseFailed)
+	if runs := l.runs(); runs[0].State != api.JobUnknown {
+		t.Fatalf("run on the lost node = %+v, want state unknown", runs[0])
+	}
+	l.finish(l.start(api.ReleaseIn{Module: "shop", Retry: true}), api.ReleaseSucceeded)
+	l.wantVersions("shop", "n1=1 n2=2 n3=2")
+}
+
+func TestFailedDeployRestoresTheVersionThatRan(t *testing.T) {
+	l := newLab(t)
+	l.build("blog", "1")
+	l.assign("blog", "n1", "n2")
+	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
+	l.build("blog", "2")
+	reconciletest.Do(l.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n1"})
+	l.broken = "n1 blog=2"
+	l.push("n1")
+	l.respond()
+
+	l.build("blog", "3")
+	l.broken, l.log = "n2 blog=3", nil
+	l.finish(l.deploy("blog"), api.ReleaseRolledBack)
+	l.wantLog("n1 blog=3, n2 blog=3 fails, n1 blog=1")
 }

@@ -32,6 +32,7 @@ type lab struct {
 	log      []string // what the hosts did, such as "n2 shop/run=1"
 	down     string   // the node that is powered off
 	broken   string   // the log entry that fails
+	holdJobs bool     // leaves job runs unfinished
 }
 
 func newLab(t *testing.T) *lab {
@@ -152,7 +153,7 @@ SELECT to_jsonb(ARRAY(SELECT DISTINCT ON (node) body FROM mesh.declarations ORDE
 		}
 	}
 	for _, run := range runs {
-		if run.Done() || run.Node == l.down {
+		if l.holdJobs || run.Done() || run.Node == l.down {
 			continue
 		}
 		status := command.JobStatus{Run: run.ID, State: api.JobSucceeded}
@@ -280,5 +281,12 @@ func (l *lab) wantRefused(in api.ReleaseIn, text string) {
 	l.T.Helper()
 	if _, err := api.ReleaseStart.Do(l.T.Context(), l, in); err == nil || !strings.Contains(err.Error(), text) {
 		l.T.Errorf("start %+v: error = %v, want %q", in, err, text)
+	}
+}
+
+func (l *lab) wantWarning(r api.Release, text string) {
+	l.T.Helper()
+	if !strings.Contains(strings.Join(r.Warnings, "\n"), text) {
+		l.T.Errorf("warnings = %q, want %q", r.Warnings, text)
 	}
 }

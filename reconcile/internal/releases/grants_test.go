@@ -38,3 +38,36 @@ func TestRefusedGrantFailsOnlyItsConsumer(t *testing.T) {
 	l.finish(id, api.ReleaseRolledBack)
 	l.wantVersions("shop", "n1=1 n2=1 n3=1")
 }
+
+func TestRunningJobKeepsItsLogin(t *testing.T) {
+	l := newDeployedLab(t)
+	l.holdJobs = true
+	reconciletest.Do(l.Mesh, api.JobStart, api.JobStartIn{Module: "shop", Job: "migrate", Node: "n3"})
+	l.move("n3", "n4")
+	r := l.finish(l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale}), api.ReleaseSucceeded)
+	l.wantLog("n4 grant:n4, n4 shop=1, n3 -shop")
+	l.wantWarning(r, "a job is using it; revoke it afterwards with mesh push n4")
+	l.push("n4")
+	l.respond()
+	l.wantLog("n4 -grant:n3")
+}
+
+func TestDeployWarnsThatJobReachesOneOfSeveralDatabases(t *testing.T) {
+	l := newDeployedLab(t)
+	l.assign("db", "n3")
+	reconciletest.Do(l.Mesh, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Provider: "db@n3", Name: "shop", Empty: true, Alongside: true})
+	for node, provider := range map[string]string{"n1": "db@n4", "n2": "db@n4", "n3": "db@n3"} {
+		reconciletest.Do(l.Mesh, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: node, Bindings: map[string]string{"sql": provider}})
+	}
+	l.build("shop", "2")
+	l.wantWarning(l.finish(l.deploy("shop"), api.ReleaseSucceeded), "shop/migrate reaches only that of n1")
+}
+
+func TestOnlyDeploySwitchesToUnmigratedDatabase(t *testing.T) {
+	l := newDeployedLab(t)
+	reconciletest.Do(l.Mesh, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Name: "shop_other", Empty: true})
+	stop := api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(true)}
+	l.wantRefused(stop, "only a deploy runs its release jobs")
+	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
+	l.finish(l.start(stop), api.ReleaseSucceeded)
+}

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -20,7 +21,8 @@ type planner struct {
 	last        map[string]delivery.Pushed
 	declared    map[string]versions // by module; only for those with release jobs
 	unreachable []string
-	switching   map[replica]bool // running replicas that get another database
+	switching   map[replica]bool    // running replicas that get another database
+	runningJobs map[string][]string // by node: the modules with an unfinished job run
 
 	steps    []step
 	prepared map[replica]bool // replicas whose providers have been planned
@@ -37,6 +39,9 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release) (*planner,
 	}
 	var err error
 	if p.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
+		return nil, err
+	}
+	if p.runningJobs, err = jobs.ActiveModules(ctx, q); err != nil {
 		return nil, err
 	}
 	for node, t := range r.Targets {
@@ -264,6 +269,11 @@ func (p *planner) planRevocations() {
 			continue
 		}
 		for _, id := range p.unusedGrants(node) {
+			if g, _ := schema.ParseGrantID(id); p.reachable(g.Node) && slices.Contains(p.runningJobs[g.Node], g.Consumer) {
+				p.Warnings = distinct(append(p.Warnings, fmt.Sprintf(
+					"the login of %s on %s stays valid because a job is using it; revoke it afterwards with mesh push %s", g.Consumer, g.Node, node)))
+				continue
+			}
 			s := newStep(api.StepRevoke, node, schema.ModuleOf(id))
 			s.Grants, s.Optional = []string{id}, true
 			p.addOrMerge(s)

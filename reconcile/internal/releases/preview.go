@@ -59,6 +59,9 @@ func (p *planner) warnings() []api.PlanWarning {
 	warn := func(message, remedy string) {
 		all = append(all, api.PlanWarning{Module: p.Module, Message: message, Remedy: remedy})
 	}
+	for _, message := range p.Warnings {
+		warn(message, "")
+	}
 	for _, s := range p.steps {
 		if !p.reachable(s.Node) {
 			warn(s.Node+" is unreachable, and applies its changes when it returns", "")

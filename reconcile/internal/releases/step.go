@@ -87,7 +87,11 @@ func (r *runner) send(ctx context.Context, tx pgx.Tx, s *step) (err error) {
 	update.Edit = func(last delivery.Pushed) (splice.State, error) {
 		next := r.apply(*s, last.State)
 		if s.Kind == api.StepProvider || s.Kind == api.StepReplica {
-			s.Before = splice.Empty(s.Node).WithModule(last.State, s.Module).WithGrants(last.State, s.Grants)
+			running, err := delivery.ReadRunning(ctx, tx, last, s.Module)
+			if err != nil {
+				return next, err
+			}
+			s.Before = splice.Empty(s.Node).WithModule(running, s.Module).WithGrants(last.State, s.Grants)
 		}
 		if s.Install {
 			return next, blockedError(findConflicts(next, s.Module))
@@ -161,21 +165,25 @@ func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) err
 	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
 	if starting && s.Optional || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
 		s.giveUp()
-		return r.cancelUnstartedJob(ctx, s.Run)
+		return r.abandonJob(ctx, s.Run)
 	}
 	return nil
 }
 
-// cancelUnstartedJob keeps a job from starting after its release has failed. One that has started may finish.
-func (r *runner) cancelUnstartedJob(ctx context.Context, id string) error {
+// abandonJob stops waiting for a run on an unreachable node. A run that has started may finish there, but one that
+// has not must not start after its release has failed.
+func (r *runner) abandonJob(ctx context.Context, id string) error {
 	if id == "" {
 		return nil
 	}
 	run, err := jobs.Get(ctx, r.tx, id)
-	if err != nil || run.State != api.JobPending {
+	if err == nil && run.State == api.JobPending {
+		err = jobs.Cancel(ctx, r.ext, r.tx, id, "release "+r.key())
+	}
+	if err != nil {
 		return err
 	}
-	return jobs.Cancel(ctx, r.ext, r.tx, id, "release "+r.key())
+	return jobs.Abandon(ctx, r.ext, r.tx, id)
 }
 
 func (s *step) giveUp() {
