@@ -11,25 +11,47 @@ import (
 
 const cgroupMount = "sys/fs/cgroup"
 
+// defaultCgroups lists where Docker and Podman put a container, with the systemd and cgroupfs drivers.
+var defaultCgroups = []string{"system.slice/docker-%s.scope", "docker/%s", "machine.slice/libpod-%s.scope", "libpod_parent/libpod-%s"}
+
 // measure returns a workload's total CPU time and its current memory. Either is nil if it cannot be read.
 func measure(root fs.FS, w Workload) (cpu *time.Duration, memory *int64) {
-	// Docker and Podman put a container's ID in the name of its cgroup. Requiring it also rejects a PID that has been
-	// reused, or that belongs to another PID namespace.
-	marker := w.Container
-	if marker == "" {
-		marker = fmt.Sprintf("-%d.scope", w.PID) // the systemd scope that the host created for the service
-	}
 	membership := readText(root, fmt.Sprintf("proc/%d/cgroup", w.PID))
-	if dir := findCgroup(root, membership, "cpuacct", marker); dir != "" {
+	if dir := locateCgroup(root, w, membership, "cpuacct"); dir != "" {
 		cpu = cgroupCPU(root, dir)
 	}
-	if dir := findCgroup(root, membership, "memory", marker); dir != "" {
+	if dir := locateCgroup(root, w, membership, "memory"); dir != "" {
 		memory = cgroupMemory(root, dir)
 	}
 	if w.Container == "" && (cpu == nil || memory == nil) {
 		return measureProcessTree(root, w.PID)
 	}
 	return cpu, memory
+}
+
+// locateCgroup returns the directory of a workload's own cgroup for a controller, or "".
+func locateCgroup(root fs.FS, w Workload, membership, controller string) string {
+	if w.Container == "" {
+		return findCgroup(root, membership, controller, fmt.Sprintf("-%d.scope", w.PID)) // the systemd scope that the host created
+	}
+	// Engines put a container's ID in the name of its cgroup. Requiring it rejects a PID that has been reused.
+	if dir := findCgroup(root, membership, controller, w.Container); dir != "" {
+		return dir
+	}
+	// The PID is of no use if the engine is in another PID namespace.
+	for _, hierarchy := range []string{controller, ""} {
+		for _, format := range defaultCgroups {
+			if dir := path.Join(cgroupMount, hierarchy, fmt.Sprintf(format, w.Container)); exists(root, dir) {
+				return dir
+			}
+		}
+	}
+	return ""
+}
+
+func exists(root fs.FS, name string) bool {
+	_, err := fs.Stat(root, name)
+	return err == nil
 }
 
 // findCgroup returns the directory of the outermost cgroup of a process that has marker in its name, or "".
@@ -50,8 +72,7 @@ func findCgroup(root fs.FS, membership, controller, marker string) string {
 	last := slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, marker) })
 	// Inside a container without a cgroup namespace, only a subtree is mounted, so leading names may be missing.
 	for first := 1; first <= last; first++ {
-		dir := path.Join(cgroupMount, hierarchy, path.Join(names[first:last+1]...))
-		if _, err := fs.Stat(root, dir); err == nil {
+		if dir := path.Join(cgroupMount, hierarchy, path.Join(names[first:last+1]...)); exists(root, dir) {
 			return dir
 		}
 	}

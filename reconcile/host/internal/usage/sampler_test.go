@@ -60,10 +60,12 @@ func TestSampleReadsCgroupsOfEachEngine(t *testing.T) {
 		"Docker hybrid": {
 			"0a1b", "4:memory:/docker/0a1b\n3:cpu,cpuacct:/docker/0a1b\n0::/system.slice/containerd.service\n", kernel.writeV1, "/docker/0a1b", measured,
 		},
-		"Docker in Docker v1": {"0a1b", "4:memory:/docker/ff/docker/0a1b\n2:cpuacct:/docker/ff/docker/0a1b\n", kernel.writeV1, "/docker/0a1b", measured},
-		"service scope":       {"", "0::/mesh.slice/mesh-shop-web-7.scope\n", kernel.writeV2, "/mesh.slice/mesh-shop-web-7.scope", measured},
-		"unrelated process":   {"0a1b", "0::/system.slice/cron.service\n", kernel.writeV2, "/system.slice/cron.service", unknown},
-		"exited process":      {"0a1b", "", kernel.writeV2, "/system.slice/docker-0a1b.scope", unknown},
+		"Docker in Docker v1":   {"0a1b", "4:memory:/docker/ff/docker/0a1b\n2:cpuacct:/docker/ff/docker/0a1b\n", kernel.writeV1, "/docker/0a1b", measured},
+		"service scope":         {"", "0::/mesh.slice/mesh-shop-web-7.scope\n", kernel.writeV2, "/mesh.slice/mesh-shop-web-7.scope", measured},
+		"unrelated process":     {"0a1b", "0::/system.slice/cron.service\n", kernel.writeV2, "/system.slice/cron.service", unknown},
+		"custom parent":         {"0a1b", "0::/apps/0a1b\n", kernel.writeV2, "/apps/0a1b", measured},
+		"other PID namespace":   {"0a1b", "", kernel.writeV1, "/libpod_parent/libpod-0a1b", measured},
+		"only Podman's monitor": {"0a1b", "", kernel.writeV2, "/machine.slice/libpod-conmon-0a1b.scope", unknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newKernel()
