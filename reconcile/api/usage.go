@@ -17,7 +17,7 @@ type Use struct {
 	Disk   *int64 `json:"disk,omitempty"`   // bytes of the file system that holds the host's state; nodes only
 }
 
-// NodeUsageIn selects nodes, and requires the permission on each. An empty list selects all nodes.
+// NodeUsageIn selects nodes, and requires the permission on each. An empty list selects all that the caller may read.
 type NodeUsageIn struct {
 	Nodes []string `json:"nodes,omitempty"`
 }
@@ -36,8 +36,8 @@ type NodeUsage struct {
 	Total Use       `json:"total"`
 }
 
-// WorkloadUsageIn selects the workloads of a module, of a node, or both. An empty field matches all. The call requires
-// the permission on Module if it is set, and otherwise on Node.
+// WorkloadUsageIn selects the workloads of a module, of a node, or both. The call requires the permission on Module if
+// it is set, and otherwise on Node. With neither, it selects the workloads of all modules and nodes that the caller may read.
 type WorkloadUsageIn struct {
 	Module string `json:"module,omitempty"`
 	Node   string `json:"node,omitempty"`

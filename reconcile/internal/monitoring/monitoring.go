@@ -55,9 +55,11 @@ func (m *Monitoring) apiMethods(c *extension.Context) []extension.Method {
 	m.ext = c
 	return []extension.Method{
 		extension.Handle(api.UsageNodes, extension.Options{
+			Filtered:  true,
 			Resources: extension.OnEach("node", func(in api.NodeUsageIn) []string { return in.Nodes }),
 		}, listNodeUsage),
 		extension.Handle(api.UsageWorkloads, extension.Options{
+			Filtered: true,
 			Resources: extension.OnAll(func(in api.WorkloadUsageIn) []extension.Resource {
 				if in.Module != "" {
 					return []extension.Resource{{Type: "module", ID: in.Module}}

@@ -83,6 +83,7 @@ func nilIfZero(n int64) *int64 {
 
 func listNodeUsage(ctx context.Context, c *extension.MethodContext, in api.NodeUsageIn) (api.NodeUsageOut, error) {
 	nodes, err := readNodes(ctx, c.Tx, in.Nodes...)
+	nodes = slices.DeleteFunc(nodes, func(n nodeSample) bool { return !c.Scope.Node(n.node) })
 	out := api.NodeUsageOut{Nodes: make([]api.NodeUsage, len(nodes))}
 	for i, n := range nodes {
 		out.Nodes[i] = n.describe()
@@ -97,6 +98,7 @@ func listWorkloadUsage(ctx context.Context, c *extension.MethodContext, in api.W
 		}
 	}
 	workloads, err := readWorkloads(ctx, c.Tx, in)
+	workloads = slices.DeleteFunc(workloads, func(w api.WorkloadUsage) bool { return !c.Scope.Module(w.Module) && !c.Scope.Node(w.Node) })
 	return api.WorkloadUsageOut{Workloads: workloads}, err
 }
 
