@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -91,29 +92,40 @@ func (a *app) webhookCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.WebhookList, api.None{}, func(out api.WebhookListOut) {
 				rows := [][]string{}
 				for _, w := range out.Webhooks {
-					rows = append(rows, []string{w.ID, w.URL, formatEventTypes(w.Types), strconv.Itoa(w.Waiting), strconv.Itoa(w.Dead), orDash(w.Problem)})
+					rows = append(rows, []string{
+						w.ID, w.URL, cmp.Or(w.Format, api.WebhookStandard), formatEventTypes(w.Types), strconv.Itoa(w.Waiting), strconv.Itoa(w.Dead), orDash(w.Problem),
+					})
 				}
-				printTable(a.stdout, "no webhooks", []string{"WEBHOOK", "ADDRESS", "TYPES", "PENDING", "EXPIRED", "PROBLEM"}, rows)
+				printTable(a.stdout, "no webhooks", []string{"WEBHOOK", "ADDRESS", "FORMAT", "TYPES", "PENDING", "EXPIRED", "PROBLEM"}, rows)
 			})
 		},
 	}
 	in := api.WebhookAddIn{}
 	add := &cobra.Command{
-		Use:   "add URL [--type node.*]",
-		Short: "Add a webhook that posts signed events to a URL",
+		Use:   "add URL [--type node.*] [--format slack]",
+		Short: "Add a webhook that posts signed events or chat messages to a URL",
 		Long: "Add a webhook that posts events to a URL. The signing secret is shown only once. Signatures\n" +
 			"follow Standard Webhooks; see standardwebhooks.com for verification libraries and docs/operations/events.md\n" +
-			"for details.",
-		Example: "  mesh webhook add https://chat.example.org/hooks/mesh --type 'node.*'",
-		Args:    cobra.ExactArgs(1),
+			"for details.\n\n" +
+			"With --format slack, it posts messages to an incoming webhook of Slack, Mattermost or Discord. For\n" +
+			"Discord, append /slack to the URL. Mesh never shows the path of such a URL again.",
+		Example: "  mesh webhook add https://ci.example.org/hooks/mesh --type 'node.*'\n" +
+			"  mesh webhook add https://chat.example.org/hooks/TOKEN --format slack --type 'release.*'",
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.URL = args[0]
-			return callAndPrint(a, cmd, api.WebhookAdd, in, func(out api.WebhookAddOut) {
-				fmt.Fprintf(a.stdout, "webhook  %s\nsecret   %s\n", out.Webhook.ID, out.Secret)
-				fmt.Fprintln(a.stderr, "the secret is shown only once; the receiver needs it to verify signatures")
-			})
+			if in.Format == api.WebhookStandard {
+				in.Format = "" // older controllers reject the field
+			}
+			err := callAndPrint(a, cmd, api.WebhookAdd, in, a.printNewWebhook)
+			if isUnknownField(err, "format") {
+				return controllerTooOldError("--format "+in.Format, "")
+			}
+			return err
 		},
 	}
+	add.Flags().StringVar(&in.Format, "format", api.WebhookStandard, "what to post: standard for the event as JSON, or slack for a chat message")
+	_ = add.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{api.WebhookStandard, api.WebhookSlack}, cobra.ShellCompDirectiveNoFileComp))
 	add.Flags().StringSliceVar(&in.Types, "type", nil, "send only these event types; a trailing * matches a prefix, as in node.*")
 	remove := &cobra.Command{
 		Use:     "rm WEBHOOK",
@@ -140,6 +152,14 @@ func (a *app) webhookCommand() *cobra.Command {
 	}
 	root.AddCommand(list, add, remove, replay)
 	return root
+}
+
+func (a *app) printNewWebhook(out api.WebhookAddOut) {
+	fmt.Fprintf(a.stdout, "webhook  %s\n", out.Webhook.ID)
+	if out.Webhook.Format != api.WebhookSlack { // chat services do not verify signatures
+		fmt.Fprintf(a.stdout, "secret   %s\n", out.Secret)
+		fmt.Fprintln(a.stderr, "the secret is shown only once; the receiver needs it to verify signatures")
+	}
 }
 
 func formatEventTypes(types []string) string {

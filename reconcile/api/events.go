@@ -42,7 +42,8 @@ type Event struct {
 // and the Dead field counts the deliveries that ran out of retries.
 type Webhook struct {
 	ID      string    `json:"id"`
-	URL     string    `json:"url"`
+	URL     string    `json:"url"` // for [WebhookSlack], only the scheme and host
+	Format  string    `json:"format,omitempty"`
 	Types   []string  `json:"types"`
 	Created time.Time `json:"created"`
 	Waiting int       `json:"waiting"`
@@ -52,9 +53,16 @@ type Webhook struct {
 
 // WebhookAddIn creates a webhook. Types are patterns as in [EventListIn]; an empty list matches every event.
 type WebhookAddIn struct {
-	URL   string   `json:"url"`
-	Types []string `json:"types,omitempty"`
+	URL    string   `json:"url"`
+	Types  []string `json:"types,omitempty"`
+	Format string   `json:"format,omitempty"` // standard (the default) or slack
 }
+
+// The formats in which a webhook posts events.
+const (
+	WebhookStandard = "standard" // the event as JSON, as Standard Webhooks specifies
+	WebhookSlack    = "slack"    // a chat message for Slack, Mattermost or Discord
+)
 
 // WebhookAddOut holds the new webhook and its signing secret (Standard Webhooks). The secret is returned only
 // once.

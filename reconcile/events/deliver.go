@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -21,6 +23,9 @@ const (
 	minBackoff = 5 * time.Second
 	maxBackoff = 15 * time.Minute
 )
+
+// maxRetryAfter limits how long a receiver's Retry-After header can postpone deliveries.
+const maxRetryAfter = time.Hour
 
 // isDue is the SQL condition for a webhook or delivery that should be tried now. A due time over 2 hours
 // ahead also matches. No backoff is that long, so the clock must have been set back, and waiting would stall
@@ -32,6 +37,9 @@ const deliveriesPerRun = 50
 
 // maxRunTime limits how long one reconciler run keeps delivering events to a single webhook.
 const maxRunTime = 3 * time.Second
+
+// receiver is where and how a webhook posts events.
+type receiver struct{ url, format string }
 
 // delivery is an event that is ready to be posted to a webhook. To preserve ordering, an event is not ready
 // while an older event about the same subject, such as a node, is still waiting.
@@ -60,7 +68,7 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 			return run.Work.EnqueueMany(ctx, tx, workDeliver, webhooks)
 		})
 	}
-	address, due, err := readDueDeliveries(ctx, run, key)
+	to, due, err := readDueDeliveries(ctx, run, key)
 	if err != nil || len(due) == 0 {
 		return extension.Done, err
 	}
@@ -77,7 +85,7 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 		if time.Since(start) > maxRunTime {
 			break // out of time; give other webhooks a turn
 		}
-		problem := postSignedEvent(ctx, signer, address, d, run.Clock.Now())
+		problem := postSignedEvent(ctx, signer, to, d, run.Clock.Now())
 		if ctx.Err() != nil {
 			return "", ctx.Err()
 		}
@@ -104,14 +112,14 @@ func isReceiverUnavailable(problem error) bool {
 	return !errors.As(problem, &refused) || refused.Status >= http.StatusInternalServerError || refused.Status == http.StatusTooManyRequests
 }
 
-// readDueDeliveries returns a webhook's URL and the events to post now. It returns no events if the webhook
+// readDueDeliveries returns a webhook's receiver and the events to post now. It returns no events if the webhook
 // is backing off or was removed.
 //
 // Events about the same subject, such as one node, must arrive in order. Only each subject's oldest
 // undelivered event is therefore considered.
-func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (address string, due []delivery, err error) {
+func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (to receiver, due []delivery, err error) {
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
-		err := tx.QueryRow(ctx, `SELECT url FROM mesh.webhooks WHERE id = $1 AND `+isDue, webhook).Scan(&address)
+		err := tx.QueryRow(ctx, `SELECT url, format FROM mesh.webhooks WHERE id = $1 AND `+isDue, webhook).Scan(&to.url, &to.format)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}
@@ -134,18 +142,24 @@ WHERE `+isDue+` ORDER BY position LIMIT $2`, webhook, deliveriesPerRun)
 		}
 		return nil
 	})
-	return address, due, err
+	return to, due, err
 }
 
-// postSignedEvent posts one event with Standard Webhooks signature headers.
-func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, address string, d delivery, now time.Time) error {
+// postSignedEvent posts one event with Standard Webhooks signature headers. Its errors omit the URL, which can be a
+// credential.
+func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, to receiver, d delivery, now time.Time) (err error) {
+	if to.format == api.WebhookSlack {
+		if d.body, err = toSlackMessage(d.body); err != nil {
+			return err
+		}
+	}
 	signature, err := signer.Sign(d.event, now, d.body)
 	if err != nil {
 		return fmt.Errorf("sign event for webhook delivery: %w", err)
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(d.body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to.url, bytes.NewReader(d.body))
 	if err != nil {
-		return err
+		return withoutURL(err)
 	}
 	for name, value := range map[string]string{
 		"Content-Type": "application/json", "User-Agent": "mesh", standardwebhooks.HeaderWebhookID: d.event,
@@ -153,7 +167,14 @@ func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, addr
 	} {
 		request.Header.Set(name, value)
 	}
-	return extension.Post(request)
+	return withoutURL(extension.Post(request))
+}
+
+func withoutURL(err error) error {
+	if failed := (*url.Error)(nil); errors.As(err, &failed) {
+		return fmt.Errorf("post the event: %w", failed.Err)
+	}
+	return err
 }
 
 // retryDelay returns the backoff after the given number of consecutive failures.
@@ -191,7 +212,11 @@ func (e *events) backOffWebhook(ctx context.Context, tx pgx.Tx, webhook string, 
 		return nil // the webhook was removed
 	}
 	if err == nil {
-		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET due = mesh.mesh_now() + $2::interval WHERE id = $1`, webhook, retryDelay(attempts-1))
+		delay := retryDelay(attempts - 1)
+		if throttled := (extension.Throttled{}); errors.As(problem, &throttled) {
+			delay = max(delay, min(throttled.RetryAfter, maxRetryAfter))
+		}
+		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET due = mesh.mesh_now() + $2::interval WHERE id = $1`, webhook, delay)
 	}
 	if err == nil {
 		_, err = tx.Exec(ctx, `UPDATE mesh.webhook_deliveries SET dead = true WHERE webhook = $1 AND NOT dead AND since <= mesh.mesh_now() - $2::interval`,

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -18,10 +19,11 @@ import (
 // signingSecretRef returns the reference to a webhook's stored signing secret.
 func signingSecretRef(id string) extension.Secret { return extension.Secret{Name: "webhook/" + id} }
 
+// validateWebhookURL does not quote the URL in its errors, because its path can be a credential.
 func validateWebhookURL(in api.WebhookAddIn) error {
 	u, err := url.Parse(in.URL)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
-		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("invalid webhook URL %q", in.URL), Remedy: "use an https or http URL"}
+		return &api.Error{Code: api.CodeInvalidInput, Message: "invalid webhook URL", Remedy: "use an https or http URL"}
 	}
 	if u.User != nil {
 		return &api.Error{
@@ -32,17 +34,36 @@ func validateWebhookURL(in api.WebhookAddIn) error {
 	return nil
 }
 
+// displayURL returns a webhook's URL as callers may see it. Anyone who knows a chat webhook's path can post to its
+// channel.
+func displayURL(address, format string) string {
+	if format != api.WebhookSlack {
+		return address
+	}
+	u, err := url.Parse(address)
+	if err != nil {
+		return "…"
+	}
+	return u.Scheme + "://" + u.Host + "/…"
+}
+
 func addWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookAddIn) (api.WebhookAddOut, error) {
+	format := cmp.Or(in.Format, api.WebhookStandard)
+	if format != api.WebhookStandard && format != api.WebhookSlack {
+		return api.WebhookAddOut{}, &api.Error{
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("unknown webhook format %.40q", format), Remedy: "use standard or slack",
+		}
+	}
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails
 	out := api.WebhookAddOut{Secret: "whsec_" + base64.StdEncoding.EncodeToString(key)}
 	if in.Types == nil {
 		in.Types = []string{}
 	}
-	out.Webhook = api.Webhook{ID: strings.ToLower(rand.Text()[:8]), URL: in.URL, Types: in.Types}
+	out.Webhook = api.Webhook{ID: strings.ToLower(rand.Text()[:8]), URL: displayURL(in.URL, format), Format: format, Types: in.Types}
 	err := c.Tx.QueryRow(ctx,
-		`INSERT INTO mesh.webhooks (id, url, types, created_by, after) SELECT $1, $2, $3, $4, coalesce(max(id), 0) FROM mesh.outbox RETURNING created`,
-		out.Webhook.ID, in.URL, in.Types, c.Caller.Name).Scan(&out.Webhook.Created)
+		`INSERT INTO mesh.webhooks (id, url, format, types, created_by, after) SELECT $1, $2, $3, $4, $5, coalesce(max(id), 0) FROM mesh.outbox RETURNING created`,
+		out.Webhook.ID, in.URL, format, in.Types, c.Caller.Name).Scan(&out.Webhook.Created)
 	if err != nil {
 		return out, fmt.Errorf("add a webhook: %w", err)
 	}
@@ -90,13 +111,14 @@ func listWebhooks(ctx context.Context, c *extension.MethodContext, _ api.None) (
 
 func readWebhooks(ctx context.Context, tx pgx.Tx) ([]api.Webhook, error) {
 	rows, err := tx.Query(ctx, `
-SELECT w.id, w.url, w.types, w.created, w.problem, count(d.position) FILTER (WHERE NOT d.dead), count(d.position) FILTER (WHERE d.dead)
+SELECT w.id, w.url, w.format, w.types, w.created, w.problem, count(d.position) FILTER (WHERE NOT d.dead), count(d.position) FILTER (WHERE d.dead)
 FROM mesh.webhooks w LEFT JOIN mesh.webhook_deliveries d ON d.webhook = w.id GROUP BY w.id ORDER BY w.created, w.id`)
 	if err != nil {
 		return nil, fmt.Errorf("list webhooks and their delivery status: %w", err)
 	}
 	webhooks, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (w api.Webhook, err error) {
-		err = row.Scan(&w.ID, &w.URL, &w.Types, &w.Created, &w.Problem, &w.Waiting, &w.Dead)
+		err = row.Scan(&w.ID, &w.URL, &w.Format, &w.Types, &w.Created, &w.Problem, &w.Waiting, &w.Dead)
+		w.URL = displayURL(w.URL, w.Format)
 		return w, err
 	})
 	if err != nil {
