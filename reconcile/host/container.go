@@ -74,7 +74,7 @@ func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredRe
 		return c.ID, err
 	}
 	u.log.Warn("recreating a container that cannot be started", "resource", w.ID, "error", err)
-	return u.replaceContainer(ctx, w, func() error { return u.engine.Remove(ctx, c.ID) })
+	return u.replaceContainer(ctx, w, func() error { return u.retainLogAndRemove(ctx, c) })
 }
 
 // replaceContainer replaces a resource's container and returns the new container's ID. It creates the new
@@ -150,7 +150,7 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
 		_ = u.engine.Stop(ctx, c.ID) // if this fails, Remove kills the container
 	}
-	return u.engine.Remove(ctx, c.ID)
+	return u.retainLogAndRemove(ctx, c)
 }
 
 // removeReplacementContainer removes the new container that an update created, but only if the old container

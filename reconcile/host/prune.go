@@ -45,7 +45,7 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 			versions[name] = append(versions[name], archiveVersionDirName(name, r))
 		}
 	}
-	var problems []error
+	problems := []error{h.pruneRetainedLogs(slices.Concat(current.Resources, previous.Resources))}
 	for _, o := range h.owned.all() {
 		if o.Type == schema.TypeArchive {
 			problems = append(problems, pruneArchiveVersions(o.Path, versions[o.Path], &out))

@@ -17,6 +17,8 @@ type Machine struct {
 	ServiceLog func(resource string) string
 	// Redact removes secrets from the log text of a container or service. It may be nil.
 	Redact func(resource, text string) string
+	// RetainedLogs is the directory in which [Machine.RetainLog] stores the logs of removed containers.
+	RetainedLogs string
 }
 
 // Handlers returns the handlers for the logs and exec commands.

@@ -17,10 +17,21 @@ import (
 // Logs calls onLine for each line of a container's log, in order, with the engine's timestamp. The since and
 // tail parameters work like the flags of "docker logs"; zero values mean no limit.
 func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int, onLine func(at time.Time, line string)) error {
-	options := client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Tail: "all"}
+	options := client.ContainerLogsOptions{Tail: "all"}
 	if tail > 0 {
 		options.Tail = strconv.Itoa(tail)
 	}
+	return e.readLog(ctx, id, since, options, onLine)
+}
+
+// LogsBetween is like [Engine.Logs] for the lines of one period. The caller could not select those itself, because
+// Podman 4.3 reports only whole seconds.
+func (e *Engine) LogsBetween(ctx context.Context, id string, since, until time.Time, onLine func(at time.Time, line string)) error {
+	return e.readLog(ctx, id, since, client.ContainerLogsOptions{Tail: "all", Until: until.UTC().Format(time.RFC3339Nano)}, onLine)
+}
+
+func (e *Engine) readLog(ctx context.Context, id string, since time.Time, options client.ContainerLogsOptions, onLine func(time.Time, string)) error {
+	options.ShowStdout, options.ShowStderr, options.Timestamps = true, true, true
 	if !since.IsZero() {
 		options.Since = since.UTC().Format(time.RFC3339Nano)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -21,14 +20,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/systemd"
 )
 
-// Limits for restart backoff and log size.
+// Limits for restart backoff.
 const (
 	firstBackoff = 200 * time.Millisecond
 	maxBackoff   = 30 * time.Second
 	// stableAfter is how long a process must run for its backoff to be reset.
 	stableAfter = 10 * time.Second
-
-	maxLog = 10 << 20
 )
 
 // A service or container that restarts LoopRestarts times within LoopWindow is in a crash loop, which counts
@@ -79,6 +76,7 @@ type serviceRecord struct {
 	// passed.
 	Fallback     *Fallback     `json:"fallback,omitempty"`
 	Predecessors []predecessor `json:"predecessors,omitempty"`
+	LogStart     int64         `json:"logStart,omitempty"` // offset in the log at which the latest run's output starts
 }
 
 // Fallback is an earlier version of a service.
@@ -196,6 +194,9 @@ func (s *Supervisor) startService(record serviceRecord) error {
 	u := &supervisedService{record: record}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if old := s.units[record.ID]; old != nil {
+		u.record.LogStart, u.record.Since = old.record.LogStart, old.record.Since
+	}
 	s.units[record.ID] = u
 	if err := s.launchService(u); err != nil {
 		u.err = err
@@ -214,6 +215,7 @@ func (s *Supervisor) launchService(u *supervisedService) error {
 	if err != nil {
 		return err
 	}
+	s.startNewLogRun(&u.record)
 	callHookIfSet(s.config.Held)
 	u.record.ProcessID, u.record.Boot = proc.ProcessID, bootID()
 	u.record.Since, u.record.Ended = time.Now().Unix(), false
@@ -274,10 +276,6 @@ func (s *Supervisor) saveServiceRecord(u *supervisedService) error {
 }
 
 func serviceFileName(id string) string { return strings.ReplaceAll(id, "/", ".") }
-
-func (s *Supervisor) logFile(id string) string {
-	return filepath.Join(s.logs, serviceFileName(id)+".log")
-}
 
 // superviseService restarts a service according to its restart policy, until ctx is done.
 func (s *Supervisor) superviseService(ctx context.Context, u *supervisedService, started time.Time) {
@@ -437,64 +435,4 @@ func Looping(restarts []time.Time) bool {
 		return false
 	}
 	return time.Since(restarts[len(restarts)-LoopRestarts]) < LoopWindow
-}
-
-// LogOf returns the path of a service's log, or "" if there is no such service.
-func (s *Supervisor) LogOf(id string) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.units[id] == nil {
-		return ""
-	}
-	return s.logFile(id)
-}
-
-// Tail returns the end of a service's log, at most 2 KiB.
-func (s *Supervisor) Tail(id string) string {
-	f, err := os.Open(s.logFile(id))
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	const size = 2 << 10
-	info, err := f.Stat()
-	cut := err == nil && info.Size() > size
-	if cut {
-		_, _ = f.Seek(-size, io.SeekEnd)
-	}
-	data, _ := io.ReadAll(io.LimitReader(f, size))
-	if _, whole, ok := strings.Cut(string(data), "\n"); cut && ok && whole != "" {
-		return strings.TrimSpace(whole) // drop the partial first line
-	}
-	return strings.TrimSpace(string(data))
-}
-
-// copyLogTail copies the last maxLog bytes of a log.
-func copyLogTail(from, to string, size int64) error {
-	f, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, io.NewSectionReader(f, max(0, size-maxLog), maxLog))
-	return errors.Join(err, out.Close())
-}
-
-// TrimLogs rotates oversized service logs. It copies the end of each to a ".1" file and truncates the
-// original in place, because the service keeps it open. Output written between the two steps is lost.
-func (s *Supervisor) TrimLogs() {
-	names, _ := filepath.Glob(filepath.Join(s.logs, "*.log"))
-	for _, name := range names {
-		info, err := os.Stat(name)
-		if err != nil || info.Size() < maxLog {
-			continue
-		}
-		if err := copyLogTail(name, name+".1", info.Size()); err == nil {
-			_ = os.Truncate(name, 0)
-		}
-	}
 }

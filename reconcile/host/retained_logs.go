@@ -1,0 +1,35 @@
+package host
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/host/commands"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// commandMachine returns the command handlers' view of this host.
+func (h *Host) commandMachine() *commands.Machine {
+	return &commands.Machine{
+		Node: h.cfg.Node, Engine: h.engine, Labels: h.ownerLabels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redactSecrets,
+		RetainedLogs: h.layout.statePath("container-logs"),
+	}
+}
+
+// retainLogAndRemove removes a container, and retains the end of its log for `mesh logs --previous`. A log that
+// cannot be retained does not prevent the removal.
+func (h *Host) retainLogAndRemove(ctx context.Context, c engine.Container) error {
+	if err := h.commandMachine().RetainLog(ctx, c.ID); err != nil {
+		h.log.Warn("failed to retain the log of a container", "resource", c.Resource(), "error", err)
+	}
+	return h.engine.Remove(ctx, c.ID)
+}
+
+// pruneRetainedLogs deletes the retained logs of all containers except the declared ones.
+func (h *Host) pruneRetainedLogs(declared []schema.Resource) error {
+	ids := make([]string, len(declared))
+	for i, r := range declared {
+		ids[i] = r.ID
+	}
+	return h.commandMachine().PruneRetainedLogs(ids)
+}
