@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -69,6 +71,13 @@ func (a *app) buildLogsCommand() *cobra.Command {
 	return command
 }
 
+// buildLogLine is one line of the output of `mesh builds logs -f -o json` while the build runs.
+type buildLogLine struct {
+	Build string    `json:"build"`
+	Text  string    `json:"text"`
+	Time  time.Time `json:"time,omitzero"`
+}
+
 // followBuildLog streams a build's log. If the controller restarted during the build, lines from before the
 // restart are missing from the stream. They appear in the stored log once the build has finished.
 func (a *app) followBuildLog(ctx context.Context, client *apiclient.Client, id string) error {
@@ -80,7 +89,11 @@ func (a *app) followBuildLog(ctx context.Context, client *apiclient.Client, id s
 		return a.printResult(shown, func() { fmt.Fprint(a.stdout, shown.Log) })
 	}
 	last, err := a.followBuilds(ctx, client, []string{shown.Build.ID}, func(_ string, progress schema.Progress) {
-		if progress.Line != "" {
+		switch {
+		case progress.Line == "":
+		case a.output == "json":
+			_ = json.NewEncoder(a.stdout).Encode(buildLogLine{Build: progress.ID, Text: progress.Line, Time: progress.At})
+		default:
 			fmt.Fprintln(a.stdout, progress.Line)
 		}
 	}, func(api.Build) {})
@@ -92,6 +105,13 @@ func (a *app) followBuildLog(ctx context.Context, client *apiclient.Client, id s
 		}
 	case err != nil:
 		return err
+	case a.output == "json":
+		if shown, err = api.BuildShow.Do(ctx, client, api.BuildShowIn{ID: shown.Build.ID}); err != nil {
+			return err
+		}
+		if err := json.NewEncoder(a.stdout).Encode(shown); err != nil {
+			return err
+		}
 	case len(last.Builds) == 1:
 		fmt.Fprintln(a.stderr, "build "+shortID(last.Builds[0].ID)+": "+last.Builds[0].State)
 	}

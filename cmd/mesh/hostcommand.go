@@ -25,6 +25,13 @@ func (a *app) parseResourceTarget(name, node string) api.Target {
 // If a host is unreachable, it prints a warning and keeps waiting. If ctx is done, it cancels the commands
 // that have not started.
 func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submitted api.CommandsOut, onDone func(api.Command)) error {
+	return a.awaitCommandsUntil(ctx, client, submitted, onDone, func([]api.Command) bool { return false })
+}
+
+// awaitCommandsUntil is like awaitCommands, but also times out when giveUp returns true for the commands' states.
+func (a *app) awaitCommandsUntil(
+	ctx context.Context, client *apiclient.Client, submitted api.CommandsOut, onDone func(api.Command), giveUp func([]api.Command) bool,
+) error {
 	var ids []string
 	for _, c := range submitted.Commands {
 		ids = append(ids, c.ID)
@@ -44,19 +51,23 @@ func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submi
 		if len(done) == len(ids) {
 			return nil
 		}
-		err := a.retryWhileUnavailable(ctx, func() (err error) {
-			out, err = api.CommandWatch.Do(ctx, client, api.CommandWatchIn{IDs: ids, Known: out.Known})
-			return err
-		})
+		var err error
+		gaveUp := giveUp(out.Commands)
+		if !gaveUp {
+			err = a.retryWhileUnavailable(ctx, func() (err error) {
+				out, err = api.CommandWatch.Do(ctx, client, api.CommandWatchIn{IDs: ids, Known: out.Known})
+				return err
+			})
+		}
 		if err == nil && len(out.Commands) < len(ids) {
 			err = errors.New("the controller no longer has a record of the command sent to the node")
 		}
-		if ctx.Err() != nil {
+		if gaveUp || ctx.Err() != nil {
 			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 			defer cancel()
 			_, _ = api.CommandCancel.Do(cancelCtx, client, api.CommandRef{IDs: ids}) // ignore the error: commands expire if not cancelled
 		}
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		if gaveUp || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return &exitError{
 				code: exitTimeout, message: "timed out waiting for " + formatNodesWithPendingCommands(submitted.Commands, done),
 				hints: []string{"mesh node ls shows each node's last heartbeat"},

@@ -2,171 +2,171 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"strings"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/logmerge"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// followWaitSeconds is how long a host waits for new log lines before it returns an empty result.
-const followWaitSeconds = 5
+const (
+	// followWaitSeconds is how long a host waits for new log lines before it returns an empty result.
+	followWaitSeconds = 5
+	// acceptTimeout is how long a connected host has to accept a log request once another node has responded.
+	acceptTimeout = 10 * time.Second
+)
+
+// logOptions holds the flags of `mesh logs` that the controller does not see.
+type logOptions struct {
+	follow, timestamps bool
+	waitForAll         bool // wait for unreachable nodes until the timeout
+}
 
 func (a *app) logsCommand() *cobra.Command {
+	var in api.ResourceLogsIn
+	var options logOptions
 	var node string
-	var tail int
 	var since time.Duration
-	var follow bool
 	cmd := &cobra.Command{
 		Use:   "logs MODULE[/RESOURCE]",
 		Short: "Print the logs of a module's containers and services",
-		Long: "Print the logs of a module's containers and services from every node that runs it. If there are\n" +
-			"several sources, each line is prefixed with its node and resource.\n\n" + exitHelp,
-		Example: "  mesh logs shop --since 10m\n  mesh logs shop/server --node n1 -f",
+		Long: "Print the logs of a module's containers and services from every node that runs it. Lines from\n" +
+			"several sources are merged by time, and each is prefixed with its node and resource.\n\n" + exitHelp,
+		Example: "  mesh logs shop --since 10m --timestamps\n  mesh logs shop/server --node n1 -f\n  mesh logs shop --previous",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if tail < 0 || since < 0 {
+			if in.Tail < 0 || since < 0 {
 				return usageError("--tail and --since must not be negative")
 			}
-			if follow && !cmd.Flags().Changed("timeout") {
+			if in.Previous && options.follow {
+				return usageError("--previous cannot be combined with --follow: the previous run has ended")
+			}
+			options.waitForAll = options.follow || cmd.Flags().Changed("timeout")
+			if options.follow && !cmd.Flags().Changed("timeout") {
 				a.timeout = 365 * 24 * time.Hour // effectively no timeout: follow the logs until interrupted
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				in := api.ResourceLogsIn{Target: a.parseResourceTarget(args[0], node), Tail: tail}
+				in.Target = a.parseResourceTarget(args[0], node)
 				if since > 0 {
 					in.Since = time.Now().Add(-since).UTC()
 				}
-				return a.printLogs(ctx, client, in, follow)
+				return a.printLogs(ctx, client, in, options)
 			})
 		},
 	}
 	addSingleNodeFlag(cmd, &node, "show only logs from this node")
-	cmd.Flags().IntVar(&tail, "tail", 100, "number of recent lines to show per container or service; 0 shows as many as the response size limit allows")
+	cmd.Flags().IntVar(&in.Tail, "tail", 100, "number of recent lines to show per container or service; 0 shows as many as the response size limit allows")
 	cmd.Flags().DurationVar(&since, "since", 0, "show only lines logged within this period before now, such as 10m")
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new lines until interrupted")
+	cmd.Flags().BoolVarP(&options.follow, "follow", "f", false, "stream new lines until interrupted")
+	cmd.Flags().BoolVarP(&in.Previous, "previous", "p", false, "show the run before the current one, which crashed, was replaced or was rolled back")
+	cmd.Flags().BoolVarP(&options.timestamps, "timestamps", "t", false, "start each line with its time, in UTC")
 	return cmd
 }
 
-// logPrinter merges the logs of several resources into one stream.
-type logPrinter struct {
-	*app
-	mu     sync.Mutex
-	prefix bool // prefix each line with its node and resource
-	failed int
-}
-
-// printLogs prints each node's logs as they arrive, so an unreachable host does not delay the others.
-func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, follow bool) error {
+// printLogs prints the logs of all nodes, merged by time. An unreachable node delays the others by at most
+// firstResponseHold.
+func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, options logOptions) error {
 	submitted, err := api.ResourceLogs.Do(ctx, client, in)
+	if isUnknownField(err, "previous") {
+		return controllerTooOldError("--previous", "mesh status "+in.Module+" shows the last output of a failed release")
+	}
 	if err != nil {
 		return err
 	}
-	if a.output == "json" && !follow {
-		out := api.CommandsOut{Commands: []api.Command{}}
-		err := a.awaitCommands(ctx, client, submitted, func(c api.Command) { out.Commands = append(out.Commands, c) })
-		return errors.Join(a.printResult(out, nil), err)
+	if a.output == "json" && !options.follow {
+		return a.printLogsAsJSON(ctx, client, submitted, options)
 	}
-	printer := &logPrinter{app: a, prefix: len(submitted.Commands) > 1}
+	printer := a.newLogPrinter(len(submitted.Commands), options.timestamps)
 	following, ctx := errgroup.WithContext(ctx)
 	following.Go(func() error {
-		return a.awaitCommands(ctx, client, submitted, func(c api.Command) {
-			var log command.LogsOut
-			if err := decodeCommandResult(c, &log); err != nil {
-				c.State, c.Message = command.StateFailed, err.Error()
-			}
-			if !printer.prefix { // no data race: prefix is false only with a single node, whose follower goroutine starts below
-				printer.prefix = len(log.Resources) > 1
-			}
-			cursors := printer.printNodeLogs(c, log)
-			if follow && c.State == command.StateSucceeded {
-				following.Go(func() error {
-					in := in
-					in.Node = c.Node
-					return printer.followNodeLogs(ctx, client, in, cursors)
-				})
+		return printer.awaitLogs(ctx, client, submitted, options, func(c api.Command) {
+			cursors := printer.addFirstResponse(c)
+			if options.follow && c.State == command.StateSucceeded {
+				following.Go(func() error { return printer.followNode(ctx, client, in, c.Node, cursors) })
 			}
 		})
 	})
-	if err := following.Wait(); err != nil {
+	err = following.Wait()
+	printer.flush()
+	switch {
+	case err != nil || printer.failed == 0:
 		return err
-	}
-	switch printer.failed {
-	case 0:
-		return nil
-	case len(submitted.Commands):
+	case printer.failed == len(submitted.Commands):
 		return silentExit(exitFailed)
 	}
 	return silentExit(exitPartly)
 }
 
-// followNodeLogs streams one node's logs, resuming each resource's log from its position in cursors.
-func (p *logPrinter) followNodeLogs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, cursors command.Cursors) error {
-	in.Wait = followWaitSeconds
+// logsOutput is the output of `mesh logs -o json`.
+type logsOutput struct {
+	api.CommandsOut
+	Lines []logmerge.Line `json:"lines"` // the lines of all results, merged by time
+}
+
+func (a *app) printLogsAsJSON(ctx context.Context, client *apiclient.Client, submitted api.CommandsOut, options logOptions) error {
+	commands := []api.Command{}
+	var logs [][]logmerge.Line
+	var undecodable error
+	err := a.awaitLogs(ctx, client, submitted, options, func(c api.Command) {
+		var out command.LogsOut
+		undecodable = errors.Join(undecodable, decodeCommandResult(c, &out))
+		commands = append(commands, c)
+		for _, log := range out.Resources {
+			logs = append(logs, logmerge.Split(c.Node, log))
+		}
+	})
+	return errors.Join(a.printResult(logsOutput{api.CommandsOut{Commands: commands}, logmerge.Merge(logs...)}, nil), err, undecodable)
+}
+
+// awaitLogs is like awaitCommands, but stops waiting when only unreachable nodes have yet to respond.
+func (a *app) awaitLogs(ctx context.Context, client *apiclient.Client, submitted api.CommandsOut, options logOptions, onDone func(api.Command)) error {
+	started := time.Now()
+	return a.awaitCommandsUntil(ctx, client, submitted, onDone, func(commands []api.Command) bool {
+		return !options.waitForAll && onlyUnreachableRemain(commands, time.Since(started))
+	})
+}
+
+// onlyUnreachableRemain reports whether some node has responded, and no other is expected to.
+func onlyUnreachableRemain(commands []api.Command, waited time.Duration) bool {
+	expected := func(c api.Command) bool {
+		disconnected := c.Note != ""
+		return c.State == command.StateAccepted || !c.Ended && !disconnected && waited < acceptTimeout
+	}
+	return slices.ContainsFunc(commands, func(c api.Command) bool { return c.Ended }) && !slices.ContainsFunc(commands, expected)
+}
+
+// followNode streams one node's logs, resuming each resource's log from its position in cursors.
+func (p *logPrinter) followNode(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, node string, cursors command.Cursors) error {
+	in.Node, in.Wait = node, followWaitSeconds
 	for {
-		in.Cursors = map[string]map[string]string{in.Node: cursors}
+		in.Cursors = map[string]map[string]string{node: cursors}
 		var submitted api.CommandsOut
 		err := p.retryWhileUnavailable(ctx, func() (err error) {
 			submitted, err = api.ResourceLogs.Do(ctx, client, in)
 			return err
 		})
+		if hasErrorCode(err, api.CodeNotFound) && p.dropNode(err) {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
 		err = p.awaitCommands(ctx, client, submitted, func(c api.Command) {
-			var out command.LogsOut
-			if len(c.Result) > 0 && json.Unmarshal(c.Result, &out) == nil {
-				cursors = p.printNodeLogs(c, out)
+			if next, ok := p.addResponse(c, followHold); ok {
+				cursors = next
+			} else {
+				backoff.Sleep(ctx, time.Second)
 			}
 		})
 		if err != nil {
 			return err
 		}
 	}
-}
-
-// logLine is one line of the output of mesh logs -f -o json.
-type logLine struct {
-	Node     string `json:"node"`
-	Resource string `json:"resource"`
-	Text     string `json:"text"`
-}
-
-// printNodeLogs prints one node's response and returns the cursors to resume from.
-func (p *logPrinter) printNodeLogs(c api.Command, out command.LogsOut) command.Cursors {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := commandError(c); err != nil {
-		p.failed++
-		p.printError(err.Error())
-	}
-	cursors := command.Cursors{}
-	for _, log := range out.Resources {
-		cursors[log.Resource] = log.Cursor
-		where := c.Node + " " + log.Resource
-		if log.Note != "" {
-			p.printError(where + ": " + log.Note)
-		}
-		if log.Cut {
-			p.printError(where + ": earlier lines were omitted because of the response size limit")
-		}
-		for line := range strings.Lines(log.Text) {
-			switch {
-			case p.output == "json":
-				_ = json.NewEncoder(p.stdout).Encode(logLine{c.Node, log.Resource, strings.TrimSuffix(line, "\n")})
-			case p.prefix:
-				fmt.Fprint(p.stdout, where+" | "+line)
-			default:
-				fmt.Fprint(p.stdout, line)
-			}
-		}
-	}
-	return cursors
 }

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/testenv"
-	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -43,6 +41,12 @@ func TestLogsReadAndFollow(t *testing.T) {
 		t.Errorf("want 3 followed lines, got:\n%s", got)
 	}
 
+	c.run("logs", "app/web", "--previous").wantExit(exitDone).wantStderr("no previous run")
+	c.run("restart", "app/web", "-y").wantExit(exitDone)
+	if previous := c.run("logs", "app/web", "--previous", "--timestamps").wantExit(exitDone); previous.countLines("2") != 1 {
+		t.Errorf("--previous --timestamps output = %q, want the first run's line with its time", previous.stdout)
+	}
+
 	c.run("logs", "app/none").wantExit(exitFailed).wantStderr(`module app has no resource "none"`, "daemon, web")
 	c.run("logs", "other").wantExit(exitFailed).wantStderr("module other is not deployed on any node")
 
@@ -65,19 +69,5 @@ func TestLogsReadAndFollow(t *testing.T) {
 		wantStderr("waiting for n2: its host is not connected", "mesh node ls", "timed out waiting for n2")
 	if took := time.Since(started); took < 2*time.Second {
 		t.Errorf("waited %s, want at least 2s", took)
-	}
-}
-
-func TestFollowedLogsPrintJSONLines(t *testing.T) {
-	t.Parallel()
-	var out strings.Builder
-	printer := &logPrinter{app: &app{stdout: &out, output: "json"}, prefix: true}
-	logs := command.LogsOut{Resources: []command.Log{{Resource: "app/web", Text: "one\ntwo\n"}, {Resource: "app/idle"}}}
-	printer.printNodeLogs(api.Command{Node: "n1", State: command.StateSucceeded}, logs)
-	const want = `{"node":"n1","resource":"app/web","text":"one"}
-{"node":"n1","resource":"app/web","text":"two"}
-`
-	if got := out.String(); got != want {
-		t.Errorf("output = %q, want %q", got, want)
 	}
 }
