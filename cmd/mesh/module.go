@@ -20,7 +20,7 @@ import (
 const moduleFile = "module.json"
 
 func (a *app) moduleCommand() *cobra.Command {
-	command := &cobra.Command{Use: "module", Short: "Create, check and suspend modules"}
+	command := &cobra.Command{Use: "module", Short: "List, show, create, check and suspend modules"}
 	check := &cobra.Command{
 		Use:   "check [DIR|FILE…]",
 		Short: "Check a module.json and the files it references for errors, without contacting the mesh",
@@ -30,7 +30,8 @@ func (a *app) moduleCommand() *cobra.Command {
 		Example: "  mesh module check apps/shop",
 		RunE:    func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
 	}
-	command.AddCommand(check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false))
+	command.AddCommand(a.moduleListCommand(), a.moduleShowCommand(),
+		check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false))
 	return command
 }
 
