@@ -109,7 +109,7 @@ func (n *singleNodeValue) String() string { return string(*n) }
 func (n *singleNodeValue) Type() string   { return "string" }
 
 func (n *singleNodeValue) Set(name string) error {
-	if *n != "" {
+	if *n != "" && string(*n) != name { // shell completion parses the flags twice
 		return errors.New("this command accepts only one node")
 	}
 	*n = singleNodeValue(name)

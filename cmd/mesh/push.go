@@ -38,7 +38,8 @@ func (a *app) pushCommand() *cobra.Command {
 				return err
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return a.planAndPush(ctx, client, api.PlanIn{Nodes: args, Behind: behind, Retry: waves.retry}, waves)
+				err := a.planAndPush(ctx, client, api.PlanIn{Nodes: args, Behind: behind, Retry: waves.retry}, waves)
+				return explainPushOfModule(ctx, client, args, err)
 			})
 		},
 	}
@@ -50,6 +51,18 @@ func (a *app) pushCommand() *cobra.Command {
 	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long each wave of nodes must stay healthy before the next wave starts")
 	command.Flags().BoolVar(&waves.retry, "retry", false, "try versions again that were rolled back")
 	return command
+}
+
+// explainPushOfModule points to mesh deploy if err reports a missing node that has the name of a module.
+func explainPushOfModule(ctx context.Context, client *apiclient.Client, names []string, err error) error {
+	if len(names) != 1 || !hasErrorCode(err, api.CodeNotFound) || err.Error() != api.NoNode(names[0]).Error() {
+		return err
+	}
+	modules, _ := listModulesByName(ctx, client) // without the list, the original error stands
+	if _, found := modules[names[0]]; !found {
+		return err
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: names[0] + " is a module, and push takes nodes", Remedy: "mesh deploy " + names[0] + " deploys it"}
 }
 
 func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.PlanIn, waves waveOptions) error {

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// synonyms lists the other names of a command, wherever it is in the tree.
+var synonyms = map[string][]string{
+	"ls":     {"list"},
+	"show":   {"describe", "inspect", "get"},
+	"add":    {"create"},
+	"create": {"add"},
+	"rm":     {"remove", "delete"},
+	"delete": {"rm", "remove"},
+	"give":   {"set", "put"},
+	"put":    {"set"},
+	"set":    {"put"},
+	"logs":   {"log"},
+	"plan":   {"diff"},
+	"top":    {"stats"},
+	"events": {"event"},
+}
+
+// addAliases gives the commands below parent their synonyms, and gives each group that has an ls command its plural.
+// It skips names that a sibling already has. Call it after adding the plugins' commands, so that no alias hides one.
+func addAliases(parent *cobra.Command) {
+	for _, cmd := range parent.Commands() {
+		for _, alias := range synonyms[cmd.Name()] {
+			addAlias(cmd, alias)
+		}
+		if list := findSubcommand(cmd, "ls"); list != nil {
+			addPlural(cmd, list)
+		}
+		addAliases(cmd)
+	}
+}
+
+func addAlias(cmd *cobra.Command, alias string) (added bool) {
+	if findSubcommand(cmd.Parent(), alias) != nil {
+		return false
+	}
+	cmd.Aliases = append(cmd.Aliases, alias)
+	return true
+}
+
+// addPlural makes `mesh nodes show n1` mean `mesh node show n1`, and a bare `mesh nodes` mean `mesh node ls`.
+func addPlural(group, list *cobra.Command) {
+	plural, runGroup := pluralOf(group.Name()), group.RunE
+	if !addAlias(group, plural) {
+		return
+	}
+	group.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.CalledAs() != plural {
+			return runGroup(cmd, args)
+		}
+		if err := list.ValidateArgs(args); err != nil {
+			return err
+		}
+		return list.RunE(cmd, args)
+	}
+}
+
+func pluralOf(noun string) string {
+	switch {
+	case strings.HasSuffix(noun, "ch"):
+		return noun + "es"
+	case strings.HasSuffix(noun, "ry"):
+		return strings.TrimSuffix(noun, "y") + "ies"
+	}
+	return strings.TrimSuffix(noun, "s") + "s"
+}
+
+// findSubcommand returns the child of parent that has the given name or alias, or nil.
+func findSubcommand(parent *cobra.Command, name string) *cobra.Command {
+	i := slices.IndexFunc(parent.Commands(), func(cmd *cobra.Command) bool { return cmd.Name() == name || cmd.HasAlias(name) })
+	if i < 0 {
+		return nil
+	}
+	return parent.Commands()[i]
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func rootWithAliases() *cobra.Command {
+	root := (&app{}).rootCommand()
+	addAliases(root)
+	return root
+}
+
+func TestGuessedCommandsWork(t *testing.T) {
+	t.Parallel()
+	for guess, want := range map[string]string{
+		"deploy web": "deploy", "ps": "ps", "scale web 2": "scale", "top": "top", "stats": "top", "nodes": "node", "run web/job": "run",
+		"stop web": "stop", "env": "env", "diff": "plan", "history web": "history", "port-forward web 80": "port-forward",
+		"module ls": "module ls", "module show web": "module show", "node list": "node ls", "secret set web key": "secret give",
+		"exec -it web -- sh": "exec", "logs --previous web": "logs", "plan web": "plan", "rollback web": "rollback", "status web": "status",
+		"modules describe web": "module show", "repos remove URL": "repo rm", "repo secrets delete URL key": "repo secret rm",
+		"tenant rm a": "tenant delete", "batches list": "batch ls", "registries list": "registry ls", "builds log web": "builds logs",
+	} {
+		cmd, rest, err := rootWithAliases().Find(strings.Fields(guess))
+		if err == nil {
+			err = cmd.ParseFlags(rest)
+		}
+		if err == nil {
+			err = cmd.ValidateArgs(cmd.Flags().Args())
+		}
+		if err != nil || cmd.CommandPath() != "mesh "+want {
+			t.Errorf("mesh %s runs %s (%v), want mesh %s", guess, cmd.CommandPath(), err, want)
+		}
+	}
+}
+
+func TestGuessedCommandsGetTheRightHint(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t,
+		reject(api.DeliveryPlan, api.CodeNotFound, api.NoNode("web").Message),
+		respond(api.ModuleList, api.ModuleListOut{Modules: []api.ModuleStatus{{Module: "web"}}}))
+	for guess, want := range map[string]string{
+		"get pods": "mesh module ls lists", "ls": "mesh module ls lists", "describe web": "mesh module show MODULE", "ssh n1": "mesh exec -it",
+		"init": "mesh module init", "drain n1 --reason x": "did you mean mesh node drain?", "restore": "mesh-genesis restore",
+		"unplace web": "mesh place MODULE --replicas 0", "rollout status web": "mesh status MODULE", "rollout undo web": "mesh rollback MODULE",
+		"backup restore": "mesh-genesis restore", "build web --push": "mesh deploy MODULE", "push web": "mesh deploy web",
+		"nodes rm n1": "mesh node drain NODE", "psuh": "did you mean mesh push?", "statuz": "did you mean mesh status?",
+		"rollbcak": "did you mean mesh rollback?", "cp": "mesh --help", "tail": "mesh --help", "rm web": "mesh --help",
+	} {
+		r := o.run(strings.Fields(guess)...)
+		if r.code == exitDone || strings.Count(r.stderr, "hint: ") != 1 || !strings.Contains(r.stderr, "hint: "+want) {
+			t.Errorf("mesh %s: exit code %d and %q, want a failure with the one hint %q", guess, r.code, r.stderr, want)
+		}
+	}
+}
+
+func TestEveryListAndRemoveCommandHasItsAliases(t *testing.T) {
+	t.Parallel()
+	var visit func(*cobra.Command)
+	visit = func(parent *cobra.Command) {
+		for _, cmd := range parent.Commands() {
+			for _, alias := range map[string][]string{"ls": {"list"}, "rm": {"remove", "delete"}}[cmd.Name()] {
+				if findSubcommand(parent, alias) != cmd {
+					t.Errorf("%s has no alias %s", cmd.CommandPath(), alias)
+				}
+			}
+			visit(cmd)
+		}
+	}
+	visit(rootWithAliases())
+}
+
+func TestBarePluralLists(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.NodeList, api.NodeListOut{Nodes: []api.Node{{Name: "n1"}}}))
+	if out := decodeOutput[api.NodeListOut](o.run("nodes", "-o", "json").wantExit(exitDone)); len(out.Nodes) != 1 {
+		t.Errorf("nodes = %+v, want n1", out.Nodes)
+	}
+	o.run("node").wantExit(exitDone).wantStdout("Available Commands")
+	o.run("repo", "secrets").wantExit(exitUsage).wantStderr("usage: mesh repo secret ls URL")
+}
+
+func TestAliasesDoNotHidePluginCommands(t *testing.T) {
+	t.Parallel()
+	echo := api.Call[map[string]string, map[string]string]{Group: "plugins/acme/words", Method: "echo"}
+	o := scriptedController(t,
+		script(api.SystemCommands, func(context.Context, api.None) (out api.CLICommands, _ error) {
+			for _, name := range []string{"nodes", "diff", "ssh"} {
+				out.Commands = append(out.Commands, api.CLICommand{Name: name, Method: "plugins/acme/words/echo"})
+			}
+			return out, nil
+		}),
+		respond(echo, map[string]string{"from": "the plugin"}))
+	for _, name := range []string{"nodes", "diff", "ssh"} {
+		o.run(name).wantExit(exitDone).wantStdout("the plugin")
+	}
+}
