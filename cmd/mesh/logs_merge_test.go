@@ -119,7 +119,7 @@ func TestNewFeaturesNeedANewController(t *testing.T) {
 
 func TestFollowedBuildLogPrintsJSONLines(t *testing.T) {
 	t.Parallel()
-	built := api.Build{ID: "b1", State: "built"}
+	built := api.Build{ID: "b1", State: "built", Ended: time.Unix(1, 0)}
 	o := scriptedController(t,
 		script(api.BuildShow, func(_ context.Context, in api.BuildShowIn) (api.BuildShowOut, error) {
 			if in.Open {
@@ -128,7 +128,7 @@ func TestFollowedBuildLogPrintsJSONLines(t *testing.T) {
 			return api.BuildShowOut{Build: built}, nil
 		}),
 		respond(api.BuildWatch, api.BuildWatchOut{Builds: []api.Build{built}, Progress: []schema.Progress{{ID: "b1"}, {ID: "b1", Line: `say "hi"`}}}))
-	first, last, _ := strings.Cut(o.run("builds", "logs", "-f", "app", "-o", "json").wantExit(exitDone).stdout, "\n")
+	first, last, _ := strings.Cut(o.run("builds", "logs", "-f", "app", "-o", "json", "--timeout", "1m").wantExit(exitDone).stdout, "\n")
 	var shown api.BuildShowOut
 	if err := json.Unmarshal([]byte(last), &shown); err != nil || shown.Build.State != "built" || first != `{"build":"b1","text":"say \"hi\""}` {
 		t.Errorf("output = %s then %s (%v), want the line and then the finished build", first, last, err)
