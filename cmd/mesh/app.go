@@ -67,7 +67,7 @@ func (a *app) rootCommand() *cobra.Command {
 			root.AddCommand(command)
 		}
 	}
-	add("look", a.statusCommand(), a.dashboardCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
+	add("look", a.statusCommand(), a.psCommand(), a.dashboardCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
 		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(),
 		a.auditCommand(), a.exportCommand(), a.capacityCommand(), a.topCommand(), a.monitoringCommand(), a.releaseHistoryCommand())
 	add("change", a.deployCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
@@ -104,7 +104,7 @@ func (a *app) flagError(cmd *cobra.Command, err error) error {
 			message = fmt.Sprintf("--%s %s: expected %s", invalid.GetFlag().Name, invalid.GetValue(), words)
 		}
 	}
-	return &exitError{code: exitUsage, message: message, hints: []string{cmd.CommandPath() + " --help lists its flags"}}
+	return &exitError{code: exitUsage, message: message, hints: []string{suggestFlag(cmd, err)}}
 }
 
 // flagTypeDescriptions describes the valid values of each pflag type, for error messages.
@@ -177,15 +177,7 @@ func rewordArgError(message string, args []string) string {
 
 // unknownCommandError reports an unknown subcommand and suggests similar names.
 func unknownCommandError(cmd *cobra.Command, name string) error {
-	cmd.SuggestionsMinimumDistance = 1
-	if len(cmd.SuggestionsFor(name)) == 0 {
-		cmd.SuggestionsMinimumDistance = 2
-	}
-	hint := cmd.CommandPath() + " --help lists the available commands"
-	if similar := cmd.SuggestionsFor(name); len(similar) > 0 {
-		hint = "did you mean " + cmd.CommandPath() + " " + strings.Join(similar, ", or "+cmd.CommandPath()+" ") + "?"
-	}
-	return &exitError{code: exitUsage, message: fmt.Sprintf("unknown command %q", name), hints: []string{hint}}
+	return &exitError{code: exitUsage, message: fmt.Sprintf("unknown command %q", name), hints: []string{suggestCommand(cmd, name)}}
 }
 
 // contextFile returns the path of the context file: flagValue if set, otherwise $MESH_CONTEXT, otherwise the

@@ -13,7 +13,7 @@ import (
 
 // consumeCommands runs the one-off commands that the controller sends, until ctx is done.
 func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
-	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.ownerLabels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redactSecrets}
+	machine := h.commandMachine()
 	jobs := h.startJobRunner(ctx, func(ctx context.Context, status command.JobStatus) error {
 		return h.publishSigned(ctx, conn, command.JobTopic, status.Run, status)
 	})
