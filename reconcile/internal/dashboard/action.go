@@ -141,7 +141,7 @@ type submissions struct {
 
 type submissionKey struct{ operator, url, token string }
 
-// submissionRetention is how long a successful form is remembered.
+// submissionRetention is how long a form is remembered. It exceeds applyTimeout.
 const submissionRetention = time.Hour
 
 func (s *submissions) once(key submissionKey, apply func() (string, error)) (string, error) {
@@ -149,8 +149,8 @@ func (s *submissions) once(key submissionKey, apply func() (string, error)) (str
 	location, err := result.(func() (string, error))()
 	switch {
 	case repeated:
-	case err != nil:
-		s.results.Delete(key)
+	case errors.Is(err, errStalePlan) || hasCode(err, api.CodeForbidden) || hasCode(err, api.CodeNotFound):
+		s.results.Delete(key) // nothing changed, and refused forms must not fill the memory
 	default:
 		time.AfterFunc(submissionRetention, func() { s.results.Delete(key) })
 	}

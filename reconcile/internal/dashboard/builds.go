@@ -34,7 +34,7 @@ func buildPage(r *request) (page, error) {
 			return page{}, err
 		}
 	}
-	access, err := call(r, api.SystemAccess, api.AccessIn{Module: build.Module})
+	access, err := r.accessTo(build.Module)
 	return page{template: "build", Title: "Build of " + cmp.Or(build.Module, build.Path, build.Repository), Data: struct {
 		api.BuildShowOut
 		Phase      schema.Phase // of a running build

@@ -92,11 +92,8 @@ func nodePage(r *request) (page, error) {
 }
 
 func (r *request) chartsOfNode(name string) ([]chart, error) {
-	if !r.Can(api.UsageHistory.Action) {
-		return nil, nil
-	}
-	history, err := call(r, api.UsageHistory, api.UsageHistoryIn{Node: name, Range: cmp.Or(r.Query("range"), api.RangeHour)})
-	if err != nil {
+	history, err := callIfAllowed(r, api.UsageHistory, api.UsageHistoryIn{Node: name, Range: cmp.Or(r.Query("range"), api.RangeHour)})
+	if err != nil || history.Node == "" {
 		return nil, err
 	}
 	usage, err := r.usageOfNodes([]string{name})

@@ -143,11 +143,11 @@ func unreadyFirst(replicas []api.Replica) []api.Replica {
 // nextAction returns the action that would advance a module, "build" or "deploy", or "" if there is none.
 func nextAction(m api.ModuleSummary) string {
 	switch {
-	case isBuilding(m) || isReleasing(m) || m.Problem != nil && m.Problem.Stage != api.StageReplicas:
+	case isBuilding(m) || isReleasing(m) || failsAt(m, api.StageCommit) || failsAt(m, api.StageBuild):
 		return ""
 	case !m.Built:
 		return "build"
-	case !m.Replicas.Stopped && (!m.Current || len(m.Replicas.Nodes) == 0):
+	case !m.Replicas.Stopped && !failsAt(m, api.StageRelease) && (!m.Current || len(m.Replicas.Nodes) == 0):
 		return "deploy"
 	}
 	return ""

@@ -145,12 +145,12 @@ func allowedLinks(links ...link) []link {
 func (r *request) Sections() []link {
 	sections := allowedLinks(
 		link{Label: "Modules", URL: "/", Icon: "module", allowed: r.CanAnywhere(api.ModuleOverview.Action)},
-		link{Label: "Nodes", URL: "/nodes", Icon: "node", allowed: r.CanAnywhere(api.NodeOverview.Action)},
+		link{Label: "Nodes", URL: "/nodes", Icon: "node", allowed: r.CanAnywhere(api.NodeOverview.Action) && !r.onlyModules()},
 		link{Label: "Builds", URL: "/builds", Icon: "build", allowed: r.CanAnywhere(api.BuildList.Action)},
 		link{Label: "Graph", URL: "/graph", Icon: "graph", allowed: r.CanAnywhere(api.ModuleGraph.Action)},
-		link{Label: "Approvals", URL: "/approvals", Icon: "approval", allowed: r.Can(api.BatchList.Action)},
-		link{Label: "Events", URL: "/events", Icon: "event", allowed: r.Can(api.EventList.Action)},
-		link{Label: "Audit", URL: "/audit", Icon: "audit", allowed: r.Can(api.AuditList.Action)},
+		link{Label: "Approvals", URL: "/approvals", Icon: "approval", allowed: r.CanEverywhere(api.BatchList.Action)},
+		link{Label: "Events", URL: "/events", Icon: "event", allowed: r.CanAnywhere(api.EventList.Action)},
+		link{Label: "Audit", URL: "/audit", Icon: "audit", allowed: r.CanAnywhere(api.AuditList.Action)},
 	)
 	first, _, _ := strings.Cut(r.http.URL.Path[1:], "/")
 	for i, section := range sections {

@@ -23,8 +23,10 @@ type request struct {
 	http   *http.Request
 	ctx    context.Context
 	caller extension.Caller
-	access api.AccessOut // for the module in the path, or else for the whole mesh
-	logs   *logFollower  // set by the logs page, and reused when its stream renders it again
+	// access covers the whole mesh. moduleAccess covers the module in the path, and equals access without one.
+	access, moduleAccess api.AccessOut
+	refused              []string     // optional methods that the API refused
+	logs                 *logFollower // set by the logs page, and reused when its stream renders it again
 }
 
 // maxParameterBytes limits a request's path and each of its form values.
@@ -58,8 +60,18 @@ func (r *request) authenticate() (err error) {
 	if r.caller, err = r.SignIn.Authenticate(r.http.WithContext(r.ctx)); err != nil {
 		return err
 	}
-	r.access, err = call(r, api.SystemAccess, api.AccessIn{Module: r.module()})
+	if r.access, err = call(r, api.SystemAccess, api.AccessIn{}); err != nil {
+		return err
+	}
+	r.moduleAccess, err = r.accessTo(r.module())
 	return err
+}
+
+func (r *request) accessTo(module string) (api.AccessOut, error) {
+	if module == "" || len(r.access.Limited) == 0 {
+		return r.access, nil
+	}
+	return call(r, api.SystemAccess, api.AccessIn{Module: module})
 }
 
 // Post implements [api.Caller].
@@ -75,21 +87,34 @@ func call[In, Out any](r *request, method api.Call[In, Out], in In) (Out, error)
 	return method.Do(r.ctx, r, in)
 }
 
-// callIfAllowed returns an empty result if the operator lacks the method's permission. Trying the call instead
-// would add a refusal to the audit log with every live update.
+// callIfAllowed returns an empty result if the operator lacks the method's permission. It avoids refused calls,
+// and never repeats one, because each would add a record to the audit log with every live update.
 func callIfAllowed[In, Out any](r *request, method api.Call[In, Out], in In) (out Out, err error) {
-	if !r.Can(method.Action) {
+	if !r.CanAnywhere(method.Action) || slices.Contains(r.refused, method.Path()) {
 		return out, nil
 	}
-	return call(r, method, in)
+	if out, err = call(r, method, in); hasCode(err, api.CodeForbidden) {
+		r.refused, err = append(r.refused, method.Path()), nil
+	}
+	return out, err
 }
 
 // Can reports whether the operator may perform action on the module in the path, or else on the whole mesh.
-func (r *request) Can(action string) bool { return r.access.Allows(action) }
+func (r *request) Can(action string) bool { return r.moduleAccess.Allows(action) }
+
+// CanEverywhere reports whether the operator may perform action on the whole mesh.
+func (r *request) CanEverywhere(action string) bool { return r.access.Allows(action) }
 
 // CanAnywhere reports whether the operator may perform action on at least some resources.
 func (r *request) CanAnywhere(action string) bool {
-	return r.Can(action) || slices.Contains(r.access.Limited, action)
+	return r.access.Allows(action) || slices.Contains(r.access.Limited, action)
+}
+
+// onlyModules reports whether all the operator's roles are limited to modules or environments.
+func (r *request) onlyModules() bool {
+	return len(r.access.Actions) == 0 && !slices.ContainsFunc(r.access.Grants, func(g api.Grant) bool {
+		return !strings.HasPrefix(g.Scope, "module/") && !strings.HasPrefix(g.Scope, "environment/")
+	})
 }
 
 // User returns the operator's name, or "" without a session.
