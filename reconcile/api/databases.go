@@ -2,8 +2,10 @@ package api
 
 // Methods for the databases that providers store for modules.
 var (
+	// DatabaseList lists the databases that providers hold for modules.
 	DatabaseList = Call[None, DatabaseListOut]{"databases", "list", "mesh:databases:read", Query}
-	DatabaseUse  = Call[DatabaseUseIn, DatabaseUseOut]{"databases", "use", "mesh:databases:use", Mutation}
+	// DatabaseUse selects the database that a module uses.
+	DatabaseUse = Call[DatabaseUseIn, DatabaseUseOut]{"databases", "use", "mesh:databases:use", Mutation}
 	// DatabaseDrop returns when the providers have deleted the data. It is safe to repeat.
 	DatabaseDrop = Call[DatabaseDropIn, DatabaseDropOut]{"databases", "drop", "mesh:databases:drop", Mutation}
 )

@@ -4,11 +4,16 @@ import "time"
 
 // The API methods for environments and for acting on new commits.
 var (
-	EnvironmentPut    = Call[EnvironmentIn, Environment]{"environments", "put", "mesh:environments:write", Mutation}
-	EnvironmentList   = Call[None, EnvironmentListOut]{"environments", "list", "mesh:environments:read", Query}
-	EnvironmentAllow  = Call[EnvironmentAllowIn, Environment]{"environments", "allow", "mesh:environments:allow", Mutation}
+	// EnvironmentPut creates or changes an environment or a preview rule.
+	EnvironmentPut = Call[EnvironmentIn, Environment]{"environments", "put", "mesh:environments:write", Mutation}
+	// EnvironmentList lists the environments.
+	EnvironmentList = Call[None, EnvironmentListOut]{"environments", "list", "mesh:environments:read", Query}
+	// EnvironmentAllow changes what an environment's modules are permitted to do.
+	EnvironmentAllow = Call[EnvironmentAllowIn, Environment]{"environments", "allow", "mesh:environments:allow", Mutation}
+	// EnvironmentRemove removes an environment.
 	EnvironmentRemove = Call[EnvironmentRemoveIn, None]{"environments", "remove", "mesh:environments:remove", Mutation}
-	RepositoryAuto    = Call[RepositoryAutoIn, None]{"repositories", "auto", "mesh:repositories:auto", Mutation}
+	// RepositoryAuto sets whether new commits are built or deployed automatically.
+	RepositoryAuto = Call[RepositoryAutoIn, None]{"repositories", "auto", "mesh:repositories:auto", Mutation}
 )
 
 // Previews is the reserved environment name of a repository's preview rule. The rule has no modules. Its ref

@@ -4,15 +4,23 @@ import "time"
 
 // API methods for routes and their certificates.
 var (
-	RouteList  = Call[None, RouteListOut]{"routes", "list", "mesh:routes:read", Query}
+	// RouteList lists the ingress's routes.
+	RouteList = Call[None, RouteListOut]{"routes", "list", "mesh:routes:read", Query}
+	// RouteShare sets which modules may share a host name.
 	RouteShare = Call[SharedHost, None]{"routes", "share", "mesh:routes:share", Mutation}
 
-	CertificateList   = Call[None, CertificateListOut]{"certificates", "list", "mesh:certificates:read", Query}
-	CertificateCA     = Call[None, CertificateCAOut]{"certificates", "ca", "mesh:certificates:read", Query}
-	CertificatePut    = Call[CertificatePutIn, Certificate]{"certificates", "put", "mesh:certificates:write", Mutation}
+	// CertificateList lists the routes' certificates.
+	CertificateList = Call[None, CertificateListOut]{"certificates", "list", "mesh:certificates:read", Query}
+	// CertificateCA returns the CA that signs the routes' certificates.
+	CertificateCA = Call[None, CertificateCAOut]{"certificates", "ca", "mesh:certificates:read", Query}
+	// CertificatePut stores an operator's certificate and its key.
+	CertificatePut = Call[CertificatePutIn, Certificate]{"certificates", "put", "mesh:certificates:write", Mutation}
+	// CertificateRemove removes an operator's certificate.
 	CertificateRemove = Call[CertificateRef, None]{"certificates", "remove", "mesh:certificates:write", Mutation}
-	CertificateRenew  = Call[CertificateRef, None]{"certificates", "renew", "mesh:certificates:write", Mutation}
-	CertificateACME   = Call[CertificateACMEIn, None]{"certificates", "acme", "mesh:certificates:write", Mutation}
+	// CertificateRenew requests a new certificate for a name.
+	CertificateRenew = Call[CertificateRef, None]{"certificates", "renew", "mesh:certificates:write", Mutation}
+	// CertificateACME configures certificates from an ACME server.
+	CertificateACME = Call[CertificateACMEIn, None]{"certificates", "acme", "mesh:certificates:write", Mutation}
 )
 
 // RouteListOut lists the deployed routes, sorted by host and path, and the ingresses that serve them.

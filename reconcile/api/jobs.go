@@ -4,11 +4,16 @@ import "time"
 
 // API methods for running jobs and reading their history.
 var (
-	JobList   = Call[JobListIn, JobListOut]{"jobs", "list", "mesh:jobs:read", Query}
-	JobRuns   = Call[JobRunsIn, JobRunsOut]{"jobs", "runs", "mesh:jobs:read", Query}
-	JobStart  = Call[JobStartIn, JobRun]{"jobs", "start", "mesh:jobs:run", Mutation}
+	// JobList lists the modules' jobs.
+	JobList = Call[JobListIn, JobListOut]{"jobs", "list", "mesh:jobs:read", Query}
+	// JobRuns lists the runs of jobs.
+	JobRuns = Call[JobRunsIn, JobRunsOut]{"jobs", "runs", "mesh:jobs:read", Query}
+	// JobStart runs a job now.
+	JobStart = Call[JobStartIn, JobRun]{"jobs", "start", "mesh:jobs:run", Mutation}
+	// JobCancel cancels a run of a job.
 	JobCancel = Call[JobRunRef, JobRun]{"jobs", "cancel", "mesh:jobs:run", Mutation}
-	JobLog    = Call[JobLogIn, JobLogOut]{"jobs", "log", "mesh:jobs:logs", Query}
+	// JobLog returns the log of a run, and can wait for more.
+	JobLog = Call[JobLogIn, JobLogOut]{"jobs", "log", "mesh:jobs:logs", Query}
 )
 
 // States of a [JobRun]. A run in any state after JobRunning has ended.

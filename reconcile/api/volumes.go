@@ -9,7 +9,9 @@ import (
 // API methods for managing volumes and for moving stateful modules between nodes. Moving a module does not
 // move its data.
 var (
-	VolumeList   = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
+	// VolumeList lists the modules' volumes.
+	VolumeList = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
+	// VolumeRemove asks a host to delete a volume permanently.
 	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}
 
 	// NodeDrainPreview previews a drain like [NodeDrainPlan], but also takes the options in [NodeDrainIn]
