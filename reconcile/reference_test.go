@@ -4,13 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"maps"
-	"path/filepath"
-	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -40,6 +34,7 @@ type operation struct {
 type jsonSchema struct {
 	Ref                           string `json:"$ref"`
 	Type, Format, ContentEncoding string
+	AnyOf                         []jsonSchema // a type, followed by null
 	Items                         *jsonSchema
 	Properties                    map[string]jsonSchema
 	AdditionalProperties          *jsonSchema
@@ -82,45 +77,10 @@ func loadOpenAPI(t *testing.T) (map[string]operation, map[string]jsonSchema) {
 	return all, document.Components.Schemas
 }
 
-// structSource holds a Go struct's source declaration. The API reference takes its descriptions from the
-// comments there, because the OpenAPI document has none.
-type structSource struct {
-	doc    string
-	fields []*ast.Field
-}
-
-// parseStructs parses the Go package in dir and adds its struct types to structsByName, under names such as
-// "api.Node".
-func parseStructs(t *testing.T, dir string, structsByName map[string]structSource) {
-	t.Helper()
-	names, err := filepath.Glob(dir + "/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range names {
-		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, declaration := range file.Decls {
-			general, ok := declaration.(*ast.GenDecl)
-			if !ok || general.Tok != token.TYPE {
-				continue
-			}
-			for _, spec := range general.Specs {
-				typed := spec.(*ast.TypeSpec)
-				if structure, ok := typed.Type.(*ast.StructType); ok {
-					structsByName[file.Name.Name+"."+typed.Name.Name] = structSource{general.Doc.Text(), structure.Fields.List}
-				}
-			}
-		}
-	}
-}
-
 // methodPage renders the API reference page: the methods, followed by the types that they use.
 type methodPage struct {
 	schemas map[string]jsonSchema
-	sources map[string]structSource
+	source  apiSource
 	linked  map[string]string // Markdown for each type that the page links to, keyed by type name
 }
 
@@ -140,7 +100,11 @@ func (p methodPage) renderMethod(route string, op operation) string {
 	if content, ok := op.Responses["200"].Content["application/json"]; ok {
 		response = p.describeType(content.Schema)
 	}
-	text := fmt.Sprintf("\n### %s\n\nKind: %s. %s. Returns %s.\n", route, op.Kind, access, response)
+	text := "\n### " + route + "\n"
+	if description := p.source.methods[route]; description != "" {
+		text += "\n" + description + "\n"
+	}
+	text += fmt.Sprintf("\nKind: %s. %s. Returns %s.\n", op.Kind, access, response)
 	if input := op.Body.Content["application/json"].Schema; input.typeName() != "api.None" {
 		text += p.renderStruct(input.typeName())
 	}
@@ -148,38 +112,20 @@ func (p methodPage) renderMethod(route string, op operation) string {
 }
 
 func (p methodPage) renderStruct(name string) string {
-	text := "\n" + p.sources[name].doc + golden.Header("Field", "Type", "Notes")
+	text := "\n" + p.source.docs[name] + golden.Header("Field", "Type", "Notes")
 	properties := p.schemas[name].Properties
 	for _, field := range slices.Sorted(maps.Keys(properties)) {
-		text += golden.Row("`"+field+"`", p.describeType(properties[field]), p.fieldComment(name, field))
+		text += golden.Row("`"+field+"`", p.describeType(properties[field]), p.source.docs[p.source.fieldKey(name, field)])
 	}
 	return docLink.ReplaceAllString(text, "$1$2")
-}
-
-// docLink matches a Go doc link such as [Node], but not a Markdown link.
-var docLink = regexp.MustCompile(`\[([\w.]+)\]([^(])`)
-
-// fieldComment returns the comment of the field with a JSON name, also searching embedded structs.
-func (p methodPage) fieldComment(structName, jsonName string) string {
-	pkg, _, _ := strings.Cut(structName, ".")
-	inherited := ""
-	for _, field := range p.sources[structName].fields {
-		if field.Tag != nil {
-			tag := reflect.StructTag(strings.Trim(field.Tag.Value, "`")).Get("json")
-			if name, _, _ := strings.Cut(tag, ","); name == jsonName {
-				return field.Doc.Text() + field.Comment.Text()
-			}
-		} else if embedded, ok := field.Type.(*ast.Ident); ok && len(field.Names) == 0 {
-			inherited += p.fieldComment(pkg+"."+embedded.Name, jsonName)
-		}
-	}
-	return inherited
 }
 
 func (p methodPage) describeType(s jsonSchema) string {
 	switch {
 	case s.Ref != "":
 		return p.linkType(s.typeName())
+	case s.AnyOf != nil:
+		return p.describeType(s.AnyOf[0]) + " or null"
 	case s.Items != nil:
 		return "list of " + p.describeType(*s.Items)
 	case s.AdditionalProperties != nil && s.Properties == nil:
@@ -192,7 +138,7 @@ func (p methodPage) linkType(name string) string {
 	if name == "api.None" {
 		return "`{}`"
 	}
-	if _, documented := p.sources[name]; !documented {
+	if !strings.HasPrefix(name, "api.") && !strings.HasPrefix(name, "placement.") {
 		return "`" + name + "`"
 	}
 	if _, seen := p.linked[name]; !seen {
@@ -202,13 +148,13 @@ func (p methodPage) linkType(name string) string {
 	return fmt.Sprintf("[%s](#%s)", strings.TrimPrefix(name, "api."), strings.ToLower(strings.ReplaceAll(name, ".", "")))
 }
 
-// TestMethodReference checks that methods.txt and docs/reference/methods.md match the registered methods.
+// TestMethodReference checks that methods.txt, docs/reference/methods.md and the OpenAPI document's
+// descriptions match the registered methods.
 func TestMethodReference(t *testing.T) {
 	t.Parallel()
 	operations, schemas := loadOpenAPI(t)
-	p := methodPage{schemas: schemas, sources: map[string]structSource{}, linked: map[string]string{}}
-	parseStructs(t, "api", p.sources)
-	parseStructs(t, "placement", p.sources)
+	p := methodPage{schemas: schemas, source: parseAPISource(t), linked: map[string]string{}}
+	p.source.checkEmbeddedDocs(t, operations, schemas)
 
 	var table, page strings.Builder
 	lastGroup := ""

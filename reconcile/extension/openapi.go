@@ -1,17 +1,27 @@
 package extension
 
 import (
-	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/apidoc"
 )
 
-// OpenAPI describes every method as OpenAPI 3.1, from the Go types of inputs and outputs.
+// OpenAPI describes every method as OpenAPI 3.1, from the Go types of inputs and outputs. Only the
+// built-in methods have descriptions and enums.
 func (h *Host) OpenAPI() ([]byte, error) {
-	schemas := &schemas{known: map[string]any{}}
+	docs, err := apidoc.Load()
+	if err != nil {
+		return nil, err
+	}
+	schemas := &schemas{known: map[string]any{}, docs: docs, requests: true}
+	requests := map[string]any{}
+	for _, path := range h.order {
+		requests[path] = schemas.requestBody(h.methods[path].in)
+	}
+	schemas.requests = false
 	paths := map[string]any{}
 	for _, path := range h.order {
 		m := h.methods[path]
@@ -30,7 +40,7 @@ func (h *Host) OpenAPI() ([]byte, error) {
 			"x-mesh-resources": m.Options.Resources.types,
 			"x-mesh-validated": m.Options.Validate != nil,
 			"x-mesh-own":       m.Options.Own,
-			"requestBody":      map[string]any{"content": openAPIContentObject("application/json", schemas.schemaFor(m.in))},
+			"requestBody":      requests[path],
 			"responses": map[string]any{
 				"200": map[string]any{"description": "success", "content": response},
 				"default": map[string]any{
@@ -38,6 +48,7 @@ func (h *Host) OpenAPI() ([]byte, error) {
 				},
 			},
 		}
+		describe(operation, docs.Methods[path])
 		if m.Options.Open {
 			operation["security"] = []any{}
 		}
@@ -51,7 +62,11 @@ func (h *Host) OpenAPI() ([]byte, error) {
 	}
 	return encodeJSON(map[string]any{
 		"openapi": "3.1.0",
-		"info":    map[string]any{"title": "mesh controller", "version": h.config.Version},
+		"info": map[string]any{
+			"title": "mesh controller", "version": h.config.Version,
+			"description": "The API that the mesh CLI and the dashboard use. Every method is a POST with a JSON body, and needs the permission in x-mesh-action.",
+		},
+		"servers": []any{map[string]any{"url": "/"}},
 		"paths":   paths,
 		"components": map[string]any{
 			"schemas":         schemas.known,
@@ -61,69 +76,14 @@ func (h *Host) OpenAPI() ([]byte, error) {
 	})
 }
 
+// requestBody describes a method's input. An empty body is read as {}, so it is optional if every field is.
+func (s *schemas) requestBody(in reflect.Type) map[string]any {
+	return map[string]any{
+		"required": in.Kind() == reflect.Struct && slices.ContainsFunc(jsonFields(in), s.isRequired),
+		"content":  openAPIContentObject("application/json", s.schemaFor(in)),
+	}
+}
+
 func openAPIContentObject(mediaType string, schema any) map[string]any {
 	return map[string]any{mediaType: map[string]any{"schema": schema}}
-}
-
-// schemas collects the JSON schemas of named types, so that each is described once.
-type schemas struct {
-	known map[string]any
-}
-
-func (s *schemas) schemaFor(t reflect.Type) any {
-	switch t {
-	case reflect.TypeFor[time.Time]():
-		return map[string]any{"type": "string", "format": "date-time"}
-	case reflect.TypeFor[json.RawMessage](), reflect.TypeFor[any]():
-		return map[string]any{}
-	case reflect.TypeFor[[]byte]():
-		return map[string]any{"type": "string", "contentEncoding": "base64"}
-	}
-	switch t.Kind() {
-	case reflect.Pointer:
-		return s.schemaFor(t.Elem())
-	case reflect.String:
-		return map[string]any{"type": "string"}
-	case reflect.Bool:
-		return map[string]any{"type": "boolean"}
-	case reflect.Slice, reflect.Array:
-		return map[string]any{"type": "array", "items": s.schemaFor(t.Elem())}
-	case reflect.Map:
-		return map[string]any{"type": "object", "additionalProperties": s.schemaFor(t.Elem())}
-	case reflect.Float32, reflect.Float64:
-		return map[string]any{"type": "number"}
-	case reflect.Struct:
-		return s.structSchemaOrRef(t)
-	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64,
-		reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return map[string]any{"type": "integer"}
-	}
-	return map[string]any{}
-}
-
-func (s *schemas) structSchemaOrRef(t reflect.Type) any {
-	if t.Name() == "" {
-		return s.schemaForStruct(t)
-	}
-	name := t.PkgPath()[strings.LastIndex(t.PkgPath(), "/")+1:] + "." + t.Name()
-	if _, ok := s.known[name]; !ok {
-		s.known[name] = nil // placeholder that stops recursion in self-referential types
-		s.known[name] = s.schemaForStruct(t)
-	}
-	return map[string]any{"$ref": "#/components/schemas/" + name}
-}
-
-func (s *schemas) schemaForStruct(t reflect.Type) any {
-	properties := map[string]any{}
-	for _, f := range reflect.VisibleFields(t) {
-		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if !f.IsExported() || name == "-" || f.Anonymous && name == "" {
-			continue
-		}
-		if name == "" {
-			name = f.Name
-		}
-		properties[name] = s.schemaFor(f.Type)
-	}
-	return map[string]any{"type": "object", "properties": properties, "additionalProperties": false}
 }
