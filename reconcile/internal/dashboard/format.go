@@ -30,7 +30,6 @@ var templateFuncs = template.FuncMap{
 	"nodes":     listNodes,
 	"next":      nextAction,
 	"operator":  operatorName,
-	"pipeline":  pipeline,
 	"progress":  progressTone,
 	"plain":     stripEscapes,
 	"resource":  resourceURL,

@@ -18,8 +18,21 @@ type stage struct {
 	Replicas      []tone // drawn instead of Detail
 }
 
-func pipeline(m api.ModuleSummary) []stage {
-	return []stage{commitStage(m), buildStage(m), releaseStage(m), replicaStage(m)}
+type pipeline struct {
+	Stages  []stage
+	Problem *api.Problem
+}
+
+// Pipeline returns a module's stages, with links to the pages that the operator may read.
+func (r *request) Pipeline(m api.ModuleSummary) pipeline {
+	build, release := buildStage(m), releaseStage(m)
+	if !r.CanAnywhere(api.BuildShow.Action) {
+		build.URL = ""
+	}
+	if !r.CanAnywhere(api.ReleaseWatch.Action) {
+		release.URL = ""
+	}
+	return pipeline{[]stage{commitStage(m), build, release, replicaStage(m)}, m.Problem}
 }
 
 func failsAt(m api.ModuleSummary, stage string) bool {
