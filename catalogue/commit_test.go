@@ -372,3 +372,20 @@ func TestInvalidModuleFilesFailIndividually(t *testing.T) {
 		t.Errorf("m0 = %+v, want ok", s)
 	}
 }
+
+func TestCommitSubjectIsRecordedAsOneLine(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	repo.Write("module.json", moduleJSON("shop"))
+	hash := repo.Commit("<b>Fix</b>\x1b[2J " + strings.Repeat("é", 300) + "\n\nThe body is not recorded.")
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), hash)
+	var subject, author string
+	if err := r.pool.QueryRow(t.Context(), `SELECT subject, author FROM catalogue.commits WHERE hash = $1`, hash).Scan(&subject, &author); err != nil {
+		t.Fatal(err)
+	}
+	if want := "<b>Fix</b> [2J " + strings.Repeat("é", 184) + "…"; subject != want || author == "" {
+		t.Errorf("subject = %q by %q, want %q and an author", subject, author, want)
+	}
+}
