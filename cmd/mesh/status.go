@@ -47,13 +47,15 @@ func (a *app) printStatus(status api.Status) {
 	a.printNodes(status.Nodes, false)
 	fmt.Fprintln(a.stdout)
 	rows := make([][]string, 0, len(status.Modules))
+	parts := splitStatusByModule(status)
 	for _, m := range status.Modules {
-		state, note := moduleStateWithReplicas(status, m)
-		ready := formatReady(replicasOf(status, m.Module))
-		if pin := commonPin(m, status.Nodes); pin != nil && pin.At != m.Digest {
+		part := parts[m.Module]
+		state, note := moduleStateWithReplicas(part, m)
+		ready := formatReady(replicasOf(part, m.Module))
+		if pin := commonPin(m, part.Nodes); pin != nil && pin.At != m.Digest {
 			m.Digest, m.BuiltFrom = pin.At, "" // the status has only the newest build's commit
 		}
-		rows = append(rows, []string{m.Module, state, ready, shortID(m.Digest), shortID(m.BuiltFrom), orDash(strings.Join(m.Nodes, ",")), note})
+		rows = append(rows, []string{m.Module, state, ready, shortID(m.Digest), shortID(m.BuiltFrom), formatNodeNames(m.Nodes), note})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "READY", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)
@@ -62,6 +64,31 @@ func (a *app) printStatus(status api.Status) {
 	a.printWebhookCounts("\nwebhooks that match no watched repository:", status.Notices)
 	fmt.Fprintln(a.stdout)
 	a.printBuilders(status.Builders)
+}
+
+// splitStatusByModule returns each module's nodes and replicas, so that a module need not search those of the whole mesh.
+func splitStatusByModule(status api.Status) map[string]api.Status {
+	parts := map[string]api.Status{}
+	for i, replicas := range status.Replicas {
+		parts[replicas.Module] = api.Status{Replicas: status.Replicas[i : i+1]}
+	}
+	for _, node := range status.Nodes {
+		for _, on := range node.Modules {
+			part := parts[on.Module]
+			part.Nodes = append(part.Nodes, node)
+			parts[on.Module] = part
+		}
+	}
+	return parts
+}
+
+// formatNodeNames lists a module's nodes. It shortens a long list, which would widen every row of the table.
+func formatNodeNames(nodes []string) string {
+	const shown = 8
+	if len(nodes) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(nodes[:shown], ","), len(nodes)-shown)
+	}
+	return orDash(strings.Join(nodes, ","))
 }
 
 // moduleState returns a module's overall state and an explanatory note. The state is "ok" only if the

@@ -24,13 +24,14 @@ func (f *moduleFlag) checkArgs(args []string) error {
 }
 
 // dispatch calls forNode, or forModule if the flag is set or only a module has the name. If there is no such node, forNode
-// must fail with a not-found error before it has any effect.
+// must fail with a not-found error before it has any effect. An operator who is limited to modules is refused instead.
 func (f *moduleFlag) dispatch(ctx context.Context, client *apiclient.Client, name string, forNode, forModule func() error) error {
 	if *f {
 		return forModule()
 	}
 	err := forNode()
-	if !hasErrorCode(err, api.CodeNotFound) || err.Error() != api.NoNode(name).Error() {
+	forbidden := hasErrorCode(err, api.CodeForbidden)
+	if !forbidden && (!hasErrorCode(err, api.CodeNotFound) || err.Error() != api.NoNode(name).Error()) {
 		return err
 	}
 	modules, listErr := listModulesByName(ctx, client)
@@ -39,6 +40,9 @@ func (f *moduleFlag) dispatch(ctx context.Context, client *apiclient.Client, nam
 	}
 	if _, found := modules[name]; found {
 		return forModule()
+	}
+	if forbidden {
+		return err
 	}
 	return &api.Error{
 		Code: api.CodeNotFound, Message: "node " + name + " not found, and no module has that name",
