@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -83,6 +84,9 @@ func (n ObservedNode) limitToModules(scope extension.Scope) ObservedNode {
 			Inventory: n.Report.Inventory, // needed to tell whether a module is ready; never returned by the API
 		},
 	}
+	for _, module := range limited.Modules {
+		LimitBlocked(scope, module.Blocked)
+	}
 	if scope.Module(schema.ModuleOf(n.Cause)) {
 		limited.Cause = n.Cause
 	}
@@ -102,6 +106,32 @@ func (n ObservedNode) limitToModules(scope extension.Scope) ObservedNode {
 		}
 	}
 	return limited
+}
+
+// anonymousMessages replaces the messages of the reasons that name other modules.
+var anonymousMessages = map[string]string{
+	compose.Unresolved:         "a requirement has no usable provider",
+	compose.Ambiguous:          "a requirement has several providers, and none was chosen",
+	compose.ClaimHeld:          "a port or role that it needs is in use",
+	compose.PathConflict:       "a path that it needs is in use",
+	compose.HostNameTaken:      "the host name of one of its routes is taken",
+	compose.DependencyCycle:    "it is part of a dependency cycle",
+	compose.DataElsewhere:      "its database is with another provider",
+	compose.DatabaseAmbiguous:  "it has several databases, and none was chosen",
+	compose.SharingUnsupported: "its provider cannot share a database",
+}
+
+// LimitBlocked rewrites, in place, the explanations that could name a module outside the scope.
+func LimitBlocked(scope extension.Scope, blocked []api.Blocked) {
+	for i, b := range blocked {
+		message := anonymousMessages[b.Reason]
+		if !scope.Module(b.Module) {
+			b.Module, message = "", "a dependency is held back"
+		}
+		if scope.Limited && message != "" {
+			blocked[i] = api.Blocked{Module: b.Module, Reason: b.Reason, Message: message, Remedy: "ask an administrator, who can see the details"}
+		}
+	}
 }
 
 // coversResource reports whether a resource belongs to the scope's modules. A grant is named after its consumer too.

@@ -31,6 +31,20 @@ func Assignments(ctx context.Context, q Queryer) ([]api.Assignment, error) {
 	return queryAssignments(ctx, q, "true")
 }
 
+// listAssignments returns the assignments of the caller's nodes and modules. Those of a module omit their bindings
+// to providers that the caller may not read.
+func listAssignments(ctx context.Context, c *extension.MethodContext, _ api.None) (api.AssignmentListOut, error) {
+	all, err := Assignments(ctx, c.Tx)
+	all = slices.DeleteFunc(all, func(a api.Assignment) bool { return !c.Scope.Module(a.Module) && !c.Scope.Node(a.Node) })
+	for _, a := range all {
+		maps.DeleteFunc(a.Bindings, func(_, provider string) bool {
+			module, _, _ := strings.Cut(provider, "@")
+			return !c.Scope.Module(module) && !c.Scope.Node(a.Node)
+		})
+	}
+	return api.AssignmentListOut{Assignments: all}, err
+}
+
 // AssignmentsOf returns a node's assignments, sorted by module.
 func AssignmentsOf(ctx context.Context, q Queryer, node string) ([]api.Assignment, error) {
 	return queryAssignments(ctx, q, "node = $1", node)

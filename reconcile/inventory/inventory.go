@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -170,14 +169,7 @@ func (i *Inventory) apiMethods() []extension.Method {
 		}, func(ctx context.Context, c *mc, in api.UnassignIn) (api.UnassignOut, error) {
 			return unassignModule(ctx, c.Context, c.Tx, in)
 		}),
-		extension.Handle(api.AssignmentList, extension.Options{Filtered: true}, func(ctx context.Context, c *mc, _ api.None) (api.AssignmentListOut, error) {
-			all, err := Assignments(ctx, c.Tx)
-			all = slices.DeleteFunc(all, func(a api.Assignment) bool { return !c.Scope.Module(a.Module) && !c.Scope.Node(a.Node) })
-			if all == nil {
-				all = []api.Assignment{}
-			}
-			return api.AssignmentListOut{Assignments: all}, err
-		}),
+		extension.Handle(api.AssignmentList, extension.Options{Filtered: true}, listAssignments),
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -47,10 +48,11 @@ type seed struct {
 
 // seededModule holds a module's manifests, oldest first, and the index of the one that runs.
 type seededModule struct {
-	name    string
-	state   int
-	built   []schema.Result
-	running int
+	name     string
+	state    int
+	built    []schema.Result
+	running  int
+	bindings map[string]string
 }
 
 func newSeed(t testing.TB, nodes, modules int) *seed {
@@ -69,7 +71,12 @@ func newSeed(t testing.TB, nodes, modules int) *seed {
 	s.add("catalogue.repositories", row{"url": Repository, "state": "ok", "modules": modules, "last_checked": s.now, "last_success": s.now})
 	s.assign(s.addModule(SeededLive, seededIngress), 0, nodes)
 	for i := range modules {
-		s.assign(s.addModule(i%SeededStates, func(version int) schema.Manifest { return seededManifest(i, version) }), i, seededReplicas)
+		module := s.addModule(i%SeededStates, func(version int) schema.Manifest { return seededManifest(i, version) })
+		for _, requirement := range module.built[0].Manifest.Requires {
+			provider := i - module.state + SeededLive
+			module.bindings[requirement.Name] = SeededModule(provider) + "@" + SeededNode(provider%nodes)
+		}
+		s.assign(module, i, seededReplicas)
 	}
 	for i, modules := range s.onNode {
 		s.addNodeState(SeededNode(i), modules)
@@ -119,7 +126,7 @@ func seededManifest(i, version int) schema.Manifest {
 
 // addModule adds a module's commits, builds and manifests.
 func (s *seed) addModule(state int, manifest func(version int) schema.Manifest) *seededModule {
-	module := &seededModule{name: manifest(0).Module, state: state, running: seededVersions - 1}
+	module := &seededModule{name: manifest(0).Module, state: state, running: seededVersions - 1, bindings: map[string]string{}}
 	for version := range seededVersions {
 		result := Result(manifest(version))
 		module.built = append(module.built, result)
@@ -128,7 +135,9 @@ func (s *seed) addModule(state int, manifest func(version int) schema.Manifest) 
 		s.add("mesh.manifest_documents", row{"module": module.name, "digest": result.Digest, "document": result.Manifest})
 	}
 	newest := module.built[seededVersions-1]
-	s.add("mesh.manifests", row{"module": module.name, "digest": newest.Digest, "document": newest.Manifest, "build": newest.ID})
+	s.add("mesh.manifests", row{
+		"module": module.name, "digest": newest.Digest, "document": newest.Manifest, "build": newest.ID, "recorded_at": s.timeOf(seededVersions - 1),
+	})
 	switch module.state {
 	case SeededRolledBack:
 		module.running--
@@ -181,12 +190,13 @@ func (s *seed) assign(module *seededModule, firstNode, replicas int) {
 		i := (firstNode + replica) % len(s.onNode)
 		node := SeededNode(i)
 		s.onNode[i], nodes = append(s.onNode[i], module), append(nodes, node)
-		s.add("mesh.assignments", row{"module": module.name, "node": node, "origin": "hand"})
+		s.add("mesh.assignments", row{"module": module.name, "node": node, "origin": "hand", "bindings": module.bindings})
 		for _, route := range module.built[0].Manifest.Resources[0].Routes {
 			s.add("mesh.routes", row{"node": node, "module": module.name, "host": route.Host, "path": "/", "route": route})
 		}
 		if module.state == SeededRolledBack {
-			s.add("mesh.rejected_versions", row{"module": module.name, "node": node, "version": "", "content": "", "cause": seededCause})
+			version := splice.Version{Manifest: module.built[seededVersions-1].Digest}.Digest()
+			s.add("mesh.rejected_versions", row{"module": module.name, "node": node, "version": version, "content": "", "cause": seededCause})
 		}
 	}
 	s.addReleases(module, nodes)
@@ -241,7 +251,7 @@ func (s *seed) declare(node string, modules []*seededModule, version func(*seede
 func (s *seed) addNodeState(node string, modules []*seededModule) {
 	assignments := []api.Assignment{}
 	for _, module := range modules {
-		assignments = append(assignments, api.Assignment{Module: module.name, Node: node, Origin: "hand"})
+		assignments = append(assignments, api.Assignment{Module: module.name, Node: node, Origin: "hand", Bindings: module.bindings})
 	}
 	var pushed schema.Declaration
 	for version := range seededVersions {

@@ -1,9 +1,11 @@
 package releases
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -31,11 +33,11 @@ func limitRelease(scope extension.Scope, r *api.Release) {
 func limitPlan(scope extension.Scope, plan *api.ReleasePlan) {
 	limitSteps(scope, plan.Steps)
 	plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w api.PlanWarning) bool { return w.Module != "" && !scope.Module(w.Module) })
+	delivery.LimitBlocked(scope, plan.Blocked)
 	for i, b := range plan.Blocked {
-		if !scope.Module(b.Module) {
-			plan.Blocked[i] = api.Blocked{Module: plan.Module, Reason: b.Reason, Message: "a dependency is held back", Remedy: "ask an administrator"}
-		}
+		plan.Blocked[i].Module = cmp.Or(b.Module, plan.Module)
 	}
+	plan.Blocked = distinct(plan.Blocked)
 }
 
 // hideOtherCauses clears the message of each push that failed because of a module outside the scope.
