@@ -33,7 +33,7 @@ func (a *app) printModuleDetail(m api.ModuleDetail) {
 	a.printField("module", m.Module)
 	a.printField("description", m.Description)
 	a.printField("environment", m.Environment)
-	a.printField("health", m.Health+": "+shortHashes(m.Summary))
+	a.printField("health", strings.Join(slices.Compact([]string{m.Health, shortHashes(m.Summary)}), ": "))
 	if m.Problem != nil {
 		a.printField("cause", m.Problem.Cause)
 	}
