@@ -121,6 +121,7 @@ func TestNoMethodExceedsARole(t *testing.T) {
 	reconciletest.Until(t, "events can be read", func() bool { return len(reconciletest.Do(m, api.EventList, api.EventListIn{}).Events) > 0 })
 	reconciletest.Do(m, api.CertificateCA, api.None{}) // the first read creates it
 	m.DropQueuedWork()
+	m.Host.Leave() // long polls return at once
 	methods, own, other := requestFields(t, m), fieldValues(m, ownModule), fieldValues(m, provider)
 
 	var answered sync.Map // routes that showed the limited user its own module
