@@ -11,13 +11,21 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/tunnel"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 func TestClientTunnelsThroughProxyAndKeepsItsPin(t *testing.T) {
 	t.Parallel()
 	address, certificate, _ := newEndpoint(t)
-	startTLSServer(t, address, certificate, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
+	startTLSServer(t, address, certificate, func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		if !tunnel.Requested(r) {
+			io.WriteString(w, "{}")
+		} else if conn, err := tunnel.Accept(w); err == nil {
+			conn.Close()
+		}
+	})
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		controller, err := net.Dial("tcp", address)
 		if err != nil {
@@ -37,7 +45,13 @@ func TestClientTunnelsThroughProxyAndKeepsItsPin(t *testing.T) {
 		client := apiclient.New(apiclient.ContextFile{URL: "https://controller.test", Fingerprint: pki.Fingerprint(leaf)}).
 			WithProxy(func(name string) string { return map[string]string{"https_proxy": proxy.URL}[name] })
 		defer client.Close()
-		_, err := client.Post(t.Context(), "/", nil)
+		if _, err := client.Post(t.Context(), "/", nil); err != nil {
+			return err
+		}
+		conn, err := client.Upgrade(t.Context(), "/", nil) // although the client has just used HTTP/2
+		if err == nil {
+			conn.Close()
+		}
 		return err
 	}
 	if err := post(certificate); err != nil {
