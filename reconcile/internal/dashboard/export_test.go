@@ -1,0 +1,14 @@
+package dashboard
+
+// Route exposes the routing table, so that tests cover new routes without being changed.
+type Route struct {
+	Pattern string
+	Public  bool
+}
+
+func Routes() (all []Route) {
+	for _, r := range routes() {
+		all = append(all, Route{r.pattern, r.public})
+	}
+	return all
+}
