@@ -3,17 +3,20 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/cookiejar"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/internal/testidp"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -48,47 +51,79 @@ func TestDashboardOpensTheLinkInTheBrowser(t *testing.T) {
 	if err := os.WriteFile(browser, []byte("#!/bin/sh\nprintf %s \"$1\" >\"$0.url\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+	reconciletest.Until(t, "the browser starts", func() bool { // a parallel test's fork can hold the new script open
+		return !strings.Contains(runWithBrowser(browser, "dashboard").wantExit(0).stderr, "cannot open")
+	})
 	reconciletest.Until(t, "the browser receives the link", func() bool {
 		opened, _ := os.ReadFile(browser + ".url")
-		if string(opened) != link {
-			runWithBrowser(browser, "dashboard").wantExit(0) // repeated, because a parallel test's fork can keep the script busy
-		}
 		return string(opened) == link
 	})
 }
 
-func TestDashboardLocalProxiesWithoutTheToken(t *testing.T) {
-	t.Parallel()
-	o := newLinkOperator(t)
-	ctx, interrupt := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer interrupt()
+// startLocalDashboard runs mesh dashboard --local until the test ends, and returns its link.
+func (o *operator) startLocalDashboard() *url.URL {
+	o.t.Helper()
+	ctx, interrupt := context.WithTimeout(context.Background(), testenv.Timeout)
 	stdout, writer := io.Pipe()
 	done := make(chan result, 1)
 	go func() {
 		defer writer.Close()
 		done <- o.runWithStdout(ctx, writer, "dashboard", "--local", "--print")
 	}()
-	line, _ := bufio.NewReader(stdout).ReadString('\n')
-	link := strings.TrimSpace(line)
-	if !strings.HasPrefix(link, "http://127.0.0.1:") {
+	o.t.Cleanup(func() {
 		interrupt()
-		t.Fatalf("link = %q, want one on 127.0.0.1\n%s", link, (<-done).stderr)
+		(<-done).wantExit(0).wantStderr("Ctrl-C")
+	})
+	line, _ := bufio.NewReader(stdout).ReadString('\n')
+	link, err := url.Parse(strings.TrimSpace(line))
+	if err != nil || link.Scheme != "http" || link.Hostname() != "127.0.0.1" {
+		o.t.Fatalf("link = %q, want one on 127.0.0.1", line)
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, link, nil)
-	if err != nil {
-		t.Fatal(err)
+	return link
+}
+
+// newBrowser returns a function that requests a page as a browser does, with cookies and redirects. It returns
+// the last path, the status and the body. A request with a form is a POST.
+func newBrowser(t *testing.T, transport http.RoundTripper) func(address string, form url.Values) string {
+	jar, _ := cookiejar.New(nil)
+	client := &http.Client{Transport: transport, Jar: jar, Timeout: testenv.Timeout}
+	return func(address string, form url.Values) string {
+		t.Helper()
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, address, strings.NewReader(form.Encode()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if form != nil {
+			request.Method = http.MethodPost
+			request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			request.Header.Set("Origin", request.URL.Scheme+"://"+request.URL.Host)
+		}
+		response, err := client.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprintf("%s %d %s", response.Request.URL.Path, response.StatusCode, body)
 	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
+}
+
+func wantPage(t *testing.T, got, wantPrefix string) {
+	t.Helper()
+	if !strings.HasPrefix(got, wantPrefix) {
+		t.Errorf("page = %.2000s, want it to start with %q", got, wantPrefix)
 	}
-	defer response.Body.Close()
-	if body, err := io.ReadAll(response.Body); string(body) != strings.TrimPrefix(link, "http://")+` ""` {
-		t.Errorf("the controller received %s (%v), want the link's host and path, and no token", body, err)
-	}
-	o.run("dashboard", "--local", "--port", request.URL.Port()).wantExit(exitFailed).wantStderr("another --port")
-	interrupt()
-	(<-done).wantExit(0).wantStderr("Ctrl-C")
+}
+
+func TestDashboardLocalProxiesWithoutTheToken(t *testing.T) {
+	t.Parallel()
+	o := newLinkOperator(t)
+	link := o.startLocalDashboard()
+	wantPage(t, newBrowser(t, nil)(link.String(), nil), "/signin/link 200 "+link.Host+link.RequestURI()+` ""`)
+	o.run("dashboard", "--local", "--port", link.Port()).wantExit(exitFailed).wantStderr("another --port")
 }
 
 func TestSignInCommandsRejectBadFlagsAndOldControllers(t *testing.T) {
@@ -109,7 +144,7 @@ func TestSignInCommandsRejectBadFlagsAndOldControllers(t *testing.T) {
 	}
 }
 
-func TestSignInCommandsConfigureTheController(t *testing.T) {
+func TestSignInByLinkAndOIDCThroughTheDashboard(t *testing.T) {
 	t.Parallel()
 	m, idp := newMesh(t), testidp.New(t)
 	m.run("dashboard", "url", "https://mesh.test/").wantExit(0).wantStdout("https://mesh.test\n")
@@ -117,7 +152,15 @@ func TestSignInCommandsConfigureTheController(t *testing.T) {
 	if !strings.HasPrefix(link.URL, "https://mesh.test/signin/link?token=") || link.Operator != "anna" {
 		t.Errorf("link = %+v, want one for anna at the public URL", link)
 	}
-	m.run("session", "ls").wantExit(0).wantStdout("no open sessions")
+
+	local, visitLocal := m.startLocalDashboard(), newBrowser(t, nil)
+	origin := "http://" + local.Host
+	wantPage(t, visitLocal(local.String(), nil), "/signin/link 200")
+	wantPage(t, visitLocal(origin+local.Path, local.Query()), "/ 200")
+	wantPage(t, visitLocal(origin+api.NodeList.Path(), url.Values{}), api.NodeList.Path()+" 401")
+	m.run("session", "ls").wantExit(0).wantStdout("anna", "link")
+	m.run("session", "revoke", "--operator", "anna").wantExit(0).wantStdout("ended 1 session")
+	wantPage(t, visitLocal(origin+"/nodes", nil), "/signin 200")
 	m.run("session", "revoke", "--operator", "nobody").wantExit(exitFailed).wantStderr("operator nobody not found")
 
 	ca := filepath.Join(t.TempDir(), "ca.pem")
@@ -139,8 +182,21 @@ SELECT encode(k.value, 'escape') || s::text FROM mesh.kept_secrets k, mesh.signi
 	if all := set.stdout + set.stderr + shown.stdout + asJSON.stdout + stored; strings.Contains(all, testidp.ClientSecret) {
 		t.Errorf("the client secret is printed, or stored as plain text:\n%s", all)
 	}
+
+	m.run("dashboard", "url", "--remove").wantExit(0).wantStdout(m.file.URL)
+	m.run("oidc", "grant", "staff", "viewer").wantExit(0)
+	// The controller and the provider, both on loopback, have different CAs.
+	visit := newBrowser(t, &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true})
+	idp.User = testidp.Claims{"sub": "1", "email": "alice@example.com", "groups": []string{"guests"}}
+	wantPage(t, visit(m.file.URL+"/signin/oidc", nil), "/signin/callback 403")
+	idp.User["groups"] = []string{"staff"}
+	wantPage(t, visit(m.file.URL+"/signin/oidc?next=/nodes", nil), "/nodes 200")
+	m.run("audit", "ls").wantExit(0).wantStdout("oidc:alice@example.com", "sessions/oidc")
+	m.run("audit", "verify").wantExit(0)
+	m.run("oidc", "revoke", "staff", "viewer").wantExit(0)
+	wantPage(t, visit(m.file.URL+"/nodes", nil), "/signin 200")
+
 	m.run("oidc", "revoke", "shop team", "deployer", "--on", "module/shop").wantExit(0)
 	m.run("oidc", "rm", "-y").wantExit(0)
 	m.run("oidc", "show").wantExit(0).wantStdout("no OIDC provider", "no group has a role")
-	m.run("dashboard", "url", "--remove").wantExit(0).wantStdout(m.file.URL)
 }
