@@ -38,7 +38,7 @@ var enums = map[string][]string{
 	"api.JobRun.trigger":                {"api.TriggerManual"},
 	"api.ModuleOverviewIn.health":       {"api.HealthLive"},
 	"api.ModuleSummary.health":          {"api.HealthLive"},
-	"api.Node.state":                    {"api.NodeApplied"},
+	"api.Node.state":                    {"api.NodeApplied", ""}, // nodes/label returns no state
 	"api.NodeModule.state":              {"api.NodeModuleRunning"},
 	"api.NodePush.state":                {"api.NodeApplied", "api.PushWaiting"},
 	"api.Problem.stage":                 {"api.StageBuild"},
