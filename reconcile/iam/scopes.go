@@ -62,7 +62,8 @@ func (i *iam) listCovered(ctx context.Context, scope string) ([]extension.Resour
 	kind, value, _ := strings.Cut(scope, "/")
 	switch kind {
 	case "environment":
-		return i.listEnvironmentModules(ctx, value)
+		modules, err := i.listEnvironmentModules(ctx, value)
+		return append(modules, extension.Resource{Type: kind, ID: value}), err // a plugin may use this type too
 	case "tenant", "label":
 		return listTenantOrLabel(ctx, i.host.Store, kind, value)
 	}

@@ -27,7 +27,8 @@ func authorizePlacement(ctx context.Context, c *extension.MethodContext, action 
 		return nil
 	}
 	pool := cmp.Or(place.Pool, "default")
-	if reflect.DeepEqual(*place, api.PlaceIn{Module: place.Module, Pool: place.Pool, Tenant: place.Tenant, Replicas: place.Replicas}) {
+	onlyCount := reflect.DeepEqual(*place, api.PlaceIn{Module: place.Module, Pool: place.Pool, Tenant: place.Tenant, Replicas: place.Replicas})
+	if onlyCount && (place.Replicas == nil || *place.Replicas > 0) { // zero would remove the placement
 		if placed, err := capacity.HasReplicas(ctx, c.Store, place.Module, pool, place.Tenant); err != nil || placed {
 			return err
 		}
