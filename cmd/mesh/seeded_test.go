@@ -14,6 +14,7 @@ import (
 // newSeededOperator returns an operator of a [reconciletest.Seeded] mesh. Without grants, it has all permissions.
 func newSeededOperator(t testing.TB, nodes, modules int, grants ...api.Grant) *operator {
 	m := reconciletest.Seeded(t, nodes, modules)
+	m.ReportUsage()
 	o := newOperator(t, m.Handler())
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", o.file.Token) })
 	if len(grants) > 0 {
@@ -28,12 +29,14 @@ func TestLimitedOperatorReadsOwnModule(t *testing.T) {
 	o := newSeededOperator(t, 3, 6, api.Grant{Role: "viewer", Scope: "module/" + own})
 	for _, args := range [][]string{
 		{"status"}, {"status", own}, {"ps"}, {"module", "ls"}, {"module", "show", own}, {"builds"}, {"builds", "show", own},
-		{"why", own}, {"history", own}, {"graph"}, {"route", "ls"}, {"job", "ls"}, {"node", "show", "node-0000"},
+		{"why", own}, {"graph"}, {"route", "ls"}, {"job", "ls"}, {"node", "show", "node-0000"},
 	} {
 		if r := o.run(args...); r.code != 0 || !strings.Contains(r.stdout, own) || strings.Contains(r.stdout, "app-0000") {
 			t.Errorf("mesh %v exited with %d and printed:\n%s%s\nwant only %s", args, r.code, r.stdout, r.stderr, own)
 		}
 	}
+	o.run("history", own).wantExit(0).wantStdout("deploy", "succeeded")
+	o.run("why", "app-0000").wantExit(exitFailed).wantStderr("max lacks permission mesh:modules:read on module/app-0000")
 }
 
 // BenchmarkStatus measures the whole command, over HTTPS, with 1,000 nodes and 1,000 modules.

@@ -21,11 +21,17 @@ type NodeFilter struct {
 	Scope extension.Scope
 }
 
-// ObservedNode is a node's status with its last report, which is zero if there is none.
+// ObservedNode is a node's status with its last report, which is zero if there is none. The report has no usage,
+// images, volumes, devices or repairs.
 type ObservedNode struct {
 	api.Node
 	Report schema.Report
+	// Reconfigured lists the modules whose settings or bindings have changed since the last push.
+	Reconfigured []string
 }
+
+// bulkyInventory lists the sections that make up most of a report, and that a node's status does not depend on.
+var bulkyInventory = []string{schema.InventoryUsage, schema.InventoryImages, schema.InventoryVolumes, schema.InventoryDevices, schema.InventoryRepairs}
 
 // Observe returns the selected nodes, sorted by name.
 func Observe(ctx context.Context, q inventory.Queryer, filter NodeFilter, now time.Time) ([]ObservedNode, error) {
@@ -33,7 +39,7 @@ func Observe(ctx context.Context, q inventory.Queryer, filter NodeFilter, now ti
 	if modules == nil && len(filter.Scope.IDs("node")) == 0 {
 		modules = filter.Scope.IDs("module")
 	}
-	all, err := queryNodeStatuses(ctx, q, filter.Names, modules)
+	all, err := queryNodeStatuses(ctx, q, filter.Names, modules, bulkyInventory)
 	if err == nil {
 		err = addRejections(ctx, q, all)
 	}
@@ -42,7 +48,7 @@ func Observe(ctx context.Context, q inventory.Queryer, filter NodeFilter, now ti
 	}
 	observed := make([]ObservedNode, 0, len(all))
 	for _, status := range all {
-		node := ObservedNode{status.toAPINode(now), status.report}
+		node := ObservedNode{status.toAPINode(now), status.report, status.Reconfigured}
 		if !filter.Scope.Node(node.Name) {
 			if node = node.limitToModules(filter.Scope); len(node.Modules) == 0 {
 				continue
@@ -72,6 +78,7 @@ func (d *Delivery) Nodes(ctx context.Context, q inventory.Queryer, names []strin
 // permitted fields, so that a new field stays hidden. Free text can name other modules, and is replaced.
 func (n ObservedNode) limitToModules(scope extension.Scope) ObservedNode {
 	limited := ObservedNode{
+		Reconfigured: extension.KeepModules(scope, n.Reconfigured, schema.ModuleOf),
 		Node: api.Node{
 			Name: n.Name, State: n.State, DeclaredAt: n.DeclaredAt, Pushed: n.Pushed, PushedAt: n.PushedAt, Applied: n.Applied,
 			AppliedAt: n.AppliedAt, LastReport: n.LastReport, Host: n.Host, Outcome: n.Outcome,

@@ -49,11 +49,12 @@ type statusRow struct {
 	PushedSections schema.Declaration // the last pushed declaration without its modules, resources and host.config
 	PushedEpoch    int64              // epoch of the generation last pushed
 
-	Report     *schema.Report
-	ReceivedAt *time.Time
-	AppliedAt  *time.Time
-	Running    map[string]string // modules in the last applied declaration
-	Changed    []string          // IDs of the resources that differ between the last applied and last pushed generations
+	Report       *schema.Report
+	ReceivedAt   *time.Time
+	AppliedAt    *time.Time
+	Running      map[string]string // modules in the last applied declaration
+	Changed      []string          // IDs of the resources that differ between the last applied and last pushed generations
+	Reconfigured []string          // modules whose settings or bindings have changed since the last push
 
 	SuspendedBy     string // empty if not suspended
 	SuspendedAt     *time.Time
@@ -74,11 +75,12 @@ func timeOrZero(t *time.Time) time.Time {
 
 // readNodeStatuses returns the status of the named nodes, or of all nodes if names is nil, sorted by name.
 func readNodeStatuses(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
-	return queryNodeStatuses(ctx, q, names, nil)
+	return queryNodeStatuses(ctx, q, names, nil, nil)
 }
 
 // queryNodeStatuses is like readNodeStatuses. Unless modules is nil, it omits the nodes that have none of them.
-func queryNodeStatuses(ctx context.Context, q inventory.Queryer, names, modules []string) ([]nodeStatus, error) {
+// It leaves the sections in skipInventory out of each report.
+func queryNodeStatuses(ctx context.Context, q inventory.Queryer, names, modules, skipInventory []string) ([]nodeStatus, error) {
 	rows, err := q.Query(ctx, `
 SELECT n.name, n.address, n.labels, n.capabilities, `+inventory.ClonesColumn()+` AS clones,
   NOT n.capabilities @> ARRAY[$2::text] AND EXISTS (SELECT FROM mesh.assignments a WHERE a.node = n.name AND a.module = ANY(ARRAY(
@@ -89,21 +91,27 @@ SELECT n.name, n.address, n.labels, n.capabilities, `+inventory.ClonesColumn()+`
   coalesce(s.pushed, 0) AS pushed, coalesce(s.pushed_hash, '') AS pushed_hash, coalesce(s.pushed_by, '') AS pushed_by, s.pushed_at,
   coalesce(t.modules, '{}') AS pushed_modules, coalesce(t.epoch, 0) AS pushed_epoch,
   coalesce((t.body - 'modules' - 'resources') #- '{host,config}', '{}') AS pushed_sections,
-  r.body AS report, r.received_at, r.applied_at,
+  coalesce(jsonb_set(r.body, '{inventory}', nullif(r.body->'inventory', 'null') - $5::text[]), r.body) AS report,
+  r.received_at, r.applied_at,
   coalesce(ran.body->'modules', '{}') AS running,
   CASE WHEN t.hash IS DISTINCT FROM ran.hash THEN ARRAY(
     SELECT DISTINCT e->>'id' FROM jsonb_array_elements(t.body->'resources' || coalesce(ran.body->'resources', '[]')) e
     WHERE e ? 'id' GROUP BY e HAVING count(*) = 1) END AS changed,
+  CASE WHEN s.hash <> s.pushed_hash AND jsonb_typeof(s.assignments) = 'array' AND jsonb_typeof(t.assignments) = 'array' THEN ARRAY(
+    SELECT module FROM jsonb_to_recordset(s.assignments) AS next (module text, settings jsonb, bindings jsonb)
+    JOIN jsonb_to_recordset(t.assignments) AS last (module text, settings jsonb, bindings jsonb) USING (module)
+    WHERE coalesce(next.settings, '{}') <> coalesce(last.settings, '{}') OR coalesce(next.bindings, '{}') <> coalesce(last.bindings, '{}'))
+  END AS reconfigured,
   coalesce(x.suspended_by, '') AS suspended_by, x.suspended_at, coalesce(x.reason, '') AS suspended_reason,
   coalesce(c.cordoned_by, '') AS cordoned_by, c.cordoned_at, coalesce(c.reason, '') AS cordoned_reason
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
-LEFT JOIN LATERAL (SELECT d.epoch, d.hash, d.body, d.body->'modules' AS modules FROM mesh.declarations d
+LEFT JOIN LATERAL (SELECT d.epoch, d.hash, d.body, d.assignments, d.body->'modules' AS modules FROM mesh.declarations d
   WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1) t ON true
 LEFT JOIN mesh.declarations ran ON ran.node = n.name AND ran.epoch = r.epoch AND ran.generation = r.applied AND r.applied_hash IN ('', ran.hash)
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name
 WHERE ($1::text[] IS NULL OR n.name = ANY($1)) AND ($4::text[] IS NULL OR n.name IN (SELECT node FROM mesh.assignments WHERE module = ANY($4))
   OR ran.body->'modules' ?| $4 OR r.applied <> s.pushed AND (t.modules ?| $4 OR r.body->'inventory'->'releases' ?| $4))
-ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, modules)
+ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, modules, skipInventory)
 	if err != nil {
 		return nil, fmt.Errorf("read node statuses: %w", err)
 	}

@@ -66,6 +66,7 @@ var (
 // BenchmarkRead measures each call in a mesh of 1,000 nodes and 1,000 modules, including the encoding of its response.
 func BenchmarkRead(b *testing.B) {
 	m := reconciletest.Seeded(b, 1000, 1000)
+	m.ReportUsage()
 	for _, r := range reads {
 		b.Run(r.name, func(b *testing.B) {
 			size := len(r.send(b.Context(), b, m))

@@ -19,7 +19,8 @@ type assessment struct {
 }
 
 type deployment struct {
-	node string
+	node         string
+	reconfigured bool
 	*api.NodeModule
 }
 
@@ -32,11 +33,11 @@ func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delive
 	}
 	for _, node := range nodes {
 		if !lost[node.Name] {
-			a.deployments = append(a.deployments, deployment{node.Name, node.On(source.Module)})
+			a.deployments = append(a.deployments, deployment{node.Name, slices.Contains(node.Reconfigured, source.Module), node.On(source.Module)})
 		}
 	}
 	a.Current = len(a.deployments) > 0 && !slices.ContainsFunc(a.deployments, func(d deployment) bool {
-		return d.Running != source.Digest || d.Declared != source.Digest || d.Outcome != ""
+		return d.Running != source.Digest || d.Declared != source.Digest || d.Outcome != "" || d.reconfigured
 	})
 	// The first check that applies sets the health. Work in progress may be the fix for an earlier failure.
 	for _, check := range []func() bool{a.releasing, a.replicasFail, a.building, a.sourceFails, a.deployFails, a.starting, a.idle, a.behind} {
@@ -166,6 +167,9 @@ func (a assessment) behind() bool {
 	for _, d := range a.deployments {
 		if d.Pin != nil && d.Pin.At != a.Manifest && d.Running == d.Pin.At {
 			return a.set(api.HealthBehind, d.Pin.String(), "mesh why "+a.Module)
+		}
+		if d.reconfigured && d.Running == d.Declared {
+			return a.set(api.HealthBehind, "its settings have changed, but are not deployed", deploy)
 		}
 		if d.Declared == "" {
 			return a.set(api.HealthBehind, "not removed from "+d.node+" yet", deploy)
