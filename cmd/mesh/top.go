@@ -37,7 +37,7 @@ func (a *app) topCommand() *cobra.Command {
 	}
 	workloadSorts := []string{"cpu", "memory", "name"}
 	root := &cobra.Command{
-		Use:   "top",
+		Use:   "top [--sort KEY] [--watch]",
 		Short: "Show the CPU, memory and disk that nodes, modules and containers use",
 		Long: "Show the CPU, memory and disk that nodes use, or with a subcommand, what modules and containers use.\n" +
 			"Hosts report every 15 seconds. A dash marks a value that was not measured.\n" +
@@ -45,8 +45,6 @@ func (a *app) topCommand() *cobra.Command {
 		Example: "  mesh top\n  mesh top modules --sort memory\n  mesh top containers shop --watch",
 		RunE:    runNodes,
 	}
-	root.PersistentFlags().StringVar(&options.sort, "sort", "cpu", "sort by cpu, memory, disk (nodes only) or name")
-	root.PersistentFlags().BoolVarP(&options.watch, "watch", "w", false, "refresh until interrupted; with -o json, print one line per refresh")
 	nodes := &cobra.Command{
 		Use:     "nodes [NODE…]",
 		Aliases: []string{"node"},
@@ -77,6 +75,10 @@ func (a *app) topCommand() *cobra.Command {
 	}
 	for _, cmd := range []*cobra.Command{modules, containers} {
 		cmd.Flags().StringVar(&node, "node", "", "show only what runs on this node")
+	}
+	for _, cmd := range []*cobra.Command{root, nodes, modules, containers} {
+		cmd.Flags().StringVar(&options.sort, "sort", "cpu", "sort by cpu, memory, disk (nodes only) or name")
+		cmd.Flags().BoolVarP(&options.watch, "watch", "w", false, "refresh until interrupted; with -o json, print one line per refresh")
 	}
 	root.AddCommand(nodes, modules, containers)
 	return root

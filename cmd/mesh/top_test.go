@@ -3,9 +3,12 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -67,4 +70,21 @@ INSERT INTO mesh.node_capacity (node, cpu, memory, disk, reported) VALUES ('node
 		m.run("capacity").wantExit(exitDone).wantStdout("100GiB of 100GiB unreserved", "40GiB unused")
 		m.run("capacity", "-o", "json").wantExit(exitDone).wantStdout(`"total": {`, `"unused": {`, `"disk": 42949672960`)
 	})
+}
+
+func TestRedrawClearsTerminalAndFitsItsHeight(t *testing.T) {
+	t.Parallel()
+	tty, screen := openTerminal(t)
+	if err := unix.IoctlSetWinsize(int(tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 3, Col: 80}); err != nil {
+		t.Fatal(err)
+	}
+	a := &app{stdout: sanitizeIfTerminal(tty)}
+	if err := a.redraw(func(w io.Writer) { fmt.Fprint(w, "heading\nfirst\x07\nsecond\n") }); err != nil {
+		t.Fatal(err)
+	}
+	tty.Close()
+	shown, _ := io.ReadAll(screen) // ends with EIO
+	if want := "\x1b[H\x1b[Jheading\r\nfirst\uFFFD\r\n"; string(shown) != want {
+		t.Errorf("terminal shows %q, want %q", shown, want)
+	}
 }
