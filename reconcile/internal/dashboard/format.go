@@ -19,6 +19,7 @@ var templateFuncs = template.FuncMap{
 	"commit":    shortCommit,
 	"cores":     formatCores,
 	"count":     count,
+	"digests":   shortDigests,
 	"elapsed":   elapsed,
 	"excerpt":   excerpt,
 	"firstLine": firstLine,
@@ -159,6 +160,11 @@ var terminalEscape = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
 
 // stripEscapes removes the colour and cursor sequences that programs write for terminals.
 func stripEscapes(text string) string { return terminalEscape.ReplaceAllString(text, "") }
+
+var longDigest = regexp.MustCompile(`(?:registry\.mesh/[^@\s]+@)?sha256:([0-9a-f]{12})[0-9a-f]{52}`)
+
+// shortDigests abbreviates the digests in a text, and omits the repository of an image that the mesh built.
+func shortDigests(text string) string { return longDigest.ReplaceAllString(text, "$1") }
 
 func moduleURL(module string) string { return "/modules/" + url.PathEscape(module) }
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -83,8 +84,13 @@ func (r *request) Post(ctx context.Context, path string, body []byte) ([]byte, e
 	return json.Marshal(out)
 }
 
+const callTimeout = time.Minute
+
+// call finishes even if the browser leaves the page. Cancelling it would close a database connection and log an error.
 func call[In, Out any](r *request, method api.Call[In, Out], in In) (Out, error) {
-	return method.Do(r.ctx, r, in)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), callTimeout)
+	defer cancel()
+	return method.Do(ctx, r, in)
 }
 
 // callIfAllowed returns an empty result if the operator lacks the method's permission. It avoids refused calls,
