@@ -1,0 +1,24 @@
+package reconciletest
+
+import (
+	"encoding/json"
+
+	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// Execute consumes the node's commands, and publishes the handler's response to each.
+func (n *Machine) Execute(handler func(command.Order) command.Answer) {
+	n.m.T.Helper()
+	if err := bus.DeclareNode(n.m.T.Context(), n.m.AdminConn(), n.Name); err != nil {
+		n.m.T.Fatal(err)
+	}
+	n.m.consumeQueue(n.conn, bus.CommandQueue(n.Name), func(d bus.Delivery) {
+		var order command.Order
+		if err := json.Unmarshal(d.Body, &order); err != nil {
+			n.m.T.Errorf("decode a command for node %s: %v", n.Name, err)
+			return
+		}
+		n.m.Publish(n.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(n.Name) + "." + command.Topic}, handler(order))
+	})
+}
