@@ -143,7 +143,7 @@ func TestModuleDetailAndResources(t *testing.T) {
 	if got := reconciletest.Do(m, api.ModuleShow, api.ModuleRef{Module: provider}).Dependents; !slices.Equal(got, []string{consumer}) {
 		t.Errorf("dependents = %v, want %s", got, consumer)
 	}
-	failing := reconciletest.Do(m, api.ResourceList, api.ResourceListIn{Module: reconciletest.SeededModule(reconciletest.SeededFailing), Node: reconciletest.SeededNode(3)}).Resources
+	failing := reconciletest.Do(m, api.ResourceList, api.ResourceListIn{Module: "app-0003", Node: "node-0003"}).Resources
 	if len(failing) != 1 || failing[0].Phase != "failing" || failing[0].Restarts != 4 || failing[0].Commit != reconciletest.Hex40("app-00032") {
 		t.Errorf("resources = %+v, want one failing container with its restarts and commit", failing)
 	}
@@ -159,7 +159,8 @@ func TestOverviewWorksWithOlderCatalogue(t *testing.T) {
 	t.Parallel()
 	m := reconciletest.Seeded(t, 1, 1)
 	execSQL(m, `DROP TABLE catalogue.commits`)
-	if got, want := *reconciletest.Do(m, api.ModuleOverview, api.ModuleOverviewIn{}).Modules[0].Commit, (api.Commit{Hash: reconciletest.Hex40("app-00002")}); got != want {
+	got := *reconciletest.Do(m, api.ModuleOverview, api.ModuleOverviewIn{}).Modules[0].Commit
+	if want := (api.Commit{Hash: reconciletest.Hex40("app-00002")}); got != want {
 		t.Errorf("commit = %+v, want %+v", got, want)
 	}
 }
