@@ -16,11 +16,11 @@ const maxProcesses = 1000
 
 // systemCPU returns the time that all cores have spent on work, without idle, I/O wait and stolen time.
 func systemCPU(root fs.FS) *time.Duration {
-	var user, nice, system, idle, wait, irq, softIRQ time.Duration
+	var user, nice, system, idle, wait, irq, softIRQ int64
 	if _, err := fmt.Sscanf(readText(root, "proc/stat"), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &wait, &irq, &softIRQ); err != nil {
 		return nil
 	}
-	return new((user + nice + system + irq + softIRQ) * tick)
+	return new(time.Duration(user+nice+system+irq+softIRQ) * tick)
 }
 
 // systemMemory returns the bytes that are not available to new programs.

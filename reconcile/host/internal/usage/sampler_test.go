@@ -84,11 +84,11 @@ func TestSampleOmitsCPUUntilSecondReadingOfSameProcess(t *testing.T) {
 	s := NewSampler(k)
 	for i, step := range []struct {
 		pid  int
-		cpu  time.Duration
+		cpu  int
 		want string
 	}{{7, 1, ""}, {7, 6, `"cpu":500,`}, {8, 9, ""}, {8, 9, `"cpu":0,`}, {8, 2, ""}} {
 		k.write(fmt.Sprintf("proc/%d/cgroup", step.pid), "0::/docker/0a1b\n")
-		k.writeV2("/docker/0a1b", step.cpu*time.Second)
+		k.writeV2("/docker/0a1b", time.Duration(step.cpu)*time.Second)
 		w := Workload{PID: step.pid, Container: "0a1b", Limits: schema.Limits{CPUs: 1.1, Memory: 8000}}
 		got := s.Sample(start.Add(time.Duration(i)*10*time.Second), Machine{}, map[string]Workload{"shop/web": w})
 		wantJSON(t, got.Workloads["shop/web"], `{`+step.want+`"memory":3000,"cpuLimit":1100,"memoryLimit":8000}`)
