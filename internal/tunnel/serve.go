@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -121,13 +122,11 @@ func (h *handler) forward(r *http.Request, frames *frameWriter) (int, error) {
 	if err == nil {
 		err = frames.write(frameEOF, nil)
 	}
-	if err != nil {
+	if err != nil { // interrupt the upload
 		reset(remote)
 		r.Body.Close()
-		<-uploaded
-		return 0, err
 	}
-	if err = <-uploaded; err != nil {
+	if err = cmp.Or(err, <-uploaded); err != nil {
 		reset(remote)
 	}
 	return 0, err
