@@ -44,7 +44,7 @@ func TestPsAndModuleCommands(t *testing.T) {
 		t.Errorf("a role limited to %s sees:\n%s", live, ps.stdout)
 	}
 	for line, want := range map[string]string{
-		"deploy ": live + " :4", "logs " + live + "/": first.ID + " :4", "logs " + other + "/": ":4", "logs --node " + first.Node: first.Node + " :4",
+		"deploy app": live + " :4", "logs " + live + "/": first.ID + " :4", "logs " + other + "/": ":4", "logs --node " + first.Node: first.Node + " :4",
 	} {
 		if got := limited.complete(line); got != want {
 			t.Errorf("with a limited role, mesh %s<Tab> offers %q, want %q", line, got, want)

@@ -26,7 +26,7 @@ func (e *Engine) ExitBefore(ctx context.Context, id string, before time.Time) ti
 				return last
 			}
 			last = at
-		case <-stream.Err:
+		case <-stream.Err: //nolint:errcheck // the end of the events or a failure; either way, last is all that is known
 			return last
 		}
 	}
