@@ -436,7 +436,7 @@ func (e *Engine) Events(ctx context.Context, labels map[string]string, onChange 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream := e.cli.Events(ctx, client.EventsListOptions{
-		Filters: labelFilters(labels).Add("type", "container").Add("event", "die", "start", "destroy", "oom"),
+		Filters: labelFilters(labels).Add("type", "container").Add("event", "die", "died", "start", "destroy", "oom"), // Podman uses "died"
 	})
 	for {
 		select {
