@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -15,8 +16,14 @@ import (
 // version is set when the program is linked.
 var version = "dev"
 
+// gcPercent trades a little CPU time for memory, because the host runs on every node and is mostly idle.
+const gcPercent = 40
+
 func main() {
 	syscall.Umask(0o022) // service accounts must be able to read the declared files, even if the shell's umask is strict
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // let a second signal kill the process
 	err := rootCommand().ExecuteContext(ctx)
