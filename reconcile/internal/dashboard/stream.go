@@ -86,7 +86,7 @@ func (r *request) stream(w http.ResponseWriter, load func(*request) (page, error
 		var html []byte
 		if p.template != "" {
 			if html, err = r.render(p, "main"); err != nil {
-				r.explain(err)
+				r.Log.Error("dashboard update failed", "path", r.http.URL.Path, "error", err)
 				return
 			}
 		}
