@@ -16,7 +16,6 @@ import (
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
-	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -70,7 +69,9 @@ func (e *Engine) RunProcess(parent context.Context, id string, p Process) (int, 
 	defer cancel(nil)
 	context.AfterFunc(ctx, func() { output.close(context.Cause(ctx)) })
 	running.Go(func() { output.fill(attached.Reader) })
-	running.Go(func() { e.expandSpoolOnExit(ctx, exec, output) })
+	running.Go(func() {
+		output.expandOnExit(ctx, func(ctx context.Context) (execState, error) { return e.inspectExec(ctx, exec) })
+	})
 	if p.Stdin != nil {
 		go func() {
 			if err := copyInput(attached, p); err != nil {
@@ -82,7 +83,7 @@ func (e *Engine) RunProcess(parent context.Context, id string, p Process) (int, 
 		running.Go(func() { e.followTerminalSize(ctx, exec, p.Size, p.Resized) })
 		_, err = io.Copy(p.Stdout, output)
 	} else {
-		_, err = stdcopy.StdCopy(p.Stdout, p.Stderr, output)
+		err = demultiplex(p.Stdout, p.Stderr, output)
 	}
 	code := 0
 	if err == nil {

@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// A spool buffers spoolLimit bytes while its command runs, and up to spoolLimitAfterExit afterwards. The latter exceeds
-// what an engine can hold for one command.
 const (
-	spoolLimit          = 64 << 10
-	spoolLimitAfterExit = 4 << 20
+	spoolLimit    = 64 << 10 // while the command is known to be running
+	spoolHeadroom = 4 << 20  // added when it may have exited; exceeds what an engine can hold for one command
+	spoolMaximum  = 16 << 20 // bounds the memory if the engine keeps failing to report the command's state
 )
 
 // exitCheckInterval is how often a full spool's command is checked, and how long each check may take.
@@ -83,22 +82,22 @@ func (s *spool) close(err error) {
 	s.changed.Broadcast()
 }
 
-func (s *spool) isFull() bool {
+func (s *spool) buffered() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.data.Len() >= s.limit
+	return s.data.Len()
 }
 
-func (s *spool) expand() {
+func (s *spool) setLimit(limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.limit = spoolLimitAfterExit
+	s.limit = limit
 	s.changed.Broadcast()
 }
 
-// expandSpoolOnExit raises the spool's limit if it is full and the exec has exited. A check that times out counts as an
-// exit, because Docker blocks it during the two seconds.
-func (e *Engine) expandSpoolOnExit(ctx context.Context, exec string, s *spool) {
+// expandOnExit makes room for the command's remaining output once it has exited. A failed check may mean an exit,
+// because Docker blocks the check during the two seconds, so it also makes room until a later check succeeds.
+func (s *spool) expandOnExit(ctx context.Context, inspect func(context.Context) (execState, error)) {
 	ticker := time.NewTicker(exitCheckInterval)
 	defer ticker.Stop()
 	for {
@@ -107,14 +106,18 @@ func (e *Engine) expandSpoolOnExit(ctx context.Context, exec string, s *spool) {
 			return
 		case <-ticker.C:
 		}
-		if !s.isFull() {
+		if s.buffered() < spoolLimit {
 			continue
 		}
 		checkCtx, cancel := context.WithTimeout(ctx, exitCheckInterval)
-		found, err := e.inspectExec(checkCtx, exec)
+		found, err := inspect(checkCtx)
 		cancel()
-		if err != nil || !found.Running {
-			s.expand()
+		if err == nil && found.Running {
+			s.setLimit(spoolLimit)
+			continue
+		}
+		s.setLimit(min(s.buffered()+spoolHeadroom, spoolMaximum))
+		if err == nil {
 			return
 		}
 	}
