@@ -38,10 +38,11 @@ func TestExecRunsOneCommandInAContainer(t *testing.T) {
 		t.Error("an event contains the command's input or arguments")
 	}
 
-	// The machine's owner can disable exec in the host's configuration.
+	// The machine's owner can disable exec, and port forwarding with it, in the host's configuration.
 	file := c.reconfigureHost(func(config *host.Config) { config.Refuse = []string{"resource.exec"} })
 	c.run("exec", "app", "--", "/app", "copy", "0").wantExit(exitFailed).wantStderr("n2 refuses resource.exec", file)
 	c.run("exec", "app", "-o", "json", "--", "/app", "copy", "0").wantExit(exitFailed).wantStderr("n2 refuses resource.exec", file)
+	c.run("port-forward", "app", "0:80").wantExit(exitFailed).wantStderr("n2 refuses resource.exec", file)
 	c.run("logs", "app/web").wantExit(exitDone).wantStdout("started")
 }
 

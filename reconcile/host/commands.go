@@ -39,7 +39,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.DropDatabase, Do: h.handleDropDatabase},
 			commands.Handler{Kind: command.IngressTable, Do: h.handleIngressTable},
 			commands.Handler{Kind: command.TunnelExec, Do: tunnels.Open, RefusedWith: command.Exec.Name},
-			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open},
+			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.Collect, Do: collect},
 			commands.Handler{Kind: command.Upgrade, Do: h.prepareUpgrade, Leave: h.requestRestart, Back: h.verifyUpgrade},
 		),
