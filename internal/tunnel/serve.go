@@ -110,15 +110,18 @@ func (h *handler) forward(r *http.Request, frames *frameWriter) (int, error) {
 	}
 	defer remote.Close()
 	defer context.AfterFunc(r.Context(), func() { reset(remote) })()
-	uploaded := make(chan error, 1)
+	upload, uploaded := &uploadWriter{conn: remote}, make(chan error, 1)
 	go func() {
-		_, err := io.Copy(remote, r.Body)
+		_, err := io.Copy(upload, r.Body)
 		if err == nil {
 			_ = remote.CloseWrite() // fails if the server has already closed its end, which the download reports
 		}
 		uploaded <- err
 	}()
 	_, err = io.Copy(frames.stream(frameData), remote)
+	if err == nil {
+		err = upload.connectionError()
+	}
 	if err == nil {
 		err = frames.write(frameEOF, nil)
 	}
