@@ -1,6 +1,7 @@
 package tunnel
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -56,17 +58,37 @@ func (s *Session) Err() error { return context.Cause(s.conn.ctx) }
 // Close ends the tunnel. The host kills a program that is still running.
 func (s *Session) Close() { _ = s.http.Close() }
 
+// blockedWriteTimeout is how long a cancelled [Session.Exec] waits for a write of output to return.
+const blockedWriteTimeout = time.Second
+
 // Exec starts the program that the tunnel was opened for, and returns its exit code. size is the initial size of its
-// terminal, if it has one. A nil stdin is empty. A read from stdin may still be in progress when Exec returns.
+// terminal, if it has one. A nil stdin is empty. A read from stdin may still be in progress when Exec returns, and so
+// may a blocked write to stdout or stderr if ctx has ended.
 func (s *Session) Exec(ctx context.Context, size Size, stdin io.Reader, stdout, stderr io.Writer) (int, error) {
-	return s.call(ctx, pathExec, size.query(), stdin, func(kind frameType, payload []byte) error {
-		to := stdout
-		if kind == frameStderr {
-			to = stderr
-		}
-		_, err := to.Write(payload)
-		return err
-	})
+	var code int
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		code, err = s.call(ctx, pathExec, size.query(), stdin, func(kind frameType, payload []byte) error {
+			to := stdout
+			if kind == frameStderr {
+				to = stderr
+			}
+			_, err := to.Write(payload)
+			return cmp.Or(context.Cause(ctx), err)
+		})
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return code, err
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-time.After(blockedWriteTimeout):
+	}
+	return 0, context.Cause(ctx)
 }
 
 // Resize changes the size of the program's terminal.

@@ -137,6 +137,25 @@ func TestStalledReaderStallsTheWriterAndKeepsTheTunnel(t *testing.T) {
 	})
 }
 
+func TestExecEndsWithItsContextWhileOutputIsBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, Target{Exec: func(ctx context.Context, stdio Stdio) (int, error) {
+			io.WriteString(stdio.Stdout, "unread")
+			return waitForCancel(ctx, stdio)
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		reader, stdout := io.Pipe()
+		defer reader.Close()
+		time.AfterFunc(time.Hour, func() { reader.Close() })
+		started := time.Now()
+		_, err := f.Exec(ctx, Size{}, nil, stdout, io.Discard)
+		if got, want := time.Since(started), time.Minute+blockedWriteTimeout; got != want || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Exec = %v after %s, want a timeout after %s", err, got, want)
+		}
+	})
+}
+
 func TestResizePassesInputThatIsNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, Target{Exec: func(_ context.Context, stdio Stdio) (int, error) { return int((<-stdio.Resized).Rows), nil }})
