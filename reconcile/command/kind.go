@@ -15,10 +15,11 @@ const (
 	LaneControl   = "control"   // quick changes to running resources
 	LaneProvision = "provision" // operations that may take minutes
 	LaneBulk      = "bulk"      // large reads, such as logs
+	LaneStream    = "stream"    // opening a stream, for which an operator is waiting
 )
 
 // Lanes lists the names of all of a host's command queues.
-var Lanes = []string{LaneControl, LaneProvision, LaneBulk}
+var Lanes = []string{LaneControl, LaneProvision, LaneBulk, LaneStream}
 
 // RoleNode is the agent role of mesh-host, currently the only kind of agent that runs commands.
 const RoleNode = "node"

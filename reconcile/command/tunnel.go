@@ -9,8 +9,8 @@ import (
 // TunnelExec and TunnelForward have a host connect to a controller and serve a stream. They succeed once the host has
 // connected; the stream outlives the command.
 var (
-	TunnelExec    = Kind{Name: "tunnel.exec", Lane: LaneProvision, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
-	TunnelForward = Kind{Name: "tunnel.port-forward", Lane: LaneProvision, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
+	TunnelExec    = Kind{Name: "tunnel.exec", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
+	TunnelForward = Kind{Name: "tunnel.port-forward", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
 )
 
 // CapabilityStreams is reported by a host that supports [TunnelExec] and [TunnelForward].

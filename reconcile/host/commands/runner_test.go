@@ -372,3 +372,46 @@ func TestSelfTerminatingCommandCompletesAfterRestart(t *testing.T) {
 		r.Wait()
 	}
 }
+
+func TestStreamsOpenWhileLongCommandsRun(t *testing.T) {
+	t.Parallel()
+	responses := newResponseRecorder(t)
+	unblock := make(chan struct{})
+	var handlers []commands.Handler
+	add := func(do func(context.Context, command.Order) (any, error), kinds ...command.Kind) {
+		for _, kind := range kinds {
+			handlers = append(handlers, commands.Handler{Kind: newControlCommandKind(kind.Name, func(k *command.Kind) { k.Lane = kind.Lane }), Do: do})
+		}
+	}
+	const workers = 4
+	long, streams := []command.Kind{command.Exec, command.Restart, command.Collect}, []command.Kind{command.TunnelExec, command.TunnelForward}
+	started := make(chan struct{}, workers*len(long))
+	add(func(context.Context, command.Order) (any, error) { started <- struct{}{}; <-unblock; return nil, nil }, long...)
+	add(func(context.Context, command.Order) (any, error) { return nil, nil }, streams...)
+	r, err := openRunnerWithHandlers(t.TempDir(), responses.recordResponse, handlers...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Wait()
+	defer close(unblock)
+	take := func(id string, kind command.Kind) {
+		if err := r.Take(t.Context(), "", signedCommand(id, kind.Name, nil)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range cap(started) {
+		take(fmt.Sprint("long", i), long[i%len(long)])
+		select {
+		case <-started:
+		case <-time.After(time.Minute):
+			t.Fatalf("long command %d did not start", i)
+		}
+	}
+	for i, kind := range streams {
+		id := fmt.Sprint("stream", i)
+		take(id, kind)
+		if got := responses.nextResponse(); got.ID != id || got.Reason != "" {
+			t.Errorf("%s: response = %+v, want success of %s", kind.Name, got, id)
+		}
+	}
+}
