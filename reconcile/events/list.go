@@ -102,10 +102,12 @@ type eventQuery struct {
 	types    []string // patterns; empty matches all
 	subjects []string // nil matches all
 	limit    int
+	// hideCauses clears the message of release events, which may quote the error of a module outside the caller's scope.
+	hideCauses bool
 }
 
 func newEventQuery(in api.EventListIn, scope extension.Scope) eventQuery {
-	query := eventQuery{types: in.Types, subjects: scope.Names(), limit: min(cmp.Or(max(in.Limit, 0), defaultLimit), pageSize)}
+	query := eventQuery{types: in.Types, subjects: scope.Names(), limit: min(cmp.Or(max(in.Limit, 0), defaultLimit), pageSize), hideCauses: scope.Limited}
 	if in.Module != "" {
 		in.Subject = "module/" + in.Module
 	}
@@ -140,10 +142,11 @@ func (q eventQuery) readAfter(ctx context.Context, db extension.Queryer, positio
 
 func (q eventQuery) read(ctx context.Context, db extension.Queryer, bound string, position, tail extension.Cursor, limit int) ([]extension.Entry, error) {
 	rows, err := db.Query(ctx, `
-SELECT xid, id, type, tenant, subject, data, at FROM mesh.outbox
+SELECT xid, id, type, tenant, subject, CASE WHEN $7 AND starts_with(type, 'release.') THEN data || '{"message": ""}' ELSE data END, at
+FROM mesh.outbox
 WHERE xid < $3::xid8 AND ($4::text[] IS NULL OR subject = ANY($4)) AND (coalesce(cardinality($5::text[]), 0) = 0 OR EXISTS (
     SELECT FROM unnest($5) pattern WHERE pattern = type OR right(pattern, 1) = '*' AND starts_with(type, left(pattern, -1))))
-  AND `+bound+` LIMIT $6`, position.Xid, position.ID, tail.Xid, q.subjects, q.types, limit)
+  AND `+bound+` LIMIT $6`, position.Xid, position.ID, tail.Xid, q.subjects, q.types, limit, q.hideCauses)
 	if err != nil {
 		return nil, fmt.Errorf("list events: %w", err)
 	}
@@ -161,13 +164,6 @@ func toAPIEvents(entries []extension.Entry) []api.Event {
 	return events
 }
 
-// matchesEventType reports whether any pattern matches the event type. An empty list matches all types.
-func matchesEventType(patterns []string, event string) bool {
-	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(pattern string) bool {
-		prefix, wildcard := strings.CutSuffix(pattern, "*")
-		return pattern == event || wildcard && strings.HasPrefix(event, prefix)
-	})
-}
 
 func toAPIEvent(e extension.Entry) api.Event {
 	return api.Event{ID: fmt.Sprintf("evt_%d", e.ID), Type: e.Type, At: e.At.UTC(), Tenant: e.Tenant, Subject: e.Subject, Data: e.Data}

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -205,5 +206,13 @@ func (e *events) pruneDeadLetters(ctx context.Context, run *extension.Run, _ str
 			return fmt.Errorf("delete old webhook events that could not be delivered: %w", err)
 		}
 		return nil
+	})
+}
+
+// matchesEventType reports whether any pattern matches the event type. An empty list matches all types.
+func matchesEventType(patterns []string, event string) bool {
+	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(pattern string) bool {
+		prefix, wildcard := strings.CutSuffix(pattern, "*")
+		return pattern == event || wildcard && strings.HasPrefix(event, prefix)
 	})
 }

@@ -95,6 +95,9 @@ func (r *runner) reject(ctx context.Context) error {
 	return nil
 }
 
+// cancelledBy starts the message of a cancelled release.
+const cancelledBy = "cancelled by "
+
 // cancel stops a release's job and rolls the release back. It has no effect on one that has finished or failed.
 func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (api.Release, error) {
 	return s.update(ctx, tx, id, func(r *runner) error {
@@ -106,7 +109,7 @@ func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (a
 				return err
 			}
 		}
-		if err := r.fail(ctx, "cancelled by "+by); err != nil {
+		if err := r.fail(ctx, cancelledBy+by); err != nil {
 			return err
 		}
 		return r.advance(ctx, nil)

@@ -3,6 +3,7 @@ package releases
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -14,19 +15,50 @@ import (
 func limitSteps(scope extension.Scope, steps []api.ReleaseStep) {
 	for i, s := range steps {
 		if !scope.Module(s.Module) {
-			steps[i] = api.ReleaseStep{Kind: s.Kind, Node: s.Node, State: s.State}
+			steps[i] = anonymousStep(s)
 		}
 	}
 }
 
-// limitRelease removes the details of other modules from a release. Its message quotes the step that failed.
+func anonymousStep(s api.ReleaseStep) api.ReleaseStep {
+	return api.ReleaseStep{Kind: s.Kind, Node: s.Node, State: s.State}
+}
+
+// limitRelease removes the details of other modules from a release.
 func limitRelease(scope extension.Scope, r *api.Release) {
+	if scope.Limited && failedInPlanning(r) { // the message is free text, which may name any module
+		r.Message = "the release could not be planned; run mesh why " + r.Module + ", or ask an administrator"
+	}
 	for _, s := range r.Steps {
-		if s.State == api.StepFailed && r.State != api.ReleaseSucceeded && !scope.Module(s.Module) {
-			r.Message = "a dependency failed on " + s.Node + "; an administrator can see why"
+		if scope.Module(s.Module) {
+			continue
 		}
+		switch hidden := "a dependency failed on " + s.Node + "; an administrator can see why"; {
+		case r.Message == describeProgress(s):
+			r.Message = describeProgress(anonymousStep(s))
+		case s.State != api.StepFailed || r.State == api.ReleaseSucceeded:
+		case strings.Contains(r.Message, describeFailure(s)): // the rest may be the module's own failure
+			r.Message = strings.ReplaceAll(r.Message, describeFailure(s), hidden)
+		default:
+			r.Message = hidden
+		}
+		r.Warnings = slices.DeleteFunc(r.Warnings, func(warning string) bool { return warning == describeKeptJob(s) })
 	}
 	limitSteps(scope, r.Steps)
+}
+
+func failedInPlanning(r *api.Release) bool {
+	return r.State == api.ReleaseFailed && r.Kind != api.ReleasePush && len(r.Steps) == 0 && !strings.HasPrefix(r.Message, cancelledBy)
+}
+
+// A release's message and warnings quote its steps only in these forms, which limitRelease recognises.
+
+func describeProgress(s api.ReleaseStep) string { return "in progress: " + s.String() }
+
+func describeFailure(s api.ReleaseStep) string { return "could not " + s.String() + ": " + s.Message }
+
+func describeKeptJob(s api.ReleaseStep) string {
+	return "the release job " + s.Job + " has run, and is not undone"
 }
 
 // limitPlan removes the details of other modules from a plan.

@@ -189,11 +189,11 @@ func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, 
 		}
 	}
 	if i := slices.IndexFunc(steps, func(s step) bool { return s.State == api.StepFailed }); i >= 0 && r.Failure == "" {
-		return false, r.fail(ctx, "could not "+steps[i].String()+": "+steps[i].Message)
+		return false, r.fail(ctx, describeFailure(steps[i].ReleaseStep))
 	}
 	i := slices.IndexFunc(steps, step.open)
 	if i >= 0 {
-		r.Message = cmp.Or(r.Failure, "in progress: "+steps[i].String())
+		r.Message = cmp.Or(r.Failure, describeProgress(steps[i].ReleaseStep))
 	}
 	return i >= 0, nil
 }
@@ -227,14 +227,14 @@ func (r *runner) finish(ctx context.Context) error {
 	case r.Failure == "":
 		r.State, event = api.ReleaseSucceeded, "release.succeeded"
 	case unrestored != nil:
-		r.State, r.Message = api.ReleaseFailed, r.Failure+"\ncould not "+unrestored.String()+": "+unrestored.Message
+		r.State, r.Message = api.ReleaseFailed, r.Failure+"\n"+describeFailure(unrestored.ReleaseStep)
 	case r.State == api.ReleaseRollingBack:
 		r.State, event = api.ReleaseRolledBack, "release.rolled-back"
 	default:
 		r.State = api.ReleaseFailed
 	}
 	if job := r.findStep(api.StepJob, api.StepDone); job != nil && r.Failure != "" {
-		r.Warnings = append(r.Warnings, "the release job "+job.Job+" has run, and is not undone")
+		r.Warnings = append(r.Warnings, describeKeptJob(job.ReleaseStep))
 	}
 	if r.State == api.ReleaseSucceeded && r.Kind == api.ReleaseDeploy && r.findStep(api.StepReplica, api.StepDone) != nil {
 		if err := delivery.ForgetRejections(ctx, r.tx, r.Module); err != nil {

@@ -1,0 +1,37 @@
+package releases
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+func TestLimitReleaseHidesOtherModulesInTheMessage(t *testing.T) {
+	scope := extension.Scope{Limited: true, Resources: map[extension.Resource]bool{{Type: "module", ID: "shop"}: true}}
+	preparing := api.ReleaseStep{Kind: api.StepProvider, Module: "postgres", Node: "n1", State: api.StepRunning}
+	crashed := api.ReleaseStep{Kind: api.StepReplica, Module: "shop", Node: "n2", State: api.StepFailed, Message: "unhealthy"}
+	unrestored := api.ReleaseStep{Kind: api.StepRestore, Module: "postgres", Node: "n1", State: api.StepFailed, Message: "disk full"}
+	for _, test := range []struct {
+		state         string
+		steps         []api.ReleaseStep
+		message, want string
+	}{
+		{api.ReleaseRunning, []api.ReleaseStep{preparing}, "in progress: prepare postgres on n1", "in progress: prepare a dependency on n1"},
+		{api.ReleaseFailed, nil, "postgres is held back: no build", "the release could not be planned; run mesh why shop, or ask an administrator"},
+		{api.ReleaseFailed, nil, "cancelled by ops", "cancelled by ops"},
+		{
+			api.ReleaseFailed, []api.ReleaseStep{crashed, unrestored},
+			"could not deploy shop on n2: unhealthy\ncould not restore postgres on n1: disk full",
+			"could not deploy shop on n2: unhealthy\na dependency failed on n1; an administrator can see why",
+		},
+	} {
+		release := api.Release{Module: "shop", Kind: api.ReleaseDeploy, State: test.state, Steps: test.steps, Message: test.message}
+		if limitRelease(extension.Scope{}, &release); release.Message != test.message {
+			t.Errorf("unlimited message = %q, want %q", release.Message, test.message)
+		}
+		if limitRelease(scope, &release); release.Message != test.want {
+			t.Errorf("limited message = %q, want %q", release.Message, test.want)
+		}
+	}
+}
