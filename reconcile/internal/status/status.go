@@ -4,7 +4,6 @@ package status
 
 import (
 	"context"
-	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -141,7 +140,7 @@ func (s *statusService) listOutOfDateModulesAndNodes(ctx context.Context, c *ext
 			out.Broken = append(out.Broken, module)
 		}
 	}
-	nodes, err := s.Delivery.Behind(ctx, c.Store)
-	out.Nodes = slices.DeleteFunc(nodes, func(n api.BehindNode) bool { return !c.Scope.Node(n.Node) })
+	var err error
+	out.Nodes, err = s.listBehindNodes(ctx, c)
 	return out, err
 }
