@@ -19,6 +19,9 @@ const (
 	exitingPollInterval = 25 * time.Millisecond
 )
 
+// logEndTimeout is how long a followed log may take to end after its container has exited.
+const logEndTimeout = 2 * time.Second
+
 // startAndWait starts the container, streams its log and checks its exit status.
 //
 // Podman can miss an exit that happens just as a request begins. Its wait call and its followed log then never end,
@@ -38,6 +41,13 @@ func (e *Engine) startAndWait(ctx context.Context, id string, log func(string)) 
 		_ = e.copyLog(following, id, true, stdout, stderr) // the second read reports a lasting failure
 	}()
 	status, err := e.pollExit(ctx, id, logEnded)
+	if err == nil {
+		// Let the follower finish: if the engine has rotated the log, the second read skips lines that are new.
+		select {
+		case <-logEnded:
+		case <-time.After(logEndTimeout):
+		}
+	}
 	stopFollowing()
 	<-logEnded
 	if err != nil {
