@@ -19,6 +19,8 @@ type Builder struct {
 	Key string `json:"key,omitempty"`
 	// Outdated is set if the builder is connected but its version is too old to run some build jobs.
 	Outdated bool `json:"outdated,omitempty"`
+	// ConnectionUnknown is set if the broker failed to list its connections. Connected is then false.
+	ConnectionUnknown bool `json:"connectionUnknown,omitempty"`
 }
 
 // BuilderListOut lists the mesh's builders.

@@ -131,6 +131,7 @@ FROM mesh.builders b ORDER BY b.node`)
 		b.config.Log.Warn("failed to list broker connections", "error", err)
 	}
 	for i := range builders {
+		builders[i].ConnectionUnknown = err != nil
 		for _, connection := range connections {
 			if connection.User == builders[i].Account && connection.State == "running" {
 				builders[i].Connected = true

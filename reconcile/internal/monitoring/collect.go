@@ -2,6 +2,7 @@ package monitoring
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -84,7 +85,9 @@ func (m *Monitoring) collectStatus(ctx context.Context, s *series) error {
 			connected++
 		}
 	}
-	s.add(buildersConnected, connected)
+	if !slices.ContainsFunc(status.Builders, func(b api.Builder) bool { return b.ConnectionUnknown }) {
+		s.add(buildersConnected, connected)
+	}
 	s.add(buildsUnfinished, float64(status.Queue))
 	return nil
 }

@@ -26,12 +26,15 @@ type mesh struct {
 	token   string // of a metrics scraper
 }
 
-func newMesh(t testing.TB, nodes, modules int) mesh {
+func newMesh(t testing.TB, nodes, modules int, options ...func(*reconcile.Config)) mesh {
 	m := mesh{Mesh: reconciletest.Seeded(t, nodes, modules, func(config *reconcile.Config) {
 		ca, err := pki.NewCA("lab")
 		check(t, err)
 		config.Certificate, config.Key, err = ca.Issue("controller", []string{pki.ControllerName})
 		check(t, err)
+		for _, apply := range options {
+			apply(config)
+		}
 	})}
 	m.Uses(inventory.Registry{URL: fmt.Sprintf("https://127.0.0.1:%d", testenv.FreePort(t))}) // a scrape connects to it
 	m.ReportUsage()

@@ -2,17 +2,21 @@ package monitoring_test
 
 import (
 	"context"
+	"io"
 	"maps"
 	"net/http"
+	"net/http/httptest"
 	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/golden"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/promconfig/promtest"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -93,6 +97,32 @@ mesh_certificate_renewal_timestamp_seconds{name="app-0000.example.org",source="m
 			t.Errorf("want a failed jobs collector and the node metrics, got:\n%s", text)
 		}
 	})
+}
+
+func TestBuildersConnectedIsAbsentWhenUnknown(t *testing.T) {
+	t.Parallel()
+	var connections atomic.Value
+	connections.Store("[]")
+	broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body := connections.Load().(string)
+		if body == "" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		io.WriteString(w, body)
+	}))
+	t.Cleanup(broker.Close)
+	m := newMesh(t, 1, 1, func(config *reconcile.Config) { config.Admin.URL = broker.URL })
+	m.exec(`INSERT INTO mesh.builders (node, account) VALUES ('node-0000', 'builder.node-0000') ON CONFLICT DO NOTHING`)
+	for body, want := range map[string]string{
+		`[{"user": "builder.node-0000", "state": "running"}]`: "mesh_builders_connected 1", "[]": "mesh_builders_connected 0", "": "",
+	} {
+		connections.Store(body)
+		text := m.mustGet(t.Context(), api.FleetMetricsPath)
+		got := regexp.MustCompile(`(?m)^mesh_builders_connected .*`).FindString(text)
+		if got != want || !strings.Contains(text, "\nmesh_builds_unfinished ") {
+			t.Errorf("connections %q: series = %q, want %q and mesh_builds_unfinished", body, got, want)
+		}
+	}
 }
 
 func TestEndpointsRequireMeshWidePermission(t *testing.T) {
