@@ -174,13 +174,13 @@ func (a *app) dashboardURLCommand() *cobra.Command {
 	return command
 }
 
-// signInClient replaces an older controller's "unknown method" error with advice to upgrade.
+// signInClient replaces an older controller's error for a missing method with advice to upgrade.
 type signInClient struct{ api.Caller }
 
 func (c signInClient) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	response, err := c.Caller.Post(ctx, path, body)
-	if hasErrorCode(err, api.CodeNotFound) && strings.Contains(err.Error(), strings.TrimPrefix(path, "/api/mesh/")) {
-		return nil, &exitError{code: exitFailed, message: "the controller is too old to have a dashboard", hints: []string{"upgrade the mesh"}}
+	if isMissingPath(err, path) {
+		return nil, controllerTooOldError("the dashboard", "")
 	}
 	return response, err
 }

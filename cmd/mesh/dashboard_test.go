@@ -130,7 +130,7 @@ func TestSignInCommandsRejectBadFlagsAndOldControllers(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
-		fmt.Fprintf(w, `{"code":"NOT_FOUND","message":"unknown method %s"}`, strings.TrimPrefix(r.URL.Path, "/api/mesh/"))
+		fmt.Fprintf(w, `{"code":"NOT_FOUND","message":"there is no method %s"}`, r.URL.Path)
 	}))
 	for command, want := range map[string]string{
 		"dashboard --valid 25h": "1s to 24h", "dashboard --valid 0s": "1s to 24h", "dashboard --port 80": "requires --local",

@@ -98,7 +98,7 @@ func (a *app) startWaitingReplicas(ctx context.Context, client *apiclient.Client
 func isReleaseRefusal(err error) bool {
 	var exit *exitError
 	if errors.As(err, &exit) {
-		return exit.declined || exit.code == exitBlocked || exit == errNoReleases
+		return exit.declined || exit.code == exitBlocked || errors.Is(err, errNoReleases)
 	}
 	return hasErrorCode(err, api.CodeBlocked) || hasErrorCode(err, api.CodeForbidden)
 }

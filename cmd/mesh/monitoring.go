@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -149,10 +148,10 @@ func createFiles(dir string, files []newFile) (undo func(), err error) {
 	return undo, nil
 }
 
-// explainMissingMonitoring replaces an older controller's "unknown method" error.
+// explainMissingMonitoring replaces an older controller's error for a missing method with advice to upgrade.
 func explainMissingMonitoring(err error) error {
-	if hasErrorCode(err, api.CodeNotFound) && strings.HasPrefix(err.Error(), "unknown method ") {
-		return &exitError{code: exitFailed, message: "the controller is too old to report resource use and metrics", hints: []string{"upgrade the mesh"}}
+	if isMissingMethod(err, api.UsageNodes) || isMissingMethod(err, api.UsageWorkloads) || isMissingMethod(err, api.MonitoringCA) {
+		return controllerTooOldError("resource use and metrics", "")
 	}
 	return err
 }

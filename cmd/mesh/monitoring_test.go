@@ -71,9 +71,10 @@ func TestMonitoringCommandsExplainOldController(t *testing.T) {
 		}
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusNotFound)
-		fmt.Fprintf(w, `{"code": "NOT_FOUND", "message": "unknown method %s"}`, strings.TrimPrefix(r.URL.Path, "/api/mesh/"))
+		fmt.Fprintf(w, `{"code": "NOT_FOUND", "message": "there is no method %s"}`, r.URL.Path)
 	}))
 	o.run("top").wantExit(exitFailed).wantStderr("too old", "upgrade")
+	o.run("top", "modules").wantExit(exitFailed).wantStderr("too old", "upgrade")
 	o.run("monitoring", "init", t.TempDir()).wantExit(exitFailed).wantStderr("too old", "upgrade")
 	o.run("capacity").wantExit(exitDone).wantStdout("3 of 4 unreserved").wantStderr("unused amounts are not shown", "too old")
 }

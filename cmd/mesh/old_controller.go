@@ -10,7 +10,12 @@ import (
 
 // isMissingMethod reports whether err is an older controller's response to a call that it does not have.
 func isMissingMethod[In, Out any](err error, call api.Call[In, Out]) bool {
-	return hasErrorCode(err, api.CodeNotFound) && strings.HasSuffix(err.Error(), call.Group+"/"+call.Method)
+	return isMissingPath(err, call.Path())
+}
+
+// isMissingPath is like [isMissingMethod], given the call's URL path.
+func isMissingPath(err error, path string) bool {
+	return hasErrorCode(err, api.CodeNotFound) && strings.HasSuffix(err.Error(), strings.TrimPrefix(path, "/api/mesh/"))
 }
 
 // isUnknownField reports whether err is an older controller's response to a request with the given field.

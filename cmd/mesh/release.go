@@ -44,14 +44,11 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 	return a.reportRelease(release)
 }
 
-var errNoReleases = &exitError{
-	code: exitFailed, message: "the controller is too old to release single modules",
-	hints: []string{"upgrade the mesh, or use mesh build --behind and mesh push --behind"},
-}
+var errNoReleases = controllerTooOldError("releases of single modules", "or use mesh build --behind and mesh push --behind")
 
-// explainMissingReleases replaces an older controller's "unknown method" error with errNoReleases.
+// explainMissingReleases replaces an older controller's error for a missing method with errNoReleases.
 func explainMissingReleases(err error) error {
-	if hasErrorCode(err, api.CodeNotFound) && strings.Contains(err.Error(), api.ReleaseList.Group+"/") {
+	if isMissingMethod(err, api.ReleasePreview) || isMissingMethod(err, api.ReleaseList) {
 		return errNoReleases
 	}
 	return err
