@@ -7,7 +7,7 @@ import (
 )
 
 // InventoryModules is a key in a report's inventory. Its value maps each module's name to its [ModuleStatus].
-// Older hosts omit it, so read it with [Report.ModuleOutcome] and [Report.ModuleReady].
+// Older hosts omit it, so read it with [Report.ModuleOutcome] and [Report.ReadyModules].
 const InventoryModules = "modules"
 
 // ModuleStatus is the state of one module on a node.
@@ -83,11 +83,8 @@ func (r Report) inferModuleOutcome(module string) (outcome, cause string) {
 	return outcome, cause
 }
 
-// ModuleReady reports whether a version of the module runs on the node and is healthy. The caller must check
-// that the report is recent.
-func (r Report) ModuleReady(module string) bool { return r.ReadyModules()[module] }
-
-// ReadyModules returns the result of [Report.ModuleReady] for every module in the report.
+// ReadyModules reports, for each module in the report, whether a version of it runs on the node and is healthy.
+// The caller must check that the report is recent.
 func (r Report) ReadyModules() map[string]bool {
 	ready := map[string]bool{}
 	for _, status := range r.Resources {

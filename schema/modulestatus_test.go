@@ -22,8 +22,8 @@ func TestModuleOutcomeOfAnOlderHost(t *testing.T) {
 		}
 	}
 	for module, want := range map[string]bool{"web": true, "db": false, "absent": false} {
-		if got := (Report{Resources: resources}).ModuleReady(module); got != want {
-			t.Errorf("ModuleReady(%s) = %t, want %t", module, got, want)
+		if got := (Report{Resources: resources}).ReadyModules()[module]; got != want {
+			t.Errorf("ReadyModules()[%s] = %t, want %t", module, got, want)
 		}
 	}
 }

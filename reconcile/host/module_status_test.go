@@ -34,7 +34,7 @@ func TestRolledBackModuleIsRetriedOnlyOnRequest(t *testing.T) {
 		check(t, n.host.Accept("next", encodeJSON(t, d)))
 		assertEqual(t, "outcome before the pass", n.moduleOutcome("m"), "")
 		n.converge()
-		assertEqual(t, "ready", n.host.Report(t.Context()).ModuleReady("m"), true)
+		assertEqual(t, "ready", n.host.Report(t.Context()).ReadyModules()["m"], true)
 		n.restartHost()
 		assertEqual(t, "outcome of m", n.moduleOutcome("m"), host.OutcomeRolledBack)
 		assertEqual(t, "outcome of other", n.moduleOutcome("other"), host.OutcomeApplied)

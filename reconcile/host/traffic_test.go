@@ -86,7 +86,7 @@ func TestKilledHostDropsNoRequest(t *testing.T) {
 					assertEqual(t, "the old container runs", s.inspectContainer(siteServer+".previous").Running(), c.mounts == nil)
 				}
 				if c.mounts == nil {
-					assertEqual(t, "ready at "+string(point), s.host.Observe(t.Context()).ModuleReady("shop"), true)
+					assertEqual(t, "ready at "+string(point), s.host.Observe(t.Context()).ReadyModules()["shop"], true)
 				}
 				s.resumeExpecting(outcome)
 				s.assertSettled(version)
@@ -150,7 +150,7 @@ func TestBackendFollowsItsContainer(t *testing.T) {
 	t.Log("the container becomes unhealthy and recovers")
 	callContainer("/break")
 	awaitResponse("503")
-	eventually(t, "the module is not ready", func() bool { return !controller.lastReport().ModuleReady("shop") })
+	eventually(t, "the module is not ready", func() bool { return !controller.lastReport().ReadyModules()["shop"] })
 	callContainer("/recover")
 	awaitResponse("1")
 
