@@ -5,7 +5,6 @@ import (
 	"os"
 	"path"
 	"runtime"
-	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/files"
@@ -14,22 +13,9 @@ import (
 )
 
 // availableMemory returns the kernel's estimate of available memory in bytes.
-func availableMemory() int64 { return readMeminfo("", "MemAvailable:") }
-
-// readMeminfo returns a field of /proc/meminfo in bytes, or 0 if it cannot be read. Tests set root to a
-// directory with a fake /proc.
-func readMeminfo(root, field string) int64 {
-	data, err := os.ReadFile(root + "/proc/meminfo")
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(data)) {
-		if rest, found := strings.CutPrefix(line, field); found {
-			kb, _ := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
-			return kb << 10
-		}
-	}
-	return 0
+func availableMemory() int64 {
+	_, available := usage.ReadMeminfo(os.DirFS("/"))
+	return available
 }
 
 // machineCapacity is a machine's size, and the cgroups that determine it.
@@ -42,7 +28,8 @@ type machineCapacity struct {
 // the disk that holds stateDir. Tests set root to a directory with a fake /proc and /sys; otherwise it is "".
 func readCapacity(root, stateDir string) machineCapacity {
 	var c machineCapacity
-	c.CPU, c.Memory, c.Disk = 1000*int64(runtime.NumCPU()), readMeminfo(root, "MemTotal:"), files.TotalSpace(stateDir)
+	c.CPU, c.Disk = 1000*int64(runtime.NumCPU()), files.TotalSpace(stateDir)
+	c.Memory, _ = usage.ReadMeminfo(os.DirFS(root + "/"))
 	groups, _ := os.ReadFile(root + "/proc/self/cgroup")
 	for line := range strings.Lines(string(groups)) { // cgroup v1: "4:cpu,cpuacct:/name"; v2: "0::/name"
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)

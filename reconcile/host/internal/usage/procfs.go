@@ -23,14 +23,23 @@ func systemCPU(root fs.FS) *time.Duration {
 	return new(time.Duration(user+nice+system+irq+softIRQ) * tick)
 }
 
+// ReadMeminfo returns the machine's total and available memory in bytes. Both are 0 if either cannot be read.
+func ReadMeminfo(root fs.FS) (total, available int64) {
+	text := readText(root, "proc/meminfo")
+	totalKiB, availableKiB := findCount(text, "MemTotal:"), findCount(text, "MemAvailable:")
+	if totalKiB == nil || availableKiB == nil {
+		return 0, 0
+	}
+	return *totalKiB << 10, *availableKiB << 10
+}
+
 // systemMemory returns the bytes that are not available to new programs.
 func systemMemory(root fs.FS) *int64 {
-	text := readText(root, "proc/meminfo")
-	total, available := findCount(text, "MemTotal:"), findCount(text, "MemAvailable:")
-	if total == nil || available == nil {
+	total, available := ReadMeminfo(root)
+	if total == 0 {
 		return nil
 	}
-	return new((*total - *available) << 10)
+	return new(total - available)
 }
 
 // measureProcessTree measures a process and its descendants. Pages that processes can share are counted only for the
