@@ -154,6 +154,11 @@ func (a *app) cancelReleases(ctx context.Context, client *apiclient.Client, modu
 		return &exitError{code: exitFailed, message: module + " has no unfinished release", hints: []string{"mesh history " + module}}
 	}
 	what := pluralize(len(active.Releases), "release") + " of " + module
+	for _, release := range active.Releases {
+		if release.Kind == api.ReleasePush {
+			fmt.Fprintf(a.stderr, "warning: release %d is a push by %s; cancelling it also drops its changes to other modules\n", release.ID, startedBy(release))
+		}
+	}
 	if err := a.confirm(ctx, "cancel "+what+"?"); err != nil {
 		return err
 	}

@@ -37,6 +37,11 @@ func (a *app) modulesToBuild(ctx context.Context, client *apiclient.Client, name
 	if modules, err = listModulesByName(ctx, client); err != nil {
 		return nil, err
 	}
+	if !stale && modules[name].Environment != "" {
+		if stale, err = isEnvironmentStale(ctx, client, name); err != nil {
+			return nil, err
+		}
+	}
 	var names []string
 	switch module := modules[name]; {
 	case module.State == "invalid" || module.State == "conflict":
@@ -113,6 +118,14 @@ func (a *app) pollSource(ctx context.Context, client *apiclient.Client, url stri
 		return false, err
 	}
 	return polled[0].State != "ok" || polled[0].LastChecked.Equal(watched[0].LastChecked), nil
+}
+
+// isEnvironmentStale reports whether the last poll of the ref of a module's environment failed or has not finished.
+func isEnvironmentStale(ctx context.Context, client *apiclient.Client, module string) (bool, error) {
+	list, err := api.EnvironmentList.Do(ctx, client, api.None{})
+	return slices.ContainsFunc(list.Environments, func(e api.Environment) bool {
+		return slices.Contains(e.Modules, module) && (e.Pending || e.State != "ok")
+	}), err
 }
 
 // unbuiltDependencies returns the providers that a module needs, directly or not, and that must be built first. Providers

@@ -111,6 +111,13 @@ func (f *environmentFixture) deployTheSameModuleTwice() {
 	f.run("deploy", "shop-staging", "--set", "port="+strconv.Itoa(testenv.FreePort(f.t)), "-y").wantExit(exitDone)
 	f.awaitVersion("shop", "one")
 	f.awaitVersion("shop-staging", "two")
+
+	// Production's ref can still be polled, but that says nothing about staging's newest commit.
+	f.repo.Run("branch", "-m", "staging", "renamed")
+	f.run("deploy", "shop-staging", "-y").wantExit(exitFailed).wantStderr("nothing was deployed")
+	f.repo.Run("branch", "-m", "renamed", "staging")
+	f.run("repo", "refresh").wantExit(exitDone)
+	f.run("build", "shop-staging").wantExit(exitDone)
 }
 
 func (f *environmentFixture) deployPreview() {
