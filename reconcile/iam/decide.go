@@ -77,7 +77,7 @@ SELECT g.role, g.scope, coalesce(r.actions, '{}') FROM mesh.grants g LEFT JOIN m
 	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r permission, err error) {
 		var role string
 		err = row.Scan(&role, &r.scope, &r.actions)
-		if known, ok := findBuiltInRole(role); ok {
+		if known, ok := findBuiltInRole(role); ok && len(r.actions) == 0 { // a stored role takes precedence
 			r.actions = known.Actions
 		}
 		return r, err

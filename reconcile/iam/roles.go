@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// builtInRoles exist in every mesh and cannot be changed.
+// builtInRoles cannot be changed. A custom role that was stored before its name became built in takes precedence.
 var builtInRoles = []api.Role{
 	{Name: "admin", Summary: "full access", Actions: []string{"mesh:*:*"}, BuiltIn: true},
 	{Name: "viewer", Summary: "read-only access to everything except secrets", Actions: []string{"mesh:*:read"}, BuiltIn: true},
@@ -47,7 +47,10 @@ func readRoles(ctx context.Context, q queryer) ([]api.Role, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read roles: %w", err)
 	}
-	return slices.Concat(builtInRoles, custom), nil
+	builtIn := slices.DeleteFunc(slices.Clone(builtInRoles), func(role api.Role) bool {
+		return slices.ContainsFunc(custom, func(stored api.Role) bool { return stored.Name == role.Name })
+	})
+	return append(builtIn, custom...), nil
 }
 
 // findRole returns the built-in or custom role with the given name.
@@ -67,7 +70,15 @@ func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Ro
 	if !namePattern.MatchString(in.Name) {
 		return in, invalidInput("role name %q must match %s", in.Name, namePattern)
 	}
-	if _, ok := findBuiltInRole(in.Name); ok {
+	if err := lockGrants(ctx, c.Tx); err != nil {
+		return in, err
+	}
+	roles, err := readRoles(ctx, c.Tx)
+	if err != nil {
+		return in, err
+	}
+	existing := slices.IndexFunc(roles, func(r api.Role) bool { return r.Name == in.Name })
+	if existing >= 0 && roles[existing].BuiltIn {
 		return in, &api.Error{Code: api.CodeConflict, Message: "the role " + in.Name + " is built in", Remedy: "choose a different name"}
 	}
 	if len(in.Actions) == 0 {
@@ -81,20 +92,17 @@ func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Ro
 			}
 		}
 	}
-	if err := lockGrants(ctx, c.Tx); err != nil {
-		return in, err
-	}
 	if err := checkCanGrant(ctx, c, in); err != nil {
 		return in, err
 	}
 	// Replacing a role can revoke its current permissions. Revoking a permission requires the right to grant
 	// it, so the caller must also be allowed to grant the existing role.
-	if before, err := findRole(ctx, c.Tx, in.Name); err == nil {
-		if err := checkCanGrant(ctx, c, before); err != nil {
+	if existing >= 0 {
+		if err := checkCanGrant(ctx, c, roles[existing]); err != nil {
 			return in, err
 		}
 	}
-	_, err := c.Tx.Exec(ctx, `
+	_, err = c.Tx.Exec(ctx, `
 INSERT INTO mesh.roles (name, summary, actions) VALUES ($1, $2, $3)
 ON CONFLICT (name) DO UPDATE SET summary = excluded.summary, actions = excluded.actions`, in.Name, in.Summary, in.Actions)
 	if err != nil {
