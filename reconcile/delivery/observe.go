@@ -69,6 +69,8 @@ func APINodes(observed []ObservedNode) []api.Node {
 }
 
 // Nodes returns the status of the named nodes, or of all nodes if names is nil.
+//
+// Deprecated: Use [Observe] and [APINodes].
 func (d *Delivery) Nodes(ctx context.Context, q inventory.Queryer, names []string, now time.Time) ([]api.Node, error) {
 	observed, err := Observe(ctx, q, NodeFilter{Names: names}, now)
 	return APINodes(observed), err

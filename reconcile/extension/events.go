@@ -80,6 +80,8 @@ func queryOutbox(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]E
 
 // OutboxBefore returns a cursor from which [ReadOutbox] replays the last n events that pass filter. It
 // searches only the newest 1000 events.
+//
+// Deprecated: Call [api.EventList], which pages through all events.
 func OutboxBefore(ctx context.Context, tx pgx.Tx, n int, filter func(Entry) bool) (Cursor, error) {
 	cursor, err := OutboxTail(ctx, tx)
 	if err != nil {
