@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -192,4 +193,27 @@ type ReleaseListIn struct {
 type ReleaseListOut struct {
 	Releases []Release `json:"releases"`
 	More     bool      `json:"more,omitempty"` // there are older releases
+}
+
+// LabelSteps returns steps for printing, in which the replicas of a stop or start have that verb instead of "deploy".
+func LabelSteps(steps []ReleaseStep, kind, reason string) []ReleaseStep {
+	verb := map[string]string{"start": "start", "stop": "stop", "scale to 0": "stop"}[reason]
+	if kind != ReleaseScale || verb == "" {
+		return steps
+	}
+	steps = slices.Clone(steps)
+	for i := range steps {
+		if steps[i].Kind == StepReplica {
+			steps[i].Kind = verb
+		}
+	}
+	return steps
+}
+
+// UnplacedReplicas returns the plan's replicas that fit on no node.
+func (p ReleasePlan) UnplacedReplicas() []Reservation {
+	if p.Placed == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.Placed.Reservations), func(r Reservation) bool { return len(r.Allocations) > 0 })
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"sync"
 	"time"
@@ -36,7 +38,8 @@ type plan struct {
 	Verb     string // label of the confirming button
 	Back     link
 	From, To api.Version
-	Replicas *int // the requested number, if the plan is to scale
+	ToLabel  string // describes To, if it is not the exact version that the action uses
+	Replicas *int   // the requested number, if the plan is to scale
 	Steps    []planStep
 	Warnings []api.PlanWarning
 	Blocked  []api.Blocked
@@ -86,9 +89,6 @@ func (a action) planPage(r *request, p *plan, stale bool) page {
 	return shown
 }
 
-// applyTimeout limits an action. Only a restart takes long, because it waits for each replica.
-const applyTimeout = 30 * time.Minute
-
 var errStalePlan = &api.Error{Code: api.CodeConflict, Message: "the plan changed after it was shown"}
 
 func (a action) confirm(r *request, w http.ResponseWriter) error {
@@ -96,13 +96,11 @@ func (a action) confirm(r *request, w http.ResponseWriter) error {
 	if token == "" || hash == "" {
 		return invalidInput("the form has no plan; open the action's page and confirm it there")
 	}
-	key := submissionKey{r.User(), r.http.URL.RequestURI(), token}
+	key := newSubmissionKey(r.User(), r.http.URL.RequestURI(), token)
 	location, err := r.submissions.once(key, func() (string, error) {
-		// A second click cancels the browser's first request, which must still finish.
+		// A second click cancels the browser's first request, which must still finish. Each call has its own timeout.
 		detached := *r
-		var cancel context.CancelFunc
-		detached.ctx, cancel = r.Host.Context().Linger(context.WithoutCancel(r.ctx), applyTimeout)
-		defer cancel()
+		detached.ctx = context.WithoutCancel(r.ctx)
 		return a.applyIfCurrent(&detached, hash)
 	})
 	if err == nil {
@@ -139,9 +137,14 @@ type submissions struct {
 	results sync.Map // from submissionKey to func() (string, error)
 }
 
-type submissionKey struct{ operator, url, token string }
+// submissionKey is a hash, because the browser chooses the length of a form's URL and token.
+type submissionKey [sha256.Size]byte
 
-// submissionRetention is how long a form is remembered. It exceeds applyTimeout.
+func newSubmissionKey(operator, url, token string) submissionKey {
+	return sha256.Sum256(fmt.Appendf(nil, "%q %q %q", operator, url, token))
+}
+
+// submissionRetention is how long a form is remembered after its action has ended.
 const submissionRetention = time.Hour
 
 func (s *submissions) once(key submissionKey, apply func() (string, error)) (string, error) {
@@ -149,7 +152,7 @@ func (s *submissions) once(key submissionKey, apply func() (string, error)) (str
 	location, err := result.(func() (string, error))()
 	switch {
 	case repeated:
-	case errors.Is(err, errStalePlan) || hasCode(err, api.CodeForbidden) || hasCode(err, api.CodeNotFound):
+	case errors.Is(err, errStalePlan) || hasCode(err, api.CodeForbidden) || hasCode(err, api.CodeNotFound) || hasCode(err, api.CodeInvalidInput):
 		s.results.Delete(key) // nothing changed, and refused forms must not fill the memory
 	default:
 		time.AfterFunc(submissionRetention, func() { s.results.Delete(key) })

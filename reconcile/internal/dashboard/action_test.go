@@ -42,7 +42,7 @@ func TestStalePlanIsReplacedAndNotApplied(t *testing.T) {
 	m := newSeededMesh(t, 4, 6)
 	root := signIn(m.Mesh, "root", admin)
 	rollback := root.get("/modules/" + liveModule + "/rollback").wantNoText("node-0003")
-	build := root.get("/modules/" + unbuiltModule + "/build")
+	build := root.get("/modules/"+unbuiltModule+"/build").wantText("Last seen commit", "the head of the branch").wantNoText("<dt>Version")
 
 	reconciletest.Do(m.Mesh, api.AssignmentAdd, api.AssignIn{Module: liveModule, Node: "node-0003"})
 	m.Source(unbuiltModule, "newer")

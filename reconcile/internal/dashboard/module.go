@@ -29,10 +29,7 @@ func (r *request) loadModule(tab string) (moduleHeader, error) {
 		),
 		Actions: allowedLinks(
 			link{Label: "Restart", URL: base + "/restart", allowed: r.Can(api.ResourceRestart.Action) && deployed && !m.Replicas.Stopped},
-			link{
-				Label: "Scale", URL: base + "/scale",
-				allowed: r.Can(api.ReleaseStart.Action) && r.CanAnywhere(api.PlacementPut.Action) && m.Placed,
-			},
+			link{Label: "Scale", URL: base + "/scale", allowed: r.Can(api.ReleaseStart.Action) && m.Placed},
 			link{Label: "Roll back", URL: base + "/rollback", allowed: r.Can(api.ReleaseStart.Action) && deployed},
 			link{Label: "Build", URL: base + "/build", allowed: r.Can(api.BuildRequest.Action), Current: !m.Built},
 			link{Label: "Deploy", URL: base + "/deploy", allowed: r.Can(api.ReleaseStart.Action) && m.Manifest != "", Current: m.Built},
@@ -114,6 +111,7 @@ func releasePage(r *request) (page, error) {
 	if err == nil && release.Module != "" && release.Module != header.Module {
 		err = errNoPage
 	}
+	release.Steps = api.LabelSteps(release.Steps, release.Kind, release.Reason)
 	return page{template: "release", Title: "Release " + strconv.FormatInt(id, 10) + " of " + header.Module, Data: struct {
 		moduleHeader
 		Shown api.Release

@@ -13,9 +13,9 @@ func planBuild(r *request) (*plan, error) {
 	}
 	commit := *cmp.Or(m.Commit, &api.Commit{})
 	p := &plan{
-		Title: "Build " + m.Module, Verb: "Build", Back: backToModule(m), To: api.Version{Commit: commit},
+		Title: "Build " + m.Module, Verb: "Build", Back: backToModule(m), To: api.Version{Commit: commit}, ToLabel: "Last seen commit",
 		Steps: []planStep{
-			{Title: "fetch the newest commit", Detail: joinDetails(m.Repository, m.Path)},
+			{Title: "fetch the head of the branch, which may be newer", Detail: joinDetails(m.Repository, m.Path)},
 			{Title: "build " + m.Module + " and publish it to the registry"},
 		},
 		basis: []string{commit.Hash, cmp.Or(m.Build, &api.Build{}).ID},

@@ -23,6 +23,12 @@ func planDeploy(r *request) (*plan, error) {
 		in.Place = &api.PlaceIn{Module: m.Module} // like `mesh deploy`, start with one replica
 	}
 	p, err := r.planRelease(m, in, "Deploy")
+	if in.Place != nil && (hasCode(err, api.CodeForbidden) || !r.CanAnywhere(api.PlacementPut.Action)) {
+		return &plan{Title: "Deploy " + m.Module, Back: backToModule(m), Blocked: []api.Blocked{{
+			Message: m.Module + " has no nodes yet, and placing it requires the permission " + api.PlacementPut.Action,
+			Remedy:  "ask an administrator to run mesh deploy " + m.Module + " once",
+		}}}, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -125,10 +131,7 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 			return releaseURL(m.Module, release.ID), err
 		},
 	}
-	for _, step := range preview.Steps {
-		if step.Kind == api.StepReplica && in.Stopped != nil && *in.Stopped {
-			step.Kind = "stop"
-		}
+	for _, step := range api.LabelSteps(preview.Steps, in.Kind, in.Reason) {
 		p.Steps = append(p.Steps, planStep{Title: step.String(), Changes: step.Changes})
 	}
 	p.explainUnplaced(preview)
@@ -140,15 +143,11 @@ func (r *request) planRelease(m moduleHeader, in api.ReleaseIn, verb string) (*p
 
 // explainUnplaced warns of replicas that fit on no node, and blocks the plan if none fits.
 func (p *plan) explainUnplaced(preview api.ReleasePlan) {
-	if preview.Placed == nil {
-		return
-	}
-	all := preview.Placed.Reservations
-	waiting := slices.DeleteFunc(slices.Clone(all), func(r api.Reservation) bool { return len(r.Allocations) > 0 })
+	waiting := preview.UnplacedReplicas()
 	if len(waiting) == 0 {
 		return
 	}
-	message := fmt.Sprintf("no node for %d of %s: %s", len(waiting), count(len(all), "replica"), waiting[0].Reason)
+	message := fmt.Sprintf("no node for %d of %s: %s", len(waiting), count(len(preview.Placed.Reservations), "replica"), waiting[0].Reason)
 	if len(preview.Nodes) == 0 {
 		p.Blocked = append(p.Blocked, api.Blocked{Message: message, Remedy: "mesh place " + preview.Module + " --explain"})
 	} else {

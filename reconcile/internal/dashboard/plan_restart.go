@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"strings"
 	"time"
@@ -12,6 +13,9 @@ import (
 
 // restartWithinSeconds is how long a restart waits for an unreachable host.
 const restartWithinSeconds = 60
+
+// restartTimeout is how long a restart waits for one node's result.
+var restartTimeout = restartWithinSeconds*time.Second + command.Restart.Timeout
 
 func planRestart(r *request) (*plan, error) {
 	m, err := r.loadModule("")
@@ -40,19 +44,30 @@ func planRestart(r *request) (*plan, error) {
 // restartInTurn restarts a module on each node once it is healthy on the previous one, like `mesh restart`.
 func (r *request) restartInTurn(module string, nodes []api.NodeResources) error {
 	for i, node := range nodes {
-		failure, err := r.restartOn(module, node.Node)
-		if err != nil {
-			return err
-		}
-		if failure != "" {
+		// This context outlasts the calls and the wait in restartOn, so it ends early only if the controller stops.
+		onNode := *r
+		var cancel context.CancelFunc
+		onNode.ctx, cancel = r.Host.Context().Linger(r.ctx, 2*restartTimeout)
+		failure, err := onNode.restartOn(module, node.Node)
+		interrupted := onNode.ctx.Err() != nil
+		cancel()
+		progress := count(i, "node") + " restarted before it, and " + count(len(nodes)-i-1, "node") + " skipped"
+		switch {
+		case interrupted && (err != nil || failure == noRestartResult):
 			return &api.Error{
-				Code: api.CodeBlocked, Message: "the restart of " + module + " failed on " + node.Node + ": " + failure,
-				Remedy: count(i, "node") + " restarted before it, and " + count(len(nodes)-i-1, "node") + " skipped",
+				Code: api.CodeUnavailable, Message: "the restart of " + module + " was interrupted at " + node.Node + ", because the controller is stopping",
+				Remedy: "that node may still restart; " + progress,
 			}
+		case err != nil:
+			return err
+		case failure != "":
+			return &api.Error{Code: api.CodeBlocked, Message: "the restart of " + module + " failed on " + node.Node + ": " + failure, Remedy: progress}
 		}
 	}
 	return nil
 }
+
+const noRestartResult = "the node did not report a result"
 
 // restartOn returns the host's explanation if the restart fails.
 func (r *request) restartOn(module, node string) (failure string, err error) {
@@ -63,12 +78,12 @@ func (r *request) restartOn(module, node string) (failure string, err error) {
 	if err != nil {
 		return "", err
 	}
-	commands, err := r.awaitCommands([]string{submitted.Commands[0].ID}, restartWithinSeconds*time.Second+command.Restart.Timeout)
+	commands, err := r.awaitCommands([]string{submitted.Commands[0].ID}, restartTimeout)
 	switch {
 	case err != nil:
 		return "", err
 	case len(commands) == 0 || !commands[0].Ended:
-		return "the node did not report a result", nil
+		return noRestartResult, nil
 	case commands[0].State == command.StateSucceeded:
 		return "", nil
 	}

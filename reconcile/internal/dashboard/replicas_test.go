@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"html"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -58,4 +59,45 @@ func TestActionsAndLogsReachTheReplicas(t *testing.T) {
 	}
 
 	release("/modules/shop/scale?replicas=0", "Stopped")
+	start := reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(false), Reason: "start"})
+	m.awaitRelease(start)
+	root.get("/modules/shop/releases/" + strconv.FormatInt(start.ID, 10)).wantText("<h3>start shop on n1")
+}
+
+func TestRestartReportsAStoppingControllerAsAnInterruption(t *testing.T) {
+	m := newRunningMesh(t)
+	m.Hold(m.commit("shop", "Open the shop", 0))
+	m.deploy("shop", 3)
+	root := signIn(m.Mesh, "root", admin)
+	responded := make(chan struct{})
+	defer close(responded)
+	m.locked(func() {
+		m.onRestart = func(node string) {
+			if node == "n2" {
+				m.Host.Leave()
+				<-responded
+			}
+		}
+	})
+	root.submit(root.get("/modules/shop/restart")).wantStatus(http.StatusServiceUnavailable).
+		wantText("interrupted at n2", "1 node restarted before it, and 1 node skipped").wantNoText("failed on")
+}
+
+func TestDeployerMayScaleButNotPlace(t *testing.T) {
+	m := newRunningMesh(t)
+	m.Hold(m.commit("shop", "Open the shop", 0))
+	deployers := []*client{
+		signIn(m.Mesh, "deployer", api.Grant{Role: "deployer"}), signIn(m.Mesh, "limited", api.Grant{Role: "deployer", Scope: "module/shop"}),
+	}
+	for _, c := range deployers {
+		c.get("/modules/shop/deploy").wantStatus(http.StatusOK).wantText("ask an administrator to run mesh deploy shop").wantNoText(`id="confirm"`)
+	}
+	m.deploy("shop", 1)
+	for i, c := range deployers {
+		replicas := strconv.Itoa(i + 2)
+		c.get("/modules/shop").wantText(`href="/modules/shop/scale"`)
+		c.submit(c.get("/modules/shop/scale?replicas=" + replicas)).wantStatus(http.StatusSeeOther)
+		m.awaitRelease(reconciletest.Do(m.Mesh, api.ReleaseList, api.ReleaseListIn{Module: "shop"}).Releases[0])
+		c.open("/modules/shop").await("page", replicas+"/"+replicas+" ready")
+	}
 }

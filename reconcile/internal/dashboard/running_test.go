@@ -19,9 +19,10 @@ import (
 type runningMesh struct {
 	*reconciletest.Mesh
 	mu        sync.Mutex
-	log       []string // what every container has written
-	restarted []string // nodes, in order
-	stuck     string   // a node on which restarts fail
+	log       []string          // what every container has written
+	restarted []string          // nodes, in order
+	stuck     string            // a node on which restarts fail
+	onRestart func(node string) // if set, runs before a host reports the result
 }
 
 // crashVariable holds the output of a container that fails to start.
@@ -31,6 +32,7 @@ var nodeNames = []string{"n1", "n2", "n3"}
 
 func newRunningMesh(t *testing.T) *runningMesh {
 	m := &runningMesh{Mesh: reconciletest.New(t)}
+	reconciletest.Do(m.Mesh, api.OperatorAdd, api.OperatorAddIn{Name: "ci", Grants: []api.Grant{admin}})
 	for i, name := range nodeNames {
 		h := &simulatedHost{mesh: m, machine: m.Machine(name), load: int64(i + 1)}
 		h.machine.Keys.Labels = map[string]string{"zone": []string{"eu-west", "eu-north"}[i%2]}
@@ -68,7 +70,11 @@ func (m *runningMesh) commit(module, subject string, age time.Duration, edits ..
 // deploy releases a module's newest build and waits for the result.
 func (m *runningMesh) deploy(module string, replicas int) {
 	m.T.Helper()
-	m.awaitRelease(reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: module, Place: &api.PlaceIn{Module: module, Replicas: &replicas}}))
+	release, err := api.ReleaseStart.Do(m.T.Context(), m.As("ci"), api.ReleaseIn{Module: module, Place: &api.PlaceIn{Module: module, Replicas: &replicas}})
+	if err != nil {
+		m.T.Fatal(err)
+	}
+	m.awaitRelease(release)
 }
 
 func (m *runningMesh) awaitRelease(release api.Release) {
@@ -182,6 +188,9 @@ func (h *simulatedHost) execute(order command.Order) command.Answer {
 		answer.Result = encode(command.LogsOut{Resources: []command.Log{log}})
 	case command.Restart.Name:
 		m.restarted = append(m.restarted, order.Node)
+		if m.onRestart != nil {
+			m.onRestart(order.Node)
+		}
 		if order.Node == m.stuck {
 			answer.State = command.StateFailed
 			answer.Result = encode(command.RestartOut{Resources: []command.Restarted{{Resource: in.Resources[0], State: command.StateFailed, Message: "unhealthy"}}})
