@@ -13,11 +13,11 @@ import (
 
 // verbs lists the words that may start a command's summary. Add any other imperative verb as needed.
 var verbs = strings.Fields(`
-	Add Allow Apply Approve Assemble Assign Back Block Build Call Cancel Check Close Convert Copy Cordon Create
-	Delete Deploy Disconnect Exclude Explain Export Generate Grant Import Include Initialise Inspect Install
-	Join Kill List Manage Pause Pin Poll Print Read Regenerate Release Remove Renew Replace Reserve Restart
-	Restore Resume Retry Revoke Roll Run Save Schedule Serve Set Show Simulate Start Stop Store Suggest Suspend
-	Trace Use Verify Watch Write`)
+	Add Allow Apply Approve Assemble Assign Back Block Build Call Cancel Check Close Configure Convert Copy
+	Cordon Create Delete Deploy Disconnect End Exclude Explain Export Forward Generate Grant Import Include
+	Initialise Inspect Install Join Kill List Manage Open Pause Pin Poll Print Read Regenerate Release Remove
+	Renew Replace Reserve Restart Restore Resume Retry Revoke Roll Run Save Schedule Serve Set Show Simulate
+	Start Stop Store Suggest Suspend Trace Use Verify Watch Write`)
 
 // CheckHelp checks the help text of a command tree, without running any command. Every summary must start
 // with a verb. Every runnable command must have an example. Examples must use valid commands, flags and
