@@ -52,7 +52,7 @@ func (a *app) printModuleStatus(out moduleStatusOutput, note string) {
 	}
 	if out.Release != nil {
 		fmt.Fprintf(a.stdout, "  %s (%s, %s)\n", firstLine(describeRelease(*out.Release)), startedBy(*out.Release), timeAgo(out.Release.Created))
-		for _, step := range labelSteps(out.Release.Steps, out.Release.Kind, out.Release.Reason) {
+		for _, step := range api.LabelSteps(out.Release.Steps, out.Release.Kind, out.Release.Reason) {
 			if step.State == api.StepRunning {
 				fmt.Fprintln(a.stdout, "    "+describeStep(step))
 			}

@@ -27,7 +27,7 @@ func (a *app) release(ctx context.Context, client *apiclient.Client, in api.Rele
 		unchanged := api.Release{Module: in.Module, Kind: plan.Kind, Manifest: plan.Manifest, State: api.ReleaseSucceeded, Steps: plan.Steps}
 		return a.printResult(unchanged, func() { a.printReleasePlan(plan, false) })
 	}
-	plan.Steps = labelSteps(plan.Steps, in.Kind, in.Reason)
+	plan.Steps = api.LabelSteps(plan.Steps, in.Kind, in.Reason)
 	if err := a.confirmPlan(ctx, func() { a.printReleasePlan(plan, !a.yes) }, question); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func explainMissingReleases(err error) error {
 // refuseBlockedRelease returns an error if the plan cannot start, or if none of its replicas has a node.
 func refuseBlockedRelease(plan api.ReleasePlan) error {
 	blocked := plan.Blocked
-	if waiting := unplacedReplicas(plan); len(blocked) == 0 && len(waiting) > 0 && len(plan.Nodes) == 0 {
+	if waiting := plan.UnplacedReplicas(); len(blocked) == 0 && len(waiting) > 0 && len(plan.Nodes) == 0 {
 		blocked = []api.Blocked{{Message: waiting[0].Reason, Remedy: "mesh place " + plan.Module + " --explain"}}
 	}
 	if plan.Kind == api.ReleaseDeploy && plan.Placed == nil && len(blocked)+len(plan.Nodes)+len(plan.Steps) == 0 {
@@ -84,28 +84,6 @@ func releaseRemedy(plan api.ReleasePlan, remedy string) string {
 	return remedy
 }
 
-// labelSteps returns steps for printing, in which the replicas of a stop or start have that verb instead of "deploy".
-func labelSteps(steps []api.ReleaseStep, kind, reason string) []api.ReleaseStep {
-	verb := map[string]string{"start": "start", "stop": "stop", "scale to 0": "stop"}[reason]
-	if kind != api.ReleaseScale || verb == "" {
-		return steps
-	}
-	steps = slices.Clone(steps)
-	for i := range steps {
-		if steps[i].Kind == api.StepReplica {
-			steps[i].Kind = verb
-		}
-	}
-	return steps
-}
-
-func unplacedReplicas(plan api.ReleasePlan) []api.Reservation {
-	if plan.Placed == nil {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(plan.Placed.Reservations), func(r api.Reservation) bool { return len(r.Allocations) > 0 })
-}
-
 // printReleasePlan prints a release's steps and warnings. With details, it includes each changed resource.
 func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 	version, nodes := shortID(plan.Manifest), strings.Join(plan.Nodes, ", ")
@@ -129,7 +107,7 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 			a.printChanges("     ", step.Changes)
 		}
 	}
-	if waiting := unplacedReplicas(plan); len(waiting) > 0 {
+	if waiting := plan.UnplacedReplicas(); len(waiting) > 0 {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{
 			Message: fmt.Sprintf("no node for %d of %d replicas: %s", len(waiting), len(plan.Placed.Reservations), waiting[0].Reason),
 			Remedy:  "a node runs at most one replica of a module; deploy again when more nodes fit",
@@ -142,7 +120,7 @@ func (a *app) printReleasePlan(plan api.ReleasePlan, details bool) {
 func (a *app) followRelease(ctx context.Context, client *apiclient.Client, release api.Release) (api.Release, error) {
 	printed := map[int]string{}
 	for lastOutput := time.Now(); ; {
-		for i, step := range labelSteps(release.Steps, release.Kind, release.Reason) {
+		for i, step := range api.LabelSteps(release.Steps, release.Kind, release.Reason) {
 			line := describeStep(step)
 			if line == printed[i] {
 				continue
