@@ -66,9 +66,10 @@ const blockedWriteTimeout = time.Second
 // may a blocked write to stdout or stderr if ctx has ended.
 func (s *Session) Exec(ctx context.Context, size Size, stdin io.Reader, stdout, stderr io.Writer) (int, error) {
 	var code int
-	done := make(chan error, 1)
+	var err error
+	done := make(chan struct{})
 	go func() {
-		var err error
+		defer close(done)
 		code, err = s.call(ctx, pathExec, size.query(), stdin, func(kind frameType, payload []byte) error {
 			to := stdout
 			if kind == frameStderr {
@@ -77,10 +78,9 @@ func (s *Session) Exec(ctx context.Context, size Size, stdin io.Reader, stdout, 
 			_, err := to.Write(payload)
 			return cmp.Or(context.Cause(ctx), err)
 		})
-		done <- err
 	}()
 	select {
-	case err := <-done:
+	case <-done:
 		return code, err
 	case <-ctx.Done():
 	}
