@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (l *lab) viewerOf(module string) api.Caller {
@@ -61,4 +62,43 @@ func TestLimitedViewerSeesWhereItsModuleIsBehind(t *testing.T) {
 	wantBehind("n1: shop has changes that were not pushed, n2: shop has changes that were not pushed, n3: shop has changes that were not pushed")
 	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
 	wantBehind("")
+}
+
+func TestRolledBackConfigurationIsAProblemUntilItIsWithdrawn(t *testing.T) {
+	l := newLab(t)
+	l.Source("blog", "1")
+	l.Hold(reconciletest.Result(reconciletest.Manifest("blog", "1", func(m *schema.Manifest) {
+		m.Settings = map[string]schema.Setting{"theme": {Type: "string"}}
+		m.OwnSecrets = map[string]schema.OwnSecret{"key": {}}
+		m.Resources[0].Env = map[string]string{"VERSION": "1", "THEME": "${theme}", "KEY": "${secret.key}"}
+		reconciletest.Current(m)
+	})))
+	setTheme := func(theme string) {
+		reconciletest.Do(l.Mesh, api.AssignmentAdd, api.AssignIn{Module: "blog", Node: "n1", Settings: map[string]string{"theme": theme}})
+	}
+	rollBackDeploy := func() {
+		id := l.runUntil(l.deploy("blog"), 0).ID
+		reconciletest.Do(l.Mesh, api.ReleaseCancel, api.ReleaseRef{ID: id})
+		l.finish(id, api.ReleaseRolledBack)
+	}
+	wantSummary := func(want string) {
+		t.Helper()
+		l.plans("n1") // waits until the node is composed
+		got := reconciletest.Do(l.Mesh, api.ModuleShow, api.ModuleRef{Module: "blog"})
+		if got.Summary != want {
+			t.Errorf("summary = %q, want %q", got.Summary, want)
+		}
+	}
+	setTheme("light")
+	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
+
+	setTheme("dark")
+	rollBackDeploy()
+	wantSummary("release 2 was rolled back")
+	setTheme("light")
+	wantSummary("live")
+
+	reconciletest.Do(l.Mesh, api.SecretRotate, api.SecretRotateIn{Module: "blog", Name: "key"})
+	rollBackDeploy()
+	wantSummary("release 3 was rolled back")
 }

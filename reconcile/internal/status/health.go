@@ -109,8 +109,8 @@ func (a assessment) sourceFails() bool {
 }
 
 func (a assessment) deployFails() bool {
-	// A failed release stops mattering once there is a newer build, or a push has delivered its version.
-	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.pushedSince(r) {
+	// A failed release stops mattering once there is a newer build, or nothing is left to deploy.
+	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.resolved(r) {
 		return a.problem(api.StageRelease, fmt.Sprintf("release %d %s", r.ID, describeReleaseState(r.State)), r.Message, "mesh history "+a.Module)
 	}
 	for _, d := range a.deployments {
@@ -124,8 +124,14 @@ func (a assessment) deployFails() bool {
 	return false
 }
 
-// pushedSince reports whether the replicas run the manifest that a failed release tried to introduce.
-func (a assessment) pushedSince(r *api.Release) bool { return a.Current && r.Manifest != r.Previous }
+// resolved reports whether the change of a failed release has been pushed or withdrawn since.
+func (a assessment) resolved(r *api.Release) bool {
+	if r.Manifest != r.Previous {
+		return a.Current
+	}
+	// Current ignores secrets and whether the module is stopped. A secret that failed holds the module back.
+	return a.Current && r.Kind != api.ReleaseScale && !slices.ContainsFunc(a.deployments, func(d deployment) bool { return len(d.Blocked) > 0 })
+}
 
 func (a assessment) starting() bool {
 	for _, replica := range a.Replicas.Nodes {
