@@ -44,6 +44,11 @@ WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Modul
 		return nil, fmt.Errorf("find the module's resources in pushed declarations: %w", err)
 	}
 	if len(found) == 0 {
+		if _, exists := others[t.Resource]; !exists {
+			if err := inventory.CheckNotStopped(ctx, q, t.Module); err != nil {
+				return nil, err
+			}
+		}
 		pushed := len(others) > 0
 		if !pushed { // the module may have been pushed without any resources
 			err = q.QueryRow(ctx, `

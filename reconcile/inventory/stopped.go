@@ -20,6 +20,16 @@ func Stopped(ctx context.Context, q Queryer) (modules []string, err error) {
 	return modules, nil
 }
 
+// CheckNotStopped returns a not-found error if a module is stopped. Call it to explain a missing container, service
+// or job.
+func CheckNotStopped(ctx context.Context, q Queryer, module string) error {
+	stopped, err := Stopped(ctx, q)
+	if err != nil || !slices.Contains(stopped, module) {
+		return err
+	}
+	return &api.Error{Code: api.CodeNotFound, Message: "module " + module + " is stopped", Remedy: "mesh start " + module + " starts it"}
+}
+
 // SetStopped marks a module as stopped or started, without pushing. A stopped module keeps its assignments, secrets
 // and providers, but its declarations have no containers, services or scheduled jobs.
 func SetStopped(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, stopped bool) error {

@@ -125,6 +125,9 @@ func findDeployed(ctx context.Context, q extension.Queryer, in api.JobStartIn) (
 		}
 		others = append(others, job.ID)
 	}
+	if err := inventory.CheckNotStopped(ctx, q, in.Module); err != nil {
+		return deployedJob{}, err
+	}
 	problem := &api.Error{
 		Code: api.CodeNotFound, Message: fmt.Sprintf("module %s has no deployed job %q", in.Module, in.Job),
 		Remedy: "mesh job ls lists the deployed jobs; a new one needs mesh deploy " + in.Module,
