@@ -58,7 +58,19 @@ func (a *app) execCommand() *cobra.Command {
 	addSingleNodeFlag(cmd, &flags.node, "node to run the command on, if the module runs on several nodes")
 	cmd.Flags().BoolVarP(&flags.interactive, "interactive", "i", false, "forward standard input even if it is a terminal")
 	cmd.Flags().BoolVarP(&flags.tty, "tty", "t", false, "give the command a terminal; implies -i")
+	cmd.SetFlagErrorFunc(a.execFlagError)
 	return cmd
+}
+
+// execFlagError suggests -- if the rejected flag follows a command, and so was probably meant for that command.
+func (a *app) execFlagError(cmd *cobra.Command, err error) error {
+	words := cmd.Flags().Args()
+	if len(words) < 2 {
+		return a.flagError(cmd, err)
+	}
+	a.setCommandName(cmd)
+	hint := fmt.Sprintf("put -- before the command, as in mesh exec %s -- %s …", words[0], words[1])
+	return &exitError{code: exitUsage, message: err.Error(), hints: []string{hint}}
 }
 
 // needsStream reports whether the user will type input, which the bounded exec cannot forward.
@@ -124,7 +136,7 @@ func (a *app) remoteTimeout() int { return max(1, int(min(a.timeout/time.Second,
 // because that is where the container engine reports this error.
 func (a *app) hintIfProgramNotFound(exitCode int, output []byte) {
 	if (exitCode == 126 || exitCode == 127) && bytes.Contains(output, []byte("OCI runtime")) {
-		fmt.Fprintln(a.stderr, "hint: a bundle's image contains only its program and has no shell")
+		fmt.Fprintln(a.stderr, "hint: check that the image has this program; if it is a Go or Rust bundle's default image, it has no shell or tools")
 	}
 }
 

@@ -12,6 +12,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
+func TestExecSuggestsDashesBeforeTheCommand(t *testing.T) {
+	newMesh(t).run("exec", "app", "ls", "-l").wantExit(exitUsage).wantStderr("mesh exec app -- ls")
+}
+
 func TestExecRunsOneCommandInAContainer(t *testing.T) {
 	c := newHostFixture(t)
 	c.deployApp("1", "exec sleep 1000")
