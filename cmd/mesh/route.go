@@ -50,7 +50,11 @@ func (a *app) printRoutes(out api.RouteListOut) {
 		target := cmp.Or(r.Redirect, fmt.Sprintf("port %d", r.Port))
 		rows = append(rows, []string{r.Host + r.Path, r.Module, target, strings.Join(r.Nodes, ","), orDash(r.Certificate)})
 	}
-	printTable(a.stdout, "no routes", []string{"ROUTE", "MODULE", "TARGET", "NODES", "CERTIFICATE"}, rows)
+	noRoutes, noIngress := "no routes", "no node runs the ingress"
+	if out.Limited {
+		noRoutes, noIngress = "your role covers no module with a route", "ingress nodes outside your role are not shown"
+	}
+	printTable(a.stdout, noRoutes, []string{"ROUTE", "MODULE", "TARGET", "NODES", "CERTIFICATE"}, rows)
 	for _, shared := range out.SharedHosts {
 		fmt.Fprintf(a.stdout, "%s is shared by %s\n", shared.Host, strings.Join(shared.Modules, ", "))
 	}
@@ -63,5 +67,5 @@ func (a *app) printRoutes(out api.RouteListOut) {
 		rows = append(rows, []string{i.Node, i.Address, state})
 	}
 	fmt.Fprintln(a.stdout)
-	printTable(a.stdout, "no node runs the ingress", []string{"INGRESS", "ADDRESS", "ROUTES"}, rows)
+	printTable(a.stdout, noIngress, []string{"INGRESS", "ADDRESS", "ROUTES"}, rows)
 }

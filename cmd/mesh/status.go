@@ -63,6 +63,10 @@ func (a *app) printStatus(status api.Status) {
 	a.printMeshJSONDifferences(status.State)
 	a.printWebhookCounts("\nwebhooks that match no watched repository:", status.Notices)
 	fmt.Fprintln(a.stdout)
+	if status.Limited {
+		fmt.Fprintln(a.stdout, "builders, and anything else outside your role, are not shown")
+		return
+	}
 	a.printBuilders(status.Builders)
 }
 

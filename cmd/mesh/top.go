@@ -139,7 +139,8 @@ func (o topOptions) nodesView(names []string) topView {
 					formatUse(n.Used.Disk, n.Total.Disk, formatBinaryBytes), timeAgo(n.At),
 				})
 			}
-			printTable(w, "there are no nodes", []string{"NODE", "CORES", "MEMORY", "DISK", "REPORTED"}, rows)
+			printTable(w, "no nodes are visible to your role; mesh top modules shows the use of your modules",
+				[]string{"NODE", "CORES", "MEMORY", "DISK", "REPORTED"}, rows)
 		}, err
 	}
 }

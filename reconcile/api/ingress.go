@@ -28,12 +28,14 @@ type RouteListOut struct {
 	Routes      []Route      `json:"routes"`
 	Ingresses   []Ingress    `json:"ingresses"`
 	SharedHosts []SharedHost `json:"sharedHosts"`
+	Limited     bool         `json:"limited,omitempty"` // the lists omit the modules and nodes outside the caller's role
 }
 
 // Route is a deployed route and the nodes that have its container.
 type Route struct {
 	Host        string   `json:"host"`
 	Path        string   `json:"path"`
+	URL         string   `json:"url,omitempty"` // includes the ingress's port, unless that is 443
 	Module      string   `json:"module"`
 	Port        int      `json:"port,omitempty"`
 	Redirect    string   `json:"redirect,omitempty"`

@@ -14,6 +14,8 @@ type Status struct {
 	State        *StateWatched  `json:"state,omitempty"`
 	// Replicas holds the ready and wanted replicas of each assigned or placed module, sorted by module.
 	Replicas []ModuleReplicas `json:"replicas,omitempty"`
+	// Limited is set if the caller's role covers only part of the mesh. The lists omit the rest, and all builders.
+	Limited bool `json:"limited,omitempty"`
 }
 
 // SelfCheck is the report that `mesh doctor` prints. OK is false if any finding is an error.

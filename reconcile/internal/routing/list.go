@@ -11,7 +11,7 @@ import (
 )
 
 func listRoutes(ctx context.Context, c *extension.MethodContext, _ api.None) (api.RouteListOut, error) {
-	out := api.RouteListOut{Ingresses: []api.Ingress{}}
+	out := api.RouteListOut{Ingresses: []api.Ingress{}, Limited: c.Scope.Limited}
 	s, err := readState(ctx, c.Tx)
 	if err != nil {
 		return out, err
@@ -44,7 +44,7 @@ func (s *meshState) describeRoutes() []api.Route {
 	for i, r := range s.routes {
 		routes[i] = api.Route{
 			Host: r.Host, Path: schema.Route(r.Route).Prefix(), Module: r.Module, Port: r.Port, Redirect: r.Redirect, Nodes: r.Nodes,
-			Certificate: s.certificateFor(r.Host).source,
+			URL: s.routeURL(r), Certificate: s.certificateFor(r.Host).source,
 		}
 	}
 	return routes
