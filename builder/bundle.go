@@ -132,8 +132,9 @@ func (r *buildRun) logBundleWarnings(s plan.Step, warnings ...string) {
 	}
 }
 
-// withoutCGO matches the compiler errors that can result from building a cgo dependency with cgo disabled.
-var withoutCGO = regexp.MustCompile(`build constraints exclude all Go files|undefined: `)
+// withoutCGO matches the compiler errors that can result from building a cgo dependency with cgo disabled: a name
+// is undefined in a dependency's source, or in an imported package. The project's own cgo files are checked earlier.
+var withoutCGO = regexp.MustCompile(`build constraints exclude all Go files|(@v\d|vendor/)\S*: undefined: |undefined: \w+\.[A-Z]`)
 
 func addCGOHintToError(s plan.Step, err error) error {
 	var failure *fault.Error
