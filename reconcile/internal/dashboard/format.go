@@ -14,10 +14,11 @@ import (
 
 var templateFuncs = template.FuncMap{
 	"ago":       ago,
+	"arrows":    strings.NewReplacer(" -> ", " → ").Replace,
 	"asset":     assetURL,
 	"bytes":     formatBytes,
 	"commit":    shortCommit,
-	"cores":     formatCores,
+	"cores":     formatCoresUsed,
 	"count":     count,
 	"digests":   shortDigests,
 	"elapsed":   elapsed,
@@ -28,6 +29,7 @@ var templateFuncs = template.FuncMap{
 	"markIcon":  func(t tone) string { return markIcons[t] },
 	"meter":     newMeter,
 	"millis":    func(n int64) string { return formatDuration(time.Duration(n) * time.Millisecond) },
+	"nextRun":   nextRun,
 	"nodes":     listNodes,
 	"next":      nextAction,
 	"operator":  operatorName,
@@ -98,6 +100,14 @@ func ago(t time.Time) string {
 	return fmt.Sprintf(format, count(int(d.Hours()/24), "day"))
 }
 
+// nextRun is like [ago] for a job's next run, which is never in the past, even if it is overdue.
+func nextRun(t time.Time) string {
+	if time.Until(t) <= time.Minute {
+		return "within a minute"
+	}
+	return ago(t)
+}
+
 // elapsed returns the duration of an operation, up to now if it has not ended, or "" if it has not started.
 func elapsed(start, end time.Time) string {
 	switch {
@@ -131,6 +141,11 @@ func formatCores(thousandths int64) string {
 	if thousandths%1000 == 0 {
 		return count(int(thousandths/1000), "core")
 	}
+	return formatCoresUsed(thousandths)
+}
+
+// formatCoresUsed always prints two decimals, so that the values of a column align.
+func formatCoresUsed(thousandths int64) string {
 	return fmt.Sprintf("%.2f cores", float64(thousandths)/1000)
 }
 
@@ -180,7 +195,10 @@ func resourceURL(resource string) string {
 	return ""
 }
 
-func routeURL(route api.Route) string { return route.Host + strings.TrimSuffix(route.Path, "/") }
+// routeURL returns a route's URL for display, without the scheme.
+func routeURL(route api.Route) string {
+	return strings.TrimSuffix(strings.TrimPrefix(route.URL, "https://"), "/")
+}
 
 // Limits of an excerpt.
 const (

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -56,7 +57,7 @@ func (r *request) usageOfNodes(names []string) (map[string]api.NodeUsage, error)
 // workloadRow is a container or service on a node.
 type workloadRow struct {
 	schema.ResourceStatus
-	Module string
+	Module string // empty for the foundation, which has no page
 	Used   api.Use
 }
 
@@ -114,7 +115,11 @@ func (r *request) workloadsOfNode(node api.NodeShowOut) ([]workloadRow, error) {
 	var rows []workloadRow
 	for _, resource := range node.Resources {
 		if resource.Type == schema.TypeContainer || resource.Type == schema.TypeService || resource.Failing() {
-			rows = append(rows, workloadRow{resource, schema.ModuleOf(resource.ID), used[resource.ID]})
+			row := workloadRow{ResourceStatus: resource, Used: used[resource.ID]}
+			if module := schema.ModuleOf(resource.ID); module != compose.FoundationModule {
+				row.Module = module
+			}
+			rows = append(rows, row)
 		}
 	}
 	slices.SortFunc(rows, func(a, b workloadRow) int { return strings.Compare(a.ID, b.ID) })

@@ -1,0 +1,22 @@
+package dashboard
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func TestFormatting(t *testing.T) {
+	for _, test := range []struct{ got, want string }{
+		{nextRun(time.Now().Add(20 * time.Second)), "within a minute"},
+		{nextRun(time.Now().Add(-time.Hour)), "within a minute"},
+		{nextRun(time.Now().Add(84 * time.Hour)), "in 3 days"},
+		{formatCoresUsed(0), "0.00 cores"},
+		{routeURL(api.Route{URL: "https://shop.example:8443/api/"}), "shop.example:8443/api"},
+	} {
+		if test.got != test.want {
+			t.Errorf("formatted value = %q, want %q", test.got, test.want)
+		}
+	}
+}
