@@ -32,7 +32,7 @@ func TestBuiltInRolePermissions(t *testing.T) {
 		if slices.Contains([]string{"nodes/join", "backups/write"}, route) {
 			continue // skip: joining is authorised by a join token instead of a role, and a backup would stream the whole database
 		}
-		own := slices.Contains([]string{"builds/watch", "commands/watch", "commands/cancel"}, route)
+		own := slices.Contains([]string{"builds/watch", "commands/watch", "commands/cancel", "signin/link"}, route)
 		for _, role := range roles {
 			may := own || slices.Contains(iam.RolesFor(action), role)
 			timeout := time.Minute
