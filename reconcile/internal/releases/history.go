@@ -50,11 +50,11 @@ SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
 	return out, nil
 }
 
-// Newest returns the last release of each module that has one, without its steps.
+// Newest returns the last release of each module that has one, with only its failed steps.
 func Newest(ctx context.Context, q extension.Queryer, scope extension.Scope, modules []string) (map[string]*api.Release, error) {
 	// The steps of a failed release show which module its message is about.
 	rows, err := q.Query(ctx, `
-SELECT CASE WHEN $2 THEN last.status ELSE last.status - 'steps' END FROM unnest($1::text[]) name, LATERAL (
+SELECT CASE WHEN $2 OR last.status->>'state' <> 'succeeded' THEN last.status ELSE last.status - 'steps' END FROM unnest($1::text[]) name, LATERAL (
   SELECT status FROM mesh.releases WHERE module = name ORDER BY id DESC LIMIT 1) last`, modules, scope.Limited)
 	if err != nil {
 		return nil, fmt.Errorf("read each module's last release: %w", err)
@@ -63,7 +63,8 @@ SELECT CASE WHEN $2 THEN last.status ELSE last.status - 'steps' END FROM unnest(
 	newest := make(map[string]*api.Release, len(found))
 	for _, release := range found {
 		limitRelease(scope, release)
-		release.Steps, newest[release.Module] = []api.ReleaseStep{}, release
+		failed := slices.DeleteFunc(release.Steps, func(s api.ReleaseStep) bool { return s.State != api.StepFailed })
+		release.Steps, newest[release.Module] = append([]api.ReleaseStep{}, failed...), release
 	}
 	return newest, err
 }

@@ -111,7 +111,7 @@ func (a assessment) sourceFails() bool {
 func (a assessment) deployFails() bool {
 	// A failed release stops mattering once there is a newer build, or nothing is left to deploy.
 	if r := a.Release; r != nil && r.State != api.ReleaseSucceeded && !a.source.Published.After(r.Finished) && len(a.deployments) > 0 && !a.resolved(r) {
-		return a.problem(api.StageRelease, fmt.Sprintf("release %d %s", r.ID, describeReleaseState(r.State)), r.Message, "mesh history "+a.Module)
+		return a.problem(api.StageRelease, fmt.Sprintf("release %d %s", r.ID, describeReleaseState(r.State)), r.Message, a.nextAfterFailure(r))
 	}
 	for _, d := range a.deployments {
 		if api.ApplyFailed(d.Outcome) {
@@ -122,6 +122,24 @@ func (a assessment) deployFails() bool {
 		}
 	}
 	return false
+}
+
+// nextAfterFailure returns the command to run after a failed release. A newer commit may be the fix; otherwise the
+// output of the step that failed has more detail than the release's message.
+func (a assessment) nextAfterFailure(r *api.Release) string {
+	if !a.Built && a.source.Commit != a.source.BuiltFrom && a.source.Suspended == "" {
+		return "mesh deploy " + a.Module
+	}
+	for _, step := range r.Steps {
+		switch {
+		case step.State != api.StepFailed:
+		case step.Kind == api.StepJob && step.Run != "":
+			return "mesh job logs " + step.Job
+		case step.Kind == api.StepReplica && step.Module == a.Module && !a.Replicas.Stopped:
+			return "mesh logs " + a.Module + " --previous"
+		}
+	}
+	return "mesh history " + a.Module
 }
 
 // resolved reports whether the change of a failed release has been pushed or withdrawn since.

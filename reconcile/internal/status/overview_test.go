@@ -89,6 +89,22 @@ func TestModuleHealthFollowsChanges(t *testing.T) {
 	step(`UPDATE mesh.releases SET status = status || '{"state": "rolling-back"}' WHERE module = $1`, api.HealthProgressing, "is rolling back")
 }
 
+func TestNextStepAfterRolledBackRelease(t *testing.T) {
+	t.Parallel()
+	m := reconciletest.Seeded(t, 3, 3)
+	const name = "app-0002"
+	for step, want := range map[string]string{
+		`{"kind": "replica", "module": "app-0002"}`:                               "mesh logs app-0002 --previous",
+		`{"kind": "job", "module": "app-0002", "job": "app-0002/up", "run": "r"}`: "mesh job logs app-0002/up",
+		`{"kind": "provider", "module": "db"}`:                                    "mesh history app-0002",
+	} {
+		execSQL(m, `UPDATE mesh.releases SET status = jsonb_set(status, '{steps,0}', $2::jsonb || '{"state": "failed"}') WHERE module = $1`, name, step)
+		if got := reconciletest.Do(m, api.ModuleShow, api.ModuleRef{Module: name}).Next; got != want {
+			t.Errorf("next after the failed step %s = %q, want %q", step, got, want)
+		}
+	}
+}
+
 func TestOverviewSearchesAndPages(t *testing.T) {
 	t.Parallel()
 	m := reconciletest.Seeded(t, 8, 6)
