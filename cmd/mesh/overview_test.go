@@ -44,6 +44,7 @@ func TestPsAndModuleCommands(t *testing.T) {
 		t.Errorf("a role limited to %s sees:\n%s", live, ps.stdout)
 	}
 	limited.run("route", "ls").wantExit(exitDone).wantStdout(live+".example.org", "ingress nodes outside your role are not shown")
+	limited.run("status").wantExit(exitDone).wantStdout("outside your role, are not shown")
 	limited.run("top").wantExit(exitDone).wantStdout("visible to your role")
 	for line, want := range map[string]string{
 		"deploy app": live + " :4", "logs " + live + "/": first.ID + " :4", "logs " + other + "/": ":4", "logs --node " + first.Node: first.Node + " :4",

@@ -69,7 +69,7 @@ func onModule[In any](module func(In) string) extension.Options {
 }
 
 func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.Status, error) {
-	status := api.Status{Mesh: s.Mesh, Version: s.Version, Builders: []api.Builder{}}
+	status := api.Status{Mesh: s.Mesh, Version: s.Version, Builders: []api.Builder{}, Limited: c.Scope.Limited}
 	var counter *replicaCounter
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
