@@ -15,7 +15,7 @@ import (
 
 func TestEveryMetricIsDocumented(t *testing.T) {
 	lines := sourceLines(t, "mesh_")
-	registered, printed := findDistinctSubmatches(`Name: +"(mesh_\w+)"`, lines), findDistinctSubmatches(`(mesh_host_\w+)`, lines)
+	registered, printed := findDistinctSubmatches(`(?:Name: +|gauge\(|counter\()"(mesh_\w+)"`, lines), findDistinctSubmatches(`(mesh_host_\w+)`, lines)
 	checkListed(t, "metrics.md", `mesh_\w+`, slices.Concat(registered, printed))
 }
 
