@@ -19,6 +19,7 @@ type Neighbour struct {
 	LocalAddress  string // this machine's address on the link
 	RemoteAddress string // the neighbour's address
 	name          string
+	number        int
 }
 
 var neighbours atomic.Int32
@@ -27,41 +28,49 @@ var neighbours atomic.Int32
 // It requires root.
 func StartNeighbour(t testing.TB) *Neighbour {
 	t.Helper()
-	skipShort(t)
-	if os.Getuid() != 0 {
-		t.Skip("a network namespace requires root")
-	}
-	pid, number := os.Getpid(), int(neighbours.Add(1))
-	subnet := 4 * ((pid*8 + number) % 16384) // offset of a /30 in 10.213.0.0/16
+	n := StartUnconnectedNeighbour(t)
+	pid := os.Getpid()
+	subnet := 4 * ((pid*8 + n.number) % 16384) // offset of a /30 in 10.213.0.0/16
 	address := func(last int) string { return fmt.Sprintf("10.213.%d.%d", subnet/256, subnet%256+last) }
-	n := &Neighbour{LocalAddress: address(1), RemoteAddress: address(2), name: fmt.Sprintf("mesh%dn%d", pid, number)}
-	link := fmt.Sprintf("m%dn%d", pid, number)
-	ip := func(args ...string) error {
-		out, err := exec.Command("ip", args...).CombinedOutput() //nolint:gosec // the arguments come from this file
-		if err != nil {
-			return fmt.Errorf("ip %s: %w: %s", strings.Join(args, " "), err, out)
-		}
-		return nil
-	}
-	t.Cleanup(func() {
-		if err := ip("netns", "del", n.name); err != nil { // also deletes the veth pair
-			t.Error(err)
-		}
-	})
+	n.LocalAddress, n.RemoteAddress = address(1), address(2)
+	link := fmt.Sprintf("m%dn%d", pid, n.number)
 	for _, args := range [][]string{
-		{"netns", "add", n.name},
 		{"link", "add", link, "type", "veth", "peer", "name", "mesh0", "netns", n.name},
 		{"address", "add", n.LocalAddress + "/30", "dev", link},
 		{"link", "set", link, "up"},
 		{"-n", n.name, "address", "add", n.RemoteAddress + "/30", "dev", "mesh0"},
 		{"-n", n.name, "link", "set", "mesh0", "up"},
-		{"-n", n.name, "link", "set", "lo", "up"},
 	} {
-		if err := ip(args...); err != nil {
-			t.Fatalf("testenv: %v", err)
-		}
+		must(t, runIP(args...))
 	}
 	return n
+}
+
+// StartUnconnectedNeighbour is like [StartNeighbour], but the namespace has only a loopback interface.
+func StartUnconnectedNeighbour(t testing.TB) *Neighbour {
+	t.Helper()
+	skipShort(t)
+	if os.Getuid() != 0 {
+		t.Skip("a network namespace requires root")
+	}
+	n := &Neighbour{number: int(neighbours.Add(1))}
+	n.name = fmt.Sprintf("mesh%dn%d", os.Getpid(), n.number)
+	must(t, runIP("netns", "add", n.name))
+	t.Cleanup(func() {
+		if err := runIP("netns", "del", n.name); err != nil { // also deletes the veth pair
+			t.Error(err)
+		}
+	})
+	must(t, runIP("-n", n.name, "link", "set", "lo", "up"))
+	return n
+}
+
+func runIP(args ...string) error {
+	out, err := exec.Command("ip", args...).CombinedOutput() //nolint:gosec // the arguments come from this file
+	if err != nil {
+		return fmt.Errorf("ip %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return nil
 }
 
 // CommandPrefix returns the command prefix that runs a program on the neighbour.
@@ -80,6 +89,11 @@ func (n *Neighbour) namespaceFile() string { return "/run/netns/" + n.name }
 // Dial opens a connection from inside the neighbour's network namespace.
 func (n *Neighbour) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return openInNamespace(n.namespaceFile(), func() (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, network, address) })
+}
+
+// Listen opens a TCP listener inside the neighbour's network namespace.
+func (n *Neighbour) Listen(ctx context.Context, address string) (net.Listener, error) {
+	return openInNamespace(n.namespaceFile(), func() (net.Listener, error) { return (&net.ListenConfig{}).Listen(ctx, "tcp", address) })
 }
 
 // Reserve the main thread, so that openInNamespace never runs on it. openInNamespace moves a thread into

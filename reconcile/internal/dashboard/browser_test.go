@@ -2,7 +2,6 @@ package dashboard_test
 
 import (
 	"encoding/json"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -81,11 +80,7 @@ func TestBrowserBuildsDeploysAndRollsBack(t *testing.T) {
 		}
 	})
 	m.AwaitReader(bus.Builds)
-	server := httptest.NewUnstartedServer(m.Handler())
-	server.EnableHTTP2 = true
-	server.StartTLS()
-	t.Cleanup(server.Close)
-	b := newBrowser(t, server.URL)
+	b := newBrowser(t, m.Handler())
 
 	b.visit(newLink(m.Mesh, "ops", admin))
 	b.inspect("link")

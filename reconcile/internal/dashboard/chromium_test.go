@@ -4,11 +4,14 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -29,8 +32,19 @@ type browser struct {
 	axe  string // source of axe-core
 }
 
-// newBrowser starts Chromium, and fails the test if a page logs an error or a warning.
-func newBrowser(t *testing.T, base string) *browser {
+// newBrowser serves handler to a new Chromium, and fails the test if a page logs an error or a warning.
+//
+// Both ends are in a network namespace of their own. Chromium aborts its requests whenever a network interface
+// changes, and other tests start containers.
+func newBrowser(t *testing.T, handler http.Handler) *browser {
+	network := testenv.StartUnconnectedNeighbour(t)
+	listener, err := network.Listen(t.Context(), "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: listener, EnableHTTP2: true, Config: &http.Server{Handler: handler, ReadHeaderTimeout: testenv.Timeout}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Fatalf("%v; scripts/deps installs it", err)
@@ -40,11 +54,15 @@ func newBrowser(t *testing.T, base string) *browser {
 	ctx, cancelAllocator := chromedp.NewExecAllocator(ctx, append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(path), chromedp.DisableGPU, chromedp.IgnoreCertErrors,
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
+		chromedp.ModifyCmdFunc(func(cmd *exec.Cmd) {
+			inside := network.Command(ctx, path, cmd.Args[1:]...)
+			cmd.Path, cmd.Args, cmd.SysProcAttr = inside.Path, inside.Args, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		}),
 	)...)
 	ctx, cancelTab := chromedp.NewContext(ctx)
 	var reading sync.WaitGroup
 	t.Cleanup(func() { cancelTab(); cancelAllocator(); cancelTimeout(); reading.Wait() })
-	b := &browser{t: t, ctx: ctx, base: base, axe: installAxe(t)}
+	b := &browser{t: t, ctx: ctx, base: server.URL, axe: installAxe(t)}
 	if err := chromedp.Do(ctx); err != nil { // the browser lives as long as the context of the first call
 		t.Fatalf("start Chromium: %v", err)
 	}
