@@ -164,7 +164,6 @@ func toAPIEvents(entries []extension.Entry) []api.Event {
 	return events
 }
 
-
 func toAPIEvent(e extension.Entry) api.Event {
 	return api.Event{ID: fmt.Sprintf("evt_%d", e.ID), Type: e.Type, At: e.At.UTC(), Tenant: e.Tenant, Subject: e.Subject, Data: e.Data}
 }
