@@ -175,7 +175,7 @@ func (a *app) auditCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use:     "ls [--by OPERATOR] [--limit N] [--before NUMBER]",
 		Short:   "List audit records, newest first",
-		Example: "  mesh audit ls --by alice --limit 20",
+		Example: "  mesh audit ls --by oncall --limit 20",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return callAndPrint(a, cmd, api.AuditList, in, func(out api.AuditListOut) {

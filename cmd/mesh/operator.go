@@ -43,7 +43,7 @@ func (a *app) operatorCommand() *cobra.Command {
 	remove := &cobra.Command{
 		Use:     "rm NAME",
 		Short:   "Remove an operator and revoke all its access",
-		Example: "  mesh operator rm alice",
+		Example: "  mesh operator rm oncall",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.applyChangeIfConfirmed(cmd, "revoke all access of "+args[0]+"?", func(ctx context.Context, client *apiclient.Client) error {
@@ -85,7 +85,7 @@ func (a *app) operatorAddCommand() *cobra.Command {
 		Long: "Create an operator for a person or a program, and write the context file that it logs in with.\n" +
 			"The token in the file cannot be retrieved again.\n\n" +
 			"A scope is a resource (module/shop, node/n1), a label (label/zone=eu) or a tenant (tenant/a).",
-		Example: "  mesh operator add alice --role deployer --on module/shop --out alice.json\n" +
+		Example: "  mesh operator add oncall --role deployer --on module/shop --out oncall.json\n" +
 			"  mesh operator add ci --role builder --days 90 --out ci.json",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -183,7 +183,7 @@ func (a *app) operatorGrantOrRevokeCommand(grant bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     verb + " NAME ROLE [--on SCOPE]",
 		Short:   short,
-		Example: "  mesh operator " + verb + " alice deployer --on module/shop",
+		Example: "  mesh operator " + verb + " oncall deployer --on module/shop",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := api.OperatorGrantIn{Name: args[0], Grant: api.Grant{Role: args[1], Scope: scope}}

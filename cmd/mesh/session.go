@@ -31,7 +31,7 @@ func (a *app) sessionCommand() *cobra.Command {
 		Use:     "revoke {SESSION | --operator NAME}",
 		Aliases: []string{"rm"},
 		Short:   "End a dashboard session, or all sessions and unused sign-in links of an operator",
-		Example: "  mesh session revoke k3v9x2abq7mc\n  mesh session revoke --operator oidc:alice@example.com",
+		Example: "  mesh session revoke k3v9x2abq7mc\n  mesh session revoke --operator oidc:oncall@example.com",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
