@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // isCurrentSQL is true if login l is its consumer's newest.
@@ -70,6 +71,19 @@ ORDER BY provider, provision, consumer, node, serial, newest DESC, version DESC`
 		return nil, fmt.Errorf("read the grants for the providers on node %s: %w", node, err)
 	}
 	return grants, nil
+}
+
+// ReplacedGrantsInUse returns the IDs of the grants on a node whose logins have been replaced, but that a replica may
+// still be running with.
+func ReplacedGrantsInUse(ctx context.Context, tx pgx.Tx, node string) (ids []string, err error) {
+	grants, err := readGrants(ctx, tx, node)
+	for _, g := range grants {
+		if g.Replaced {
+			id := schema.GrantID{Provider: g.Provider, Provision: g.Provision, Consumer: g.Consumer, Node: g.ConsumerNode, Serial: g.Serial}
+			ids = append(ids, id.String())
+		}
+	}
+	return ids, err
 }
 
 // adoptCredentials records the logins and per-node databases of the credentials that an earlier release has

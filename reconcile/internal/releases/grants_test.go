@@ -71,3 +71,22 @@ func TestOnlyDeploySwitchesToUnmigratedDatabase(t *testing.T) {
 	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
 	l.finish(l.start(stop), api.ReleaseSucceeded)
 }
+
+func TestPushBehindFailingRotationKeepsRestoredLogin(t *testing.T) {
+	l := newDeployedLab(t)
+	reconciletest.Do(l.Mesh, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "sql"})
+	l.build("shop", "2")
+	l.broken = "n3 shop=2"
+	id := l.deploy("shop")
+	l.runUntil(id, 4) // n1 and n2 have switched to their new logins
+	push := l.push(nodeNames...)
+	l.finish(id, api.ReleaseRolledBack)
+	l.finish(push.Release, api.ReleaseSucceeded)
+	l.wantVersions("shop", "n1=1 n2=1 n3=1")
+	for _, node := range nodeNames[:3] {
+		old := schema.GrantID{Provider: "db", Provision: "sql", Consumer: "shop", Node: node, Serial: 1}.String()
+		if _, granted := l.running["n4"][old]; !granted {
+			t.Errorf("the provider has %v, want also %s, which the restored replica uses", l.running["n4"], old)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -93,6 +94,26 @@ func (p *planner) dropRejected(ctx context.Context, q extension.Queryer) error {
 		}
 		t.State = state
 		p.Targets[node] = t
+	}
+	return nil
+}
+
+// keepGrantsInUse adds to a push the grants that replicas have gone back to while it was waiting, because a rotation
+// was rolled back.
+func (p *planner) keepGrantsInUse(ctx context.Context, tx pgx.Tx) error {
+	for node, t := range p.Targets {
+		inUse, err := secrets.ReplacedGrantsInUse(ctx, tx, node)
+		if err != nil {
+			return err
+		}
+		missing := slices.DeleteFunc(inUse, func(id string) bool {
+			_, present := t.State.Resource(id)
+			return present || !t.State.Has(schema.ModuleOf(id))
+		})
+		if len(missing) > 0 {
+			t.State = t.State.WithGrants(p.last[node].State, missing)
+			p.Targets[node] = t
+		}
 	}
 	return nil
 }

@@ -155,6 +155,9 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx, sections map[string]extens
 		if err := p.dropRejected(ctx, tx); err != nil {
 			return err
 		}
+		if err := p.keepGrantsInUse(ctx, tx); err != nil {
+			return err
+		}
 		p.plan()
 	} else if blocked, err := p.planModule(ctx, tx); err != nil || len(blocked) > 0 {
 		return cmp.Or(err, blockedError(blocked))
