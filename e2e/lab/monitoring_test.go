@@ -70,4 +70,5 @@ func (f fleet) deployMetered() {
 		f.runMesh("push", "m2", "-y")
 	})
 	f.runMesh("deploy", "metered", "-y")
+	f.runMesh("deploy", "ingress", "-y") // if an earlier test left it running, only its own deploy applies the setting
 }
