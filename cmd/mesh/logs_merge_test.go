@@ -18,7 +18,7 @@ import (
 func logResponse(node, text string, seconds ...int64) api.Command {
 	log := command.Log{Resource: "app/web", Text: text, Cursor: "next"}
 	for _, second := range seconds {
-		log.Times = append(log.Times, second*int64(time.Second))
+		log.Times = new(append(log.LineTimes(), second*int64(time.Second)))
 	}
 	result, _ := json.Marshal(command.LogsOut{Resources: []command.Log{log}})
 	return api.Command{ID: node, Node: node, State: command.StateSucceeded, Ended: true, Result: result}

@@ -24,8 +24,8 @@ func Split(node string, log command.Log) []Line {
 	var lines []Line
 	for text := range strings.Lines(log.Text) {
 		line := Line{Node: node, Resource: log.Resource, Text: strings.TrimSuffix(text, "\n")}
-		if i := len(lines); i < len(log.Times) && log.Times[i] != 0 {
-			line.Time = time.Unix(0, log.Times[i]).UTC()
+		if i := len(lines); i < len(log.LineTimes()) && log.LineTimes()[i] != 0 {
+			line.Time = time.Unix(0, log.LineTimes()[i]).UTC()
 		}
 		lines = append(lines, line)
 	}

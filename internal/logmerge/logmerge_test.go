@@ -10,7 +10,7 @@ import (
 
 // lines returns a log with one line for each letter.
 func lines(letters string, times ...int64) []logmerge.Line {
-	return logmerge.Split("n1", command.Log{Text: strings.Join(strings.Split(letters, ""), "\n") + "\n", Times: times})
+	return logmerge.Split("n1", command.Log{Text: strings.Join(strings.Split(letters, ""), "\n") + "\n", Times: &times})
 }
 
 func letters(lines []logmerge.Line) (all string) {

@@ -33,5 +33,14 @@ type Log struct {
 	Cursor   string `json:"cursor,omitempty"` // position for the next request
 	Note     string `json:"note,omitempty"`   // why the log is empty or incomplete
 	// Times holds the time of each line of Text in Unix nanoseconds, or 0 if it is unknown. Older hosts omit it.
-	Times []int64 `json:"times,omitempty"`
+	// It is a pointer so that Log stays comparable; read it with [Log.LineTimes].
+	Times *[]int64 `json:"times,omitempty"`
+}
+
+// LineTimes returns the content of [Log.Times], or nil.
+func (l Log) LineTimes() []int64 {
+	if l.Times == nil {
+		return nil
+	}
+	return *l.Times
 }

@@ -26,7 +26,7 @@ func (n *node) readLog(id string, previous bool) command.Log {
 func (n *node) wantPreviousLog(id, after, want string) command.Log {
 	n.t.Helper()
 	log := n.readLog(id, true)
-	if log.Text != want || len(log.Times) != strings.Count(want, "\n") {
+	if log.Text != want || len(log.LineTimes()) != strings.Count(want, "\n") {
 		n.t.Errorf("after %s, the previous log = %+v, want %q with a time for each line", after, log, want)
 	}
 	return log
@@ -106,7 +106,7 @@ func TestPreviousServiceLog(t *testing.T) {
 	n.mustApply(script(`echo 2031-02-03T04:05:06Z second version; exec sleep 1000`))
 	waitForOutput("second version")
 	n.wantPreviousLog("m/s", "a replacement", "run 3\n")
-	if times, want := n.readLog("m/s", false).Times, time.Date(2031, 2, 3, 4, 5, 6, 0, time.UTC).UnixNano(); times[len(times)-1] != want {
+	if times, want := n.readLog("m/s", false).LineTimes(), time.Date(2031, 2, 3, 4, 5, 6, 0, time.UTC).UnixNano(); times[len(times)-1] != want {
 		t.Errorf("times = %v, want the last to be %d", times, want)
 	}
 

@@ -63,7 +63,7 @@ func (l *lineBuffer) toLogResponse(cursor string) command.Log {
 	log := command.Log{Cut: l.truncated, Cursor: cursor}
 	if len(l.lines) > 0 {
 		text := l.redact(strings.Join(l.lines, "\n")) // redact the joined text too, because a secret can span lines
-		log.Text, log.Times = strings.ToValidUTF8(text, "\uFFFD")+"\n", l.timesOf(strings.Split(text, "\n"))
+		log.Text, log.Times = strings.ToValidUTF8(text, "\uFFFD")+"\n", new(l.timesOf(strings.Split(text, "\n")))
 	}
 	return log
 }

@@ -60,7 +60,7 @@ func TestServiceLogSinceUsesTheLinesOwnTimes(t *testing.T) {
 func TestFollowedServiceLinesHaveATime(t *testing.T) {
 	t.Parallel()
 	log := readText(t, "old\nnew\npartial", command.LogsIn{Cursors: command.Cursors{"m/s": "4"}})
-	if log.Text != "new\n" || log.Cursor != "8" || len(log.Times) != 1 || log.Times[0] == 0 {
+	if log.Text != "new\n" || log.Cursor != "8" || len(log.LineTimes()) != 1 || log.LineTimes()[0] == 0 {
 		t.Errorf("log = %+v, want the new line with a time, and cursor 8", log)
 	}
 }
@@ -69,16 +69,16 @@ func TestTimesStayAlignedWhenASecretSpansLines(t *testing.T) {
 	t.Parallel()
 	log := readText(t, "2020-01-01T00:00:01Z a\n2020-01-01T00:00:02Z two\nlines\n2020-01-01T00:00:03Z b\n", command.LogsIn{})
 	second := func(n int) int64 { return time.Date(2020, 1, 1, 0, 0, n, 0, time.UTC).UnixNano() }
-	if want := []int64{second(1), second(2), second(3)}; !slices.Equal(log.Times, want) {
-		t.Errorf("times of %q = %v, want %v", log.Text, log.Times, want)
+	if want := []int64{second(1), second(2), second(3)}; !slices.Equal(log.LineTimes(), want) {
+		t.Errorf("times of %q = %v, want %v", log.Text, log.LineTimes(), want)
 	}
 }
 
 func TestEmptyLinesDoNotInflateTheResponse(t *testing.T) {
 	t.Parallel()
 	log := readText(t, strings.Repeat("\n", 100_000), command.LogsIn{})
-	if most := command.MaxOutput / minLineCost; len(log.Times) != most || !log.Cut {
-		t.Errorf("got %d times with cut = %v, want %d and true", len(log.Times), log.Cut, most)
+	if most := command.MaxOutput / minLineCost; len(log.LineTimes()) != most || !log.Cut {
+		t.Errorf("got %d times with cut = %v, want %d and true", len(log.LineTimes()), log.Cut, most)
 	}
 }
 
@@ -86,7 +86,7 @@ func FuzzServiceLog(f *testing.F) {
 	f.Add("time=2025-02-03T04:05:06.7+01:00 a\ntwo\nlines\n\xff\n", 2)
 	f.Fuzz(func(t *testing.T, text string, tail int) {
 		log := readText(t, text, command.LogsIn{Tail: tail, Since: time.Unix(1e9, 0)})
-		if lines := strings.Count(log.Text, "\n"); len(log.Times) != lines || strings.Contains(log.Text, "two\nlines") {
+		if lines := strings.Count(log.Text, "\n"); len(log.LineTimes()) != lines || strings.Contains(log.Text, "two\nlines") {
 			t.Errorf("log = %+v, want no secret and %d times", log, lines)
 		}
 	})

@@ -183,7 +183,7 @@ func (h *simulatedHost) execute(order command.Order) command.Answer {
 		log := command.Log{Resource: in.Resources[0], Cursor: strconv.Itoa(len(m.log))}
 		for i, line := range m.log[read:] {
 			log.Text += line + "\n"
-			log.Times = append(log.Times, time.Date(2026, 1, 1, 9, 41, 3*(read+i)+int(h.load), 0, time.UTC).UnixNano())
+			log.Times = new(append(log.LineTimes(), time.Date(2026, 1, 1, 9, 41, 3*(read+i)+int(h.load), 0, time.UTC).UnixNano()))
 		}
 		answer.Result = encode(command.LogsOut{Resources: []command.Log{log}})
 	case command.Restart.Name:
