@@ -148,9 +148,13 @@ func (e *Engine) followTerminalSize(ctx context.Context, exec string, size tunne
 
 type execState struct {
 	Running  bool
-	ExitCode int
+	ExitCode *int // Docker leaves it nil until the command has ended
 	PID      int
 }
+
+// starting reports whether the engine has yet to record the command's process. Docker attaches the caller before that,
+// and the process may already be running.
+func (s execState) starting() bool { return s.PID == 0 && (s.Running || s.ExitCode == nil) }
 
 // inspectExec replaces the client's ExecInspect, which cannot decode Podman's response if the exec has detach keys.
 func (e *Engine) inspectExec(ctx context.Context, exec string) (state execState, err error) {
@@ -178,10 +182,14 @@ func (e *Engine) inspectExec(ctx context.Context, exec string) (state execState,
 func (e *Engine) awaitExit(ctx context.Context, exec string) (int, error) {
 	for {
 		found, err := e.inspectExec(ctx, exec)
-		if err != nil || !found.Running {
-			return found.ExitCode, err
-		}
-		if !backoff.Sleep(ctx, execPollInterval) {
+		switch {
+		case err != nil:
+			return 0, err
+		case !found.Running && found.ExitCode == nil:
+			return 0, errors.New("the engine did not start the command")
+		case !found.Running:
+			return *found.ExitCode, nil
+		case !backoff.Sleep(ctx, execPollInterval):
 			return 0, ctx.Err()
 		}
 	}
@@ -193,6 +201,9 @@ func (e *Engine) killExec(exec, container string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	found, err := e.inspectExec(ctx, exec)
+	for err == nil && found.starting() && backoff.Sleep(ctx, execPollInterval) {
+		found, err = e.inspectExec(ctx, exec)
+	}
 	if err != nil || !found.Running {
 		return err == nil
 	}
