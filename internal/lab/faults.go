@@ -21,7 +21,26 @@ import (
 func (m *Machine) Cut(ctx context.Context) error { return m.setNetworkLinkState(ctx, "down") }
 
 // Heal reconnects the machine to the network.
-func (m *Machine) Heal(ctx context.Context) error { return m.setNetworkLinkState(ctx, "up") }
+func (m *Machine) Heal(ctx context.Context) error {
+	if err := m.setNetworkLinkState(ctx, "up"); err != nil {
+		return err
+	}
+	return m.lab.forgetFailedLookups(ctx)
+}
+
+// CutPower kills the machine as a power cut would: its peers receive nothing that closes their connections.
+func (m *Machine) CutPower(ctx context.Context) error { return errors.Join(m.Cut(ctx), m.Kill()) }
+
+// forgetFailedLookups drops the unanswered ARP lookups of the whole lab. A lookup that began while a machine was
+// away fails up to three seconds later, and takes every new connection to that machine with it.
+func (l *Lab) forgetFailedLookups(ctx context.Context) error {
+	flush := []string{"neighbour", "flush", "nud", "incomplete", "nud", "probe", "nud", "failed", "dev"}
+	for _, m := range l.Machines() {
+		_ = m.Command(ctx, "ip", append(flush, "eth0")...).Run() // fails on a machine that is off
+	}
+	netns, _ := l.net.findNamespace()
+	return l.net.runInNamespace(ctx, netns, "ip", append(flush, l.net.bridgeName())...)
+}
 
 func (m *Machine) setNetworkLinkState(ctx context.Context, state string) error {
 	if m.initPID() == 0 {

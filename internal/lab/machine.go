@@ -93,7 +93,10 @@ func (m *Machine) Start(ctx context.Context) error {
 		return err
 	}
 	defer unlock()
-	return m.startLocked(ctx)
+	if err := m.startLocked(ctx); err != nil {
+		return err
+	}
+	return m.lab.forgetFailedLookups(ctx)
 }
 
 // startLocked implements Start. The caller must hold the lab's lock.
@@ -172,7 +175,7 @@ func (m *Machine) attachNetwork(ctx context.Context, pid int, control io.Writer)
 	}
 	_ = n.runInNamespace(ctx, netns, "ip", "link", "delete", m.vethName()) // delete any interface left over from the machine's previous boot
 	for _, args := range [][]string{
-		{"link", "add", m.vethName(), "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(pid)},
+		{"link", "add", m.vethName(), "type", "veth", "peer", "name", "eth0", "address", n.macAddress(m.host), "netns", strconv.Itoa(pid)},
 		{"link", "set", m.vethName(), "master", n.bridgeName(), "up"},
 	} {
 		if err := n.runInNamespace(ctx, netns, "ip", args...); err != nil {

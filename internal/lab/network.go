@@ -46,6 +46,11 @@ func (n network) ipAddress(host int) string { return fmt.Sprintf("10.77.%d.%d", 
 func (n network) subnet() string            { return n.ipAddress(0) + "/24" }
 func (n network) bridgeName() string        { return "lab" + strconv.Itoa(n.Number) }
 
+// macAddress is the same after every boot, as on real hardware, so that the peers' ARP caches stay right.
+func (n network) macAddress(host int) string {
+	return fmt.Sprintf("02:00:0a:4d:%02x:%02x", n.Number, host)
+}
+
 // ensureNetwork creates a lab's bridge, gateway address and iptables rules, skipping any that already exist.
 func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 	n, err := readNetwork(dir)
@@ -58,7 +63,7 @@ func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 		return n, fmt.Errorf("set up network for lab %s: %w", name, err)
 	}
 	if !n.commandSucceeds(ctx, netns, "ip", "link", "show", n.bridgeName()) {
-		if err := n.runInNamespace(ctx, netns, "ip", "link", "add", n.bridgeName(), "type", "bridge"); err != nil {
+		if err := n.runInNamespace(ctx, netns, "ip", "link", "add", n.bridgeName(), "address", n.macAddress(gateway), "type", "bridge"); err != nil {
 			return n, err
 		}
 	}
