@@ -64,7 +64,7 @@ func rootCommand() *cobra.Command {
 		cmd.Flags().SetInterspersed(false) // arguments after MACHINE are not parsed as flags
 	}
 	root.AddCommand(
-		upCommand(&name), downCommand(&name), installMeshCommand(&name), statusCommand(&name), run,
+		upCommand(&name), downCommand(&name), clusterCommand(&name), installMeshCommand(&name), statusCommand(&name), run,
 		acceptOutsideAsMachineName(&name, machineCommand("cut MACHINE|outside",
 			"Disconnect a machine from the network; 'cut outside' disconnects the whole lab from external networks", "cut m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Cut(ctx) }), (*lab.Lab).CutOutside),
@@ -141,6 +141,23 @@ func installMeshCommand(name *string) *cobra.Command {
 			}
 			l.Out = cmd.OutOrStdout()
 			return l.InstallMesh(cmd.Context(), flags...)
+		},
+	}
+}
+
+func clusterCommand(name *string) *cobra.Command {
+	return &cobra.Command{
+		Use:     "cluster",
+		Short:   "Start Patroni, etcd and RabbitMQ on m1, m2 and m3, and SeaweedFS on the git machine",
+		Example: "  mesh-lab cluster",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			l, err := lab.Open(*name)
+			if err != nil {
+				return err
+			}
+			l.Out = cmd.OutOrStdout()
+			return l.StartCluster(cmd.Context())
 		},
 	}
 }

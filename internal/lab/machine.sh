@@ -77,6 +77,7 @@ else
   engine >>/var/log/docker.log 2>&1 &
   until curl -fs --unix-socket /run/docker.sock http://engine/_ping >/dev/null; do sleep 0.1; done
 fi
+[ ! -e /etc/cluster ] || sh /etc/rc.local
 # Start the hosts that systemd would start: a joined node's and an installation's.
 [ ! -e /var/lib/mesh/host/config.json ] || mesh-host run --detach || true
 for node in /srv/*/node; do
