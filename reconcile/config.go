@@ -14,12 +14,12 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/auditsinks"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -150,10 +150,12 @@ func Load(pathOrJSON string) (Config, error) {
 			return c, err
 		}
 	}
-	c.Database = databaseURL(database)
-	c.Broker = bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint), Name: "mesh-controller"}
-	c.Admin = bus.NewAdmin(admin)
+	c.Broker, c.Admin = bus.NewConfig(broker), bus.NewAdmin(admin)
+	c.Broker.Name = "mesh-controller"
 	var err error
+	if c.Database, err = store.CredentialURL(database); err != nil {
+		return c, fmt.Errorf("configuration: %s: %w", file.Database, err)
+	}
 	if c.Certificate, err = os.ReadFile(file.Certificate); err != nil {
 		return c, fmt.Errorf("read the controller's TLS certificate: %w", err)
 	}
@@ -250,15 +252,6 @@ func ReadKey(path string) (ed25519.PrivateKey, error) {
 		return nil, fmt.Errorf("%s does not contain an ed25519 key", path)
 	}
 	return key, nil
-}
-
-// databaseURL returns the credential's URL, or builds one from its fields.
-func databaseURL(c schema.Credential) string {
-	if c.URL != "" {
-		return c.URL
-	}
-	u := url.URL{Scheme: "postgres", User: url.UserPassword(c.User, c.Password), Host: net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), Path: "/" + c.Database}
-	return u.String()
 }
 
 // Check validates the configuration and reports all problems together.

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
@@ -29,6 +30,7 @@ type Config struct {
 	CA          string // PEM CA certificate, used if Fingerprint is empty
 	Fingerprint string // pins the server's certificate or CA; a space-separated list during rotation
 	Token       string // bearer token created by [SignToken]
+	Addresses   string // host:port of further registries with the same storage, separated by spaces
 	Log         *slog.Logger
 	// Outside is the transport for external registries. If nil, a default HTTPS transport is used.
 	Outside http.RoundTripper
@@ -105,12 +107,12 @@ func (c *Client) Update(config Config) error {
 	if err != nil {
 		return err
 	}
-	tlsConfig, err := newTLSConfig(config, base.Hostname())
+	transport, err := newRegistryTransport(config, base)
 	if err != nil {
 		return fmt.Errorf("configure TLS for registry %s: %w", base.Host, err)
 	}
 	old := c.conn.Swap(&connection{base: base, token: config.Token, http: &http.Client{
-		Transport: IdleTimeout(newTransport(tlsConfig, nil), c.idle),
+		Transport: IdleTimeout(transport, c.idle),
 		// Do not follow redirects, which could leak the token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}})
@@ -132,6 +134,24 @@ func parseBaseURL(text string) (*url.URL, error) {
 		return nil, fmt.Errorf("registry address %q must have the form https://host:port", text)
 	}
 	return &url.URL{Scheme: base.Scheme, Host: base.Host}, nil
+}
+
+// newRegistryTransport returns a transport to the mesh's registry. With several addresses, each new connection goes to a
+// registry that responds.
+func newRegistryTransport(config Config, base *url.URL) (*http.Transport, error) {
+	tlsConfig, err := newTLSConfig(config, base.Hostname())
+	if err != nil {
+		return nil, err
+	}
+	transport := newTransport(tlsConfig, nil)
+	if config.Addresses != "" {
+		failover.Route(transport, &failover.Cursor{}, config.Addresses, func(host string) *tls.Config {
+			tlsConfig, _ := newTLSConfig(config, host) // the error does not depend on host
+			tlsConfig.ServerName = host
+			return tlsConfig
+		})
+	}
+	return transport, nil
 }
 
 func newTLSConfig(config Config, host string) (*tls.Config, error) {

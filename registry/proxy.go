@@ -58,11 +58,11 @@ func (p *Proxy) Update(config Config) error {
 	if err != nil {
 		return err
 	}
-	tlsConfig, err := newTLSConfig(config, base.Hostname())
+	transport, err := newRegistryTransport(config, base)
 	if err != nil {
 		return fmt.Errorf("configure TLS for registry %s: %w", base.Host, err)
 	}
-	old := p.target.Swap(p.newReverseProxy(base, newTransport(tlsConfig, nil), config.Token))
+	old := p.target.Swap(p.newReverseProxy(base, transport, config.Token))
 	if old != nil {
 		old.Transport.(*http.Transport).CloseIdleConnections()
 	}

@@ -55,7 +55,8 @@ type ArtifactStore struct {
 	URL         string  `json:"url"` // https://host:port
 	CA          string  `json:"ca"`  // the registry's CA certificate, in PEM format
 	Fingerprint string  `json:"fingerprint,omitempty"`
-	Token       *Sealed `json:"token,omitempty"` // bearer token, pull only
+	Token       *Sealed `json:"token,omitempty"`     // bearer token, pull only
+	Addresses   string  `json:"addresses,omitempty"` // host:port of further registries with the same storage, separated by spaces
 }
 
 // DeviceSection is the part of a declaration that allocates devices. Each entry is a [DeviceAssignment];
@@ -88,6 +89,7 @@ type Credential struct {
 	Database    string `json:"database,omitempty"`
 	CA          string `json:"ca,omitempty"`          // the server's CA certificate, in PEM format
 	Fingerprint string `json:"fingerprint,omitempty"` // sha256:<hex> of the server's public key
+	Addresses   string `json:"addresses,omitempty"`   // host:port of further servers of a broker or registry, separated by spaces
 }
 
 // ModuleNode describes one node that a module is assigned to. The ${module.nodes} reference expands to a list

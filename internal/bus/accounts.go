@@ -81,14 +81,17 @@ func publishOnlyPermissions(routingKeyPattern string) []TopicPermission {
 	}
 }
 
+// meshNames matches all of Mesh's exchanges and queues.
+var meshNames = regexp.MustCompile(`^(mesh|mesh\.orders|builds|builds\.dead|builds\.cancelled|build-results|reports|node\..+|reply\..+)$`)
+
 // ControllerAccount returns an account with full access to Mesh's exchanges and queues, but not to the
 // default exchange or other queues. Its administrator tag lets the controller create the other accounts
 // through the management API.
 func ControllerAccount(password string) Account {
-	meshNames := `^(mesh|mesh\.orders|builds|builds\.dead|builds\.cancelled|build-results|reports|node\..+|reply\..+)$`
+	names := meshNames.String()
 	return Account{
 		Name: ControllerName, Password: password, Tags: "administrator",
-		Configure: meshNames, Write: meshNames, Read: meshNames,
+		Configure: names, Write: names, Read: names,
 	}
 }
 

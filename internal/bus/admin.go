@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -28,17 +29,21 @@ type Admin struct {
 	// Fingerprints lists the accepted TLS certificate fingerprints. Leave it empty for plain HTTP on
 	// loopback.
 	Fingerprints []string
+	CA           string       // also accept certificates from these CAs: PEM, or [schema.SystemCA]
+	Addresses    string       // host:port of the cluster's other nodes, separated by spaces
 	Client       *http.Client // nil uses a client with a 30-second timeout
 }
 
 // NewAdmin returns a management API client for the URL, login and certificate fingerprints in c.
 func NewAdmin(c schema.Credential) Admin {
-	return Admin{URL: c.URL, User: c.User, Password: c.Password, Fingerprints: strings.Fields(c.Fingerprint)}
+	return Admin{URL: c.URL, User: c.User, Password: c.Password, Fingerprints: strings.Fields(c.Fingerprint), CA: c.CA, Addresses: c.Addresses}
 }
 
 // Credential returns the client's address and login in the form that [NewAdmin] accepts.
 func (a Admin) Credential() schema.Credential {
-	return schema.Credential{URL: a.URL, User: a.User, Password: a.Password, Fingerprint: strings.Join(a.Fingerprints, " ")}
+	return schema.Credential{
+		URL: a.URL, User: a.User, Password: a.Password, Fingerprint: strings.Join(a.Fingerprints, " "), CA: a.CA, Addresses: a.Addresses,
+	}
 }
 
 // errUserExists means that creating a user lost a race with another request.
@@ -229,6 +234,23 @@ func (a Admin) Alarms(ctx context.Context) ([]string, error) {
 	return alarms, nil
 }
 
+func (a Admin) newClient() (*http.Client, error) {
+	ca := a.CA
+	if ca == "" && len(a.Fingerprints) == 0 {
+		ca = schema.SystemCA
+	}
+	var trust pki.Trust
+	if !strings.HasPrefix(a.URL, "http://") {
+		var err error
+		if trust, err = pki.NewTrust(a.Fingerprints, ca); err != nil {
+			return nil, fmt.Errorf("management API credential: %w", err)
+		}
+	}
+	transport := &http.Transport{}
+	failover.Route(transport, &failover.Cursor{}, a.Addresses, trust.ClientConfig)
+	return &http.Client{Transport: transport, Timeout: 30 * time.Second}, nil
+}
+
 // doRequest sends one JSON request. Errors include the broker's reason but never a password.
 func (a Admin) doRequest(ctx context.Context, method, path string, in, out any) error {
 	var body io.Reader
@@ -247,9 +269,8 @@ func (a Admin) doRequest(ctx context.Context, method, path string, in, out any) 
 	request.Header.Set("Content-Type", "application/json")
 	client := a.Client
 	if client == nil {
-		client = &http.Client{Timeout: 30 * time.Second}
-		if len(a.Fingerprints) > 0 {
-			client.Transport = &http.Transport{TLSClientConfig: pki.ClientConfig(a.Fingerprints...)}
+		if client, err = a.newClient(); err != nil {
+			return err
 		}
 		request.Close = true // the client is discarded, so an idle connection would leak
 	}

@@ -17,7 +17,8 @@
 //   - [Conn.Consume] acknowledges a message only after its handler returns. The handler's context
 //     is cancelled when the channel closes, because the broker then redelivers the message.
 //   - Lost connections are reopened with capped exponential backoff, and their topologies are
-//     declared again before use. Ready is false in the meantime.
+//     declared again before use. Ready is false in the meantime. In a cluster, a connection
+//     moves to another node; heartbeats detect a node that has lost power.
 //   - Publishing and consuming use separate connections, because a broker alarm blocks everything
 //     on a publishing connection, including acknowledgements. [State] reports the alarm, and every
 //     wait can be cancelled.
@@ -30,13 +31,20 @@
 package bus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/failover"
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // MaxBody is the maximum message size in bytes. Larger content belongs in the registry, with only its digest
@@ -66,6 +74,8 @@ var (
 type Config struct {
 	URL          string   // amqps://user:password@host:port/
 	Fingerprints []string // accepted TLS certificate fingerprints; two during a certificate rotation
+	CA           string   // also accept certificates from these CAs: PEM, or [schema.SystemCA]
+	Addresses    string   // host:port of the cluster's other nodes, separated by spaces
 	Name         string   // connection name shown by the broker
 	Log          *slog.Logger
 	MaxBackoff   time.Duration // zero means DefaultMaxBackoff
@@ -73,10 +83,34 @@ type Config struct {
 	// certificate fingerprints, so that credentials can be rotated without a restart. The user name must not
 	// change.
 	ReloadCredentials func() (url string, fingerprints []string, err error)
+	// Reload, if set, is called before each connection attempt to get the current credential, so that the password and the
+	// addresses can change without a restart. The user name must not change.
+	Reload func() (schema.Credential, error)
+}
+
+// NewConfig returns the configuration for a broker credential.
+func NewConfig(credential schema.Credential) Config { return Config{}.withCredential(credential) }
+
+func (c Config) withCredential(from schema.Credential) Config {
+	c.URL, c.Addresses, c.Fingerprints, c.CA = from.URL, from.Addresses, strings.Fields(from.Fingerprint), from.CA
+	return c
+}
+
+// addresses returns the host:port of every node. The configuration must be valid.
+func (c Config) addresses() []string {
+	u, _ := url.Parse(c.URL)
+	return failover.Addresses(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "5671")), c.Addresses)
 }
 
 // withCurrentCredentials returns the validated configuration for the next connection attempt.
 func (c Config) withCurrentCredentials() (Config, error) {
+	if c.Reload != nil {
+		credential, err := c.Reload()
+		if err != nil {
+			return c, err
+		}
+		c = c.withCredential(credential)
+	}
 	if c.ReloadCredentials == nil {
 		return c, c.Check()
 	}
@@ -99,8 +133,12 @@ func (c Config) Check() error {
 		return errors.New("broker URL has no host")
 	case u.User == nil || u.User.Username() == "":
 		return errors.New("broker URL has no user")
-	case len(c.Fingerprints) == 0:
-		return errors.New("no broker certificate fingerprint is configured")
+	case len(c.Fingerprints) == 0 && c.CA == "":
+		return errors.New("no broker certificate fingerprint or CA is configured")
+	}
+	_, err = pki.Roots(c.CA)
+	if err = cmp.Or(err, failover.CheckAddresses(strings.Fields(c.Addresses))); err != nil {
+		return fmt.Errorf("broker credential: %w", err)
 	}
 	return nil
 }
@@ -134,7 +172,6 @@ func Dial(ctx context.Context, config Config) *Conn {
 	c := &Conn{config: config, log: config.Log, cancel: cancel, subscriptions: map[*subscription]bool{}}
 	if u, err := url.Parse(config.URL); err == nil && u.User != nil {
 		c.user = u.User.Username()
-		c.log = c.log.With("broker", u.Host)
 	}
 	c.publishing = newReconnector(config, "publish", c.log, c.redeclareTopologies)
 	c.consuming = newReconnector(config, "consume", c.log, c.redeclareTopologies)
@@ -149,6 +186,16 @@ func Dial(ctx context.Context, config Config) *Conn {
 func (c *Conn) Close() {
 	c.cancel()
 	c.done.Wait()
+}
+
+// LeaveRemovedServers reconnects if [Config.Reload] no longer lists the node that a connection uses.
+func (c *Conn) LeaveRemovedServers() {
+	for _, l := range []*reconnector{c.publishing, c.consuming} {
+		select {
+		case l.recheck <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // State is a snapshot of a Conn's status.

@@ -169,7 +169,7 @@ func (c *Conn) ackOrReject(d amqp.Delivery, err error) (requeue bool, _ error) {
 	if requeue {
 		return true, nil
 	}
-	return false, d.Nack(false, false)
+	return false, d.Reject(false)
 }
 
 // requeueDelay returns how long to hold a failed message before requeuing it. Without a delay, the broker
@@ -209,7 +209,7 @@ func (h *delayedRequeues) requeueDueMessages(now time.Time) error {
 	for _, m := range h.messages {
 		if m.until.After(now) {
 			pending = append(pending, m)
-		} else if err := m.delivery.Nack(false, true); err != nil {
+		} else if err := m.delivery.Reject(true); err != nil { // since RabbitMQ 4.3, a nack does not count as an attempt
 			return err
 		}
 	}

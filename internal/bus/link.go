@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
@@ -22,7 +24,7 @@ const (
 	firstBackoff = 100 * time.Millisecond
 	dialTimeout  = 10 * time.Second // TCP, TLS and AMQP handshakes together
 	closeTimeout = 2 * time.Second  // limits the wait for a graceful close, which a broker with a memory or disk alarm never confirms
-	heartbeat    = 10 * time.Second
+	heartbeat    = 10 * time.Second // the AMQP library closes a connection that is silent for 1.5 times as long
 )
 
 // reconnector maintains one broker connection. Each reconnect creates a new session.
@@ -32,6 +34,8 @@ type reconnector struct {
 	log    *slog.Logger
 	// onConnect runs on each new session before it is made available.
 	onConnect func(context.Context, *session) error
+	cursor    failover.Cursor
+	recheck   chan struct{} // signals that the configured addresses may have changed
 
 	mu          sync.Mutex
 	current     *session      // nil while disconnected
@@ -43,7 +47,10 @@ type reconnector struct {
 }
 
 func newReconnector(config Config, name string, log *slog.Logger, onConnect func(context.Context, *session) error) *reconnector {
-	return &reconnector{config: config, name: name, log: log.With("connection", name), onConnect: onConnect, changed: make(chan struct{})}
+	return &reconnector{
+		config: config, name: name, log: log.With("connection", name), onConnect: onConnect,
+		recheck: make(chan struct{}, 1), changed: make(chan struct{}),
+	}
 }
 
 // updateState calls mutate with l.mu held, then wakes the goroutines that wait on l.changed.
@@ -161,25 +168,32 @@ func (l *reconnector) runSession(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s, err := l.dial(ctx, config)
+	s, err := failover.Connect(ctx, &l.cursor, config.addresses(), func(ctx context.Context, address string) (*session, error) {
+		return l.dial(ctx, config, address)
+	})
 	if err != nil {
 		return fmt.Errorf("open AMQP connection: %w", err)
 	}
-	defer s.close()
+	defer l.cursor.Advance()
+	defer s.Close()
 	if l.onConnect != nil {
 		if err := l.onConnect(ctx, s); err != nil {
 			return err
 		}
 	}
 	l.updateState(func() { l.current, l.lastMessage, l.lastErr = s, "", nil })
-	l.log.Info("connected to the broker")
+	l.log.Info("connected to the broker", "broker", s.address)
 	blocking := s.blocking
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-s.done:
-			return s.closeReason()
+			return fmt.Errorf("%s: %w", s.address, s.closeReason())
+		case <-l.recheck:
+			if config, err := l.config.withCurrentCredentials(); err == nil && !slices.Contains(config.addresses(), s.address) {
+				return fmt.Errorf("%s is no longer an address of the broker", s.address)
+			}
 		case b, open := <-blocking:
 			if !open {
 				blocking = nil // the connection is closing; stop selecting on this closed channel
@@ -196,34 +210,36 @@ func (l *reconnector) runSession(ctx context.Context) error {
 	}
 }
 
-func (l *reconnector) dial(ctx context.Context, config Config) (*session, error) {
-	var raw net.Conn
-	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
+// dial does not use [failover.Dial], whose timeout would close a connection that an alarm has blocked.
+func (l *reconnector) dial(ctx context.Context, config Config, address string) (*session, error) {
+	trust, err := pki.NewTrust(config.Fingerprints, config.CA)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	keepOpen := context.AfterFunc(ctx, func() { raw.Close() })
 	properties := amqp.NewConnectionProperties()
 	properties.SetClientConnectionName(config.Name + " " + l.name)
 	conn, err := amqp.DialConfig(config.URL, amqp.Config{
 		Heartbeat:       heartbeat,
 		Properties:      properties,
-		TLSClientConfig: pki.ClientConfig(config.Fingerprints...),
-		Dial: func(network, address string) (net.Conn, error) {
-			var dialer net.Dialer
-			var err error
-			if raw, err = dialer.DialContext(dialCtx, network, address); err != nil {
-				return nil, err
-			}
-			// This deadline limits only the TLS and AMQP handshakes: the AMQP library clears it afterwards.
-			return raw, raw.SetDeadline(time.Now().Add(dialTimeout))
-		},
+		TLSClientConfig: trust.ClientConfig(failover.Host(address)),
+		Dial:            func(string, string) (net.Conn, error) { return raw, nil },
 	})
+	if !keepOpen() {
+		return nil, fmt.Errorf("handshake with %s: %w", address, context.Cause(ctx))
+	}
 	if err != nil {
-		if raw != nil {
-			raw.Close()
-		}
+		raw.Close()
 		return nil, translateAMQPError(err)
 	}
 	s := &session{
-		name: rand.Text(), conn: conn, raw: raw, done: make(chan struct{}), slots: make(chan *publisher, maxPublishers),
+		name: rand.Text(), address: address, conn: conn, raw: raw, done: make(chan struct{}), slots: make(chan *publisher, maxPublishers),
 		blocking: conn.NotifyBlocked(make(chan amqp.Blocking, 16)),
 	}
 	for range maxPublishers {
@@ -242,6 +258,7 @@ func (l *reconnector) dial(ctx context.Context, config Config) (*session, error)
 // session is a single AMQP connection.
 type session struct {
 	name     string // globally unique ID of this connection
+	address  string // host:port of the broker node
 	conn     *amqp.Connection
 	raw      net.Conn
 	done     chan struct{} // closed when the connection is gone
@@ -258,15 +275,16 @@ func (s *session) closeReason() error {
 	return translateAMQPError(s.reason)
 }
 
-// close attempts a graceful close and then closes the socket, because a blocked or dead broker never
+// Close attempts a graceful close and then closes the socket, because a blocked or dead broker never
 // responds.
-func (s *session) close() {
+func (s *session) Close() error {
 	if err := s.conn.CloseDeadline(time.Now().Add(closeTimeout)); err != nil && !errors.Is(err, amqp.ErrClosed) {
 		s.raw.Close()
 	}
 	<-s.done
 	s.raw.Close()
 	s.inFlight.Wait()
+	return nil
 }
 
 // withChannel calls fn with a temporary AMQP channel. If ctx is done first, withChannel returns and fn

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -26,28 +27,14 @@ type Pool struct {
 	*pgxpool.Pool
 }
 
-// Session parameters for every connection.
-const (
-	idleInTransaction = "60s"
-	applicationName   = "mesh"
-)
+const applicationName = "mesh"
 
 // Open connects to the database at url (postgres://…) and pings it. ctx limits only this first connection;
-// the pool reconnects automatically after a server restart.
+// the pool reconnects automatically after a server restart. If url lists several hosts, the pool follows the primary.
 func Open(ctx context.Context, url string) (*Pool, error) {
-	config, err := pgxpool.ParseConfig(url)
+	config, err := parseConfig(url)
 	if err != nil {
-		// Do not wrap the parser's error: it may quote the URL, including the password.
-		return nil, errors.New("open database: invalid URL; expected postgres://user:password@host:port/database")
-	}
-	params := config.ConnConfig.RuntimeParams
-	if params["application_name"] == "" {
-		params["application_name"] = applicationName
-	}
-	params["idle_in_transaction_session_timeout"] = idleInTransaction
-	params["jit"] = "off" // JIT compilation can take seconds on a busy machine, while Mesh's queries take milliseconds
-	if config.ConnConfig.ConnectTimeout == 0 {
-		config.ConnConfig.ConnectTimeout = 10 * time.Second
+		return nil, fmt.Errorf("open database: %w", err)
 	}
 	config.ConnConfig.Tracer = queryCounter{}
 	config.MaxConnIdleTime = 5 * time.Minute
@@ -65,7 +52,7 @@ func Open(ctx context.Context, url string) (*Pool, error) {
 
 func addressWithoutPassword(config *pgxpool.Config) string {
 	c := config.ConnConfig
-	return fmt.Sprintf("%s@%s:%d/%s", c.User, c.Host, c.Port, c.Database)
+	return fmt.Sprintf("%s@%s/%s", c.User, strings.Join(serverAddresses(&c.Config), ","), c.Database)
 }
 
 // WaitOpen is like Open, but retries every second while the database is unreachable, until ctx is done.
@@ -99,12 +86,16 @@ func Unreachable(err error) bool {
 	return pgconn.SafeToRetry(err) || isConnectionLost(err)
 }
 
-// isConnectionLost reports whether a connection closed during a query, as when the server is killed. It
-// excludes HTTP errors, which cannot come from the database.
+// isConnectionLost reports whether a connection closed during a query, as when the server is killed or loses power.
+// It excludes HTTP errors, which cannot come from the database.
 func isConnectionLost(err error) bool {
 	var httpErr *url.Error
 	return !errors.As(err, &httpErr) &&
-		(errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+		slices.ContainsFunc(connectionErrors, func(lost error) bool { return errors.Is(err, lost) })
+}
+
+var connectionErrors = []error{
+	io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, syscall.ETIMEDOUT, syscall.EHOSTUNREACH, syscall.ENETUNREACH,
 }
 
 // SanitizeText removes NUL bytes and replaces invalid UTF-8, neither of which a PostgreSQL text column accepts.

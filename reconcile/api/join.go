@@ -88,6 +88,7 @@ type JoinToken struct {
 	Node        string    `json:"node"`
 	Nonce       string    `json:"nonce"`
 	Expires     time.Time `json:"expires"`
+	Addresses   string    `json:"addresses,omitempty"` // host:port of the mesh's controllers, separated by spaces
 }
 
 // checksumSize is the number of SHA-256 bytes appended to a token. The checksum detects copy-and-paste errors

@@ -28,6 +28,8 @@ type ContextFile struct {
 	URL         string `json:"url"`
 	Fingerprint string `json:"fingerprint"`
 	Token       string `json:"token"`
+	// Addresses lists the host:port of the mesh's controllers, separated by spaces. They are tried if URL does not respond.
+	Addresses string `json:"addresses,omitempty"`
 }
 
 // ReadContext reads a context file. It fails if other users can access the file.
