@@ -1,7 +1,7 @@
 version: "2"
 run:
   timeout: 20m
-  build-tags: [compat]
+  build-tags: [compat, ha]
 linters:
   default: standard
   enable:

@@ -62,6 +62,11 @@ test-e2e: deps ## Run the tests that install a mesh
 test-compat: deps ## Test upgrades from the last release, and its Go API
 	@PACKAGES=./e2e/compat TEST_LOG=.cache/test-compat.json scripts/test -tags compat
 
+.PHONY: test-ha
+test-ha: ## Power off each machine of a replicated control plane during builds and deploys
+	@scripts/deps ha
+	@PACKAGES=./e2e/lab TEST_LOG=.cache/test-ha.json scripts/test -tags ha -v -run '^TestHA'
+
 .PHONY: race
 race: deps ## Run all tests under the race detector
 	@CGO_ENABLED=1 scripts/test -race

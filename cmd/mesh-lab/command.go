@@ -130,7 +130,8 @@ func downCommand(name *string) *cobra.Command {
 }
 
 func installMeshCommand(name *string) *cobra.Command {
-	return &cobra.Command{
+	var cluster bool
+	cmd := &cobra.Command{
 		Use:     "mesh [-- FLAG…]",
 		Short:   "Install Mesh on lab machine m1 and join the other machines as nodes; flags after -- are passed to 'mesh-genesis install'",
 		Example: "  mesh-lab mesh\n  mesh-lab mesh -- --offline",
@@ -140,9 +141,14 @@ func installMeshCommand(name *string) *cobra.Command {
 				return err
 			}
 			l.Out = cmd.OutOrStdout()
+			if cluster {
+				return l.InstallClusterMesh(cmd.Context(), flags...)
+			}
 			return l.InstallMesh(cmd.Context(), flags...)
 		},
 	}
+	cmd.Flags().BoolVar(&cluster, "cluster", false, "install on the services of 'mesh-lab cluster', and run the control plane on m1, m2 and m3")
+	return cmd
 }
 
 func clusterCommand(name *string) *cobra.Command {

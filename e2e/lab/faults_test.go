@@ -39,7 +39,7 @@ type backgroundCommand struct {
 func (f fleet) startMeshCommand(args ...string) *backgroundCommand {
 	f.Helper()
 	b := &backgroundCommand{done: make(chan error, 1)}
-	cmd := f.m1.Command(f.Context(), "mesh", args...)
+	cmd := f.operator.Command(f.Context(), "mesh", args...)
 	cmd.Stdout, cmd.Stderr = &b.out, &b.out
 	f.must(cmd.Start())
 	go func() { b.done <- cmd.Wait() }()

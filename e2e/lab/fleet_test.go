@@ -37,19 +37,25 @@ type fleet struct {
 	testing.TB
 	lab             *lab.Lab
 	m1, m2, m3, git *lab.Machine
+	operator        *lab.Machine // where the CLI runs
 }
 
 func sharedFleet(t testing.TB) fleet {
 	t.Helper()
 	shared.Require(t, 25*time.Minute, setUpLab)
-	f := fleet{TB: t, lab: shared.Lab}
-	for name, m := range map[string]**lab.Machine{"m1": &f.m1, "m2": &f.m2, "m3": &f.m3, "git": &f.git} {
-		*m = f.machine(name)
-	}
+	f := newFleet(t, shared.Lab)
 	shared.modules.Do(func() {
 		f.commitModules(nil)
 		f.runMesh("build", "page", "slow", "asker", "twin")
 	})
+	return f
+}
+
+func newFleet(t testing.TB, l *lab.Lab) fleet {
+	t.Helper()
+	f := fleet{TB: t, lab: l}
+	f.m1, f.m2, f.m3, f.git = f.machine("m1"), f.machine("m2"), f.machine("m3"), f.machine("git")
+	f.operator = f.m1
 	return f
 }
 
@@ -107,10 +113,10 @@ func (f fleet) mustRun(m *lab.Machine, program string, args ...string) string {
 	return out
 }
 
-// runMesh runs the mesh CLI on m1, and fails the test on error.
+// runMesh runs the mesh CLI, and fails the test on error.
 func (f fleet) runMesh(args ...string) string {
 	f.Helper()
-	return f.mustRun(f.m1, "mesh", args...)
+	return f.mustRun(f.operator, "mesh", args...)
 }
 
 // runMeshJSON runs the mesh CLI and decodes its JSON output.
@@ -128,7 +134,7 @@ func (f fleet) getNode(name string) api.Node {
 
 func (f fleet) waitFor(description string, condition func() bool) {
 	f.Helper()
-	testenv.Eventually(f, waitTimeout, description, condition, func() string { return fmt.Sprint(f.tryRun(f.m1, "mesh", "node", "ls")) })
+	testenv.Eventually(f, waitTimeout, description, condition, func() string { return fmt.Sprint(f.tryRun(f.operator, "mesh", "node", "ls")) })
 }
 
 // waitAllApplied waits until every node is reporting and has applied its last push. It also accepts the state
@@ -161,7 +167,7 @@ func (f fleet) commitModules(overrides map[string]string) {
 	git("push", "-q", "--force", url, "HEAD:main")
 	commit := git("rev-parse", "HEAD")
 	f.runMesh("repo", "add", url)
-	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.m1, "mesh", "trace", commit); return err == nil })
+	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.operator, "mesh", "trace", commit); return err == nil })
 }
 
 // runGit runs git in a working directory outside the lab.
@@ -233,7 +239,7 @@ func (f fleet) moveBuilderToM2() {
 	}
 	f.runMesh("builder", "issue", "--node", f.m2.Name, "-y")
 	f.deployModule(f.m2, "builder")
-	if _, err := f.tryRun(f.m1, "mesh", "unassign", "builder", "--node", f.m1.Name, "-y"); err != nil && !strings.Contains(err.Error(), "not assigned") {
+	if _, err := f.tryRun(f.operator, "mesh", "unassign", "builder", "--node", f.m1.Name, "-y"); err != nil && !strings.Contains(err.Error(), "not assigned") {
 		f.Fatal(err)
 	}
 	f.runMesh("push", f.m1.Name, "-y")

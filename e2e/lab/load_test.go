@@ -26,11 +26,11 @@ type load struct {
 // each write exactly once.
 func (s shop) underLoad(action func()) {
 	s.Helper()
-	s.sql(s.m1, shopHost, "TRUNCATE orders")
+	s.sql(s.nodes[0], shopHost, "TRUNCATE orders")
 	l := &load{shop: s}
 	l.during(action)
 	s.Logf("%d of %d requests failed; %d were writes", l.failed.Load(), l.requests.Load(), l.writes.Load())
-	got := s.sql(s.m1, shopHost, "SELECT count(*) || ' rows, ' || count(DISTINCT id) || ' distinct' FROM orders")
+	got := s.sql(s.nodes[0], shopHost, "SELECT count(*) || ' rows, ' || count(DISTINCT id) || ' distinct' FROM orders")
 	if want := fmt.Sprintf("%d rows, %[1]d distinct", l.writes.Load()); got != want {
 		s.Errorf("the database has %s, want %s", got, want)
 	}

@@ -25,8 +25,8 @@ const (
 	workerHost = "worker.example.org"
 )
 
-// shop is a repository with the modules of testdata/shop, and a client of their routes. Their database is on
-// m2, so tests can take m3 away.
+// shop is a repository with the modules of testdata/shop, and a client of their routes. Requests go
+// to the ingresses of nodes.
 type shop struct {
 	fleet
 	work, url string
@@ -34,10 +34,21 @@ type shop struct {
 	nodes     []*lab.Machine
 }
 
-// deployShop deploys a first release, and removes it after the test.
+// deployShop deploys a first release in the shared lab, and removes it after the test. Its database is on m2, so
+// tests can take m3 away.
 func deployShop(t testing.TB, replicas string) shop {
 	t.Helper()
-	f := sharedFleet(t)
+	s := sharedFleet(t).newShop()
+	s.runMesh("assign", "postgres", "--node", "m2")
+	t.Log(s.runMesh("deploy", "shop", "--replicas", replicas, "-y"))
+	t.Cleanup(func() { s.remove("shop") })
+	return s
+}
+
+// newShop commits a first release, and has the mesh watch its repository.
+func (f fleet) newShop() shop {
+	f.Helper()
+	t := f.TB
 	s := shop{f, t.TempDir(), "http://" + f.git.Address + "/shop.git", x509.NewCertPool(), []*lab.Machine{f.m1, f.m2, f.m3}}
 	server := golden.Read(t, testenv.Program(t, "testdata/shop/server"))
 	for _, module := range []string{"shop", "worker"} {
@@ -47,10 +58,7 @@ func deployShop(t testing.TB, replicas string) shop {
 	}
 	s.runGit(s.work, "init", "-q")
 	s.commit("main", "first")
-	s.runMesh("assign", "postgres", "--node", "m2")
 	s.runMesh("repo", "add", s.url)
-	t.Log(s.runMesh("deploy", "shop", "--replicas", replicas, "-y"))
-	t.Cleanup(func() { s.remove("shop") })
 	s.roots.AppendCertsFromPEM([]byte(s.runMesh("cert", "ca")))
 	return s
 }
@@ -145,7 +153,7 @@ func (s shop) sql(m *lab.Machine, host, statement string) string {
 
 func (s shop) migrationRuns(release string) string {
 	s.Helper()
-	return s.sql(s.m1, shopHost, "SELECT count(*) FROM migrations WHERE release = '"+release+"'")
+	return s.sql(s.nodes[0], shopHost, "SELECT count(*) FROM migrations WHERE release = '"+release+"'")
 }
 
 // assertServes checks that every ingress serves a release, and that its migration has run once.
@@ -164,7 +172,7 @@ func (s shop) assertServes(release string) {
 // assertMeshFails runs the CLI, and checks that it fails with the given text in its output.
 func (f fleet) assertMeshFails(want string, args ...string) {
 	f.Helper()
-	out, err := f.tryRun(f.m1, "mesh", args...)
+	out, err := f.tryRun(f.operator, "mesh", args...)
 	f.Log(out, err)
 	if err == nil || !strings.Contains(out+err.Error(), want) {
 		f.Errorf("mesh %s did not fail with %q", strings.Join(args, " "), want)

@@ -66,6 +66,7 @@ func (l *Lab) installCluster(ctx context.Context) error {
 		env := fmt.Sprintf("ADDRESS=%s MEMBERS=%q WEED=%q\n", m.Address, strings.Join(members, " "), weed)
 		if err := m.writeClusterFiles(map[string]string{
 			"ca.pem": string(caPEM), "server.pem": string(cert), "server.key": string(key), "password": password, "env": env,
+			"s3-credentials": "AWS_ACCESS_KEY_ID=mesh\nAWS_SECRET_ACCESS_KEY=" + password + "\n",
 		}); err != nil {
 			return err
 		}
