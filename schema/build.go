@@ -59,6 +59,8 @@ type RepositoryCredential struct {
 	// HostKeys are the SSH server's public keys, in authorized_keys format. A server that presents another
 	// key is rejected.
 	HostKeys []string `json:"hostKeys,omitempty"`
+	// CA is a PEM certificate that replaces the system's CAs for this server. With it, an http URL is fetched with TLS too.
+	CA string `json:"ca,omitempty"`
 }
 
 // CurrentManifest identifies a module's current manifest and the inputs it was built from.

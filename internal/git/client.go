@@ -161,5 +161,5 @@ func (c *Client) openSession(ctx context.Context, u giturl.URL, credential *Cred
 	if err != nil {
 		return nil, Errorf(Invalid, "%s is not a valid repository URL", u)
 	}
-	return githttp.NewClient(c.http).NewUploadPackSession(endpoint, basicAuth(credential))
+	return githttp.NewClient(c.httpClient(credential)).NewUploadPackSession(endpoint, basicAuth(credential))
 }

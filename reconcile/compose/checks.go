@@ -48,7 +48,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	}
 	blocked := slices.Clone(placed.Blocked)
 	blocked = append(blocked, c.checkCompatibility(name, manifest.Document)...)
-	settings, err := resolveSettings(manifest.Document.Settings, placed.Assignment.Settings)
+	settings, err := c.input.Mesh.Settings(placed.Assignment)
 	if err != nil {
 		blocked = append(blocked, api.Blocked{
 			Module: name, Reason: SettingInvalid, Message: err.Error(),
@@ -79,6 +79,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	if problem := v.confineToEnvironment(out); problem != nil {
 		return nil, []api.Blocked{*problem}
 	}
+	c.trustDatabaseCA(placed, out)
 	for i := range files {
 		files[i].Path, _ = v.expandReferences(files[i].Path)
 	}

@@ -97,7 +97,7 @@ func (c *composer) sortByConflictPrecedence(modules []Placed) []Placed {
 			continue
 		}
 		manifest, _ := c.input.Mesh.Manifest(placed.Assignment)
-		settings, _ := resolveSettings(manifest.Document.Settings, placed.Assignment.Settings)
+		settings, _ := c.input.Mesh.Settings(placed.Assignment)
 		for _, resource := range manifest.Document.Resources {
 			for _, port := range resource.Ports {
 				if port, _ = resolveHostPort(port, settings); portOwners[port.Published()] != name {

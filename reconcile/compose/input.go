@@ -58,6 +58,8 @@ type Mesh struct {
 	HostNames   map[string]HostName          // the host names that are routed or shared
 	// Environments holds the environment of each module that belongs to one.
 	Environments map[string]api.Environment
+	// LegacyDefaults is set for a mesh that was installed before Mesh's own modules had safe defaults.
+	LegacyDefaults bool
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]
 }
@@ -126,6 +128,7 @@ type Input struct {
 	PublicKeys    []PublicKey       // for each module on this node, the public keys of that module's instances on all nodes
 	Foundation    []schema.Resource // resources installed by genesis, with IDs of the form "foundation/<id>"
 	ArtifactStore *schema.ArtifactStore
+	DatabaseCA    string // PEM certificate that verifies the postgres module
 	// Previous is the last pushed declaration, or nil. The resources of held-back modules are copied from it.
 	Previous *schema.Declaration
 	// Blocked lists modules that the caller wants left at their last pushed version, for example because

@@ -25,6 +25,7 @@ type Binding struct {
 	Port      int
 	Grants    string // directory in which the provider receives consumers' credentials; empty if it creates no accounts
 	Token     bool   // true if the provider accepts a token issued by the controller, so it need not be sent the credential
+	TLS       bool   // consumers must connect with TLS
 	Access    Access // zero if the provider creates no accounts, or if [Placed.AwaitsDatabase]
 }
 
@@ -71,6 +72,7 @@ func Resolve(mesh Mesh, node string) Resolution {
 		for _, requirement := range r.requirementsOf(placed.Assignment) {
 			binding, blocked := r.bindRequirement(placed.Assignment, requirement.Name)
 			if binding != nil {
+				binding.TLS = r.mesh.servesTLS(*binding)
 				placed.Bindings[requirement.Name] = *binding
 			}
 			if blocked != nil && (blocked.Reason != Unresolved || !requirement.Optional) {

@@ -92,7 +92,7 @@ func composeDeclaration(
 	}
 	out, err = composeWithDevices(ctx, tx, devices, compose.Input{
 		Mesh: mesh, Node: node, Secrets: ensured.Secrets, Credentials: ensured.Credentials, Grants: ensured.Grants, PublicKeys: ensured.PublicKeys,
-		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, Previous: previous,
+		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, DatabaseCA: ensured.DatabaseCA, Previous: previous,
 	})
 	if err != nil {
 		return out, nil, err

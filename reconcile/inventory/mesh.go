@@ -48,6 +48,9 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	if mesh.Stopped, err = Stopped(ctx, q); err != nil {
 		return mesh, err
 	}
+	if mesh.LegacyDefaults, err = HasLegacyDefaults(ctx, q); err != nil {
+		return mesh, err
+	}
 	if mesh.HostNames, err = readHostNames(ctx, q); err != nil {
 		return mesh, err
 	}

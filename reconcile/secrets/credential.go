@@ -54,6 +54,9 @@ func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, recipient rec
 		return nil, err
 	}
 	variant := binding.Host + ":" + strconv.Itoa(binding.Port) + binding.Grants
+	if binding.TLS {
+		variant += " with TLS"
+	}
 	same := before.provider == binding.Module && before.providerNode == binding.Node && before.variant == variant &&
 		before.database == binding.Access.Database
 	if same && before.credential.Recipient == recipient.fingerprint && before.grant != nil && before.grant.Recipient == provider.fingerprint {
@@ -89,7 +92,9 @@ func (s *Secrets) sealNewLogin(row *credentialRow, recipient, provider recipient
 		grant.Owner, grant.Create = binding.Access.Owner, binding.Access.Create
 	}
 	credential := schema.Credential{Host: binding.Host, Port: binding.Port, User: grant.User, Password: grant.Password, Database: grant.Database}
-	credential.URL = credential.ConnectionURL(binding.Provision)
+	if err := s.setConnectionURL(&credential, binding); err != nil {
+		return err
+	}
 	if row.credential, err = s.sealAsJSON(recipient, consumer, "credential."+binding.Provision, row.version, credential); err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ type Kept struct {
 	Grants        []compose.Grant
 	PublicKeys    []compose.PublicKey // public keys of this node's modules, including those modules' keys on other nodes
 	ArtifactStore *schema.ArtifactStore
+	DatabaseCA    string
 	Stale         []string
 }
 
@@ -40,6 +41,9 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 	}
 	var result Kept
 	if result.ArtifactStore, err = s.ensureHostRegistryConfig(ctx, tx, recipient); err != nil {
+		return result, err
+	}
+	if result.DatabaseCA, err = s.issuer.DatabaseCA(); err != nil {
 		return result, err
 	}
 	adopted, err := adoptCredentials(ctx, tx, node)
@@ -99,6 +103,9 @@ func (n *nodeSecrets) ensureOwnSecret(ctx context.Context, module, name string, 
 	}
 	if declared.Given {
 		return nil
+	}
+	if issue := issuerOf(module, name); issue != nil {
+		return n.ensureIssuedSecret(ctx, module, name, issue)
 	}
 	changed, err := n.ensureGeneratedSecret(ctx, n.tx, n.recipient, module, name, declared)
 	if err != nil || declared.KeyPair == "" {

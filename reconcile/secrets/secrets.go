@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -30,11 +31,12 @@ type Config struct {
 type Secrets struct {
 	config Config
 	host   *extension.Context
+	issuer *issuer.Issuer
 }
 
 // New returns a Secrets with the given configuration.
 func New(config Config) *Secrets {
-	return &Secrets{config: config}
+	return &Secrets{config: config, issuer: issuer.New(config.Key)}
 }
 
 type secretRow struct {

@@ -1,0 +1,59 @@
+package secrets
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/internal/issuer"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// issueFunc creates a secret's value for a node.
+type issueFunc func(i *issuer.Issuer, node, address string) ([]byte, error)
+
+// issuerOf returns the function that creates a secret of one of Mesh's own modules, or nil for a random secret. The
+// modules declare these as ordinary generated secrets, because an older controller must be able to deploy them.
+func issuerOf(module, name string) issueFunc {
+	switch {
+	case module == "catalogue" && name == "git-server":
+		return func(i *issuer.Issuer, _, address string) ([]byte, error) { return i.GitServerSecret(address) }
+	case module == "postgres" && name == "tls":
+		return func(i *issuer.Issuer, _, address string) ([]byte, error) { return i.DatabaseSecret(address) }
+	case module == schema.IngressModule && name == "metrics-token":
+		return func(i *issuer.Issuer, node, _ string) ([]byte, error) { return []byte(i.MetricsToken(node)), nil }
+	}
+	return nil
+}
+
+// issuedVariant marks a stored secret as issued for an address, which its certificate names.
+func issuedVariant(address string) string { return "issued for " + address }
+
+// Issuer returns the source of the mesh's derived CAs and tokens.
+func (s *Secrets) Issuer() *issuer.Issuer { return s.issuer }
+
+// ensureIssuedSecret issues a secret unless the stored one was given, or matches the node's key and address.
+func (n *nodeSecrets) ensureIssuedSecret(ctx context.Context, module, name string, issue issueFunc) error {
+	row, _, err := readAndLockSecret(ctx, n.tx, n.recipient.node, module, name)
+	variant := issuedVariant(n.recipient.address)
+	if err != nil || row.origin == OriginGiven || row.variant == variant && row.sealed.Recipient == n.recipient.fingerprint {
+		return err
+	}
+	value, err := issue(n.issuer, n.recipient.node, n.recipient.address)
+	if err != nil {
+		return err
+	}
+	row.origin, row.variant = OriginGenerated, variant
+	return n.storeSecretVersion(ctx, n.tx, n.recipient, row, value)
+}
+
+// setConnectionURL sets the credential's URL, and its CA if the provider uses TLS. The URL has sslmode=require,
+// because that is the strictest mode that every common driver accepts.
+func (s *Secrets) setConnectionURL(credential *schema.Credential, binding compose.Binding) (err error) {
+	query := ""
+	if binding.TLS {
+		query = "?sslmode=require"
+		credential.CA, err = s.issuer.DatabaseCA()
+	}
+	credential.URL = credential.ConnectionURL(binding.Provision) + query
+	return err
+}
