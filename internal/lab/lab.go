@@ -37,6 +37,12 @@ type Config struct {
 	Checkout string // Mesh checkout; "" means the working directory
 	Owned    bool   // stop the lab when this process exits
 	Out      io.Writer
+
+	// System is a root file system whose /usr, /etc and /var the machines use, such as another Debian
+	// release. "" means this machine's. A change takes effect when a machine next boots.
+	System string
+	// Shared lists directories of this machine that the machines mount, writable, at the same paths.
+	Shared []string
 }
 
 var namePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
@@ -89,6 +95,9 @@ func Up(ctx context.Context, c Config) (*Lab, error) {
 		}
 	}
 	if err := l.installPrograms(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := l.configureSystem(c); err != nil {
 		return nil, err
 	}
 	if l.net, err = ensureNetwork(ctx, l.dir, l.Name); err != nil {

@@ -7,18 +7,34 @@ mount --make-rprivate /
 mount -t proc proc /proc
 hostname "$name"
 
+resolver=/etc/resolv.conf
+if grep -q '^nameserver 127\.' $resolver && [ -e /run/systemd/resolve/resolv.conf ]; then resolver=/run/systemd/resolve/resolv.conf; fi
+nameservers=$(cat $resolver)
+
+# Set the shared directories aside, because the overlays below may hide them.
+shared=$(cat "$lab/shared" 2>/dev/null || true)
+for at in $shared; do
+  mkdir -p "$dir/shared$at"
+  mount --bind "$at" "$dir/shared$at"
+done
+
 # Mount writable overlays on the real machine's directories. The machine can be killed at any time, so the
 # first-boot steps repeat until the "began" marker exists.
-for at in etc usr root opt var/lib var/cache var/log var/spool; do
+for at in usr etc root opt var/lib var/cache var/log var/spool; do
   [ -d "/$at" ] || continue
   below=/$at
-  [ $at != usr ] || below=$lab/usr:/usr # with the mesh's programs in local/bin
+  [ $at = root ] || [ ! -d "$lab/system/$at" ] || below=$lab/system/$at
+  [ $at != usr ] || below=$lab/usr:$below # with the mesh's programs in local/bin
   if ! [ -e "$dir/began" ]; then
     mkdir -p "$dir/own/$at" "$dir/work/$at"
     chmod --reference="/$at" "$dir/own/$at"
     chown --reference="/$at" "$dir/own/$at"
   fi
   mount -t overlay overlay -o "lowerdir=$below,upperdir=$dir/own/$at,workdir=$dir/work/$at" "/$at"
+done
+for at in $shared; do
+  mkdir -p "$at"
+  mount --bind "$dir/shared$at" "$at"
 done
 if ! [ -e "$dir/began" ]; then
   rm -rf /var/lib/mesh /etc/mesh /etc/clock-offset
@@ -46,9 +62,6 @@ cd /
 # Give each machine its own hardware UUID, or the mesh would treat them as one machine.
 hardware=/sys/class/dmi/id/product_uuid
 [ ! -e $hardware ] || mount --bind /etc/machine-id $hardware
-resolver=/etc/resolv.conf
-if grep -q '^nameserver 127\.' $resolver && [ -e /run/systemd/resolve/resolv.conf ]; then resolver=/run/systemd/resolve/resolv.conf; fi
-nameservers=$(cat $resolver)
 mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 mkdir -m 1777 /run/lock
