@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"net"
 	"net/http"
@@ -13,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"syscall"
 	"time"
 )
 
@@ -74,30 +72,14 @@ func (b Broker) Init(context.Context) error {
 		"server.key":      b.KeyPEM,
 		"rabbitmq.conf":   b.renderRabbitMQConfig(),
 		"enabled_plugins": []byte("[rabbitmq_management].\n"),
-		"run":             []byte(launcher),
 	}
-	// Block forks while the launcher script is open for writing. A child would inherit the descriptor, and
-	// starting the script would fail with ETXTBSY.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
 	for name, data := range files {
-		mode := fs.FileMode(0o600)
-		if name == "run" {
-			mode = 0o700
-		}
-		if err := writeOwnedFile(b.path(name), data, mode, b.User); err != nil {
+		if err := writeOwnedFile(b.path(name), data, 0o600, b.User); err != nil {
 			return err
 		}
 	}
-	return nil
+	return b.writeLauncher()
 }
-
-// launcher is a script that starts the Erlang port mapper (epmd) and then execs RabbitMQ, so that both exit
-// together. Erlang would otherwise start epmd as a daemon that outlives RabbitMQ.
-const launcher = `#!/bin/sh
-setpriv --pdeathsig TERM epmd -port "$ERL_EPMD_PORT" -address "$ERL_EPMD_ADDRESS" &
-exec "$@"
-`
 
 func (b Broker) renderRabbitMQConfig() []byte {
 	var out bytes.Buffer
@@ -130,14 +112,15 @@ func (b Broker) renderRabbitMQConfig() []byte {
 	return out.Bytes()
 }
 
-// Command returns the command that runs RabbitMQ in the foreground. SIGTERM stops it gracefully.
+// Command returns the command that runs RabbitMQ in the foreground. SIGTERM stops it gracefully. The
+// command stays valid when the RabbitMQ package is upgraded.
 func (b Broker) Command() (Command, error) {
 	bin, err := BrokerBin()
 	if err != nil {
 		return Command{}, err
 	}
 	return Command{
-		Exec: b.path("run"), Args: []string{filepath.Join(bin, "rabbitmq-server")}, Dir: b.Dir, User: b.User,
+		Exec: b.launcherPath(), Args: []string{filepath.Join(bin, "rabbitmq-server")}, Dir: b.Dir, User: b.User,
 		Env: b.environment(),
 	}, nil
 }

@@ -34,10 +34,32 @@ type Postgres struct {
 	Settings map[string]string
 }
 
+// postgresVersions has one subdirectory for each installed major version.
+const postgresVersions = "/usr/lib/postgresql"
+
 // PostgresBin returns the program directory of the newest installed PostgreSQL.
 func PostgresBin() (string, error) {
-	initdb, err := findNewestProgram("/usr/lib/postgresql/*/bin/initdb", "PostgreSQL", "postgresql")
+	initdb, err := findNewestProgram(postgresVersions+"/*/bin/initdb", "PostgreSQL", "postgresql")
 	return filepath.Dir(initdb), err
+}
+
+// programDir returns the programs that can open the cluster: those of the major version that created it, or
+// the newest if it does not exist yet.
+func (p Postgres) programDir() (string, error) {
+	text, err := os.ReadFile(filepath.Join(p.dataDir(), "PG_VERSION"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return PostgresBin()
+	}
+	if err != nil {
+		return "", fmt.Errorf("read the version of the PostgreSQL cluster: %w", err)
+	}
+	major := strings.TrimSpace(string(text))
+	bin := filepath.Join(postgresVersions, major, "bin")
+	if _, err := os.Stat(filepath.Join(bin, "postgres")); err != nil {
+		return "", fmt.Errorf("the data in %s needs PostgreSQL %s, which is not installed; install it with: apt install postgresql-%[2]s "+
+			"(see docs/operations/os-upgrade.md)", p.dataDir(), major)
+	}
+	return bin, nil
 }
 
 // Init creates the cluster if needed and writes its configuration.
@@ -45,7 +67,7 @@ func (p Postgres) Init(ctx context.Context) error {
 	if p.Password == "" {
 		return errors.New("prepare PostgreSQL: superuser password is required")
 	}
-	bin, err := PostgresBin()
+	bin, err := p.programDir()
 	if err != nil {
 		return err
 	}
@@ -151,7 +173,7 @@ func (p Postgres) renderConfig() []byte {
 // disconnect, SIGINT disconnects them and shuts down cleanly, and SIGQUIT exits immediately and forces
 // recovery at the next start.
 func (p Postgres) Command() (Command, error) {
-	bin, err := PostgresBin()
+	bin, err := p.programDir()
 	if err != nil {
 		return Command{}, err
 	}
@@ -163,7 +185,7 @@ func (p Postgres) Command() (Command, error) {
 
 // WaitReady waits until the server accepts connections. It needs no password.
 func (p Postgres) WaitReady(ctx context.Context) error {
-	bin, err := PostgresBin()
+	bin, err := p.programDir()
 	if err != nil {
 		return err
 	}

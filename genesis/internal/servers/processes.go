@@ -58,6 +58,16 @@ func baseBrokerConfig(l layout.Layout, p ports.Set) foundation.Broker {
 	}
 }
 
+// UpdateLaunchers lets servers that an earlier release installed as processes survive an upgrade of their
+// packages. It also repairs a broker that such an upgrade has stopped, because the host keeps restarting it.
+// It needs no running server.
+func (f *Foundation) UpdateLaunchers() error {
+	if err := baseBrokerConfig(f.Layout, f.Ports).UpdateLauncher(); err != nil {
+		return fmt.Errorf("update the broker's start script: %w", err)
+	}
+	return nil
+}
+
 func (f processFoundation) registryURL() string { return f.bootstrapRegistryURL() }
 
 func (f processFoundation) BrokerAdmin() bus.Admin {
@@ -78,6 +88,9 @@ func (f processFoundation) Declaration(ctx context.Context, _ schema.Report) (sc
 func (f processFoundation) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, ReadyTimeout)
 	defer cancel()
+	if err := f.UpdateLaunchers(); err != nil {
+		return err
+	}
 	postgres, err := f.postgresConfig()
 	if err != nil {
 		return err
