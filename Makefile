@@ -72,8 +72,8 @@ race: deps ## Run all tests under the race detector
 	@CGO_ENABLED=1 scripts/test -race
 
 .PHONY: soak
-soak: deps ## Run the stress tests at full size, an hour for each loop (SOAK=3h for longer)
-	@MESH_SOAK=$(or $(SOAK),1h) scripts/test -timeout 24h -v -run Soak
+soak: deps ## Run the stress tests at full size, an hour for each loop (SOAK=3h for longer, ONLY=name for one)
+	@MESH_SOAK=$(or $(SOAK),1h) scripts/test -timeout 24h -v -run 'Soak.*$(ONLY)'
 
 .PHONY: fuzz
 fuzz: ## Run each fuzz target for a minute

@@ -16,11 +16,13 @@ import (
 // the three replicas. Outside `make soak`, it kills them only during the migration.
 func (s shop) testKills() {
 	for step := range testenv.Scale(1, 4) {
-		s.releaseWithFault(step, func(*lab.Machine) {
-			s.mustRun(s.m1, "sh", "-c", `kill -9 $(docker inspect -f '{{.State.Pid}}' "$0")`, s.containerIDs(s.m1, "controller")[0])
-		})
+		s.releaseWithFault(step, func(*lab.Machine) { s.killController() })
 		s.releaseWithFault(step, s.killAndRestartHost)
 	}
+}
+
+func (f fleet) killController() {
+	f.mustRun(f.m1, "sh", "-c", `kill -9 $(docker inspect -f '{{.State.Pid}}' "$0")`, f.containerIDs(f.m1, "controller")[0])
 }
 
 func (s shop) killAndRestartHost(m *lab.Machine) {

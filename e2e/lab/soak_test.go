@@ -11,23 +11,47 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
+// fault is something that can happen to one of several machines.
+type fault struct {
+	name           string
+	machines       []*lab.Machine
+	inject, repair func(*lab.Machine, context.Context) error
+}
+
+func (f fleet) machineFaults() []fault {
+	all := []*lab.Machine{f.m1, f.m2, f.m3}
+	return []fault{
+		{"is disconnected", all, (*lab.Machine).Cut, (*lab.Machine).Heal},
+		{"is powered off", all, func(m *lab.Machine, _ context.Context) error { return m.Kill() }, (*lab.Machine).Start},
+		{"is frozen", all, signal("STOP", ""), signal("CONT", "")},
+	}
+}
+
+// processFaults need no repair: Mesh restarts its servers, and the lab restarts the engine.
+func (f fleet) processFaults() []fault {
+	first, nothing := []*lab.Machine{f.m1}, func(*lab.Machine, context.Context) error { return nil }
+	return []fault{
+		{"has its broker killed", first, signal("KILL", lab.Broker), nothing},
+		{"has its database killed", first, signal("KILL", "postgres"), nothing},
+		{"has its controller killed", first, func(*lab.Machine, context.Context) error { f.killController(); return nil }, nothing},
+		{"has its engine killed", []*lab.Machine{f.m2, f.m3}, signal("KILL", "dockerd"), nothing},
+	}
+}
+
 // Each round injects a random fault during a push. Afterwards, each node must run exactly one container with
 // the pushed setting.
 func TestSoakPushSurvivesMachineFaults(t *testing.T) {
 	f := sharedFleet(t)
-	faults := []struct {
-		name           string
-		inject, repair func(*lab.Machine, context.Context) error
-	}{
-		{"is disconnected", (*lab.Machine).Cut, (*lab.Machine).Heal},
-		{"is powered off", func(m *lab.Machine, _ context.Context) error { return m.Kill() }, (*lab.Machine).Start},
-		{"is frozen", signalAllProcesses("STOP"), signalAllProcesses("CONT")},
+	faults := f.machineFaults()
+	if testenv.Scale(false, true) {
+		faults = append(faults, f.processFaults()...)
 	}
 	seed := testenv.SoakSeed(t)
 	random := rand.New(rand.NewPCG(seed, seed))
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round); round++ {
-		fault, m := faults[random.IntN(len(faults))], []*lab.Machine{f.m1, f.m2, f.m3}[random.IntN(3)]
+		fault := faults[random.IntN(len(faults))]
+		m := fault.machines[random.IntN(len(fault.machines))]
 		duration := time.Duration(1+random.IntN(testenv.Scale(3, 20))) * time.Second
 		description := fmt.Sprintf("round %d, seed %d: %s %s for %s", round, seed, m.Name, fault.name, duration)
 		t.Log(description)
@@ -54,6 +78,6 @@ func TestSoakPushSurvivesMachineFaults(t *testing.T) {
 	}
 }
 
-func signalAllProcesses(name string) func(*lab.Machine, context.Context) error {
-	return func(m *lab.Machine, ctx context.Context) error { return m.Signal(ctx, name, "") }
+func signal(name, program string) func(*lab.Machine, context.Context) error {
+	return func(m *lab.Machine, ctx context.Context) error { return m.Signal(ctx, name, program) }
 }
