@@ -31,6 +31,13 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 	if err != nil {
 		return nil, fmt.Errorf("list node addresses that builds must not connect to: %w", err)
 	}
+	network, err := inventory.PrivateRange(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	if network.String() != schema.DefaultPrivateRange { // builders always block the default range
+		access.Nodes = append(access.Nodes, network.String())
+	}
 	if len(access.Registries)+len(access.Mirrors)+len(access.Secrets)+len(access.Nodes) == 0 {
 		return nil, nil
 	}

@@ -3,6 +3,7 @@ package compose
 import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
+	"net/netip"
 )
 
 // FoundationModule is the name of a pseudo-module that provides the database, broker and registry set up by
@@ -19,6 +20,8 @@ type Node struct {
 	Capabilities []string
 	Fingerprint  string // fingerprint of the public key to which the node's secrets are currently encrypted
 	Number       int    // the node's permanent unique number, which determines its private network address; 0 if unset
+
+	PrivateRange netip.Prefix // range of the private network; the zero value means [schema.DefaultPrivateRange]
 }
 
 // Assignment is the decision to run a module on a node, with its settings, bindings and pin.

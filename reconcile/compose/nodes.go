@@ -1,8 +1,10 @@
 package compose
 
 import (
-	"fmt"
+	"cmp"
+	"encoding/binary"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -19,13 +21,24 @@ type PublicKey struct {
 	Key                string // base64
 }
 
-// privateAddress returns the node's address on the private network (100.80.0.0/12), which is 100.80.0.0 plus
-// n.Number. It returns "" if the node cannot create a network tunnel.
+var defaultPrivateRange = netip.MustParsePrefix(schema.DefaultPrivateRange)
+
+// PrivateAddress returns the address of the node with the given number in an IPv4 range: the start of the
+// range plus the number.
+func PrivateAddress(network netip.Prefix, number int) netip.Addr {
+	address := network.Addr().As4()
+	offset := uint32(number % (1 << (32 - network.Bits()))) //nolint:gosec // below the size of the range
+	binary.BigEndian.PutUint32(address[:], binary.BigEndian.Uint32(address[:])+offset)
+	return netip.AddrFrom4(address)
+}
+
+// privateAddress returns the node's address on the private network, or "" if the node cannot create a network
+// tunnel.
 func (n Node) privateAddress() string {
 	if n.Number == 0 || !slices.Contains(n.Capabilities, schema.CapabilityTunnel) {
 		return ""
 	}
-	return fmt.Sprintf("100.%d.%d.%d", 80+n.Number>>16&15, n.Number>>8&255, n.Number&255)
+	return PrivateAddress(cmp.Or(n.PrivateRange, defaultPrivateRange), n.Number).String()
 }
 
 // Listed returns the modules that use the ${module.nodes} placeholder in their newest or a pinned manifest.

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -72,5 +73,12 @@ func TestPrivateAddressUserStartsAfterTunnel(t *testing.T) {
 	in.Previous = &pushed
 	if after := findResource(t, mustCompose(t, in).Declaration, "app/inside").After; len(after) > 0 {
 		t.Errorf("after = %v, want none once the tunnel is removed", after)
+	}
+}
+
+func TestPrivateAddressIsInChosenRange(t *testing.T) {
+	n := Node{Number: 258, Capabilities: []string{schema.CapabilityTunnel}, PrivateRange: netip.MustParsePrefix("10.200.0.0/16")}
+	if got, want := n.privateAddress(), "10.200.1.2"; got != want {
+		t.Errorf("private address = %s, want %s", got, want)
 	}
 }

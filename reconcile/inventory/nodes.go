@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"regexp"
 	"slices"
 	"time"
@@ -226,13 +227,15 @@ type NodeRow struct {
 	Schema                               int
 	Number                               int
 	Capabilities                         []string
+	PrivateRange                         netip.Prefix // the same for every node
 }
 
-const nodeColumns = `name, address, identity, sealing_key, fingerprint, labels, platform, schema, capabilities, number`
+const nodeColumns = `name, address, identity, sealing_key, fingerprint, labels, platform, schema, capabilities, number, ` + privateRangeSQL
 
 func scanNode(row pgx.CollectableRow) (NodeRow, error) {
 	var n NodeRow
-	err := row.Scan(&n.Name, &n.Address, &n.Identity, &n.SealingKey, &n.Fingerprint, &n.Labels, &n.Platform, &n.Schema, &n.Capabilities, &n.Number)
+	err := row.Scan(&n.Name, &n.Address, &n.Identity, &n.SealingKey, &n.Fingerprint, &n.Labels, &n.Platform, &n.Schema, &n.Capabilities, &n.Number,
+		&n.PrivateRange)
 	return n, err
 }
 
@@ -253,7 +256,7 @@ func Nodes(ctx context.Context, q Queryer) ([]NodeRow, error) {
 func (n NodeRow) Compose() compose.Node {
 	return compose.Node{
 		Name: n.Name, Address: n.Address, Platform: n.Platform, Schema: n.Schema,
-		Capabilities: n.Capabilities, Fingerprint: n.Fingerprint, Number: n.Number,
+		Capabilities: n.Capabilities, Fingerprint: n.Fingerprint, Number: n.Number, PrivateRange: n.PrivateRange,
 	}
 }
 

@@ -23,7 +23,7 @@ type Policy struct {
 	resolver *net.Resolver // nil uses the default resolver
 }
 
-// privateNetwork is the range of the mesh's WireGuard addresses.
+// privateNetwork is the default range of the mesh's WireGuard addresses. Policy.Deny lists any other range.
 var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 
 // checkDestination returns an error if builds may not connect to the address. If allowedURLPaths is not

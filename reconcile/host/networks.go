@@ -1,0 +1,32 @@
+package host
+
+import (
+	"net"
+	"net/netip"
+	"strings"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// addNetworksToReport adds the machine's IPv4 addresses to a report. They let the controller find conflicts
+// with the range of the private network.
+func addNetworksToReport(r *schema.Report) {
+	interfaces, err := net.Interfaces()
+	if err != nil {
+		return
+	}
+	found := []schema.InterfaceAddress{}
+	for _, each := range interfaces {
+		// Each container adds a veth interface without an address, and each lookup reads the whole address table.
+		if each.Flags&net.FlagUp == 0 || each.Flags&net.FlagLoopback != 0 || strings.HasPrefix(each.Name, "veth") {
+			continue
+		}
+		addresses, _ := each.Addrs() // the interface may have been removed since it was listed
+		for _, address := range addresses {
+			if prefix, err := netip.ParsePrefix(address.String()); err == nil && prefix.Addr().Is4() {
+				found = append(found, schema.InterfaceAddress{Interface: each.Name, Address: prefix})
+			}
+		}
+	}
+	setInventory(r, schema.InventoryNetworks, found)
+}
