@@ -11,6 +11,11 @@ type Caller interface {
 	Post(ctx context.Context, path string, body []byte) ([]byte, error)
 }
 
+// querier is a [Caller] that may repeat a call which changes nothing.
+type querier interface {
+	Query(ctx context.Context, path string, body []byte) ([]byte, error)
+}
+
 // Do calls the method. Errors reported by the controller have type [*Error].
 func (call Call[In, Out]) Do(ctx context.Context, via Caller, in In) (Out, error) {
 	var out Out
@@ -18,7 +23,11 @@ func (call Call[In, Out]) Do(ctx context.Context, via Caller, in In) (Out, error
 	if err != nil {
 		return out, fmt.Errorf("encode request for API method %s.%s: %w", call.Group, call.Method, err)
 	}
-	response, err := via.Post(ctx, call.Path(), body)
+	send := via.Post
+	if q, ok := via.(querier); ok && call.Kind == Query {
+		send = q.Query
+	}
+	response, err := send(ctx, call.Path(), body)
 	if err != nil {
 		return out, err
 	}

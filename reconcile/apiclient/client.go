@@ -3,6 +3,7 @@ package apiclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -62,8 +65,12 @@ type Client struct {
 	token     string
 	http      *http.Client
 
+	controllers controllers
+	contextPath string // see [Client.WithContextPath]
+
 	// Patience is how long a call retries while the controller is unavailable, for example during an upgrade.
-	// Only requests that the controller has not started processing are retried. Zero disables retries.
+	// A request that the controller may have started is retried only in a mesh with several controllers, and only if it
+	// cannot be applied twice. Zero disables retries.
 	Patience time.Duration
 	// Waiting, if set, is called once with the current error when a call has been retrying for two seconds.
 	Waiting func(why error)
@@ -83,7 +90,10 @@ func New(file ContextFile) *Client {
 		ResponseHeaderTimeout: 60 * time.Second,
 		ForceAttemptHTTP2:     true,
 	}
-	return &Client{url: file.URL, token: file.Token, http: &http.Client{Transport: transport}}
+	if file.Addresses != "" { // detect a controller whose machine has lost power, also during a long poll
+		transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: failover.DeadAfter / 2, PingTimeout: failover.DeadAfter / 2}
+	}
+	return &Client{url: file.URL, token: file.Token, http: &http.Client{Transport: transport}, controllers: controllers{addresses: file.Addresses}}
 }
 
 // Close closes the client's idle connections.
@@ -106,28 +116,45 @@ func (e *connectError) Unwrap() []error { return []error{ErrUnreachable, e.cause
 // Post sends body to the method at path and returns the response body. The error is an [*api.Error] if the
 // controller reported one, or wraps [ErrUnreachable] if it did not respond.
 func (c *Client) Post(ctx context.Context, path string, body []byte) (response []byte, err error) {
-	err = c.retryUntilStarted(ctx, func(ctx context.Context) error {
-		response, err = c.postAndReadResponse(ctx, path, body)
+	if c.canFailOver() && c.Patience > 0 {
+		return c.postOnce(ctx, path, body)
+	}
+	return c.post(ctx, call{path: path, body: body})
+}
+
+// call is an API request.
+type call struct {
+	path       string
+	body       []byte
+	key        string // idempotency key, if any
+	repeatable bool   // running it again has no further effect
+}
+
+func (c *Client) post(ctx context.Context, call call) (response []byte, err error) {
+	err = c.retry(ctx, call, func(ctx context.Context) error {
+		response, err = c.postAndReadResponse(ctx, call)
 		return err
 	})
 	return response, err
 }
 
-// retryUntilStarted repeats a request for up to [Client.Patience] while the controller does not start processing it.
-func (c *Client) retryUntilStarted(ctx context.Context, request func(context.Context) error) error {
+// retry repeats request for up to [Client.Patience] while no controller is available and a repetition is safe.
+func (c *Client) retry(ctx context.Context, call call, request func(context.Context) error) error {
+	var uncertain error // of the last attempt that may have taken effect
 	for start, notified := time.Now(), false; ; {
-		started, err := tryOnce(ctx, request)
-		if err == nil || started || time.Since(start) > c.Patience {
+		started, err := c.tryOnce(ctx, request)
+		if err == nil || started && !(call.repeatable && c.canFailOver() && isUnavailable(err)) {
 			return err
+		}
+		if started {
+			uncertain = err
 		}
 		if !notified && c.Waiting != nil && time.Since(start) > notifyWaitingAfter {
 			c.Waiting(err)
 			notified = true
 		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(retryInterval):
+		if time.Since(start) > c.Patience || !backoff.Sleep(ctx, retryInterval) {
+			return cmp.Or(uncertain, err)
 		}
 	}
 }
@@ -140,16 +167,18 @@ const (
 // tryOnce sends an API request without retrying. On error, started reports whether the controller may have
 // begun to process the request. If it is false, a retry is safe: the controller was not listening, or was
 // starting or stopping.
-func tryOnce(ctx context.Context, request func(context.Context) error) (started bool, err error) {
-	sent := false
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent = true }})
+func (c *Client) tryOnce(ctx context.Context, request func(context.Context) error) (started bool, err error) {
+	var sent atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
 	err = request(ctx)
 	problem := (*api.Error)(nil)
 	switch {
+	case errors.Is(err, errWrongMesh):
+		started = true // waiting does not correct a fingerprint
 	case errors.As(err, &problem):
 		started = !problem.Later
 	case err != nil:
-		started = sent || !isControllerRestartError(err)
+		started = sent.Load() || !isControllerRestartError(err) && !(c.canFailOver() && errors.Is(err, ErrUnreachable))
 	}
 	return started, err
 }
@@ -160,8 +189,8 @@ func isControllerRestartError(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
 }
 
-func (c *Client) postAndReadResponse(ctx context.Context, path string, body []byte) ([]byte, error) {
-	response, err := c.Fetch(ctx, path, body)
+func (c *Client) postAndReadResponse(ctx context.Context, call call) ([]byte, error) {
+	response, err := c.fetch(ctx, call)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +204,11 @@ func (c *Client) postAndReadResponse(ctx context.Context, path string, body []by
 
 // Fetch is like [Client.Post] but streams a response of any size and does not retry.
 func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCloser, error) {
-	response, err := c.send(ctx, path, body, c.http.Do)
+	return c.fetch(ctx, call{path: path, body: body})
+}
+
+func (c *Client) fetch(ctx context.Context, call call) (io.ReadCloser, error) {
+	response, err := c.send(ctx, call, c.http.Do)
 	if err != nil {
 		return nil, err
 	}
@@ -187,28 +220,39 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 }
 
 // send passes an authenticated request to do, and explains a failure to reach the controller.
-func (c *Client) send(ctx context.Context, path string, body []byte, do func(*http.Request) (*http.Response, error)) (*http.Response, error) {
+func (c *Client) send(ctx context.Context, call call, do func(*http.Request) (*http.Response, error)) (*http.Response, error) {
+	url, err := c.selectController(ctx)
+	if err != nil {
+		return nil, err
+	}
 	var connecting atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { connecting.Store(ctx.Err() == nil) },
 		GotConn: func(httptrace.GotConnInfo) { connecting.Store(false) },
 	})
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url+call.path, bytes.NewReader(call.body))
 	if err != nil {
-		return nil, fmt.Errorf("create request to controller at %s: %w", c.url, err)
+		return nil, fmt.Errorf("create request to controller at %s: %w", url, err)
 	}
 	request.Header.Set("Authorization", "Bearer "+c.token)
 	request.Header.Set("Content-Type", "application/json")
+	if call.key != "" {
+		request.Header.Set("Idempotency-Key", call.key)
+	}
 	response, err := do(request)
+	if err != nil || response.StatusCode == http.StatusServiceUnavailable {
+		c.deselect()
+	}
 	if err != nil {
 		if connecting.Load() && !errors.Is(ctx.Err(), context.Canceled) {
-			return nil, &connectError{c.url + c.proxyHint, err}
+			return nil, &connectError{url + c.proxyHint, err}
 		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, c.url+c.proxyHint, err)
+		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, url+c.proxyHint, err)
 	}
+	c.learnControllers(response)
 	return response, nil
 }
 

@@ -19,8 +19,9 @@ func (c *Client) Upgrade(ctx context.Context, path string, in any) (net.Conn, er
 		return nil, fmt.Errorf("encode request for %s: %w", path, err)
 	}
 	var conn net.Conn
-	err = c.retryUntilStarted(ctx, func(ctx context.Context) error {
-		response, err := c.send(ctx, path, body, func(request *http.Request) (response *http.Response, err error) {
+	call := call{path: path, body: body}
+	err = c.retry(ctx, call, func(ctx context.Context) error {
+		response, err := c.send(ctx, call, func(request *http.Request) (response *http.Response, err error) {
 			conn, response, err = tunnel.Dial(c.http.Transport.(*http.Transport), request)
 			return response, err
 		})

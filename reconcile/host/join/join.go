@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/lock"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -107,7 +108,7 @@ func Join(ctx context.Context, token api.JoinToken, m Machine) (*Joined, error) 
 	if err := m.checkEngineReachable(ctx); err != nil {
 		return nil, err
 	}
-	localAddress, err := verifyController(ctx, token)
+	controller, localAddress, err := findController(ctx, token)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +116,9 @@ func Join(ctx context.Context, token api.JoinToken, m Machine) (*Joined, error) 
 	if err != nil {
 		return nil, err
 	}
-	j := &Joined{lock: lockFile, client: apiclient.New(apiclient.ContextFile{URL: token.URL, Fingerprint: token.Fingerprint})}
+	j := &Joined{lock: lockFile, client: apiclient.New(apiclient.ContextFile{
+		URL: "https://" + controller, Addresses: token.Addresses, Fingerprint: token.Fingerprint,
+	})}
 	if err := j.registerNodeAndSaveConfig(ctx, token, m, localAddress); err != nil {
 		j.Close()
 		return nil, err
@@ -198,33 +201,49 @@ func (m Machine) loadExistingConfig(token api.JoinToken) (host.Config, error) {
 	return existing, nil
 }
 
-// verifyController checks the controller's certificate with a TLS handshake and sends nothing else. It
-// returns the connection's local IP address.
-func verifyController(ctx context.Context, token api.JoinToken) (localAddress string, err error) {
+// findController returns the host:port of a controller that presents the token's certificate, and the local IP address of
+// the connection to it. It sends nothing but TLS handshakes.
+func findController(ctx context.Context, token api.JoinToken) (controller, localAddress string, err error) {
 	u, err := url.Parse(token.URL)
 	if err != nil {
-		return "", api.ErrToken
+		return "", "", api.ErrToken
 	}
+	addresses := failover.Addresses(u.Host, token.Addresses)
+	found, err := failover.Connect(ctx, &failover.Cursor{}, addresses, func(ctx context.Context, address string) (controllerConn, error) {
+		conn, err := verifyController(ctx, token, address)
+		return controllerConn{conn, address}, err
+	})
+	if err != nil {
+		return "", "", err
+	}
+	defer found.Close()
+	return found.address, failover.Host(found.LocalAddr().String()), nil
+}
+
+type controllerConn struct {
+	net.Conn
+	address string
+}
+
+func verifyController(ctx context.Context, token api.JoinToken, address string) (net.Conn, error) {
 	config := pki.ClientConfig(token.Fingerprint)
 	config.ServerName = pki.ControllerName
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", u.Host)
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err != nil {
-		return "", errorWithRemedy("check that this machine can reach that address, then run the same command again before "+token.Expires.Format(time.RFC3339),
+		return nil, errorWithRemedy("check that this machine can reach that address, then run the same command again before "+token.Expires.Format(time.RFC3339),
 			"cannot reach the controller of mesh %s: %v", token.Mesh, err)
 	}
-	defer conn.Close()
-	err = tls.Client(conn, config).HandshakeContext(ctx)
+	if err = tls.Client(conn, config).HandshakeContext(ctx); err == nil {
+		return conn, nil
+	}
+	conn.Close()
 	if errors.Is(err, pki.ErrPin) {
-		return "", errorWithRemedy("another server may be using that address; if the mesh has a new CA, run mesh node invite "+token.Node,
-			"%s is not the controller that issued the token; no data was sent: %v", u.Host, err)
+		return nil, errorWithRemedy("another server may be using that address; if the mesh has a new CA, run mesh node invite "+token.Node,
+			"%s is not the controller that issued the token; no data was sent: %v", address, err)
 	}
-	if err != nil {
-		return "", fmt.Errorf("TLS handshake with the controller at %s failed; no data was sent: %w", u.Host, err)
-	}
-	localAddress, _, err = net.SplitHostPort(conn.LocalAddr().String())
-	return localAddress, err
+	return nil, fmt.Errorf("TLS handshake with the controller at %s failed; no data was sent: %w", address, err)
 }
 
 func (j *Joined) sendJoinRequest(ctx context.Context) (api.NodeJoinOut, error) {
