@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/auditsinks"
@@ -275,16 +276,18 @@ func (c Config) Check() error {
 	return nil
 }
 
-// brokerAddress returns the host:port that nodes use to reach the broker.
+// brokerAddress returns the host:port of each broker node, as other machines reach them, separated by spaces.
 func (c Config) brokerAddress() string {
-	if c.BrokerAddress != "" {
-		return c.BrokerAddress
+	first := c.BrokerAddress
+	if u, err := url.Parse(c.Broker.URL); err == nil && first == "" {
+		first = u.Host
 	}
-	u, err := url.Parse(c.Broker.URL)
-	if err != nil {
-		return ""
-	}
-	return u.Host
+	return strings.Join(failover.Addresses(first, c.Broker.Addresses), " ")
+}
+
+// ownBroker returns the controller's broker as other machines reach it.
+func (c Config) ownBroker() schema.Broker {
+	return schema.Broker{Addresses: c.brokerAddress(), Fingerprint: strings.Join(c.Broker.Fingerprints, " "), CA: c.Broker.CA}
 }
 
 // brokerAccount returns the broker account that the installer created for the controller, or nil if the
@@ -303,7 +306,7 @@ func (c Config) brokerAccount() *bus.Account {
 func (c Config) joinInfo() inventory.Joining {
 	return inventory.Joining{
 		Mesh: c.Mesh, Controller: c.Address, Fingerprint: pki.ChainFingerprint(c.Certificate),
-		Broker: c.brokerAddress(), BrokerFingerprints: strings.Join(c.Broker.Fingerprints, " "),
+		Broker: c.brokerAddress(), BrokerFingerprints: strings.Join(c.Broker.Fingerprints, " "), BrokerCA: c.Broker.CA,
 		DeclarationKey: c.DeclarationKey.Public().(ed25519.PublicKey), Epoch: c.Epoch,
 	}
 }

@@ -249,7 +249,7 @@ func (o *options) memoryLimit() int64 {
 
 func (o *options) loadRegistryConfig(log *slog.Logger) (registry.Config, error) {
 	c, err := readCredential(o.storeCredential, "--store-credential")
-	return registry.Config{URL: c.URL, CA: c.CA, Fingerprint: c.Fingerprint, Token: c.Password, Log: log, Insecure: o.insecure}, err
+	return registry.Config{URL: c.URL, Addresses: c.Addresses, CA: c.CA, Fingerprint: c.Fingerprint, Token: c.Password, Log: log, Insecure: o.insecure}, err
 }
 
 // registryConfigReloader returns a function that rereads the registry credential file and reconfigures the
@@ -257,7 +257,7 @@ func (o *options) loadRegistryConfig(log *slog.Logger) (registry.Config, error) 
 func (o *options) registryConfigReloader(client *registry.Client, current registry.Config, log *slog.Logger) func() {
 	return func() {
 		loaded, err := o.loadRegistryConfig(log)
-		if err == nil && (loaded.URL != current.URL || loaded.CA != current.CA ||
+		if err == nil && (loaded.URL != current.URL || loaded.Addresses != current.Addresses || loaded.CA != current.CA ||
 			loaded.Fingerprint != current.Fingerprint || loaded.Token != current.Token) {
 			if err = client.Update(loaded); err == nil {
 				current = loaded

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/buildkitd"
 	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+	"github.com/mesh-control/mesh/internal/failover"
 )
 
 // managedAddress is the socket of the buildkitd that mesh-buildkit runs, as seen from inside the builder's
@@ -98,27 +99,31 @@ func (o options) readMeshAddressRules() ([]relay.Rule, error) {
 	}
 	hosts := strings.Fields(string(nodes))
 	for _, file := range o.credentials {
-		host, err := readCredentialHostname(file)
+		servers, err := readCredentialHostnames(file)
 		if err != nil {
 			return nil, err
 		}
-		hosts = append(hosts, host)
+		hosts = append(hosts, servers...)
 	}
 	return relay.ParseRules(strings.Join(hosts, ","))
 }
 
-// readCredentialHostname returns the hostname of the URL in a credential file. Its errors never include the
+// readCredentialHostnames returns the hostname of each server in a credential file. Its errors never include the
 // file's content.
-func readCredentialHostname(file string) (string, error) {
+func readCredentialHostnames(file string) ([]string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	var credential struct{ URL string }
+	var credential struct{ URL, Addresses string }
 	if json.Unmarshal(text, &credential) == nil {
 		if u, err := url.Parse(credential.URL); err == nil {
-			return u.Hostname(), nil
+			hosts := []string{u.Hostname()}
+			for address := range strings.FieldsSeq(credential.Addresses) {
+				hosts = append(hosts, failover.Host(address))
+			}
+			return hosts, nil
 		}
 	}
-	return "", fmt.Errorf("invalid credential file %s: expected JSON with a valid url field", file)
+	return nil, fmt.Errorf("invalid credential file %s: expected JSON with a valid url field", file)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	database "github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -128,6 +129,9 @@ func (b *Backup) streamBackup(
 		Node: installation.Node, Address: installation.Address, Epoch: b.config.Epoch,
 	}
 	err = c.Store.ReadTx(ctx, func(tx pgx.Tx) error {
+		if err := database.AllowSlowReader(ctx, tx); err != nil {
+			return err
+		}
 		if err := fillSummary(ctx, tx, &summary); err != nil {
 			return err
 		}

@@ -76,7 +76,12 @@ ON CONFLICT (node) DO UPDATE SET public_key = excluded.public_key, issued_at = m
 // create the returned account on the broker.
 func (b *Builds) generateSealedBrokerCredential(ctx context.Context, tx pgx.Tx, node string) (bus.Account, error) {
 	account := bus.BuilderAccount(node, rand.Text()+rand.Text())
-	credential, err := schema.Canonical(schema.Credential{URL: account.URL(b.config.BrokerAddress), Fingerprint: b.config.Fingerprint})
+	own := schema.Broker{Addresses: b.config.BrokerAddress, Fingerprint: b.config.Fingerprint, CA: b.config.BrokerCA}
+	login, err := inventory.BrokerCredential(ctx, tx, own, account)
+	if err != nil {
+		return account, err
+	}
+	credential, err := schema.Canonical(login)
 	if err != nil {
 		return account, fmt.Errorf("encode broker credential for the builder on node %s: %w", node, err)
 	}

@@ -31,9 +31,10 @@ type Config struct {
 	Client string
 	// Toolchains are the versions builders are expected to compile with, by language.
 	Toolchains map[string]string
-	// BrokerAddress is the host:port that nodes use to reach the broker. Fingerprint pins its certificate.
+	// BrokerAddress, Fingerprint and BrokerCA describe the broker as nodes reach it; see [schema.Broker].
 	BrokerAddress string
 	Fingerprint   string
+	BrokerCA      string
 	// Upstreams returns a client that resolves the tags of external images to digests. The tags are checked
 	// for changes every UpstreamInterval. A nil function or a zero interval disables the checks.
 	Upstreams        func(context.Context, inventory.Queryer) (Upstreams, error)

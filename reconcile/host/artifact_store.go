@@ -57,7 +57,7 @@ func (s *artifactStore) configure(d schema.Declaration) error {
 	if err := json.Unmarshal(raw, &settings); err != nil {
 		return fmt.Errorf("parse the declaration's registry settings (host.config.%s): %w", schema.ConfigArtifactStore, err)
 	}
-	config := registry.Config{URL: settings.URL, CA: settings.CA, Fingerprint: settings.Fingerprint, Log: s.log, Attempts: 4}
+	config := registry.Config{URL: settings.URL, Addresses: settings.Addresses, CA: settings.CA, Fingerprint: settings.Fingerprint, Log: s.log, Attempts: 4}
 	if settings.Token != nil {
 		token, err := pki.Open(s.sealingKey, *settings.Token)
 		if err != nil {

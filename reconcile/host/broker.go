@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,10 +16,9 @@ import (
 // runBrokerClient consumes declarations and commands and publishes reports until ctx is done. It reconnects
 // indefinitely; a broker outage changes nothing on the machine.
 func (h *Host) runBrokerClient(ctx context.Context) {
-	conn := bus.Dial(ctx, bus.Config{
-		URL: h.cfg.Broker.URL, Fingerprints: strings.Fields(h.cfg.Broker.Fingerprint),
-		Name: "mesh-host " + h.cfg.Node, Log: h.log,
-	})
+	config := bus.NewConfig(*h.cfg.Broker)
+	config.Name, config.Log, config.Reload = "mesh-host "+h.cfg.Node, h.log, h.brokerCredential
+	conn := bus.Dial(ctx, config)
 	defer conn.Close()
 	h.broker.Store(conn)
 	var wg sync.WaitGroup
@@ -68,6 +66,9 @@ func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
 // not help.
 func (h *Host) handleDeclaration(d bus.Delivery) error {
 	err := h.Accept("declaration", d.Body)
+	if err == nil {
+		err = h.followDeclaredBroker(h.currentDeclaration())
+	}
 	if err == nil || errors.Is(err, ErrOld) || errors.Is(err, ErrRefused) {
 		return nil
 	}

@@ -76,13 +76,14 @@ func (i *Inventory) loadAccounts(ctx context.Context, q Queryer) (inDatabase []a
 }
 
 // syncAccounts makes the broker's accounts match the database. It recreates missing accounts, including the
-// controller's own. It deletes any host or builder account that the database does not list.
+// controller's own. It deletes any host or builder account that the database does not list. It also
+// restores the queues' policy.
 func (i *Inventory) syncAccounts(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	wanted, onBroker, err := i.loadAccounts(ctx, run.Store)
 	if err != nil {
 		return "", err
 	}
-	var problems []error
+	problems := []error{i.config.Admin.EnsurePolicy(ctx)}
 	if controller := i.config.Account; controller != nil && onBroker[controller.Name] == "" {
 		i.config.Log.Warn("recreating the controller's missing broker account")
 		problems = append(problems, i.config.Admin.PutAccount(ctx, *controller))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/failover"
 	"github.com/mesh-control/mesh/internal/foundation"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -23,8 +24,9 @@ type Joining struct {
 	Mesh               string
 	Controller         string // host:port that machines connect to; empty disables invitations
 	Fingerprint        string // fingerprint of a certificate in the controller's TLS chain, which joining machines verify
-	Broker             string // the broker's host:port, as joining machines reach it
+	Broker             string // host:port of each broker node, separated by spaces, as joining machines reach them
 	BrokerFingerprints string // space-separated certificate pins
+	BrokerCA           string // see [schema.Broker]
 	DeclarationKey     []byte // ed25519 public key
 	Epoch              int64
 }
@@ -46,10 +48,15 @@ func (i *Inventory) inviteNode(ctx context.Context, tx pgx.Tx, caller string, in
 	if labels == nil {
 		labels = map[string]string{}
 	}
+	controllers, _, err := Endpoints(ctx, tx)
+	if err != nil {
+		return api.NodeInviteOut{}, err
+	}
 	token := api.JoinToken{
 		Mesh: joining.Mesh, URL: "https://" + joining.Controller, Fingerprint: joining.Fingerprint, Node: in.Node, Nonce: rand.Text(),
+		Addresses: strings.Join(controllers, " "),
 	}
-	err := tx.QueryRow(ctx, `
+	err = tx.QueryRow(ctx, `
 INSERT INTO mesh.invitations AS i (node, nonce_sha256, labels, rejoin, invited_by, expires_at)
 VALUES ($1, $2, $3, $4, $5, mesh.mesh_now() + $6::interval)
 ON CONFLICT (node) DO UPDATE SET nonce_sha256 = excluded.nonce_sha256, labels = excluded.labels, rejoin = excluded.rejoin,
@@ -125,7 +132,8 @@ func (i *Inventory) localAddressWarnings(activeRegistry *Registry) []string {
 		": use mesh-genesis install --address ADDRESS to install a mesh at a reachable address"}
 }
 
-func hostnameOfAddress(address string) string {
-	host, _, _ := net.SplitHostPort(address)
-	return host
+// hostnameOfAddress returns the host of the first host:port in a space-separated list.
+func hostnameOfAddress(addresses string) string {
+	first, _, _ := strings.Cut(addresses, " ")
+	return failover.Host(first)
 }

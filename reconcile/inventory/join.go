@@ -138,7 +138,11 @@ FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name WHERE n.name = $1`
 func (i *Inventory) createNodeAccount(ctx context.Context, tx pgx.Tx, machine api.NodeAddIn) (schema.Sealed, error) {
 	joining := i.config.Joining
 	account := bus.NodeAccount(machine.Name, rand.Text()+rand.Text())
-	credential, err := schema.Canonical(schema.Credential{URL: account.URL(joining.Broker), Fingerprint: joining.BrokerFingerprints})
+	login, err := BrokerCredential(ctx, tx, schema.Broker{Addresses: joining.Broker, Fingerprint: joining.BrokerFingerprints, CA: joining.BrokerCA}, account)
+	if err != nil {
+		return schema.Sealed{}, err
+	}
+	credential, err := schema.Canonical(login)
 	if err != nil {
 		return schema.Sealed{}, fmt.Errorf("encode broker credential of node %s: %w", machine.Name, err)
 	}

@@ -26,6 +26,28 @@ type Registry struct {
 	CA          string `json:"ca"`             // PEM certificate of the CA that signed the registry's TLS certificate
 	Fingerprint string `json:"fingerprint,omitempty"`
 	InUse       bool   `json:"inUse,omitempty"`
+	// Shared means that the registry has the same storage as the other shared ones.
+	Shared bool `json:"-"`
+
+	peerAddresses, peerFingerprints string // of the other shared registries, separated by spaces
+}
+
+// Credential returns what a client needs, apart from a token, to reach the registry or one with the same storage.
+func (r Registry) Credential() schema.Credential {
+	return schema.Credential{URL: r.URL, CA: r.CA, Fingerprint: strings.TrimSpace(r.Fingerprint + " " + r.peerFingerprints), Addresses: r.peerAddresses}
+}
+
+// linkSharedRegistries gives each shared registry the addresses and fingerprints of the others.
+func linkSharedRegistries(registries []Registry) {
+	for i, r := range registries {
+		var addresses, fingerprints []string
+		for _, peer := range registries {
+			if r.Shared && peer.Shared && peer.Node != r.Node {
+				addresses, fingerprints = append(addresses, strings.TrimPrefix(peer.URL, "https://")), append(fingerprints, peer.Fingerprint)
+			}
+		}
+		registries[i].peerAddresses, registries[i].peerFingerprints = strings.Join(addresses, " "), strings.Join(fingerprints, " ")
+	}
 }
 
 // Name returns the display name, such as "registry@n1" or "foundation".
@@ -52,7 +74,7 @@ func (r Registry) asArtifactStoreProvider() compose.InUse {
 
 // Registries returns all registries, starting with the installer's.
 func Registries(ctx context.Context, q Queryer) ([]Registry, error) {
-	rows, err := q.Query(ctx, `SELECT node, url, ca, fingerprint, in_use FROM mesh.registries ORDER BY node`)
+	rows, err := q.Query(ctx, `SELECT node, url, ca, fingerprint, in_use, shared FROM mesh.registries ORDER BY node`)
 	if err != nil {
 		return nil, fmt.Errorf("list the mesh's registries: %w", err)
 	}
@@ -60,6 +82,7 @@ func Registries(ctx context.Context, q Queryer) ([]Registry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the mesh's registries: %w", err)
 	}
+	linkSharedRegistries(registries)
 	return registries, nil
 }
 

@@ -27,5 +27,5 @@ func resetAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, res
 	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = (digest = ANY($1)) IS NOT TRUE`, restore.Manifests); err != nil {
 		return fmt.Errorf("record which manifests are missing from the backup: %w", err)
 	}
-	return nil
+	return clearEndpoints(ctx, tx)
 }

@@ -97,9 +97,9 @@ func pushAccess() []registry.Access {
 const tokenTTL = 24 * time.Hour
 
 func (r *Registries) newClient(target inventory.Registry, access []registry.Access) (*registry.Client, error) {
-	now := time.Now()
+	now, server := time.Now(), target.Credential()
 	return registry.NewClient(registry.Config{
-		URL: target.URL, CA: target.CA, Fingerprint: target.Fingerprint, Attempts: 3, Log: r.config.Log,
+		URL: server.URL, Addresses: server.Addresses, CA: server.CA, Fingerprint: server.Fingerprint, Attempts: 3, Log: r.config.Log,
 		Token: registry.SignToken(r.config.Key, registry.Claims{Subject: "controller", IssuedAt: now, Expires: now.Add(tokenTTL), Access: access}),
 	})
 }

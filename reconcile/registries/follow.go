@@ -46,6 +46,9 @@ func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run
 	}
 	var errs []error
 	for _, other := range slices.Delete(known, at, at+1) {
+		if used.Shared && other.Shared {
+			continue
+		}
 		users, err := run.Declarations.NodesUsingRegistry(ctx, run.Store, other.URL)
 		if err != nil {
 			return "", err

@@ -116,7 +116,7 @@ func (s *Secrets) ensureRegistryCredential(
 	if registry == nil || binding.Provision != schema.ConfigArtifactStore {
 		return nil, fmt.Errorf("create credential for module %s: provision %s has no active provider", consumer, binding.Provision)
 	}
-	credential := schema.Credential{URL: registry.URL, CA: registry.CA, Fingerprint: registry.Fingerprint}
+	credential := registry.Credential()
 	encoded, err := schema.Canonical(credential)
 	if err != nil {
 		return nil, fmt.Errorf("encode registry credential for module %s: %w", consumer, err)

@@ -163,5 +163,6 @@ func (s *Secrets) ensureHostRegistryConfig(ctx context.Context, tx pgx.Tx, recip
 			return nil, err
 		}
 	}
-	return &schema.ArtifactStore{URL: registry.URL, CA: registry.CA, Fingerprint: registry.Fingerprint, Token: &before.sealed}, nil
+	server := registry.Credential()
+	return &schema.ArtifactStore{URL: server.URL, Addresses: server.Addresses, CA: server.CA, Fingerprint: server.Fingerprint, Token: &before.sealed}, nil
 }

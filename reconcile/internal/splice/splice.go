@@ -96,9 +96,10 @@ func (s State) WithAssignment(from State, module string) State {
 	return s
 }
 
-// WithRegistry returns s with the registry configuration of from.
+// WithRegistry returns s with the registry and broker configuration of from.
 func (s State) WithRegistry(from State) State {
 	s.Host.Config = withEntry(s.Host.Config, from.Host.Config, schema.ConfigArtifactStore)
+	s.Host.Config = withEntry(s.Host.Config, from.Host.Config, schema.ConfigBroker)
 	return s
 }
 
