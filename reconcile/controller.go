@@ -30,6 +30,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
+	"github.com/mesh-control/mesh/reconcile/internal/endpoints"
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
@@ -58,6 +59,7 @@ type Controller struct {
 	server     *http.Server
 	monitoring *monitoring.Monitoring
 	signIn     *signin.Service
+	endpoints  *endpoints.Endpoints
 
 	tunnels *tunnels.Tunnels
 }
@@ -101,7 +103,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	registriesExt := registries.New(registries.Config{Key: config.RegistryKey, Secrets: secretStore, Log: c.log})
 	buildsExt := builds.New(builds.Config{
 		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Client: id, Toolchains: config.toolchainVersions(),
-		BrokerAddress: config.brokerAddress(), Fingerprint: strings.Join(config.Broker.Fingerprints, " "),
+		BrokerAddress: config.brokerAddress(), Fingerprint: strings.Join(config.Broker.Fingerprints, " "), BrokerCA: config.Broker.CA,
 		// Resolve upstream image tags through the mesh's registry, so that imported images override external
 		// ones.
 		Upstreams: func(ctx context.Context, q inventory.Queryer) (builds.Upstreams, error) {
@@ -116,6 +118,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Mesh: config.Mesh, Version: config.Version, Builds: buildsExt, Delivery: deliveryExt, Registry: registriesExt.Client,
 	})
 	c.signIn = signin.New()
+	c.endpoints = endpoints.New(endpoints.Config{Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.tunnels = tunnels.New(tunnels.Config{
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate), RecheckInterval: config.StreamRecheckInterval,
 	})
@@ -125,7 +128,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	builtIn := []extension.Extension{
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
-		certificatesExtension(config),
+		certificatesExtension(config), c.endpoints.Extension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.tunnels.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),
@@ -164,7 +167,7 @@ func (c *Controller) Start(ctx context.Context) error {
 func (c *Controller) Handler() http.Handler {
 	pages := dashboard.Config{Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Log: c.log}
 	operators := extension.Operators{Store: c.pool}
-	return c.tunnels.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, c.Host.Handler(operators))))
+	return c.tunnels.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, c.endpoints.Handler(c.Host.Handler(operators)))))
 }
 
 // Serve starts the controller and serves HTTPS on every configured address. When ctx is done, it waits for

@@ -138,6 +138,7 @@ func (in ResumeInput) recordRestoreTarget(ctx context.Context, tx pgx.Tx) error 
 	}
 	buildsExt := builds.New(builds.Config{
 		Admin: in.Config.Admin, Secrets: secretStore, BrokerAddress: in.Config.brokerAddress(), Fingerprint: strings.Join(in.Config.Broker.Fingerprints, " "),
+		BrokerCA: in.Config.Broker.CA,
 	})
 	return buildsExt.Readdress(ctx, tx, node)
 }

@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -120,14 +119,11 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	config := bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint),
-		Name: bus.WithFeatures("builder "+o.name, bus.FeatureApplications), Log: log}
+	config := bus.NewConfig(broker)
+	config.Name, config.Log = bus.WithFeatures("builder "+o.name, bus.FeatureApplications), log
 	// Re-read the broker credential file, because `mesh builder issue` replaces it when it changes the
 	// account's password.
-	config.ReloadCredentials = func() (string, []string, error) {
-		broker, err := readCredential(o.brokerCredential, "--broker-credential")
-		return broker.URL, strings.Fields(broker.Fingerprint), err
-	}
+	config.Reload = func() (schema.Credential, error) { return readCredential(o.brokerCredential, "--broker-credential") }
 	if err := config.Check(); err != nil {
 		return fmt.Errorf("invalid broker credential %s: %w", o.brokerCredential, err)
 	}

@@ -207,7 +207,7 @@ func (a *app) newClient(ctx context.Context) (*apiclient.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := apiclient.New(file).WithProxy(a.getenv)
+	client := apiclient.New(file).WithProxy(a.getenv).WithContextPath(path)
 	client.Patience = reconnectTimeout
 	client.Waiting = func(cause error) {
 		fmt.Fprintf(a.stderr, "%s; retrying for up to %s in case the controller is restarting\n", firstLine(cause.Error()), reconnectTimeout)

@@ -198,6 +198,13 @@ func (c *composer) buildDeclaration() (schema.Declaration, error) {
 		}
 		declaration.Host.Config[schema.ConfigArtifactStore] = value
 	}
+	if broker := c.input.Mesh.Broker; broker.Addresses != "" {
+		value, err := schema.Canonical(broker)
+		if err != nil {
+			return declaration, fmt.Errorf("encode the broker's addresses for node %s: %w", c.input.Node, err)
+		}
+		declaration.Host.Config[schema.ConfigBroker] = value
+	}
 	hash, err := schema.HashDeclaration(declaration)
 	declaration.Hash = hash
 	return declaration, err

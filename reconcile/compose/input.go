@@ -55,6 +55,7 @@ type Mesh struct {
 	Assignments []Assignment
 	Manifests   map[string]Manifest // newest manifest of each module, keyed by module name
 	InUse       []InUse
+	Broker      schema.Broker                // empty unless hosts must use another broker than they joined with
 	Databases   map[string][]Database        // keyed by the module that owns them
 	Shares      map[string]map[string]string // the module whose database a consumer uses, keyed by consumer and provision
 	Stopped     []string                     // modules that stay assigned but run nothing

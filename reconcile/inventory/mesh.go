@@ -45,6 +45,9 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	if used != nil {
 		mesh.InUse = append(mesh.InUse, used.asArtifactStoreProvider())
 	}
+	if _, mesh.Broker, err = Endpoints(ctx, q); err != nil {
+		return mesh, err
+	}
 	if mesh.Stopped, err = Stopped(ctx, q); err != nil {
 		return mesh, err
 	}
