@@ -44,7 +44,7 @@ var deadClientSettings = fmt.Sprintf(
 	failover.KeepAlive.Idle.Seconds(), failover.KeepAlive.Interval.Seconds(), failover.KeepAlive.Count, failover.DeadAfter.Milliseconds())
 
 // CredentialURL returns the URL to pass to [Open]. If the credential has a CA, the connection requires TLS and verifies
-// the server's name.
+// the server's name, unless the URL has an sslmode without verification.
 func CredentialURL(c schema.Credential) (string, error) {
 	address := c.URL
 	if address == "" {
@@ -63,6 +63,9 @@ func CredentialURL(c schema.Credential) (string, error) {
 	query, err := url.ParseQuery(rawQuery)
 	if err != nil {
 		return "", errInvalidURL
+	}
+	if mode := query.Get("sslmode"); mode != "" && !strings.HasPrefix(mode, "verify-") {
+		return c.URL, nil // the installer's own credentials have a CA even if the server does not use TLS
 	}
 	query.Set("sslmode", "verify-full")
 	query.Set(caParameter, c.CA)
