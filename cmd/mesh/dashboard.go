@@ -134,6 +134,8 @@ func (a *app) openBrowser(link string) {
 	case program != "":
 	case runtime.GOOS == "darwin":
 		program = "open"
+	case runtime.GOOS == "windows":
+		program = "explorer"
 	case a.getenv("DISPLAY") != "" || a.getenv("WAYLAND_DISPLAY") != "":
 		program = "xdg-open"
 	default:

@@ -34,19 +34,7 @@ func execInTerminal(ctx context.Context, session *tunnel.Session, terminal *os.F
 	defer restore()
 	context.AfterFunc(ctx, restore) // even if a write to standard output is blocked
 
-	resized := make(chan os.Signal, 1)
-	signal.Notify(resized, syscall.SIGWINCH)
-	defer signal.Stop(resized)
-	go func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-resized:
-				_ = session.Resize(ctx, terminalSize(fd)) // Exec reports a broken stream
-			}
-		}
-	}()
+	onTerminalResize(ctx, func() { _ = session.Resize(ctx, terminalSize(fd)) }) // Exec reports a broken stream
 	code, err := session.Exec(ctx, terminalSize(fd), terminal, stdout, stdout)
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return 0, &exitError{code: exitInterrupted, message: "interrupted"}
@@ -56,7 +44,7 @@ func execInTerminal(ctx context.Context, session *tunnel.Session, terminal *os.F
 
 // terminalSize returns a terminal's size, or the conventional 24 by 80 if it has none.
 func terminalSize(fd int) tunnel.Size {
-	columns, rows, err := term.GetSize(fd)
+	columns, rows, err := term.GetSize(screenOf(fd))
 	if err != nil || rows == 0 || columns == 0 {
 		return tunnel.Size{Rows: 24, Columns: 80}
 	}

@@ -2,14 +2,12 @@ package composefile
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -105,12 +103,7 @@ var numericUser = regexp.MustCompile(`^[1-9]\d*(:\d+)?$`)
 // local directory is used.
 func (c *converter) directoryOwnerAndMode(dir string) (owner, mode string) {
 	if info, err := os.Stat(dir); err == nil {
-		if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 {
-			owner = fmt.Sprintf("%d:%d", stat.Uid, stat.Gid)
-		}
-		if info.Mode().Perm() == 0o777 {
-			mode = "0777"
-		}
+		owner, mode = localOwnerAndMode(info)
 	}
 	for _, s := range c.services {
 		for _, v := range s.Volumes {

@@ -38,7 +38,7 @@ func (w *uploadWriter) connectionError() error {
 func isConnected(conn *net.TCPConn) (connected bool) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // fails only if conn is closed
-			_, err := syscall.Getpeername(int(fd))
+			_, err := syscall.Getpeername(socket(fd))
 			connected = err == nil
 		})
 	}

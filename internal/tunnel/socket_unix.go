@@ -1,0 +1,6 @@
+//go:build unix
+
+package tunnel
+
+// socket is the type of a socket descriptor in package syscall.
+type socket = int
