@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
@@ -14,6 +15,10 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/carried"
 )
+
+// releaseFile marks the carried directory of a released package, and contains its version. Unlike the output of `make
+// carried`, a package is also installed on machines that reach public registries, so it does not imply Offline.
+const releaseFile = "release"
 
 // importShippedImagesAndGoModules imports the container images and Go modules shipped with the installer
 // (--carried). If no images were shipped, it assembles the required ones from this machine's installed
@@ -33,7 +38,8 @@ func (in *Installer) importShippedImagesAndGoModules(ctx context.Context) (strin
 	}
 	defer client.Close()
 	importer := images.Importer{Layout: in.layout(), Offline: in.Offline, Out: in.Out}
-	if err := importer.Import(ctx, client, all, fromBundle); err != nil {
+	airGapped := fromBundle && !fsutil.Exists(filepath.Join(in.carriedDirectory(), releaseFile))
+	if err := importer.Import(ctx, client, all, airGapped); err != nil {
 		return "", err
 	}
 	in.toolchains = images.Toolchains(all)
@@ -52,6 +58,12 @@ func (in *Installer) carriedDirectory() string {
 	return cmp.Or(in.Carried, in.layout().Path("carried"))
 }
 
+// programFile returns the path of one of this release's programs, which by default are next to the running executable.
+func (in *Installer) programFile(name string) string {
+	self, _ := os.Executable() // without it, the caller finds no such file
+	return filepath.Join(cmp.Or(in.Programs, filepath.Dir(self)), name)
+}
+
 // assembleImages builds the base, toolchain and server container images from this machine's installed
 // packages.
 func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error) {
@@ -60,8 +72,11 @@ func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error
 		return nil, err
 	}
 	makers = append(makers, carried.Busybox, carried.BuildKit(in.Out))
-	if !in.layout().HandedOver() { // only for a new mesh: an upgrade must not replace the foundation's images
-		makers = append(makers, carried.Postgres, carried.Registry(in.layout().ProgramFile("mesh-registry")))
+	if registry := in.programFile("mesh-registry"); fsutil.Exists(registry) {
+		makers = append(makers, carried.Registry(registry))
+	}
+	if !in.layout().HandedOver() { // only for a new mesh: another version may be unable to read the servers' data
+		makers = append(makers, carried.Postgres)
 		if in.Foundation == FoundationContainers {
 			makers = append(makers, carried.Broker)
 		}

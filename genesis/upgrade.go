@@ -5,18 +5,21 @@ import (
 	"context"
 	"fmt"
 	"go/version"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
+	"github.com/mesh-control/mesh/genesis/internal/rollout"
 )
 
 // Upgrade imports the images, Go modules and source code of a newer Mesh release into a running mesh. It
-// changes nothing on any node; the operator builds and pushes afterwards. It is safe to repeat.
+// changes nothing on any node; [Installer.ApplyUpgrade] also builds and pushes. It is safe to repeat.
 func (in *Installer) Upgrade(ctx context.Context) error {
 	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
@@ -26,6 +29,32 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 		journal.Phase{Name: "source", Run: in.fetchSource},
 		journal.Phase{Name: "go", Run: in.checkBuilderGoVersion},
 	)
+}
+
+// ApplyUpgrade imports a release like [Installer.Upgrade], builds it, and rolls out the control plane and then the
+// hosts. It stops at the first failure, and continues there when it is run again.
+//
+// It runs the program mesh from in.Programs, which reports the progress of builds and pushes.
+func (in *Installer) ApplyUpgrade(ctx context.Context) error {
+	cli := in.programFile("mesh")
+	if !fsutil.Exists(cli) {
+		return fmt.Errorf("%s is missing: install the package mesh of the same release, or run make build", cli)
+	}
+	if err := in.Upgrade(ctx); err != nil {
+		return err
+	}
+	_, goImage, err := in.builderGoVersion(ctx)
+	if err != nil {
+		return err
+	}
+	client := in.apiClient()
+	defer client.Close()
+	run := func(ctx context.Context, args ...string) error {
+		cmd := exec.CommandContext(ctx, cli, append(args, "--yes", "--context", in.layout().OperatorFile())...)
+		cmd.Stdout, cmd.Stderr = in.Out, in.Out
+		return cmd.Run()
+	}
+	return rollout.Upgrade{Controller: client, RunCLI: run, Node: in.Node, GoImage: goImage, Out: in.Out}.Run(ctx)
 }
 
 // ImportImages imports the images and Go modules shipped with the installer into a running mesh. Unlike
@@ -67,30 +96,35 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 // checkBuilderGoVersion returns a message that says whether the builders' Go toolchain is new enough for this Mesh
 // version and, if not, how to upgrade it.
 func (in *Installer) checkBuilderGoVersion(ctx context.Context) (string, error) {
-	_, client, err := in.activeRegistry(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer client.Close()
-	// The upgrade command that we suggest must name the toolchain image by digest. A tag would not work:
-	// builders cache what a tag resolves to, and would keep using the old image.
-	image := in.toolchains["go"]
-	if image == "" {
+	if in.toolchains["go"] == "" {
 		return "no Go toolchain was carried; builders need " + runtime.Version(), nil
 	}
-	digest, err := client.ResolveUpstream(ctx, image)
+	current, replacement, err := in.builderGoVersion(ctx)
+	return goUpgradeAdvice(current, runtime.Version(), in.Node, replacement), err
+}
+
+// builderGoVersion returns the Go version that the mesh compiles with. If that is older than this release's, it also
+// returns the imported toolchain image by digest. A tag would not work: builders cache what a tag resolves to.
+func (in *Installer) builderGoVersion(ctx context.Context) (current, replacement string, err error) {
+	_, client, err := in.activeRegistry(ctx)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
-	built, _ := client.Newest(ctx, controlplane.BuilderModule) // on error, the builder's Go version is left empty and treated as outdated
-	return goUpgradeAdvice(built.Artifacts["program"].Toolchain, runtime.Version(), in.Node, image+"@"+digest), nil
+	defer client.Close()
+	built, _ := client.Newest(ctx, controlplane.BuilderModule) // on error, the version is left empty and treated as outdated
+	current, image := built.Artifacts["program"].Toolchain, in.toolchains["go"]
+	if image == "" || version.Compare(current, runtime.Version()) >= 0 {
+		return current, "", nil
+	}
+	digest, err := client.ResolveUpstream(ctx, image)
+	return current, image + "@" + digest, err
 }
 
 func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string {
 	if version.Compare(currentVersion, requiredVersion) >= 0 {
 		return "the mesh compiles with " + currentVersion
 	}
-	return fmt.Sprintf("this release uses %s, and the mesh was built with %s. Before you build, run this for each builder:\n"+
+	return fmt.Sprintf("this release uses %s, and the mesh was built with %s. Unless you use --apply, run this for each builder:\n"+
 		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image)
 }
 

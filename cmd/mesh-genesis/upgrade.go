@@ -11,11 +11,17 @@ import (
 
 func upgradeCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
+	var apply bool
 	cmd := &cobra.Command{
-		Use:     "upgrade --dir DIR",
-		Short:   "Import a new Mesh release's images and source into a running mesh; finish the upgrade with 'mesh build' and 'mesh push'",
-		Example: "  mesh-genesis upgrade --dir /srv/mesh",
+		Use:   "upgrade --dir DIR [--apply]",
+		Short: "Upgrade a running mesh to this release of Mesh",
+		Long: "Import this release's images and source into a running mesh. With --apply, also build it, and roll out the\n" +
+			"control plane one node at a time and then the hosts. Without --apply, no node changes until you build and push.",
+		Example: "  mesh-genesis upgrade --dir /srv/mesh --apply",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if apply {
+				return in.ApplyUpgrade(cmd.Context())
+			}
 			if err := in.Upgrade(cmd.Context()); err != nil {
 				return err
 			}
@@ -25,6 +31,7 @@ func upgradeCommand() *cobra.Command {
 	}
 	addDirFlag(cmd, &in.Dir)
 	addReleaseFlags(cmd, in)
+	cmd.Flags().BoolVar(&apply, "apply", false, "after the import, build the release and roll it out")
 	return cmd
 }
 

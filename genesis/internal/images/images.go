@@ -27,9 +27,10 @@ type Importer struct {
 //
 // In an offline mesh, each image also gets its public name, such as busybox:1.35, as an alias. Import never
 // overwrites an alias, because that could replace the base, PostgreSQL or broker image of a running mesh.
-func (im Importer) Import(ctx context.Context, client *registry.Client, images []carried.Image, fromBundle bool) error {
+// airGapped makes a new mesh offline, and has no effect on a running one.
+func (im Importer) Import(ctx context.Context, client *registry.Client, images []carried.Image, airGapped bool) error {
 	running := im.Layout.HandedOver()
-	record, err := im.updateImageRecord(images, im.Offline || fromBundle && !running)
+	record, err := im.updateImageRecord(images, im.Offline || airGapped && !running)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -49,6 +50,9 @@ func Import(ctx context.Context, l layout.Layout, location string, excludedModul
 // Assemble, and is copied.
 func importLocalSource(ctx context.Context, l layout.Layout, location string, excludedModules []string) (commit string, err error) {
 	if fsutil.Exists(filepath.Join(location, "go.mod")) {
+		if _, err := exec.LookPath("go"); err != nil {
+			return "", errors.New("importing a checkout of Mesh requires Go: install it, or omit --source to use the source in the package")
+		}
 		return Assemble(ctx, location, l.SourceDir(), excludedModules...)
 	}
 	bare, err := git.Directory(location)

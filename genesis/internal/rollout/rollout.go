@@ -1,0 +1,160 @@
+// Package rollout builds an imported release of Mesh and pushes it to the nodes. It reads the mesh's state through the
+// API, and makes each change with a mesh command that it prints first, so that an operator can repeat any step by hand.
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// Mesh's own modules that an upgrade replaces. The others, such as postgres and ingress, serve applications.
+const (
+	controller = "controller"
+	catalogue  = "catalogue"
+	builder    = "builder"
+	registry   = "registry"
+	host       = "host"
+)
+
+var (
+	controlPlane = []string{controller, catalogue, builder, registry}
+	upgraded     = append(slices.Clone(controlPlane), host)
+)
+
+// longTimeout allows for builds with an empty cache, and for pushes to a large fleet.
+const longTimeout = "--timeout=2h"
+
+// Upgrade rolls out the release that is in the mesh's source repository.
+type Upgrade struct {
+	Controller api.Caller
+	RunCLI     func(ctx context.Context, args ...string) error
+	Node       string // the installation's node, whose host no package upgrades
+	GoImage    string // toolchain image to give the builders first; "" keeps theirs
+	Out        io.Writer
+}
+
+// step is a titled list of mesh commands.
+type step struct {
+	title    string
+	commands [][]string
+}
+
+func (s *step) add(args ...string) { s.commands = append(s.commands, args) }
+
+// Run checks that the upgrade would push nothing else, and runs its steps until one fails.
+func (u Upgrade) Run(ctx context.Context) error {
+	state, err := readMeshState(ctx, u.Controller, u.Node)
+	if err != nil {
+		return err
+	}
+	if err := state.checkReady(ctx, u.Controller); err != nil {
+		return fmt.Errorf("the release was imported, but not rolled out: %w", err)
+	}
+	steps := u.steps(state)
+	for i, s := range steps {
+		fmt.Fprintf(u.Out, "\n%d/%d %s\n", i+1, len(steps), s.title)
+		for _, args := range s.commands {
+			command := "mesh " + strings.Join(args, " ")
+			fmt.Fprintln(u.Out, "$", command)
+			if err := u.RunCLI(ctx, args...); err != nil {
+				return fmt.Errorf("the upgrade stopped at %q: %w; fix the cause and run the upgrade again", command, err)
+			}
+		}
+	}
+	return u.printSummary(ctx, state)
+}
+
+// steps builds everything before it replaces anything, so a release that does not compile changes no node. Hosts come
+// last: a new controller supports old hosts, and must be running to notice a host that fails.
+func (u Upgrade) steps(state meshState) []step {
+	toolchain := step{title: "replace the builders' Go toolchain"}
+	if u.GoImage != "" {
+		for _, node := range state.nodesOf(builder) {
+			toolchain.add("assign", builder, "--node", node, "--set", "toolchain-go="+u.GoImage)
+			toolchain.add("push", node)
+		}
+	}
+
+	build := step{title: "build the release"}
+	build.add("repo", "refresh", state.modules[controller].Repository)
+	build.add(slices.Concat([]string{"build"}, upgraded, []string{longTimeout})...)
+
+	control := step{title: "upgrade the control plane, one node at a time"}
+	for _, node := range state.nodesOf(controlPlane...) {
+		control.add("push", node)
+	}
+
+	// The registry's program is in an imported image. If its module.json is unchanged, only --no-cache reads that again,
+	// and the previous release's controller lacks that option.
+	store := step{title: "upgrade the registry"}
+	if nodes := state.nodesOf(registry); len(nodes) > 0 {
+		store.add("build", registry, "--no-cache")
+		for _, node := range nodes {
+			store.add("push", node)
+		}
+	}
+
+	hosts := step{title: "upgrade the hosts"}
+	if slices.Contains(state.hosts, u.Node) {
+		if !slices.Contains(state.nodesOf(host), u.Node) {
+			hosts.add("assign", host, "--node", u.Node)
+		}
+		hosts.add("push", u.Node)
+	}
+	if others := slices.DeleteFunc(slices.Clone(state.hosts), func(node string) bool { return node == u.Node }); len(others) > 0 {
+		hosts.add(slices.Concat([]string{"push", "--wave=10%", longTimeout}, others)...)
+	}
+	return slices.DeleteFunc([]step{toolchain, build, control, store, hosts}, func(s step) bool { return len(s.commands) == 0 })
+}
+
+// printSummary lists the nodes and the modules of Mesh that the upgrade left to the operator.
+func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
+	now, err := readMeshState(ctx, u.Controller, u.Node)
+	if err != nil {
+		return fmt.Errorf("the release was rolled out, but its result is unknown: %w", err)
+	}
+	var skipped, unmanaged, behind []string
+	for name := range now.nodes {
+		switch {
+		case slices.Contains(before.hosts, name):
+		case slices.Contains(now.nodesOf(host), name):
+			skipped = append(skipped, name)
+		default:
+			unmanaged = append(unmanaged, name)
+		}
+	}
+	for name, module := range now.modules {
+		if module.Repository == now.modules[controller].Repository && module.State == "behind" && len(module.Nodes) > 0 {
+			behind = append(behind, name)
+		}
+	}
+	fmt.Fprintf(u.Out, "\nupgraded to commit %.12s of %s\n", now.modules[controller].Commit, now.modules[controller].Repository)
+	for _, rest := range []struct {
+		names  []string
+		format string
+	}{
+		{skipped, "nodes     %s: unreachable or suspended; later, run mesh push NODE\n"},
+		{unmanaged, "hosts     %s: upgrade the package mesh-host there, or run mesh assign host --node NODE and push\n"},
+		{behind, "modules   %s: not replaced, because applications use them; run mesh deploy MODULE\n"},
+	} {
+		if len(rest.names) > 0 {
+			fmt.Fprintf(u.Out, rest.format, abbreviate(rest.names))
+		}
+	}
+	return nil
+}
+
+// abbreviate sorts and joins names, and replaces all but the first ten with their number.
+func abbreviate(names []string) string {
+	const limit = 10
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if len(names) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
+	}
+	return strings.Join(names, ", ")
+}

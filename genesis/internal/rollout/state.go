@@ -1,0 +1,101 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// meshState holds the modules and nodes by name.
+type meshState struct {
+	modules map[string]api.ModuleStatus
+	nodes   map[string]api.Node
+	hosts   []string // the nodes whose host can be upgraded now
+}
+
+func readMeshState(ctx context.Context, caller api.Caller, installationNode string) (meshState, error) {
+	s := meshState{modules: map[string]api.ModuleStatus{}, nodes: map[string]api.Node{}}
+	modules, err := api.ModuleList.Do(ctx, caller, api.None{})
+	if err != nil {
+		return s, fmt.Errorf("list the modules: %w", err)
+	}
+	for _, module := range modules.Modules {
+		s.modules[module.Module] = module
+	}
+	nodes, err := api.NodeList.Do(ctx, caller, api.None{})
+	if err != nil {
+		return s, fmt.Errorf("list the nodes: %w", err)
+	}
+	for _, node := range nodes.Nodes {
+		s.nodes[node.Name] = node
+		if canPush(node) && (node.Name == installationNode || slices.Contains(s.modules[host].Nodes, node.Name)) {
+			s.hosts = append(s.hosts, node.Name)
+		}
+	}
+	return s, nil
+}
+
+func canPush(node api.Node) bool {
+	return node.Suspended == "" && node.State != api.NodeSilent && node.State != api.NodeNeverHeard
+}
+
+// nodesOf returns the nodes of the first module, then the further nodes of the second, and so on.
+func (s meshState) nodesOf(modules ...string) (nodes []string) {
+	for _, module := range modules {
+		for _, node := range s.modules[module].Nodes {
+			if !slices.Contains(nodes, node) {
+				nodes = append(nodes, node)
+			}
+		}
+	}
+	return nodes
+}
+
+// checkReady requires the whole control plane to be available, because the upgrade stops one of its nodes at a time.
+// It also refuses pending changes to other modules on the nodes to be pushed: a push applies all of a node's changes.
+func (s meshState) checkReady(ctx context.Context, caller api.Caller) error {
+	nodes := s.nodesOf(controlPlane...)
+	for _, name := range nodes {
+		if !canPush(s.nodes[name]) {
+			return fmt.Errorf("the control plane's node %s is unreachable or suspended; see mesh node show %[1]s", name)
+		}
+	}
+	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, s.hosts...))))
+	plan, err := api.DeliveryPlan.Do(ctx, caller, api.PlanIn{Nodes: nodes})
+	if err != nil {
+		return fmt.Errorf("plan the push: %w", err)
+	}
+	var pending []string
+	for _, node := range plan.Nodes {
+		for _, module := range upgraded {
+			if _, pinned := node.Pins[module]; pinned {
+				return fmt.Errorf("%s is pinned on %s; unpin it with mesh assign %[1]s --node %[2]s --latest", module, node.Node)
+			}
+		}
+		for _, module := range pendingModules(node) {
+			if !slices.Contains(upgraded, module) {
+				pending = append(pending, module+" on "+node.Node)
+			}
+		}
+	}
+	if len(pending) > 0 {
+		return fmt.Errorf("it would also push the pending changes to %s; review them with mesh plan, and push or undo them first", abbreviate(pending))
+	}
+	return nil
+}
+
+// pendingModules returns the modules that a push would change or hold back. A retry of a resource changes nothing.
+func pendingModules(plan api.NodePlan) (modules []string) {
+	for _, change := range plan.Changes {
+		if change.Type != "section" && change.Action != "retry" {
+			modules = append(modules, schema.ModuleOf(change.Resource))
+		}
+	}
+	for _, blocked := range plan.Blocked {
+		modules = append(modules, blocked.Module)
+	}
+	return modules
+}
