@@ -95,6 +95,33 @@ func (b Build) Run(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%d of %d modules built, the rest unchanged", built, total), nil
 }
 
+// Rebuild builds the named modules for a restored mesh and returns their results. It reports a module that fails and
+// continues, because the mesh's own builder can still build it.
+func (b Build) Rebuild(ctx context.Context, modules []string) ([]schema.Result, error) {
+	compiler, err := b.goToolchain(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var results []schema.Result
+	for _, module := range modules {
+		started := time.Now()
+		if _, err := b.buildModule(ctx, compiler, module); err != nil {
+			if ctx.Err() != nil {
+				return nil, ctx.Err()
+			}
+			fmt.Fprintf(b.Out, "      warning: %v\n", err)
+			continue
+		}
+		result, err := b.Layout.ReadResult(module) // possibly from an earlier, interrupted run
+		if err != nil {
+			return nil, err
+		}
+		fmt.Fprintf(b.Out, "      %-11s %7.1fs  %.19s\n", module, time.Since(started).Seconds(), result.Digest)
+		results = append(results, *result)
+	}
+	return results, nil
+}
+
 // buildModule builds a module, unless an earlier installer run already built the same source. Either way, it
 // records the module in the installation journal.
 func (b Build) buildModule(ctx context.Context, compiler toolchain.Toolchain, module string) (schema.Result, error) {
