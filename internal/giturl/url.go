@@ -80,8 +80,9 @@ func Parse(address string) (URL, error) {
 		return URL{Scheme: File, Path: path.Clean(u.Path)}, nil
 	case defaultPorts[u.Scheme] == "":
 		return refuse("unsupported URL scheme", syntaxRemedy)
-	case u.User != nil && u.Scheme != SSH:
-		return refuse("the address contains a user or token", credentialRemedy)
+	case u.User != nil && u.Scheme != SSH: // Azure DevOps and Bitbucket offer such addresses for cloning
+		x.User = ""
+		return refuse("the address contains a user or token", "use "+x.String()+", and "+credentialRemedy)
 	case u.Host == "" || strings.Trim(u.Path, "/") == "":
 		return refuse("an address needs a host and a path", syntaxRemedy)
 	case u.RawQuery != "" || u.Fragment != "":
