@@ -8,6 +8,7 @@
 //	                and X-Hub-Signature-256 with the same value
 //	GitLab          X-Gitlab-Event; X-Gitlab-Token: the secret itself; if a signing token is
 //	                set, webhook-id, webhook-timestamp, webhook-signature: v1,<base64>
+//	Bitbucket       X-Event-Key, X-Hub-Signature: sha256=<hex>
 //	others          X-Hub-Signature-256, or the three Standard Webhooks headers
 //
 // Every <hex> is the HMAC-SHA256 of the body, keyed with the secret. Gitea signs the JSON payload

@@ -19,6 +19,8 @@ const (
 	GitLab  = "gitlab"
 	Gitea   = "gitea" // also used for Forgejo
 	Generic = "generic"
+
+	Bitbucket = "bitbucket" // both Cloud and Data Center
 )
 
 // Notice is a parsed incoming webhook.
@@ -51,6 +53,8 @@ func ForgeOf(header http.Header) string {
 		return GitLab
 	case header.Get("X-GitHub-Event") != "":
 		return GitHub
+	case header.Get("X-Event-Key") != "":
+		return Bitbucket
 	}
 	return Generic
 }
@@ -103,6 +107,8 @@ func (p payload) isGitPushEvent(forge string, header http.Header) bool {
 		return pushes(header.Get("X-Gitea-Event"), header.Get("X-Forgejo-Event"))
 	case GitHub:
 		return pushes(header.Get("X-GitHub-Event"))
+	case Bitbucket: // Cloud and Data Center name the event differently
+		return slices.Contains([]string{"repo:push", "repo:refs_changed"}, header.Get("X-Event-Key"))
 	}
 	return true
 }
@@ -125,12 +131,33 @@ func (r *repository) UnmarshalJSON(data []byte) error {
 		GitSSHURL  string `json:"git_ssh_url"`
 		WebURL     string `json:"web_url"`
 		URL        string `json:"url"`
+
+		Links json.RawMessage `json:"links"` // sent by Bitbucket
 	}
 	if err := json.Unmarshal(data, &object); err != nil {
 		return err
 	}
 	r.addresses = []string{object.CloneURL, object.SSHURL, object.GitHTTPURL, object.GitSSHURL, object.HTMLURL, object.WebURL, object.URL}
+	r.addresses = append(r.addresses, bitbucketAddresses(object.Links)...)
 	return nil
+}
+
+// bitbucketAddresses returns the repository URLs in Bitbucket's "links". Cloud sends the web page, whose URL
+// can also be cloned. Data Center sends a list of clone URLs, which may include a user name.
+func bitbucketAddresses(data json.RawMessage) []string {
+	type link struct {
+		Href string `json:"href"`
+	}
+	var links struct {
+		HTML  link   `json:"html"`
+		Clone []link `json:"clone"`
+	}
+	_ = json.Unmarshal(data, &links) // another forge's "links" may have any shape
+	addresses := []string{links.HTML.Href}
+	for _, clone := range links.Clone {
+		addresses = append(addresses, giturl.Redact(clone.Href))
+	}
+	return addresses
 }
 
 // repositoryURLs returns the payload's valid repository URLs without duplicates.

@@ -27,6 +27,11 @@ func parseAuthHeaders(header http.Header, body, jsonPayload []byte) webhookAuth 
 			p.signatures = append(p.signatures, signature)
 		}
 	}
+	// Bitbucket signs with SHA-256 in the header in which GitHub and Gitea also send a SHA-1 signature.
+	if value, ok := strings.CutPrefix(header.Get("X-Hub-Signature"), "sha256="); ok {
+		signature, _ := hex.DecodeString(value)
+		p.signatures = append(p.signatures, signature)
+	}
 	if value := header.Get("X-Gitlab-Token"); value != "" {
 		p.token = &value
 	}
