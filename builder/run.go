@@ -113,6 +113,9 @@ func (r *buildRun) logf(artifact, format string, args ...any) {
 	r.log.writeLine(r.phase, artifact, line)
 }
 
+// Printf implements [clone.Logger].
+func (r *buildRun) Printf(format string, args ...any) { r.logf("", format, args...) }
+
 func (r *buildRun) createBuildDir() (string, error) {
 	if err := os.MkdirAll(r.builder.buildsDir(), 0o700); err != nil {
 		return "", err
@@ -135,7 +138,7 @@ func (r *buildRun) cloneRepository(ctx context.Context) error {
 	}
 	req := clone.Request{
 		Repository: r.job.Repository, From: r.builder.CloneFrom[r.job.Repository], Ref: r.job.Ref, Directory: r.dir,
-		AllowLocal: r.builder.AllowLocal, Limit: r.builder.MaxClone,
+		AllowLocal: r.builder.AllowLocal, Limit: r.builder.MaxClone, Log: r,
 	}
 	if err := r.unsealGitCredential(&req); err != nil {
 		return err

@@ -349,7 +349,7 @@ func TestBuildCannotSeeEarlierOutput(t *testing.T) {
 	}
 }
 
-func TestLFSPointersAndSubmodulesFail(t *testing.T) {
+func TestMissingLFSObjectsAndSubmodulesFail(t *testing.T) {
 	t.Parallel()
 	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -359,7 +359,7 @@ func TestLFSPointersAndSubmodulesFail(t *testing.T) {
 	head := repo.Commit("a pointer")
 	repo.Run("update-index", "--add", "--cacheinfo", "160000,"+head+",sub/site/module")
 	repo.Run("commit", "--quiet", "--message", "a submodule")
-	r.mustFail(schema.Job{Repository: repo.URL(), Path: "lfs"}, schema.OutcomeFailed, clone.ReasonLFS)
+	r.mustFail(schema.Job{Repository: repo.URL(), Path: "lfs"}, schema.OutcomeFailed, clone.ReasonLFSUnavailable)
 	r.mustFail(schema.Job{Repository: repo.URL(), Path: "sub"}, schema.OutcomeFailed, clone.ReasonSubmodule)
 }
 

@@ -254,7 +254,7 @@ func TestCloneIgnoresGitConfigAndAttributes(t *testing.T) {
 	}
 }
 
-func TestOnlyRealLFSPointersAreRefused(t *testing.T) {
+func TestOnlyRealLFSPointersAreResolved(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	pointer := "version https://git-lfs.github.com/spec/v1\noid sha256:" + strings.Repeat("0", 64) + "\nsize 1\n"
@@ -267,8 +267,8 @@ func TestOnlyRealLFSPointersAreRefused(t *testing.T) {
 	for transport, request := range requestsByTransport(repo) {
 		c := mustClone(t, request)
 		for _, dir := range []string{"pointer", "old"} {
-			if _, err := c.Entries(dir); reasonCode(err) != clone.ReasonLFS || !strings.Contains(err.Error(), dir+"/x") {
-				t.Errorf("%s, %s: error = %v, want LFSPointer with the file name", transport, dir, err)
+			if _, err := c.Entries(dir); reasonCode(err) != clone.ReasonLFSUnavailable || !strings.Contains(err.Error(), dir+"/x") {
+				t.Errorf("%s, %s: error = %v, want LFSUnavailable with the file name", transport, dir, err)
 			}
 		}
 		if got := unpack(t, mustPackDir(t, c, "text")); len(got) != 3 {

@@ -6,8 +6,10 @@
 //
 // A submodule is fetched at its recorded commit when a path in it is first accessed, and counts against the
 // same size limit. Its URL must use a supported scheme, and a remote repository may not refer to a local
-// path. The job's credential is sent only to the top-level repository's server. Git LFS pointers are always
-// rejected.
+// path. The job's credential is sent only to the top-level repository's server.
+//
+// A Git LFS pointer is replaced by its object, which is downloaded when the file or its directory is first
+// read, and also counts against the size limit.
 //
 // Local directories are allowed only for a builder run from the command line. Otherwise a job could read any
 // repository that the builder's process can access.

@@ -21,6 +21,7 @@ const (
 	ReasonPath           = "PathNotFound"
 	ReasonSubmodule      = "SubmoduleRefused"
 	ReasonLFS            = "LFSPointer"
+	ReasonLFSUnavailable = string(git.LFSUnavailable)
 	ReasonUnreadable     = "RepositoryUnreadable"
 )
 

@@ -2,7 +2,9 @@ package clone
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -20,7 +22,13 @@ type Request struct {
 	Directory  string
 	Credential *git.Credential // nil for anonymous access
 	AllowLocal bool
-	Limit      int64 // maximum bytes to fetch, including submodules; 0 means [DefaultLimit]
+	Limit      int64  // maximum bytes to fetch, including submodules and Git LFS objects; 0 means [DefaultLimit]
+	Log        Logger // receives the progress of Git LFS downloads; may be nil
+}
+
+// Logger receives lines for the build log.
+type Logger interface {
+	Printf(format string, args ...any)
 }
 
 // DefaultLimit is the default for [Request.Limit].
@@ -35,7 +43,7 @@ type Clone struct {
 
 	ctx        context.Context //nolint:containedctx // the build's context, for fetching submodules on demand
 	request    Request
-	fetched    int64 // total bytes, including submodules
+	fetched    int64 // total bytes, including submodules and Git LFS objects
 	top        *repository
 	submodules map[string]*repository // fetched submodules, by path
 }
@@ -94,7 +102,7 @@ func isLocalRepository(repository string) bool {
 
 // Close releases the fetched objects and removes their directories.
 func (c *Clone) Close() error {
-	err := c.top.commit.Close()
+	err := errors.Join(c.top.commit.Close(), os.RemoveAll(c.lfsDir()))
 	for _, submodule := range c.submodules {
 		if closeErr := submodule.commit.Close(); err == nil {
 			err = closeErr

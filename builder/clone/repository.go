@@ -86,13 +86,22 @@ func (r *repository) submoduleURL(dir string) (string, error) {
 	return address, nil
 }
 
+// readRootFile returns the content of a file in the repository's root, or nil if there is no such file.
+func (r *repository) readRootFile(name string) ([]byte, error) {
+	found, err := r.root.FindEntry(name)
+	if err != nil || !found.Mode.IsFile() || found.Mode == filemode.Symlink {
+		return nil, nil //nolint:nilerr // the file is optional
+	}
+	entry, err := treeNode{repository: r, hash: found.Hash}.archiveEntry(path.Join(r.dir, name))
+	if err != nil {
+		return nil, err
+	}
+	return readEntry(entry)
+}
+
 func (r *repository) loadGitmodules() error {
 	r.submodules = map[string]string{}
-	entry, err := r.root.FindEntry(modulesFile)
-	if err != nil || entry.Mode == filemode.Symlink || entry.Mode == filemode.Dir {
-		return nil //nolint:nilerr // without the file no submodule has an address
-	}
-	data, err := readGitBlob(r, entry.Hash, path.Join(r.dir, modulesFile))
+	data, err := r.readRootFile(modulesFile)
 	if err != nil {
 		return err
 	}
@@ -156,9 +165,13 @@ func (c *Clone) resolveSubmoduleURL(parent *repository, dir, rawURL string) (str
 		return "", nil, fault.Failed(ReasonSubmodule, "use a remote URL for the submodule",
 			"submodule %s is a path on the builder's machine, which a remote repository may not refer to", dir)
 	}
-	top, err := giturl.Parse(c.top.address)
-	if err != nil || !top.SameServer(address) {
-		return address.String(), nil, nil //nolint:nilerr // never send the credential to another server
+	return address.String(), c.credentialFor(address), nil
+}
+
+// credentialFor returns the job's credential if address is on the top-level repository's server, and otherwise nil.
+func (c *Clone) credentialFor(address giturl.URL) *git.Credential {
+	if top, err := giturl.Parse(c.top.address); err == nil && top.SameServer(address) {
+		return c.request.Credential
 	}
-	return address.String(), c.request.Credential, nil
+	return nil
 }

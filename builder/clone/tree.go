@@ -99,7 +99,12 @@ func (c *Clone) Entry(name string) (archive.Entry, error) {
 	if err != nil || found.mode == filemode.Dir {
 		return archive.Entry{Name: name, Kind: archive.Directory}, err
 	}
-	return found.archiveEntry(name)
+	files := c.newLFSFiles()
+	entry, err := files.archiveEntry(found, name)
+	if err != nil {
+		return entry, err
+	}
+	return entry, files.download()
 }
 
 // Exists reports whether a file or directory exists. It also returns true if the path's submodule cannot be
@@ -120,19 +125,23 @@ func (c *Clone) Read(name string) ([]byte, error) {
 	case found.mode == filemode.Dir:
 		return nil, fmt.Errorf("read %s: is a directory: %w", name, ErrNotFound)
 	}
-	return readGitBlob(found.repository, found.hash, name)
+	files := c.newLFSFiles()
+	entry, err := files.archiveEntry(found, name)
+	if err == nil && entry.Size <= maxRead {
+		err = files.download()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return readEntry(entry)
 }
 
-func readGitBlob(r *repository, hash plumbing.Hash, name string) ([]byte, error) {
-	file := treeNode{repository: r, hash: hash}
-	size, err := file.size()
-	if err != nil {
-		return nil, fmt.Errorf("read repository file %s: %w", name, err)
+func readEntry(file archive.Entry) ([]byte, error) {
+	name := file.Name
+	if file.Size > maxRead {
+		return nil, fault.Failed(ReasonTooLarge, "", "read %s: file has %d bytes; the limit is %d", name, file.Size, maxRead)
 	}
-	if size > maxRead {
-		return nil, fault.Failed(ReasonTooLarge, "", "read %s: file has %d bytes; the limit is %d", name, size, maxRead)
-	}
-	reader, err := file.open()
+	reader, err := file.Open()
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
@@ -145,15 +154,17 @@ func readGitBlob(r *repository, hash plumbing.Hash, name string) ([]byte, error)
 }
 
 // Entries recursively lists the files under dir, including those in submodules. Names are relative to dir.
-// Entries fails on a Git LFS pointer file, which would otherwise be deployed in place of the real content.
+// It downloads those that are stored in Git LFS.
 func (c *Clone) Entries(dir string) ([]archive.Entry, error) {
 	found, err := c.findDirectory(dir)
 	if err != nil {
 		return nil, err
 	}
-	l := &fileLister{clone: c, base: path.Clean(dir)}
-	err = l.addDirectory(found, "")
-	return l.entries, err
+	l := &fileLister{clone: c, base: path.Clean(dir), lfs: c.newLFSFiles()}
+	if err := l.addDirectory(found, ""); err != nil {
+		return nil, err
+	}
+	return l.entries, l.lfs.download()
 }
 
 // fileLister holds the state of one call to [Clone.Entries].
@@ -162,6 +173,7 @@ type fileLister struct {
 	base    string
 	budget  archive.Budget
 	entries []archive.Entry
+	lfs     *lfsFiles
 }
 
 func (l *fileLister) addDirectory(dir treeNode, name string) error {
@@ -197,7 +209,7 @@ func (l *fileLister) addEntry(r *repository, name string, entry object.TreeEntry
 	if found.mode == filemode.Dir {
 		return l.addDirectory(found, name)
 	}
-	e, err := found.archiveEntry(full)
+	e, err := l.lfs.archiveEntry(found, full)
 	e.Name = name
 	l.entries = append(l.entries, e)
 	return err
@@ -218,9 +230,8 @@ func (n treeNode) archiveEntry(name string) (archive.Entry, error) {
 		if e.Target, err = readLinkTarget(e); err != nil {
 			return e, fmt.Errorf("read the target of symbolic link %s: %w", name, err)
 		}
-		return e, nil
 	}
-	return e, rejectLFSPointer(name, e)
+	return e, nil
 }
 
 // size returns the file's size in bytes.

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -26,13 +25,12 @@ const maxRead = 16 << 20
 type directory struct {
 	root  string
 	names map[string]bool // every known path; the value is true for a file or symlink and false for a directory
-	lfs   map[string]bool // files tracked by Git LFS
 }
 
 // Directory returns the files under root that git would commit, omitting ignored files and empty directories.
 // If root is outside a repository or is itself ignored, it returns all files.
 func Directory(root string) (Files, error) {
-	d := &directory{root: root, names: map[string]bool{}, lfs: map[string]bool{}}
+	d := &directory{root: root, names: map[string]bool{}}
 	if info, err := os.Stat(root); err != nil {
 		return nil, err
 	} else if !info.IsDir() {
@@ -42,7 +40,7 @@ func Directory(root string) (Files, error) {
 }
 
 func (d *directory) addFilesRespectingGitignore(dir string) error {
-	names := d.gitListFiles(dir, ".")
+	names := d.gitListFiles(dir)
 	if len(names) == 0 {
 		return d.addAllFiles(dir)
 	}
@@ -51,18 +49,15 @@ func (d *directory) addFilesRespectingGitignore(dir string) error {
 			return err
 		}
 	}
-	for _, name := range d.gitListFiles(dir, ":(attr:filter=lfs)") {
-		d.lfs[name] = true
-	}
 	return nil
 }
 
-// gitListFiles lists the tracked and unignored files under dir that match pathspec. It returns nil if git
+// gitListFiles lists the tracked and unignored files under dir. It returns nil if git
 // fails.
-func (d *directory) gitListFiles(dir, pathspec string) []string {
+func (d *directory) gitListFiles(dir string) []string {
 	// The two -c options stop git from running programs named in an untrusted repository's configuration.
 	list := exec.Command("git", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit",
-		"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
+		"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", ".")
 	list.Dir = filepath.Join(d.root, dir)
 	out, err := list.Output()
 	if err != nil {
@@ -183,8 +178,5 @@ func (d *directory) Entry(name string) (archive.Entry, error) {
 }
 
 func (d *directory) archiveEntryForFile(name string) (archive.Entry, error) {
-	if d.lfs[name] {
-		return archive.Entry{}, fault.Failed(ReasonLFS, "commit the file without Git LFS", "%s is tracked by Git LFS, which builds do not support", name)
-	}
 	return archive.OnDisk(name, filepath.Join(d.root, name))
 }

@@ -29,7 +29,7 @@ func Local(dir string, module *schema.Module) (Module, error) {
 	if err != nil {
 		return Module{}, err
 	}
-	files := &directory{root: root, names: map[string]bool{}, lfs: map[string]bool{}}
+	files := &directory{root: root, names: map[string]bool{}}
 	m := Module{Module: module, Files: files, Path: joinRepoPath(filepath.ToSlash(relative))}
 	for _, name := range m.sourceRoots() {
 		if err := files.addPath(name); err != nil {

@@ -11,11 +11,17 @@ import (
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
 	"github.com/go-git/go-git/v5/plumbing/transport"
 	githttp "github.com/go-git/go-git/v5/plumbing/transport/http"
 
 	"github.com/mesh-control/mesh/internal/giturl"
 )
+
+// Azure DevOps refuses a client that does not request multi_ack. By default go-git hides that capability, because it
+// cannot negotiate common commits with it. This client sends no "have" lines, so it never negotiates. go-git has no
+// setting for this but the package variable.
+func init() { transport.UnsupportedCapabilities = []capability.Capability{capability.ThinPack} }
 
 // Config configures a [Client]. Zero fields use their defaults.
 type Config struct {
@@ -155,7 +161,7 @@ type session interface {
 
 func (c *Client) openSession(ctx context.Context, u giturl.URL, credential *Credential) (session, error) {
 	if u.Scheme == giturl.SSH {
-		return dialSSH(ctx, u, credential)
+		return dialSSH(ctx, u, credential, "git-upload-pack "+shellQuote(u.Path))
 	}
 	endpoint, err := transport.NewEndpoint(u.String())
 	if err != nil {

@@ -15,6 +15,8 @@
 // points to has no name to record, and not every server allows fetching it directly. In that case
 // all branches and tags are fetched in full, and the first that contains the commit names it.
 //
+// [Client.DownloadLFS] fetches the files that Git LFS pointers stand for.
+//
 // Every failure is an [*Error] classified by a [Reason]. Messages may quote the remote, so they are
 // truncated and stripped of unprintable characters and credentials.
 package git

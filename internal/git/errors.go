@@ -34,6 +34,7 @@ const (
 	Unreadable           Reason = "Unreadable"           // objects missing or damaged
 	DiskShort            Reason = "DiskShort"            // the local disk is full
 	WorkingDirectory     Reason = "WorkingDirectory"     // the local fetch directory is not writable
+	LFSUnavailable       Reason = "LFSUnavailable"       // a Git LFS object cannot be downloaded, or is damaged
 )
 
 // remedies holds the default advice for each reason.
@@ -48,6 +49,7 @@ var remedies = map[Reason]string{
 	Unreadable:           "run git fsck on the server",
 	DiskShort:            "free some disk space",
 	WorkingDirectory:     "check that the directory is writable",
+	LFSUnavailable:       "upload the objects with git lfs push --all; if they are on another server, set lfs.url in .lfsconfig",
 }
 
 // Error is a failed git operation, with a Reason code that identifies the cause. Message never contains

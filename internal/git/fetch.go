@@ -80,13 +80,11 @@ func (c *Client) fetchOneCommit(ctx context.Context, address, ref string, creden
 	if dir, ok := u.Local(); ok {
 		return openLocalCommit(dir, address, ref)
 	}
-	fetchCtx, timer := c.startIdleTimer(ctx, address)
-	defer timer.stop()
-	got, err := c.fetchRemote(fetchCtx, timer, fetchRequest{u, ref, credential, byHash})
-	var timeout *Error
-	if err != nil && errors.As(context.Cause(fetchCtx), &timeout) {
-		err = timeout
-	}
+	var got *Commit
+	err = c.withIdleTimer(ctx, address, func(ctx context.Context, timer *idleTimer) (err error) {
+		got, err = c.fetchRemote(ctx, timer, fetchRequest{u, ref, credential, byHash})
+		return err
+	})
 	return got, err
 }
 

@@ -2,6 +2,7 @@ package git
 
 import (
 	"context"
+	"errors"
 	"io"
 	"time"
 )
@@ -14,26 +15,26 @@ const defaultIdle = 2 * time.Minute
 type idleTimer struct {
 	timeout time.Duration
 	timer   *time.Timer
-	cancel  context.CancelCauseFunc
 }
 
-// startIdleTimer returns a context that is cancelled if no data arrives within the idle timeout. The
-// context's cause is then a timeout error that names address.
-func (c *Client) startIdleTimer(ctx context.Context, address string) (context.Context, *idleTimer) {
+// withIdleTimer calls transfer with a context that is cancelled if no data arrives within the idle timeout. It
+// then returns a timeout error that names address.
+func (c *Client) withIdleTimer(ctx context.Context, address string, transfer func(context.Context, *idleTimer) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	t := &idleTimer{timeout: c.config.IdleTimeout, cancel: cancel}
+	defer cancel(nil)
+	t := &idleTimer{timeout: c.config.IdleTimeout}
 	t.timer = time.AfterFunc(t.timeout, func() { cancel(Errorf(Unreachable, "%s: timed out: no data received for %s", address, t.timeout)) })
-	return ctx, t
+	defer t.timer.Stop()
+	err := transfer(ctx, t)
+	var timeout *Error
+	if err != nil && errors.As(context.Cause(ctx), &timeout) {
+		return timeout
+	}
+	return err
 }
 
 // reset restarts the timeout.
 func (t *idleTimer) reset() { t.timer.Reset(t.timeout) }
-
-// stop stops the timer and cancels its context.
-func (t *idleTimer) stop() {
-	t.timer.Stop()
-	t.cancel(nil)
-}
 
 // withIdleTimeout applies the idle timeout to each Read of r. Time between reads does not count.
 func (t *idleTimer) withIdleTimeout(r io.Reader) io.Reader { return idleReader{t, r} }

@@ -22,7 +22,7 @@ import (
 
 var errRepositoryNotFound = errors.New("repository not found on the server")
 
-// sshSession runs git-upload-pack over SSH. Cancelling the dial context closes the connection and interrupts
+// sshSession runs a git command over SSH. Cancelling the dial context closes the connection and interrupts
 // any blocked call.
 type sshSession struct {
 	conn    *ssh.Client
@@ -33,7 +33,7 @@ type sshSession struct {
 	stop    func() bool
 }
 
-func dialSSH(ctx context.Context, u giturl.URL, credential *Credential) (*sshSession, error) {
+func dialSSH(ctx context.Context, u giturl.URL, credential *Credential, commandLine string) (*sshSession, error) {
 	config, err := sshConfig(u.User, credential)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func dialSSH(ctx context.Context, u giturl.URL, credential *Credential) (*sshSes
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	s, err := startUploadPackOverSSH(raw, address, config, u.Path)
+	s, err := startSSHCommand(raw, address, config, commandLine)
 	if err != nil {
 		stop()
 		return nil, errors.Join(ctx.Err(), err, raw.Close())
@@ -53,7 +53,7 @@ func dialSSH(ctx context.Context, u giturl.URL, credential *Credential) (*sshSes
 	return s, nil
 }
 
-func startUploadPackOverSSH(raw net.Conn, address string, config *ssh.ClientConfig, path string) (*sshSession, error) {
+func startSSHCommand(raw net.Conn, address string, config *ssh.ClientConfig, commandLine string) (*sshSession, error) {
 	if err := raw.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func startUploadPackOverSSH(raw net.Conn, address string, config *ssh.ClientConf
 		return nil, err
 	}
 	s.stdout = bufio.NewReaderSize(stdout, 64<<10)
-	if err := command.Start("git-upload-pack " + shellQuote(path)); err != nil {
+	if err := command.Start(commandLine); err != nil {
 		return nil, err
 	}
 	return s, raw.SetDeadline(time.Time{})

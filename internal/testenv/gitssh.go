@@ -26,6 +26,9 @@ type SSH struct {
 	Root     string // directory of the repositories
 	Address  string // host:port
 	HostKeys []string
+	// Responses holds the output of commands other than git-upload-pack, by command line.
+	Responses sync.Map
+
 	key      string // the client's private key, as PEM
 	listener net.Listener
 	config   *ssh.ServerConfig
@@ -125,14 +128,19 @@ func (s *SSH) serveSession(channel ssh.Channel, requests <-chan *ssh.Request) {
 			continue
 		}
 		_ = request.Reply(true, nil)
-		status := struct{ Code uint32 }{s.runUploadPack(channel, line.Command)}
+		status := struct{ Code uint32 }{s.runCommand(channel, line.Command)}
 		_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(status))
 		return
 	}
 }
 
-// runUploadPack runs the client's command and returns its exit status. Only git-upload-pack is allowed.
-func (s *SSH) runUploadPack(channel ssh.Channel, command string) uint32 {
+// runUploadPack runs the client's command and returns its exit status. Only git-upload-pack and the
+// commands in [SSH.Responses] are allowed.
+func (s *SSH) runCommand(channel ssh.Channel, command string) uint32 {
+	if response, ok := s.Responses.Load(command); ok {
+		fmt.Fprint(channel, response)
+		return 0
+	}
 	path, ok := strings.CutPrefix(command, "git-upload-pack '")
 	if !ok || !strings.HasSuffix(path, "'") {
 		fmt.Fprintln(channel.Stderr(), "only git-upload-pack is served")
