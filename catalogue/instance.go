@@ -34,6 +34,9 @@ func (s *Service) acquireLeadership(ctx context.Context, conn *pgx.Conn, interva
 	if _, err := conn.Exec(ctx, `SELECT set_config('lock_timeout', $1, false)`, strconv.FormatInt(interval.Milliseconds(), 10)); err != nil {
 		return fmt.Errorf("set timeout for acquiring the catalogue leader lock: %w", err)
 	}
+	if err := s.registerGitServer(ctx); err != nil {
+		return err
+	}
 	for {
 		if err := s.registerInstance(ctx); err != nil {
 			return err

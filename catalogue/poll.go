@@ -70,7 +70,7 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 		return err
 	}
 	limits := s.gitLimitsFor(repo)
-	auth, err := s.loadCredential(ctx, repo)
+	auth, err := s.credentialFor(ctx, repo)
 	if err != nil {
 		return s.recordPollFailure(ctx, repo, err)
 	}

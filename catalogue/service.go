@@ -36,8 +36,10 @@ type Config struct {
 	// hostname is unknown, HooksURL is just [HooksPath]. Empty means that this instance does not serve
 	// webhooks.
 	HooksURL string
-	Registry prometheus.Registerer
-	Log      *slog.Logger
+	// GitServer describes the git server that runs beside this instance, if any.
+	GitServer GitServer
+	Registry  prometheus.Registerer
+	Log       *slog.Logger
 }
 
 func (c Config) withDefaults() Config {

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/internal/listen"
 )
 
@@ -34,10 +33,6 @@ func (h *health) readinessStatusText() (string, error) {
 	default:
 		return "waiting to lead", nil
 	}
-}
-
-func newGitHandler(root string, log *slog.Logger) http.Handler {
-	return &gitserve.Handler{Root: root, Log: log}
 }
 
 // maxWebhookConnections limits concurrent connections to the webhook listener, which untrusted clients can

@@ -36,6 +36,9 @@ func main() {
 type options struct {
 	credential, directory, metrics, serveRoot string
 	hooks, hooksURL                           string
+	serveSecret                               string
+	serveAuth                                 bool
+	metricsAuth                               listen.MetricsAuth
 	serve                                     []string
 	poll                                      time.Duration
 	memory                                    int64
@@ -61,8 +64,11 @@ func rootCommand() *cobra.Command {
 		"directory for the catalogue's private key and for git fetches larger than --memory-bytes")
 	flags.Int64Var(&o.memory, "memory-bytes", 32<<20, "memory limit in bytes for one git fetch; larger fetches are stored in --dir")
 	flags.Int64Var(&o.maximum, "max-bytes", 4<<30, "size in bytes of the largest git fetch to accept")
-	flags.StringArrayVar(&o.serve, "serve", nil, "host:port where builders can clone the --serve-root repositories over HTTP; may be repeated")
+	flags.StringArrayVar(&o.serve, "serve", nil, "host:port where builders can clone the --serve-root repositories; may be repeated")
 	flags.StringVar(&o.serveRoot, "serve-root", "", "directory of git repositories to serve on the --serve addresses")
+	flags.StringVar(&o.serveSecret, "serve-secret", "", "file from the controller with which the --serve addresses also accept TLS")
+	flags.BoolVar(&o.serveAuth, "serve-auth", false, "serve repositories only over TLS, to clients with a token")
+	o.metricsAuth.AddFlags(flags)
 	flags.StringVar(&o.hooks, "listen-hooks", "", "host:port on which to receive webhooks from git servers")
 	flags.StringVar(&o.hooksURL, "hooks-url", "",
 		"public URL that git servers should send webhooks to, as printed by 'mesh repo hook'; its path defaults to "+catalogue.HooksPath)
@@ -86,18 +92,22 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
+	metricsToken, err := o.metricsAuth.Token()
+	if err != nil {
+		return err
+	}
 	metrics, health := listen.NewMetrics(), &health{}
 	signalled := ctx
 	group, ctx := errgroup.WithContext(ctx)
 	if o.metrics != "" {
-		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, listen.Health(metrics, health.readinessStatusText)); err != nil {
+		handler := listen.ProtectMetrics(metricsToken, listen.Health(metrics, health.readinessStatusText))
+		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, handler); err != nil {
 			return err
 		}
 	}
-	for _, address := range o.serve {
-		if err := listen.Listen(ctx, group, log, "repositories", address, newGitHandler(o.serveRoot, log)); err != nil {
-			return err
-		}
+	gitServer, err := serveRepositories(ctx, group, log, o)
+	if err != nil {
+		return err
 	}
 	if o.hooks != "" {
 		if err := listenForWebhooks(ctx, group, log, o.hooks, health); err != nil {
@@ -115,7 +125,7 @@ func run(ctx context.Context, o options) error {
 		}
 		defer pool.Close()
 		service, err := catalogue.New(pool, catalogue.Config{
-			Poll: o.poll, Key: key, HooksURL: hooksURL, Registry: metrics, Log: log,
+			Poll: o.poll, Key: key, HooksURL: hooksURL, GitServer: gitServer, Registry: metrics, Log: log,
 			Source: source.Config{Dir: o.directory, MemoryBytes: o.memory, MaxBytes: o.maximum},
 		})
 		if err != nil {

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/catalogue/source/gitserve"
+	"github.com/mesh-control/mesh/internal/issuer"
+	"github.com/mesh-control/mesh/internal/listen"
+)
+
+// serveRepositories starts the built-in git server on the --serve addresses.
+func serveRepositories(ctx context.Context, group *errgroup.Group, log *slog.Logger, o options) (catalogue.GitServer, error) {
+	started := catalogue.GitServer{Anonymous: !o.serveAuth}
+	var handler http.Handler = &gitserve.Handler{Root: o.serveRoot, Log: log}
+	// During an upgrade the secret can come from an older controller, which issues no certificate.
+	secret, err := readGitServerSecret(o.serveSecret)
+	if err == nil {
+		started.Access = &secret.GitAccess
+	}
+	if o.serveAuth {
+		if err != nil {
+			return started, fmt.Errorf("--serve-auth: %w", err)
+		}
+		handler = gitserve.RequirePassword(func(password string) bool { return secret.Accepts(password, time.Now()) }, handler)
+	}
+	for _, address := range o.serve {
+		listener, err := net.Listen("tcp", address)
+		if err != nil {
+			return started, fmt.Errorf("start repositories listener: %w", err)
+		}
+		server := listen.NewServer(log, handler)
+		if secret != nil {
+			listener = gitserve.AcceptTLS(server, listener, secret.Certificate)
+		}
+		listen.Serve(ctx, group, log, "repositories", listener, server)
+		started.Addresses = append(started.Addresses, listener.Addr().String())
+	}
+	return started, nil
+}
+
+func readGitServerSecret(path string) (*issuer.GitServer, error) {
+	if path == "" {
+		return nil, errors.New("--serve-secret is required")
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	secret, err := issuer.ParseGitServer(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w; upgrade the controller, which issues this file, and push again", path, err)
+	}
+	return secret, nil
+}
