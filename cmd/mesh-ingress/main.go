@@ -18,6 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/ingress"
 	"github.com/mesh-control/mesh/internal/ingress/control"
+	"github.com/mesh-control/mesh/internal/listen"
 )
 
 func main() {
@@ -32,6 +33,7 @@ func main() {
 type options struct {
 	ingress.Config
 	trustedProxies     string
+	metricsAuth        listen.MetricsAuth
 	accessLog, verbose bool
 }
 
@@ -53,7 +55,8 @@ func rootCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&o.HTTP, "http", ":80", "host:port for HTTP")
 	flags.StringVar(&o.HTTPS, "https", ":443", "host:port for HTTPS and for other nodes")
-	flags.StringVar(&o.Metrics, "metrics", "", "host:port for /metrics, /healthz and /readyz, without authentication")
+	flags.StringVar(&o.Metrics, "metrics", "", "host:port for /metrics, /healthz and /readyz")
+	o.metricsAuth.AddFlags(flags)
 	flags.StringVar(&o.trustedProxies, "trusted-proxies", "", "comma-separated addresses or networks whose X-Forwarded headers are kept")
 	flags.BoolVar(&o.AllowHTTP, "allow-http", false, "serve routes over HTTP instead of redirecting to HTTPS")
 	flags.BoolVar(&o.accessLog, "access-log", true, "print a JSON line for each request")
@@ -74,6 +77,9 @@ func rootCommand() *cobra.Command {
 func run(ctx context.Context, o options) (err error) {
 	if o.TrustedProxies, err = parseNetworks(o.trustedProxies); err != nil {
 		return fmt.Errorf("--trusted-proxies: %w", err)
+	}
+	if o.MetricsToken, err = o.metricsAuth.Token(); err != nil {
+		return err
 	}
 	level := slog.LevelInfo
 	if o.verbose {

@@ -29,6 +29,8 @@ type Config struct {
 	Dir string
 	// HTTP, HTTPS and Metrics are addresses to listen on. Metrics is optional.
 	HTTP, HTTPS, Metrics string
+	// MetricsToken, if not empty, is required for /metrics.
+	MetricsToken string
 	// TrustedProxies lists the clients whose forwarded headers are kept.
 	TrustedProxies []netip.Prefix
 	// AllowHTTP serves routes over plain HTTP instead of redirecting to HTTPS.
@@ -109,7 +111,7 @@ func (s *Server) serve(l net.Listener) {
 		server.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){"h2": s.serveHTTP2}
 		l = tls.NewListener(l, s.tlsConfig())
 	default:
-		server.Handler = listen.Health(s.metrics.registry, func() (string, error) { return "ready", nil })
+		server.Handler = listen.ProtectMetrics(s.config.MetricsToken, listen.Health(s.metrics.registry, func() (string, error) { return "ready", nil }))
 	}
 	s.servers = append(s.servers, server)
 	s.accepting.Go(func() { s.config.Log.Debug("stopped accepting connections", "error", server.Serve(l)) })

@@ -18,12 +18,16 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// Config supplies the certificates of the control plane.
+// Config supplies the certificates and tokens of the control plane.
 type Config struct {
 	// Chain returns the controller's certificate chain, which ends with the CA's.
 	Chain func() ([]*x509.Certificate, error)
 	// ServerExpiries returns, by name, when the certificate of each reachable server expires.
 	ServerExpiries func(context.Context) (map[string]time.Time, error)
+	// MetricsAuth makes the controller's own /metrics require a token too.
+	MetricsAuth bool
+	// IngressToken returns the token for the metrics of a node's ingress.
+	IngressToken func(node string) string
 }
 
 // Monitoring is the extension's state in one controller.

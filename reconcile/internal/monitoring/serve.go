@@ -14,9 +14,13 @@ import (
 )
 
 // Handler serves [api.FleetMetricsPath] and [api.MetricsTargetsPath], and passes other requests to next. The two name
-// every module and node, so unlike /metrics they require a token, and the permission for the whole mesh.
+// every module and node, so they require a token, and the permission for the whole mesh. With
+// [Config.MetricsAuth], so does /metrics.
 func (m *Monitoring) Handler(host *extension.Host, auth extension.Authenticator, next http.Handler) http.Handler {
 	endpoints := map[string]http.HandlerFunc{api.FleetMetricsPath: m.serveMetrics, api.MetricsTargetsPath: m.serveTargets}
+	if m.config.MetricsAuth {
+		endpoints["/metrics"] = next.ServeHTTP
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		serve := endpoints[r.URL.Path]
 		if serve == nil {
@@ -48,7 +52,7 @@ func (m *Monitoring) serveMetrics(w http.ResponseWriter, r *http.Request) {
 }
 
 func (m *Monitoring) serveTargets(w http.ResponseWriter, r *http.Request) {
-	targets, err := readTargets(r.Context(), m.ext.Store)
+	targets, err := m.readTargets(r.Context(), m.ext.Store)
 	if err != nil {
 		m.writeError(w, r, err) // Prometheus keeps its last list
 		return
