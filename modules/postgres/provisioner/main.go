@@ -10,6 +10,8 @@
 //   - When a grant disappears, its role loses LOGIN. The role and database are kept, because the grant
 //     may have been revoked by mistake. Only a drop request deletes them.
 //
+// Before it applies the grants, it installs the server's TLS certificate, if --tls asks for that.
+//
 // The provisioner recognises its roles by their comment and never modifies others: a grant for such
 // a role is rejected and logged. It retries while the server is unreachable. If the directory does
 // not change, it checks the server every 30 intervals to repair external changes.
@@ -33,6 +35,7 @@ import (
 
 type options struct {
 	host, user, passwordFile, socket, grants string
+	tls, tlsFile, data                       string
 	port                                     int
 	interval                                 time.Duration
 }
@@ -47,10 +50,17 @@ func main() {
 	flag.StringVar(&o.passwordFile, "password-file", "", "file with the superuser's password")
 	flag.StringVar(&o.socket, "socket", "", "path of the server's Unix socket, used to reset the superuser's password to match --password-file")
 	flag.StringVar(&o.grants, "grants", "", "directory in which Mesh writes a grant file (role, password and database) for each consuming module")
+	flag.StringVar(&o.tls, "tls", tlsOff, "TLS on the server: off, on or required")
+	flag.StringVar(&o.tlsFile, "tls-file", "", "PEM file with the server's certificate chain and key")
+	flag.StringVar(&o.data, "data", "", "the server's data directory, in which --tls is applied")
 	flag.DurationVar(&o.interval, "interval", 2*time.Second, "how often to reconcile PostgreSQL's roles and databases with the grant files")
 	flag.Parse()
 	if o.passwordFile == "" || o.grants == "" || flag.NArg() > 0 {
 		fmt.Fprintln(os.Stderr, "provisioner: --password-file and --grants are required, and positional arguments are not allowed")
+		os.Exit(2)
+	}
+	if o.tls != tlsOff && (o.tls != tlsOn && o.tls != tlsRequired || o.tlsFile == "" || o.data == "") {
+		fmt.Fprintln(os.Stderr, "provisioner: --tls must be off, on or required, and the last two need --tls-file and --data")
 		os.Exit(2)
 	}
 	reconcileLoop(ctx, o, slog.New(slog.NewJSONHandler(os.Stderr, nil)))

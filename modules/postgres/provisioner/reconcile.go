@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 // appliedState holds the inputs and time of the last fully successful reconciliation.
 type appliedState struct {
 	password string // the PostgreSQL superuser's password
+	keyPair  string
 	grants   []grant
 	at       time.Time
 }
@@ -34,7 +36,8 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 		return errors.Join(readErr, err)
 	}
 	drops := readDropRequests(o.grants)
-	unchanged := readErr == nil && len(drops) == 0 && password == last.password && reflect.DeepEqual(grants, last.grants)
+	keyPair, _ := os.ReadFile(o.tlsFile) // configureTLS reports an error if it needs the file
+	unchanged := readErr == nil && len(drops) == 0 && password == last.password && string(keyPair) == last.keyPair && reflect.DeepEqual(grants, last.grants)
 	if unchanged && time.Since(last.at) < resyncIntervals*o.interval {
 		return nil
 	}
@@ -56,6 +59,10 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 		return errors.Join(readErr, errors.New("another provisioner holds the lock on this PostgreSQL server; retrying"))
 	}
 	s := &server{conn: conn, log: log, roles: map[string]role{}, databases: map[string]database{}}
+	// A receipt lets its consumer start, so TLS must work first.
+	if err := s.configureTLS(ctx, o, password); err != nil {
+		return errors.Join(readErr, err)
+	}
 	if err := errors.Join(s.loadRoles(ctx), s.loadDatabases(ctx)); err != nil {
 		return errors.Join(readErr, fmt.Errorf("list roles and databases: %w", err))
 	}
@@ -73,7 +80,7 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 	}
 	*last = appliedState{}
 	if err = errors.Join(problems...); err == nil {
-		*last = appliedState{password: password, grants: grants, at: time.Now()}
+		*last = appliedState{password: password, keyPair: string(keyPair), grants: grants, at: time.Now()}
 	}
 	return err
 }
