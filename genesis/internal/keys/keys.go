@@ -92,6 +92,9 @@ func (k *Set) ensureCA(mesh string) error {
 	if fsutil.Exists(k.layout.KeyFile("ca.pem")) {
 		return nil
 	}
+	if err := k.recordSafeDefaults(); err != nil { // only a new installation has no CA
+		return err
+	}
 	ca, err := pki.NewCA("mesh " + mesh)
 	if err != nil {
 		return err
