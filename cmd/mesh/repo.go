@@ -52,7 +52,7 @@ func (a *app) repoCommand() *cobra.Command {
 		},
 	}
 	command.AddCommand(a.repoAddCommand(), list, show, remove, a.repoRefreshCommand(), a.repoCredentialCommand(), a.repoSecretCommand(),
-		a.repoAutoCommand(), a.repoHookCommand(), a.repoStateCommand(), a.repoSuspendCommand(true), a.repoSuspendCommand(false))
+		a.repoGitCommand(), a.repoAutoCommand(), a.repoHookCommand(), a.repoStateCommand(), a.repoSuspendCommand(true), a.repoSuspendCommand(false))
 	return command
 }
 
