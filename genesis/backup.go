@@ -23,7 +23,11 @@ func (in *Installer) storeInstallationFilesInDatabase(ctx context.Context) error
 	if err != nil {
 		return fmt.Errorf("read this machine's keys and configuration to include in backups: %w", err)
 	}
-	pool, err := store.WaitOpen(ctx, in.servers.ControllerDatabase().URL)
+	databases, err := in.servers.Databases()
+	if err != nil {
+		return err
+	}
+	pool, err := store.WaitOpen(ctx, databases.Controller)
 	if err != nil {
 		return err
 	}

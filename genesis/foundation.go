@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
@@ -16,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/registry"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // Values of [Installer.Foundation].
@@ -54,6 +54,9 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 	if _, err := retry.Do(waitCtx, func() (bool, error) { return true, in.servers.CreateBrokerAccounts(waitCtx) }); err != nil {
 		return "", fmt.Errorf("create broker accounts: %w", err)
 	}
+	if in.services.HasDatabase() || in.services.HasBroker() {
+		return "running, supervised by the host: " + strings.Join(in.servers.Modules(), ", "), nil
+	}
 	return "registry, PostgreSQL and broker are running, supervised by the host", nil
 }
 
@@ -85,14 +88,14 @@ func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *regist
 
 // startHost starts this machine's host if needed, and reports whether it has already received a declaration.
 func (in *Installer) startHost(ctx context.Context) (hasDeclaration bool, err error) {
-	fingerprint, err := in.servers.Fingerprint(keys.BrokerServer)
+	broker, err := in.servers.BrokerCredential(bus.NodeName(in.Node), in.keys.NodeAccount)
 	if err != nil {
 		return false, fmt.Errorf("get broker certificate fingerprint for the host's configuration: %w", err)
 	}
 	public, _ := in.keys.Declaration.Public().(ed25519.PublicKey)
 	return in.localNodeHost().Start(ctx, host.Config{
 		Mesh: in.Mesh, Node: in.Node, Address: in.Address, DeclarationKey: public, Engine: in.Engine, ProxyPort: in.ports.Proxy,
-		Broker: &schema.Credential{URL: in.servers.BrokerURL(bus.NodeName(in.Node), in.keys.NodeAccount), Fingerprint: fingerprint},
+		Broker: &broker,
 	})
 }
 
@@ -127,6 +130,6 @@ func (in *Installer) initFoundationConfig(k *keys.Set) {
 	in.keys = k
 	in.servers = servers.Foundation{
 		Layout: in.layout(), Mesh: in.Mesh, Node: in.Node, Address: in.Address, Ports: in.ports, Keys: k,
-		Containers: in.Foundation == FoundationContainers, Out: in.Out,
+		Containers: in.Foundation == FoundationContainers, External: in.services, Out: in.Out,
 	}
 }

@@ -7,19 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
-	"github.com/mesh-control/mesh/genesis/internal/keys"
-	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/localnode"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/genesis/internal/source"
-	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
@@ -52,8 +49,11 @@ func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 }
 
 func (in *Installer) seedDatabaseAndStartController(ctx context.Context) error {
-	database := in.servers.CatalogueDatabase()
-	pool, err := store.WaitOpen(ctx, database.URL)
+	databases, err := in.servers.Databases()
+	if err != nil {
+		return err
+	}
+	pool, err := store.WaitOpen(ctx, databases.Catalogue)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (in *Installer) applyFirstDeclaration(ctx context.Context, first reconcile.
 func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile.AdoptInput, error) {
 	input := reconcile.AdoptInput{
 		Operator: "operator", Token: in.keys.Token, SigningKey: in.keys.InitBuilder.Public().(ed25519.PublicKey),
-		Repository: &api.RepositoryAddIn{URL: in.sourceURL(), Ref: "refs/heads/main", Watch: layout.Repositories + "/mesh.git"},
+		Repository: in.sourceRepository(),
 	}
 	var err error
 	if input.Config, err = in.controllerConfig(); err != nil {
@@ -141,7 +141,11 @@ func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile
 
 // controllerConfig returns the configuration for running controller code inside the installer.
 func (in *Installer) controllerConfig() (reconcile.Config, error) {
-	brokerPin, err := in.servers.Fingerprint(keys.BrokerServer)
+	databases, err := in.servers.Databases()
+	if err != nil {
+		return reconcile.Config{}, err
+	}
+	broker, err := in.servers.ControllerBrokerConfig()
 	if err != nil {
 		return reconcile.Config{}, err
 	}
@@ -154,10 +158,7 @@ func (in *Installer) controllerConfig() (reconcile.Config, error) {
 		return reconcile.Config{}, err
 	}
 	return reconcile.Config{
-		Mesh: in.Mesh, Database: in.servers.ControllerDatabase().URL,
-		Broker: bus.Config{
-			URL: in.servers.BrokerURL(servers.ControllerAccount, in.keys.ControllerAccount), Fingerprints: []string{brokerPin}, Name: "genesis",
-		},
+		Mesh: in.Mesh, Database: databases.Controller, Broker: broker,
 		Admin: in.servers.Backend().BrokerAdmin(), BrokerAddress: in.servers.BrokerAddress(),
 		Certificate: certificate, Key: key, DeclarationKey: in.keys.Declaration, RegistryKey: in.keys.Registry,
 	}, nil
@@ -174,7 +175,8 @@ func (in *Installer) controlPlaneSecrets(config reconcile.Config) ([]reconcile.G
 	if err != nil {
 		return nil, err
 	}
-	var problems []error
+	broker, err := in.servers.BrokerCredential(servers.ControllerAccount, in.keys.ControllerAccount)
+	problems := []error{err}
 	credential := func(c schema.Credential) []byte {
 		text, err := json.Marshal(c)
 		problems = append(problems, err)
@@ -182,9 +184,7 @@ func (in *Installer) controlPlaneSecrets(config reconcile.Config) ([]reconcile.G
 	}
 	secrets := []reconcile.GivenSecret{
 		{Module: "controller", Name: "database", Value: credential(in.servers.ControllerDatabase())},
-		{Module: "controller", Name: "broker", Value: credential(schema.Credential{
-			URL: config.Broker.URL, Fingerprint: strings.Join(config.Broker.Fingerprints, " "),
-		})},
+		{Module: "controller", Name: "broker", Value: credential(broker)},
 		{Module: "controller", Name: "broker-admin", Value: credential(config.Admin.Credential())},
 		{Module: "controller", Name: "certificate", Value: config.Certificate},
 		{Module: "controller", Name: "certificate-key", Value: config.Key},
@@ -196,8 +196,10 @@ func (in *Installer) controlPlaneSecrets(config reconcile.Config) ([]reconcile.G
 }
 
 func (in *Installer) apiClient() *apiclient.Client {
+	var operator apiclient.ContextFile
+	_ = files.ReadJSON(in.layout().OperatorFile(), &operator) // the CLI records any other controllers there
 	return apiclient.New(apiclient.ContextFile{
-		Mesh: in.Mesh, URL: in.controllerURL(), Fingerprint: pki.Fingerprint(in.keys.CA.Cert), Token: in.keys.Token,
+		Mesh: in.Mesh, URL: in.controllerURL(), Addresses: operator.Addresses, Fingerprint: pki.Fingerprint(in.keys.CA.Cert), Token: in.keys.Token,
 	})
 }
 
@@ -242,5 +244,8 @@ func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 func (in *Installer) waitForCatalogueToReadSource(ctx context.Context) (string, error) {
 	client := in.apiClient()
 	defer client.Close()
+	if err := controlplane.SetRepositoryToken(ctx, client, in.services.Source); err != nil {
+		return "", err
+	}
 	return controlplane.AwaitCatalogue(ctx, client, in.sourceURL())
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/runlock"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
+	"github.com/mesh-control/mesh/internal/external"
 )
 
 // Installer installs a mesh on this machine. If Dir already contains an installation, Mesh, Node, Address,
@@ -35,6 +36,9 @@ type Installer struct {
 	// FoundationContainers. The default is containers if the installer ships with their images, and processes
 	// otherwise.
 	Foundation string
+	// External selects servers that Mesh does not run. An external database, broker or S3 bucket implies
+	// FoundationContainers for the remaining servers.
+	External ExternalOptions
 	// Marks lets the next installer run kill child processes that this run leaves behind. Each child inherits
 	// an open marker file, which identifies it later. This affects all children of the current process, so
 	// set Marks only in a dedicated installer program.
@@ -48,6 +52,9 @@ type Installer struct {
 	Toolchains []string
 
 	environment []string // environment variables of the Mesh programs that the installer runs; nil inherits the installer's
+
+	services  external.Services // the saved external servers with External applied; set by resolveExternal
+	restoring bool
 
 	ports   ports.Set
 	keys    *keys.Set

@@ -34,7 +34,7 @@ func (in *Installer) applyDefaults() error {
 	in.Node = cmp.Or(in.Node, existing.Node, defaultNode)
 	in.Address = cmp.Or(in.Address, existing.Address)
 	in.Engine = cmp.Or(in.Engine, existing.Engine, defaultEngine)
-	return nil
+	return in.resolveExternal()
 }
 
 // loadSavedOptions sets Mesh, Node, Address and Engine from the existing host configuration.
@@ -54,6 +54,12 @@ func (in *Installer) loadSavedOptions() error {
 // "containers", and sets in.Foundation. An existing installation keeps its earlier choice. A new one defaults
 // to containers only if images were shipped with the installer.
 func (in *Installer) chooseFoundation() error {
+	if in.services.HasDatabase() || in.services.HasBroker() || in.services.HasS3() {
+		if in.Foundation == FoundationProcesses {
+			return errors.New("--database, --broker and --s3 run the remaining servers in containers: omit --foundation processes")
+		}
+		in.Foundation = cmp.Or(in.Foundation, FoundationContainers)
+	}
 	text, err := os.ReadFile(in.layout().FoundationFile())
 	switch {
 	case err == nil && (in.Foundation == "" || in.Foundation == string(text)):
@@ -107,7 +113,7 @@ func (in *Installer) resolveInstallDir() (err error) {
 
 // loadInstallation reads the options, ports and keys of a complete installation. It writes nothing.
 func (in *Installer) loadInstallation() (err error) {
-	if err := errors.Join(in.loadSavedOptions(), in.chooseFoundation()); err != nil {
+	if err := errors.Join(in.loadSavedOptions(), in.resolveExternal(), in.chooseFoundation()); err != nil {
 		return err
 	}
 	in.setDefaultAddress()

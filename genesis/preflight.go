@@ -61,7 +61,7 @@ func (in *Installer) preflightTarget() preflight.Target {
 	return preflight.Target{
 		Layout: in.layout(), Mesh: in.Mesh, Node: in.Node, Address: in.Address, Engine: in.Engine,
 		Source: in.Source, Programs: in.Programs, Carried: in.carriedDirectory(), Toolchains: in.Toolchains,
-		Port: in.Port, Containers: in.Foundation == FoundationContainers,
+		Port: in.Port, Containers: in.Foundation == FoundationContainers, External: in.services, Restoring: in.restoring,
 	}
 }
 
@@ -118,9 +118,9 @@ func (in *Installer) chooseAndSaveServerSettings() (err error) {
 			return err
 		}
 	}
-	fixed := servers.FixedPorts(in.Foundation == FoundationContainers)
+	fixed := servers.FixedPorts(in.Foundation == FoundationContainers, in.services)
 	if in.ports, err = ports.Choose(in.layout(), in.Address, cmp.Or(in.Port, ports.DefaultFirst), fixed); err != nil {
 		return err
 	}
-	return fsutil.WriteFile(in.layout().FoundationFile(), []byte(in.Foundation), 0o600)
+	return errors.Join(fsutil.WriteFile(in.layout().FoundationFile(), []byte(in.Foundation), 0o600), in.saveExternal())
 }

@@ -53,8 +53,11 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	}
 	fmt.Fprintf(r.Out, "      backup      %7.1fs  verified: mesh %s as of %s\n",
 		time.Since(started).Seconds(), r.backup.Mesh, r.backup.Made.UTC().Format(time.RFC3339))
-	r.Mesh, r.Node = r.backup.Mesh, r.backup.Node
+	r.Mesh, r.Node, r.restoring = r.backup.Mesh, r.backup.Node, true
 	r.Foundation = cmp.Or(string(r.installation.Files["genesis/foundation"]), FoundationProcesses)
+	if err := r.resolveExternalFromBackup(); err != nil {
+		return err
+	}
 	if r.Address == "" && ports.IsLocalAddress(r.backup.Address) {
 		r.Address = r.backup.Address
 	}

@@ -42,18 +42,17 @@ func (r *Restorer) restoreDatabase(ctx context.Context) (string, error) {
 	if _, err := r.servers.PrepareDatabase(ctx); err != nil {
 		return "", err
 	}
+	databases, err := r.servers.Databases()
+	if err != nil {
+		return "", err
+	}
 	// An earlier, interrupted restore may have loaded the database and sent the host a declaration. In that
 	// case, keep the database. Reloading the backup would reset the generation counter, and the host would
 	// reject the next declaration as already seen.
-	if resumed, err := reconcile.Resumed(ctx, r.servers.ControllerDatabase().URL, r.state.Epoch); err != nil || resumed {
+	if resumed, err := reconcile.Resumed(ctx, databases.Controller, r.state.Epoch); err != nil || resumed {
 		return "skipped: already loaded", err
 	}
-	databases := reconcile.Databases{
-		Controller: r.servers.ControllerDatabase().URL,
-		Catalogue:  r.servers.CatalogueDatabase().URL,
-		Superuser:  r.servers.SuperuserURL(),
-	}
-	err := r.withArchive(func(entries *archive.Reader) error {
+	err = r.withArchive(func(entries *archive.Reader) error {
 		return reconcile.LoadBackup(ctx, databases, r.backup, func(ctx context.Context, tx pgx.Tx) error {
 			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err

@@ -76,5 +76,9 @@ func (in *Installer) goProxyForBuilds(externalProxy string) string {
 	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
 		return externalProxy
 	}
-	return in.gitServerURL() + "/" + gitserve.GoProxy + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
+	separator := ","
+	if in.services.HasSource() {
+		separator = "|" // Go then also tries the next proxy if this machine is down
+	}
+	return in.gitServerURL() + "/" + gitserve.GoProxy + separator + cmp.Or(externalProxy, environment.DefaultGoProxy)
 }

@@ -1,13 +1,16 @@
 package genesis
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"strconv"
 
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 // AssembleSource copies each Mesh module from a checkout to modules/<name> in the Git repository bareRepo. It
@@ -30,10 +33,13 @@ func AssembleSource(ctx context.Context, checkout, bareRepo string, excludedModu
 // fetchSource imports Mesh's source into the repository that the catalogue will watch.
 func (in *Installer) fetchSource(ctx context.Context) (string, error) {
 	var without []string
-	if in.Foundation == FoundationProcesses {
+	if in.Foundation == FoundationProcesses || in.services.HasBroker() {
 		without = []string{"broker"}
 	}
 	commit, err := source.Import(ctx, in.layout(), in.Source, without...)
+	if err == nil && in.services.HasSource() {
+		commit, err = source.Publish(ctx, in.layout(), in.services.Source)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -44,7 +50,18 @@ func (in *Installer) gitServerURL() string {
 	return fmt.Sprintf("http://%s:%d", in.Address, in.ports.Git)
 }
 
-func (in *Installer) sourceURL() string { return in.gitServerURL() + "/mesh.git" }
+func (in *Installer) sourceURL() string {
+	return cmp.Or(in.services.Source.URL, in.gitServerURL()+"/mesh.git")
+}
+
+// sourceRepository returns the request that makes the catalogue watch Mesh's source.
+func (in *Installer) sourceRepository() *api.RepositoryAddIn {
+	repository := &api.RepositoryAddIn{URL: in.sourceURL(), Ref: "refs/heads/main"}
+	if !in.services.HasSource() {
+		repository.Watch = layout.Repositories + "/mesh.git"
+	}
+	return repository
+}
 
 // buildInitialModules builds and publishes Mesh's own modules, unless the mesh is already running.
 func (in *Installer) buildInitialModules(ctx context.Context) (string, error) {

@@ -28,10 +28,15 @@ func (in *Installer) controlPlaneComponents(registryNode string) (containers []c
 	} else {
 		processes = append(processes, "registry")
 	}
-	if in.Foundation == FoundationContainers {
-		return append(containers, component{"postgres", "server", in.Node}, component{"broker", "server", in.Node}), processes
+	if in.Foundation != FoundationContainers {
+		return containers, append(processes, "postgres", "broker")
 	}
-	return containers, append(processes, "postgres", "broker")
+	for _, module := range in.servers.Modules() {
+		if module != "registry" {
+			containers = append(containers, component{module, "server", in.Node})
+		}
+	}
+	return containers, processes
 }
 
 // Verify checks that the control plane installed in dir runs images from the mesh's own registry. The

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Timeout limits each wait for the controller.
@@ -40,6 +41,25 @@ func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL str
 		return "", err
 	}
 	return fmt.Sprintf("%d modules at commit %.12s", repository.Modules, repository.Commit), nil
+}
+
+// SetRepositoryToken gives the catalogue the token of a repository, if it has one. It waits for the catalogue
+// to publish its key.
+func SetRepositoryToken(ctx context.Context, client *apiclient.Client, repository schema.Credential) error {
+	if repository.Password == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	_, err := retry.Do(ctx, func() (any, error) {
+		return api.RepositoryCredential.Do(ctx, client, api.RepositoryCredentialIn{
+			URL: repository.URL, Credential: schema.RepositoryCredential{User: repository.User, Password: repository.Password},
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("set the credential of repository %s: %w", repository.URL, err)
+	}
+	return nil
 }
 
 // PushNode pushes the node's pending changes and waits until they are applied.

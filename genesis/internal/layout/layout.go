@@ -2,9 +2,13 @@
 package layout
 
 import (
+	"errors"
+	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"
@@ -103,6 +107,15 @@ func (l Layout) PortsAreFinal() bool {
 
 // HandedOver reports whether the controller has taken over the mesh from the installer.
 func (l Layout) HandedOver() bool { return fsutil.Exists(l.HandOverFile()) }
+
+// ReadExternal returns the servers that the installation uses but does not run.
+func (l Layout) ReadExternal() (external.Services, error) {
+	text, err := os.ReadFile(l.Path(external.File))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return external.Services{}, err
+	}
+	return external.Decode(text)
+}
 
 // ReadResult reads the build result in [Layout.ResultFile].
 func (l Layout) ReadResult(module string) (*schema.Result, error) {

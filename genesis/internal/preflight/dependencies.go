@@ -112,7 +112,7 @@ func (t Target) checkImages() Check {
 	if _, err := carried.Toolchains(t.Toolchains...); err != nil {
 		return Check{Level: Fail, Message: err.Error(), Fix: "correct --toolchains"}
 	}
-	if err := carried.CheckPackages(t.Containers); err != nil {
+	if err := carried.CheckPackages(t.Containers && !t.External.HasBroker()); err != nil {
 		return Check{
 			Level: Fail, Message: "cannot build container images from this machine's packages: " + err.Error(),
 			Fix: "install the missing package, or supply images with --carried",

@@ -85,7 +85,7 @@ func (t Target) checkPorts(ctx context.Context) []Check {
 	if len(recorded) > 0 {
 		return []Check{okCheck("ports from %d are free or used by this mesh", slices.Min(slices.Collect(maps.Values(recorded))))}
 	}
-	for _, port := range servers.FixedPorts(t.Containers).All() {
+	for _, port := range servers.FixedPorts(t.Containers, t.External).All() {
 		if *port != 0 && !ports.IsFree(t.Address, *port) {
 			pid, program := host.Listener(*port)
 			taken = append(taken, Check{

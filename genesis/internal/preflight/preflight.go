@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -22,6 +23,8 @@ type Target struct {
 	Toolchains []string // languages, besides Go, that need a toolchain image
 	Port       int      // lowest port to use; 0 means the default
 	Containers bool     // whether the foundation runs in containers
+	External   external.Services
+	Restoring  bool // the external broker may still have the mesh's accounts
 }
 
 // Level is the severity of a [Check].
@@ -60,6 +63,7 @@ func Run(ctx context.Context, t Target) []Check {
 	}
 	checks = append(checks, CheckSource(t.Source).withName("source"), t.checkImages().withName("images"))
 	checks = append(checks, checkCABundle()...)
+	checks = append(checks, t.CheckExternal(ctx)...)
 	for _, check := range t.checkPorts(ctx) {
 		checks = append(checks, check.withName("ports"))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/schema"
 )
 
 const (
@@ -24,23 +25,36 @@ func (f *Foundation) CreateBrokerAccounts(ctx context.Context) error {
 			return err
 		}
 	}
-	fingerprint, err := f.Fingerprint(keys.BrokerServer)
+	config, err := f.ControllerBrokerConfig()
 	if err != nil {
 		return err
 	}
-	conn := bus.Dial(ctx, bus.Config{
-		URL: f.BrokerURL(ControllerAccount, f.Keys.ControllerAccount), Fingerprints: []string{fingerprint}, Name: "genesis",
-	})
+	conn := bus.Dial(ctx, config)
 	defer conn.Close()
 	return bus.DeclareNode(ctx, conn, f.Node)
 }
 
-// BrokerURL returns an account's AMQP URL.
-func (f *Foundation) BrokerURL(account, password string) string {
-	return (&url.URL{Scheme: "amqps", User: url.UserPassword(account, password), Host: f.BrokerAddress(), Path: "/"}).String()
+// ControllerBrokerConfig returns the configuration with which the installer connects as the controller.
+func (f *Foundation) ControllerBrokerConfig() (bus.Config, error) {
+	credential, err := f.BrokerCredential(ControllerAccount, f.Keys.ControllerAccount)
+	config := bus.NewConfig(credential)
+	config.Name = "genesis"
+	return config, err
 }
 
-// BrokerAddress returns the broker's host and port.
+// BrokerCredential returns the credential with which an account connects to the broker.
+func (f *Foundation) BrokerCredential(account, password string) (schema.Credential, error) {
+	if f.External.HasBroker() {
+		return f.External.BrokerAccount(account, password), nil
+	}
+	fingerprint, err := f.Fingerprint(keys.BrokerServer)
+	return schema.Broker{Addresses: f.BrokerAddress(), Fingerprint: fingerprint}.Credential(url.UserPassword(account, password)), err
+}
+
+// BrokerAddress returns the host and port of Mesh's own broker, or "" if the broker is external.
 func (f *Foundation) BrokerAddress() string {
+	if f.External.HasBroker() {
+		return ""
+	}
 	return net.JoinHostPort(f.Address, strconv.Itoa(f.Ports.Broker))
 }

@@ -2,11 +2,14 @@ package servers
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
@@ -22,8 +25,17 @@ import (
 // so the servers are not restarted when the controller takes over.
 type containerFoundation struct{ *Foundation }
 
-// foundationModules are the modules that provide Mesh's own servers when those run in containers.
-var foundationModules = []string{"registry", "postgres", "broker"}
+// Modules returns the modules that provide Mesh's own servers when those run in containers.
+func (f *Foundation) Modules() []string {
+	modules := []string{inventory.RegistryModule}
+	if !f.External.HasDatabase() {
+		modules = append(modules, "postgres")
+	}
+	if !f.External.HasBroker() {
+		modules = append(modules, "broker")
+	}
+	return modules
+}
 
 // Fixed ports claimed by the foundation modules.
 const (
@@ -38,6 +50,9 @@ func (f containerFoundation) registryURL() string {
 }
 
 func (f containerFoundation) BrokerAdmin() bus.Admin {
+	if f.External.HasBroker() {
+		return bus.NewAdmin(f.External.BrokerAdmin)
+	}
 	fingerprint, _ := f.Fingerprint(keys.BrokerServer) // cannot fail: the installer's "keys" phase already created the certificate
 	return bus.Admin{
 		URL:  fmt.Sprintf("https://%s:%d", f.Address, brokerManagementPort),
@@ -48,8 +63,12 @@ func (f containerFoundation) BrokerAdmin() bus.Admin {
 // assignments returns the assignments of the foundation modules to this node.
 func (f containerFoundation) assignments() []api.Assignment {
 	var all []api.Assignment
-	for _, module := range foundationModules {
-		all = append(all, api.Assignment{Module: module, Node: f.Node})
+	for _, module := range f.Modules() {
+		assignment := api.Assignment{Module: module, Node: f.Node}
+		if module == inventory.RegistryModule && f.External.HasS3() {
+			assignment.Settings = external.RegistrySettings()
+		}
+		all = append(all, assignment)
 	}
 	return all
 }
@@ -65,15 +84,21 @@ func (f containerFoundation) foundationSecrets() ([]reconcile.GivenSecret, error
 		return nil, err
 	}
 	tokenKey, err := keys.PublicPEM(f.Keys.Registry)
-	return []reconcile.GivenSecret{
+	if err != nil {
+		return nil, err
+	}
+	s3, err := json.Marshal(f.External.S3)
+	secrets := []reconcile.GivenSecret{
 		{Module: "registry", Name: "certificate", Value: registryCertificate},
 		{Module: "registry", Name: "certificate-key", Value: registryKey},
 		{Module: "registry", Name: "token-key", Value: tokenKey},
+		{Module: "registry", Name: external.RegistrySecret, Value: s3},
 		{Module: "postgres", Name: "superuser", Value: []byte(f.Keys.Superuser)},
 		{Module: "broker", Name: "certificate", Value: brokerCertificate},
 		{Module: "broker", Name: "certificate-key", Value: brokerKey},
 		{Module: "broker", Name: "admin", Value: []byte("RABBITMQ_DEFAULT_PASS=" + f.Keys.BrokerAdmin + "\n")},
-	}, err
+	}
+	return slices.DeleteFunc(secrets, func(s reconcile.GivenSecret) bool { return !slices.Contains(f.Modules(), s.Module) }), err
 }
 
 // Declaration returns a declaration that runs PostgreSQL, the broker and the registry as modules. It is
@@ -95,13 +120,13 @@ func (f containerFoundation) Declaration(_ context.Context, report schema.Report
 		}},
 		Manifests: map[string]compose.Manifest{},
 	}}
-	for _, module := range foundationModules {
-		result, err := f.Layout.ReadResult(module)
+	for _, a := range f.assignments() {
+		result, err := f.Layout.ReadResult(a.Module)
 		if err != nil {
 			return schema.Declaration{}, err
 		}
-		input.Mesh.Manifests[module] = compose.Manifest{Digest: result.Digest, Document: *result.Manifest}
-		input.Mesh.Assignments = append(input.Mesh.Assignments, compose.Assignment{Module: module, Node: f.Node})
+		input.Mesh.Manifests[a.Module] = compose.Manifest{Digest: result.Digest, Document: *result.Manifest}
+		input.Mesh.Assignments = append(input.Mesh.Assignments, compose.Assignment{Module: a.Module, Node: a.Node, Settings: a.Settings})
 	}
 	secrets, err := f.foundationSecrets()
 	if err != nil {
@@ -142,11 +167,13 @@ func (f containerFoundation) registryDatabaseRecord(url string) (inventory.Regis
 func (f containerFoundation) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, ReadyTimeout)
 	defer cancel()
-	pool, err := store.WaitOpen(ctx, f.databaseURL("postgres", f.Keys.Superuser, "postgres"))
-	if err != nil {
-		return fmt.Errorf("wait for PostgreSQL: %w", err)
+	if !f.External.HasDatabase() {
+		pool, err := store.WaitOpen(ctx, f.databaseURL("postgres", f.Keys.Superuser, "postgres"))
+		if err != nil {
+			return fmt.Errorf("wait for PostgreSQL: %w", err)
+		}
+		pool.Close()
 	}
-	pool.Close()
 	if _, err := retry.Do(ctx, func() ([]string, error) { return f.BrokerAdmin().Alarms(ctx) }); err != nil {
 		return fmt.Errorf("wait for broker: %w", err)
 	}

@@ -10,7 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -24,6 +26,9 @@ const (
 // PrepareDatabase creates the database and its roles. The controller and the catalogue create their own
 // schemas.
 func (f *Foundation) PrepareDatabase(ctx context.Context) (string, error) {
+	if f.External.HasDatabase() {
+		return "external: " + external.Address(f.External.Database), nil
+	}
 	pool, err := store.WaitOpen(ctx, f.databaseURL("postgres", f.Keys.Superuser, "postgres"))
 	if err != nil {
 		return "", err
@@ -70,8 +75,12 @@ func ensureRole(ctx context.Context, pool *store.Pool, role, password string) er
 	return err
 }
 
-// databaseCredential returns the credential for connecting to the database as role.
+// databaseCredential returns the credential for connecting to the database as role. An external database has
+// one login for all roles, because creating roles needs privileges that a managed service may not grant.
 func (f *Foundation) databaseCredential(role, password string) schema.Credential {
+	if f.External.HasDatabase() {
+		return f.External.Database
+	}
 	return schema.Credential{
 		URL:  f.databaseURL(role, password, databaseName),
 		Host: f.Address, Port: f.Ports.Postgres, User: role, Password: password, Database: databaseName, CA: string(f.Keys.CAPEM),
@@ -101,7 +110,15 @@ func (f *Foundation) CatalogueDatabase() schema.Credential {
 	return f.databaseCredential(catalogueRole, f.Keys.CatalogueRole)
 }
 
-// SuperuserURL returns the superuser's connection URL for the mesh's database.
-func (f *Foundation) SuperuserURL() string {
-	return f.databaseURL("postgres", f.Keys.Superuser, databaseName)
+// Databases returns the connection URLs of the mesh's database. In an external database, the owner takes the
+// place of the superuser.
+func (f *Foundation) Databases() (reconcile.Databases, error) {
+	if f.External.HasDatabase() {
+		owner, err := store.CredentialURL(f.External.Database)
+		return reconcile.Databases{Controller: owner, Catalogue: owner, Superuser: owner}, err
+	}
+	return reconcile.Databases{
+		Controller: f.ControllerDatabase().URL, Catalogue: f.CatalogueDatabase().URL,
+		Superuser: f.databaseURL("postgres", f.Keys.Superuser, databaseName),
+	}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"syscall"
 	"time"
@@ -22,7 +23,7 @@ import (
 const nonexistentDigest = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
 
 // registryProcess is a temporary registry that the installer runs as a child process until the permanent
-// registry starts. Both use the same data directory, so nothing has to be copied between them.
+// registry starts. Both use the same data directory or bucket, so nothing has to be copied between them.
 type registryProcess struct {
 	stop    func()
 	exited  chan struct{}
@@ -154,8 +155,15 @@ func (f *Foundation) registryCommand() (foundation.Command, error) {
 		return foundation.Command{}, err
 	}
 	args := []string{
-		"--dir", f.registryDirectory(), "--certificate", l.KeyFile("registry.pem"), "--key", l.KeyFile("registry-key.pem"),
+		"--dir", f.RegistryDirectory(), "--certificate", l.KeyFile("registry.pem"), "--key", l.KeyFile("registry-key.pem"),
 		"--token-key", l.KeyFile("registry-public.pem"),
+	}
+	if f.External.HasS3() {
+		file := filepath.Join(l.TempDir(), "s3.json")
+		if err := fsutil.WriteJSON(file, f.External.S3); err != nil {
+			return foundation.Command{}, err
+		}
+		args = append(args, "--s3-credential", file)
 	}
 	for _, address := range f.listenAddresses(f.Ports.Registry) {
 		args = append(args, "--listen", address)
@@ -163,7 +171,8 @@ func (f *Foundation) registryCommand() (foundation.Command, error) {
 	return foundation.Command{Exec: l.ProgramFile("mesh-registry"), Args: args, Dir: l.Dir}, nil
 }
 
-func (f *Foundation) registryDirectory() string {
+// RegistryDirectory returns the directory in which the registry stores its content, unless it uses S3.
+func (f *Foundation) RegistryDirectory() string {
 	if f.Containers {
 		return f.Layout.NodePath("/var/lib/mesh/registry") // the registry module's data directory
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -28,7 +29,8 @@ type Foundation struct {
 	Address    string
 	Ports      ports.Set
 	Keys       *keys.Set
-	Containers bool // run the servers as modules rather than as processes
+	Containers bool              // run the servers as modules rather than as processes
+	External   external.Services // servers that Mesh does not run; any but the git host requires Containers
 	Out        io.Writer
 
 	bootstrapRegistry *registryProcess // nil when not running
@@ -70,11 +72,15 @@ type Records struct {
 
 // FixedPorts returns the ports that are hard-coded in the postgres and broker modules. It returns an empty
 // set if the foundation does not run in containers, because the installer then chooses every port.
-func FixedPorts(containers bool) *ports.Set {
-	if !containers {
-		return &ports.Set{}
+func FixedPorts(containers bool, services external.Services) *ports.Set {
+	fixed := &ports.Set{}
+	if containers && !services.HasDatabase() {
+		fixed.Postgres = postgresPort
 	}
-	return &ports.Set{Postgres: postgresPort, Broker: brokerPort, Management: brokerManagementPort}
+	if containers && !services.HasBroker() {
+		fixed.Broker, fixed.Management = brokerPort, brokerManagementPort
+	}
+	return fixed
 }
 
 // ReadyTimeout limits the wait for a foundation server to respond.

@@ -141,6 +141,10 @@ func printURLAndPaths(out io.Writer, l layout.Layout, config host.Config) {
 	} else {
 		fmt.Fprintln(out)
 	}
+	services, _ := l.ReadExternal() // the next installer run reports a damaged file
+	for _, server := range services.Describe() {
+		fmt.Fprintf(out, "%-13s %s (external)\n", server[0], server[1])
+	}
 	for _, place := range [][2]string{
 		{"operator", l.OperatorFile()},
 		{"keys", l.KeyFile("")},
