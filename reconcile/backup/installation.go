@@ -73,6 +73,11 @@ ON CONFLICT (one) DO UPDATE SET node = excluded.node, info = excluded.info, seal
 // the database.
 var errNoInstallation = errors.New("the first node's installation keys are not in the database")
 
+// Installation returns the installer's keys and configuration.
+func (b *Backup) Installation(ctx context.Context, q inventory.Queryer) (Installation, error) {
+	return readInstallerKeysAndConfig(ctx, q, b.config.Key)
+}
+
 func readInstallerKeysAndConfig(ctx context.Context, q inventory.Queryer, declarationKey ed25519.PrivateKey) (Installation, error) {
 	var in Installation
 	sealed := schema.Sealed{}

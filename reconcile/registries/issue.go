@@ -49,6 +49,12 @@ func (r *Registries) issueCredentials(ctx context.Context, c *extension.Context,
 	return findRegistry(ctx, c, tx, node)
 }
 
+// IssueRegistry does what `mesh registry issue` does, in the caller's transaction.
+func (r *Registries) IssueRegistry(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
+	_, err := r.issueCredentials(ctx, c, tx, node)
+	return err
+}
+
 func (r *Registries) createRegistryCertificateAndSecrets(ctx context.Context, tx pgx.Tx, node string) (inventory.Registry, error) {
 	issued := inventory.Registry{Node: node}
 	address, err := r.registryAddress(ctx, tx, node)

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) controlPlaneCommand() *cobra.Command {
+	command := &cobra.Command{Use: "control-plane", Short: "Run the controller, catalogue, builder and registry on several nodes"}
+	add := &cobra.Command{
+		Use:   "add NODE…",
+		Short: "Run a controller, catalogue, builder and registry on more nodes",
+		Long: "Run a controller, catalogue, builder and registry on more nodes, with the settings of an existing\n" +
+			"member. The nodes receive the mesh's signing keys. Every node is then pushed, to learn the new\n" +
+			"addresses; the plan is shown first. Adding a member again gives it new credentials.\n\n" +
+			"The mesh must use external servers; see docs/operations/high-availability.md.\n\n" + exitHelp,
+		Example: "  mesh control-plane add n2 n3",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, nodes []string) error {
+			return a.changeControlPlane(cmd, api.ControlPlaneAdd, nodes, "give the mesh's signing keys and the control plane to %s?")
+		},
+	}
+	remove := &cobra.Command{
+		Use:   "rm NODE…",
+		Short: "Remove the controller, catalogue, builder and registry from nodes",
+		Long: "Remove the controller, catalogue, builder and registry from nodes, which may be down. Their other\n" +
+			"modules keep running. Every node is then pushed; the plan is shown first.\n\n" + exitHelp,
+		Example: "  mesh control-plane rm n1",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, nodes []string) error {
+			return a.changeControlPlane(cmd, api.ControlPlaneRemove, nodes, "remove the control plane from %s?")
+		},
+	}
+	list := &cobra.Command{
+		Use:     "ls",
+		Short:   "List the nodes that run the control plane",
+		Example: "  mesh control-plane ls",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClient(cmd, a.listControlPlane) },
+	}
+	command.AddCommand(add, remove, list)
+	return command
+}
+
+func (a *app) changeControlPlane(cmd *cobra.Command, change api.Call[api.ControlPlaneIn, api.ControlPlane], nodes []string, question string) error {
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		if err := a.confirm(ctx, fmt.Sprintf(question, strings.Join(nodes, ", "))); err != nil {
+			return err
+		}
+		out, err := change.Do(ctx, client, api.ControlPlaneIn{Nodes: nodes})
+		if err != nil {
+			return err
+		}
+		var members []string
+		for _, member := range out.Members {
+			members = append(members, member.Node)
+		}
+		fmt.Fprintf(a.stderr, "the control plane is assigned to %s\n", strings.Join(members, ", "))
+		return a.pushReachableNodes(ctx, client)
+	})
+}
+
+// pushReachableNodes is like `mesh push --behind`, but does not fail because a node is down.
+func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client) error {
+	states, err := nodeStates(ctx, client)
+	if err != nil {
+		return err
+	}
+	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Behind: true})
+	if err != nil {
+		return err
+	}
+	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), true); err != nil {
+		return err
+	}
+	var reachable []string
+	for _, node := range plan.Nodes {
+		if state := states[node.Node]; slices.Contains([]string{api.NodeSilent, api.NodeNeverHeard}, state) {
+			fmt.Fprintf(a.stderr, "%s is skipped: it is %s; run mesh push %[1]s when it is back\n", node.Node, state)
+		} else {
+			reachable = append(reachable, node.Node)
+		}
+	}
+	return a.planAndPush(ctx, client, api.PlanIn{Nodes: reachable, Behind: len(reachable) == 0}, waveOptions{})
+}
+
+func nodeStates(ctx context.Context, client *apiclient.Client) (map[string]string, error) {
+	list, err := api.NodeList.Do(ctx, client, api.None{})
+	states := map[string]string{}
+	for _, node := range list.Nodes {
+		states[node.Name] = node.State
+	}
+	return states, err
+}
+
+func (a *app) listControlPlane(ctx context.Context, client *apiclient.Client) error {
+	out, err := api.ControlPlaneList.Do(ctx, client, api.None{})
+	if err != nil {
+		return err
+	}
+	states, err := nodeStates(ctx, client)
+	if err != nil {
+		return err
+	}
+	return a.printResult(out, func() {
+		var rows [][]string
+		for _, m := range out.Members {
+			rows = append(rows, []string{m.Node, states[m.Node], m.Address, strings.Join(m.Modules, ", ")})
+		}
+		printTable(a.stdout, "no controller is assigned", []string{"NODE", "STATE", "CONTROLLER", "MODULES"}, rows)
+	})
+}

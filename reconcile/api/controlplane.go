@@ -1,0 +1,28 @@
+package api
+
+var (
+	// ControlPlaneAdd assigns a controller, catalogue, builder and registry to nodes, and gives them their secrets,
+	// including the mesh's signing keys. It does not push.
+	ControlPlaneAdd = Call[ControlPlaneIn, ControlPlane]{"controlPlane", "add", "mesh:control-plane:write", Mutation}
+	// ControlPlaneRemove unassigns the controller, catalogue, builder and registry from nodes. It does not push.
+	ControlPlaneRemove = Call[ControlPlaneIn, ControlPlane]{"controlPlane", "remove", "mesh:control-plane:write", Mutation}
+	// ControlPlaneList lists the nodes that run a controller.
+	ControlPlaneList = Call[None, ControlPlane]{"controlPlane", "list", "mesh:nodes:read", Query}
+)
+
+// ControlPlaneIn names the nodes to add to the control plane, or to remove from it.
+type ControlPlaneIn struct {
+	Nodes []string `json:"nodes"`
+}
+
+// ControlPlane lists the nodes to which the controller is assigned.
+type ControlPlane struct {
+	Members []ControlPlaneMember `json:"members"`
+}
+
+// ControlPlaneMember is a node of the control plane.
+type ControlPlaneMember struct {
+	Node    string   `json:"node"`
+	Address string   `json:"address"` // host:port of its controller
+	Modules []string `json:"modules"` // the control plane's modules that are assigned to it
+}
