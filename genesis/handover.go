@@ -45,7 +45,7 @@ func (in *Installer) handOverToController(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", in.localNodeHost().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.controllerURL(), err))
 	}
-	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), nil
+	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), in.setPrivateRange(ctx, client)
 }
 
 func (in *Installer) seedDatabaseAndStartController(ctx context.Context) error {

@@ -47,6 +47,9 @@ type Installer struct {
 	// built from this machine's packages. A new installation from images shipped with the installer implies
 	// Offline.
 	Offline bool
+	// PrivateRange is the IPv4 network of the nodes' private addresses, such as 10.200.0.0/16. If it is empty,
+	// a new mesh gets the default and an existing mesh keeps its range.
+	PrivateRange string
 	// Toolchains lists the languages, besides Go, for which a toolchain image is built from this machine's
 	// packages.
 	Toolchains []string
@@ -76,7 +79,7 @@ func (in *Installer) Install(ctx context.Context) error {
 		return fmt.Errorf("a restore is unfinished in %s: run mesh-genesis restore again with the same file, "+
 			"or discard it with mesh-genesis uninstall", in.Dir)
 	}
-	if err := errors.Join(in.applyDefaults(), in.chooseFoundation()); err != nil {
+	if err := errors.Join(in.applyDefaults(), in.chooseFoundation(), in.checkPrivateRange()); err != nil {
 		return err
 	}
 	if err := in.preflightNewInstallation(ctx); err != nil {

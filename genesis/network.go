@@ -9,13 +9,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// checkPrivateRange validates a range for the private network before anything is installed. An empty text
-// selects the default.
-func (in *Installer) checkPrivateRange(text string) error {
-	if text == "" {
+// checkPrivateRange validates in.PrivateRange before anything is installed.
+func (in *Installer) checkPrivateRange() error {
+	if in.PrivateRange == "" {
 		return nil
 	}
-	network, err := schema.ParsePrivateRange(text)
+	network, err := schema.ParsePrivateRange(in.PrivateRange)
 	if err != nil {
 		return fmt.Errorf("--private-range: %w", err)
 	}
@@ -25,12 +24,12 @@ func (in *Installer) checkPrivateRange(text string) error {
 	return nil
 }
 
-// setPrivateRange gives the running controller the range of the private network, unless text is empty.
-func setPrivateRange(ctx context.Context, client api.Caller, text string) error {
-	if text == "" {
+// setPrivateRange gives the running controller in.PrivateRange, if it is set.
+func (in *Installer) setPrivateRange(ctx context.Context, client api.Caller) error {
+	if in.PrivateRange == "" {
 		return nil
 	}
-	if _, err := api.NetworkSet.Do(ctx, client, api.Network{Range: text}); err != nil {
+	if _, err := api.NetworkSet.Do(ctx, client, api.Network{Range: in.PrivateRange}); err != nil {
 		return fmt.Errorf("set the range of the private network: %w", err)
 	}
 	return nil

@@ -83,6 +83,9 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 	if err := in.loadInstallation(); err != nil {
 		return err
 	}
+	if err := in.servers.UpdateLaunchers(); err != nil {
+		return err
+	}
 	for _, p := range phases {
 		note, err := p.Run(ctx)
 		if err != nil {

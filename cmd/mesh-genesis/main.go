@@ -73,6 +73,8 @@ func installCommand() *cobra.Command {
 			return nil
 		},
 	}
+	cmd.Flags().StringVar(&in.PrivateRange, "private-range", "",
+		"IPv4 network, /16 or larger, for the private network's addresses (default 100.80.0.0/12, which conflicts with Tailscale)")
 	addInstallerFlags(cmd, in)
 	addFoundationFlag(cmd, in)
 	return cmd
