@@ -49,7 +49,7 @@ func (l testMesh) importRegistryImage(tag string) {
 		l.t.Fatal(err)
 	}
 	defer client.Close()
-	if _, err := client.PushLayout(l.t.Context(), image.Dir, "ghcr.io/mesh-control/mesh-registry:"+tag); err != nil {
+	if _, err := client.PushLayout(l.t.Context(), image.Dir, "local.mesh/mesh-registry:"+tag); err != nil {
 		l.t.Fatal(err)
 	}
 }
@@ -66,7 +66,7 @@ func TestRegistryUpgradesByBuildAndPush(t *testing.T) {
 	script("registry")
 	l.importRegistryImage("11")
 	s := l.cloneSource()
-	s.insertAfter("registry/module.json", "ghcr.io/mesh-control/mesh-registry:1", "1")
+	s.insertAfter("registry/module.json", carried.RegistryReference, "1")
 	s.commitAndExpectOutdatedModules("registry: the next version", "registry")
 	l.upgradeAndVerify("registry")
 	l.buildProbeModule("published").unassignAndRemoveRepository() // checks that the new registry accepts builds

@@ -119,7 +119,7 @@ func TestUpstreamImagesAreBundled(t *testing.T) {
 	t.Parallel()
 	have := []string{
 		carried.BusyboxReference, "local.mesh/busybox:1", carried.InstalledPostgres, carried.InstalledBroker,
-		carried.InstalledRegistry, carried.BuildKitReference,
+		carried.RegistryReference, carried.BuildKitReference,
 	}
 	for name, module := range parseModules(t, ".", "../examples") {
 		for artifact, recipe := range module.Artifacts {

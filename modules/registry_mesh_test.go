@@ -129,12 +129,13 @@ type upstreamRegistry struct {
 	log       []string
 }
 
-// newUpstreamRegistry returns a fake ghcr.io. It serves the container image that Mesh's "registry" module
-// names in its module.json.
+const publicRegistryImage = "registry.example/mesh-control/mesh-registry:1"
+
+// newUpstreamRegistry returns a fake public registry that serves publicRegistryImage.
 func newUpstreamRegistry(t *testing.T) *upstreamRegistry {
 	t.Helper()
 	o := &upstreamRegistry{Registry: registrytest.Start(t)}
-	pushRegistryImage(t, o.Client(t)) // pushes to carried/ghcr.io; RoundTrip redirects ghcr.io requests there
+	pushRegistryImageAs(t, o.Client(t), publicRegistryImage) // pushes to carried/registry.example, where RoundTrip redirects requests
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(o.CA))
 	o.transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
@@ -147,7 +148,7 @@ func (o *upstreamRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 	o.log = append(o.log, r.Method+" "+r.URL.Path)
 	o.mu.Unlock()
 	r = r.Clone(r.Context())
-	r.URL.Path = strings.Replace(r.URL.Path, "/v2/mesh-control/", "/v2/carried/ghcr.io/mesh-control/", 1)
+	r.URL.Path = strings.Replace(r.URL.Path, "/v2/mesh-control/", "/v2/carried/registry.example/mesh-control/", 1)
 	r.URL.Host, r.Host = o.Address, o.Address
 	r.Header.Set("Authorization", "Bearer "+o.Token("*", registry.ActionPull))
 	return o.transport.RoundTrip(r)
@@ -177,12 +178,12 @@ func (o *upstreamRegistry) binaryLayerDigest(t *testing.T) string {
 	return slices.MaxFunc(contents[0].Blobs, func(a, b registry.Blob) int { return cmp.Compare(a.Size, b.Size) }).Digest
 }
 
-// Only the first build of the registry module may contact the upstream registry, to download the module's
-// image. The test then runs the module on two nodes, copies the mesh's artifacts into it and rebuilds it.
+// If the registry module names a public image, only its first build may contact the upstream registry, to
+// download that image. The test then runs the module on two nodes, copies the mesh's artifacts into it and rebuilds it.
 func TestRegistryImageIsFetchedFromUpstreamOnce(t *testing.T) {
 	t.Parallel()
 	public, store := newUpstreamRegistry(t), registrytest.Start(t)
-	module := buildRegistryModule(t, public.newMirroringClient(t, store.Config()))
+	module := buildRegistryModuleWithImage(t, public.newMirroringClient(t, store.Config()), publicRegistryImage)
 	pulled := public.loggedRequests()
 	fetched := slices.DeleteFunc(slices.Clone(pulled), func(r string) bool {
 		return !strings.HasPrefix(r, http.MethodGet) || !strings.HasSuffix(r, "/blobs/"+public.binaryLayerDigest(t))

@@ -40,11 +40,16 @@ const registryModule = "registry"
 // installation does.
 func pushRegistryImage(t *testing.T, client *registry.Client) registry.Image {
 	t.Helper()
+	return pushRegistryImageAs(t, client, carried.RegistryReference)
+}
+
+func pushRegistryImageAs(t *testing.T, client *registry.Client, reference string) registry.Image {
+	t.Helper()
 	image, err := carried.Registry(testenv.Program(t, "../cmd/mesh-registry"))(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	pushed, err := client.PushLayout(t.Context(), image.Dir, image.Reference)
+	pushed, err := client.PushLayout(t.Context(), image.Dir, reference)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,12 +59,17 @@ func pushRegistryImage(t *testing.T, client *registry.Client) registry.Image {
 // buildRegistryModule builds modules/registry from scratch with the regular builder.
 func buildRegistryModule(t *testing.T, client *registry.Client) compose.Manifest {
 	t.Helper()
+	return buildRegistryModuleWithImage(t, client, carried.RegistryReference)
+}
+
+func buildRegistryModuleWithImage(t *testing.T, client *registry.Client, reference string) compose.Manifest {
+	t.Helper()
 	text, err := os.ReadFile(filepath.Join(registryModule, "module.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	repository := testenv.Git(t)
-	repository.Write("modules/registry/module.json", string(text))
+	repository.Write("modules/registry/module.json", strings.Replace(string(text), carried.RegistryReference, reference, 1))
 	repository.Commit("The registry")
 	return buildRegistryFrom(t, client, repository.URL(), nil)
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
@@ -15,41 +16,56 @@ import (
 )
 
 func main() {
+	var system carried.System
+	flag.StringVar(&system.Root, "root", "", "absolute path of a directory from scripts/sysroot, to use in place of this machine's packages")
+	flag.StringVar(&system.Arch, "arch", "", "architecture of --root, such as arm64")
+	registry := flag.String("registry", "", "path of mesh-registry (default: next to this executable)")
+	buildkit := flag.Bool("buildkit", false, "only compile buildkitd if it is not cached, and print its directory")
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, "usage: mesh-carried DIR [LANGUAGE…]: write the installer's images to DIR, with toolchains for these languages (default all)")
+		flag.PrintDefaults()
+	}
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: mesh-carried DIR [LANGUAGE…]: write the installer's images to DIR, with toolchains for these languages (default all)")
-		fmt.Fprintln(os.Stderr, "       mesh-carried --buildkit: compile buildkitd if it is not cached, and print its directory")
+	var err error
+	switch {
+	case *buildkit:
+		err = printBuildKitDirectory(ctx)
+	case flag.NArg() == 0:
+		flag.Usage()
 		os.Exit(2)
-	}
-	if os.Args[1] == "--buildkit" {
-		program, err := pinned.Program(ctx, "buildkitd", os.Stderr)
-		if err != nil {
-			fmt.Fprintln(os.Stderr, "mesh-carried:", err)
-			os.Exit(1)
-		}
-		fmt.Println(filepath.Dir(program))
-		return
-	}
-	images, err := assembleImages(ctx, os.Args[1], os.Args[2:])
-	if err == nil {
-		err = carried.WriteIndex(os.Args[1], images)
+	default:
+		err = writeImages(ctx, system, *registry, flag.Arg(0), flag.Args()[1:])
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-carried:", err)
 		os.Exit(1)
 	}
+}
+
+func printBuildKitDirectory(ctx context.Context) error {
+	program, err := pinned.Program(ctx, "buildkitd", os.Stderr)
+	if err == nil {
+		fmt.Println(filepath.Dir(program))
+	}
+	return err
+}
+
+func writeImages(ctx context.Context, system carried.System, registry, dir string, languages []string) error {
+	if registry == "" {
+		self, err := os.Executable()
+		if err != nil {
+			return err
+		}
+		registry = filepath.Join(filepath.Dir(self), "mesh-registry")
+	}
+	images, err := system.All(ctx, dir, registry, languages...)
+	if err != nil {
+		return err
+	}
 	for _, image := range images {
 		fmt.Println(image.Reference, image.Dir)
 	}
-}
-
-// assembleImages writes the installer's images to the cache directory. It expects the mesh-registry binary
-// next to this executable, where `make build` puts it.
-func assembleImages(ctx context.Context, cache string, languages []string) ([]carried.Image, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	return carried.All(ctx, cache, filepath.Join(filepath.Dir(self), "mesh-registry"), languages...)
+	return carried.WriteIndex(dir, images)
 }

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-
-	"github.com/mesh-control/mesh/internal/foundation"
 )
 
 // BrokerReference is the public RabbitMQ image for Debian 12's RabbitMQ version. [Broker] assembles a local
@@ -20,17 +18,17 @@ const BrokerReference = "docker.io/library/rabbitmq:3.10-management"
 var brokerEntrypoint string
 
 // Broker assembles a RabbitMQ image with the management plugin from Debian's RabbitMQ and Erlang packages.
-func Broker(ctx context.Context, cache string) (Image, error) {
-	bin, err := foundation.BrokerBin()
+func (s System) Broker(ctx context.Context, cache string) (Image, error) {
+	bin, err := s.brokerBin()
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image for RabbitMQ: %w", err)
 	}
-	key, err := installedPackagesKey(ctx)
+	key, err := s.packagesKey(ctx)
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image for RabbitMQ: %w", err)
 	}
 	return cachedImage(cache, "rabbitmq", key+brokerEntrypoint, brokerReference(bin), func(dir string) error {
-		t, err := brokerImageFiles(ctx)
+		t, err := s.brokerImageFiles(ctx)
 		if err != nil {
 			return err
 		}
@@ -53,18 +51,18 @@ func brokerReference(bin string) string {
 	return "docker.io/library/rabbitmq:" + majorMinor(version) + "-management"
 }
 
-func brokerImageFiles(ctx context.Context) (imageFiles, error) {
-	t := newMinimalRootFS("rabbitmq")
+func (s System) brokerImageFiles(ctx context.Context) (imageFiles, error) {
+	t := s.newMinimalRootFS("rabbitmq")
 	var programs []string
 	for _, root := range []string{"/usr/lib/erlang", "/usr/lib/rabbitmq", "/usr/lib/locale/C.utf8"} {
 		found, err := t.addLocalDir(root, skipNone)
 		if err != nil {
-			return nil, err
+			return t, err
 		}
 		programs = append(programs, found...)
 	}
 	if err := t.addSharedLibraries(ctx, programs); err != nil {
-		return nil, err
+		return t, err
 	}
 	for _, name := range []string{"erl", "erlc", "escript", "epmd"} {
 		t.addLink("usr/bin/"+name, "../lib/erlang/bin/"+name)

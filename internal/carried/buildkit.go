@@ -15,14 +15,14 @@ const BuildKitReference = localHost + "/buildkit:" + pinned.Version
 
 // BuildKit returns a function that assembles an image containing only /buildkitd. If buildkitd must be
 // compiled first, progress messages go to the given writer.
-func BuildKit(progress io.Writer) Maker {
+func (s System) BuildKit(progress io.Writer) Maker {
 	return func(ctx context.Context, cache string) (Image, error) {
-		program, err := pinned.Program(ctx, "buildkitd", progress)
+		program, err := pinned.ProgramFor(ctx, "buildkitd", s.arch(), progress)
 		if err != nil {
 			return Image{}, err
 		}
 		return cachedImage(cache, "buildkit", program, BuildKitReference, func(dir string) error {
-			t := imageFiles{}
+			t := s.newImageFiles()
 			t.addFile("buildkitd", program, 0o755)
 			return writeImageLayout(dir, t, v1.Config{})
 		})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path"
+	"runtime"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -16,17 +17,17 @@ import (
 const BusyboxReference = "docker.io/library/busybox:1.35"
 
 // Busybox assembles a BusyBox image from Debian's busybox-static package.
-func Busybox(ctx context.Context, cache string) (Image, error) {
-	program, err := findBusybox()
+func (s System) Busybox(ctx context.Context, cache string) (Image, error) {
+	program, err := s.findBusybox()
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", BusyboxReference, err)
 	}
-	key, err := installedPackagesKey(ctx)
+	key, err := s.packagesKey(ctx)
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", BusyboxReference, err)
 	}
 	return cachedImage(cache, "busybox", key, BusyboxReference, func(dir string) error {
-		t := newMinimalRootFS()
+		t := s.newMinimalRootFS()
 		if err := t.addBusybox(ctx, program); err != nil {
 			return err
 		}
@@ -36,8 +37,11 @@ func Busybox(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-// findBusybox returns the path of a statically linked busybox.
-func findBusybox() (string, error) {
+// findBusybox returns the local path of the system's statically linked busybox.
+func (s System) findBusybox() (string, error) {
+	if s.Root != "" {
+		return s.localPath("/bin/busybox"), nil
+	}
 	const advice = "apt-get install busybox-static"
 	program, err := exec.LookPath("busybox")
 	if err != nil {
@@ -56,9 +60,9 @@ func findBusybox() (string, error) {
 	return program, nil
 }
 
-// addShell adds the machine's busybox to the image, to provide sh and basic commands.
+// addShell adds the system's busybox to the image, to provide sh and basic commands.
 func (t imageFiles) addShell(ctx context.Context) error {
-	program, err := findBusybox()
+	program, err := t.system.findBusybox()
 	if err != nil {
 		return err
 	}
@@ -67,14 +71,18 @@ func (t imageFiles) addShell(ctx context.Context) error {
 
 // addBusybox adds the busybox executable to the image, with a symbolic link for each of its commands.
 func (t imageFiles) addBusybox(ctx context.Context, busyboxPath string) error {
-	list, err := commandOutput(ctx, busyboxPath, "--list")
+	lister := busyboxPath
+	if t.system.arch() != runtime.GOARCH {
+		lister = "busybox" // this machine's has the same commands, because it comes from the same apt sources
+	}
+	list, err := commandOutput(ctx, lister, "--list")
 	if err != nil {
 		return err
 	}
 	t.addFile("usr/bin/busybox", busyboxPath, 0o755)
 	for tool := range strings.FieldsSeq(list) {
 		at := path.Join("usr/bin", tool)
-		if _, taken := t[at]; !taken {
+		if _, taken := t.entries[at]; !taken {
 			t.addLink(at, "busybox")
 		}
 	}

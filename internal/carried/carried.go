@@ -34,7 +34,7 @@ var toolchains = map[string]Maker{"go": Toolchain, "node": Node, "rust": Rust, "
 
 // All assembles the images that a mesh needs, plus the toolchains of the given languages (all by default).
 // registryBinary is the path of mesh-registry.
-func All(ctx context.Context, cache, registryBinary string, languages ...string) ([]Image, error) {
+func (s System) All(ctx context.Context, cache, registryBinary string, languages ...string) ([]Image, error) {
 	if len(languages) == 0 {
 		languages = slices.Collect(maps.Keys(toolchains))
 	}
@@ -42,7 +42,13 @@ func All(ctx context.Context, cache, registryBinary string, languages ...string)
 	if err != nil {
 		return nil, err
 	}
-	return Make(ctx, cache, append([]Maker{Busybox, Postgres, Broker, Registry(registryBinary), BuildKit(os.Stderr)}, makers...)...)
+	if s.Root != "" {
+		if !slices.Equal(languages, []string{"go"}) {
+			return nil, fmt.Errorf("assemble images from %s: only the toolchain go is supported", s.Root)
+		}
+		makers = []Maker{s.Toolchain}
+	}
+	return Make(ctx, cache, append([]Maker{s.Busybox, s.Postgres, s.Broker, s.Registry(registryBinary), s.BuildKit(os.Stderr)}, makers...)...)
 }
 
 // Toolchains returns, for each language, the function that assembles its toolchain image.
@@ -97,11 +103,6 @@ func cachedImage(cache, name, key, reference string, writeImage func(dir string)
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return image, nil
-}
-
-// installedPackagesKey returns the list of installed Debian packages and versions, for use as a cache key.
-func installedPackagesKey(ctx context.Context) (string, error) {
-	return commandOutput(ctx, "dpkg-query", "-W", "-f", "${Package} ${Version} ${Architecture}\n")
 }
 
 func commandOutput(ctx context.Context, name string, args ...string) (string, error) {

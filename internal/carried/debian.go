@@ -21,11 +21,11 @@ var (
 // addDebianPackages adds the files of the named packages and their dependencies to the image. It skips
 // packages that are not installed.
 func (t imageFiles) addDebianPackages(ctx context.Context, names ...string) error {
-	all, err := installedPackagesWithDependencies(ctx, names)
+	all, err := t.system.installedPackagesWithDependencies(ctx, names)
 	if err != nil || len(all) == 0 {
 		return err
 	}
-	list, err := commandOutput(ctx, "dpkg-query", append([]string{"-L"}, all...)...)
+	list, err := t.system.queryPackages(ctx, append([]string{"-L"}, all...)...)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (t imageFiles) addDebianPackages(ctx context.Context, names ...string) erro
 	// Add the cc and c++ links explicitly: Debian creates them through update-alternatives, so no package
 	// lists them.
 	for link, program := range map[string]string{"cc": "gcc", "c++": "g++"} {
-		if _, ok := t["usr/bin/"+program]; ok {
+		if _, ok := t.entries["usr/bin/"+program]; ok {
 			t.addLink("usr/bin/"+link, program)
 		}
 	}
@@ -45,34 +45,34 @@ func (t imageFiles) addDebianPackages(ctx context.Context, names ...string) erro
 }
 
 func (t imageFiles) addPackageFile(name string) error {
-	info, _ := os.Lstat(name) // skip missing files: dpkg also lists files that it was configured not to install
-	_, added := t[mergedUsrPath(name)]
+	info, _ := os.Lstat(t.system.localPath(name)) // skip missing files: dpkg also lists files that it was configured not to install
+	_, added := t.entries[mergedUsrPath(name)]
 	if info == nil || added || info.IsDir() || unneededFile.MatchString(name) {
 		return nil
 	}
 	if info.Mode()&fs.ModeSymlink == 0 {
 		return t.addLocalFile(name)
 	}
-	to, err := os.Readlink(name)
+	to, err := os.Readlink(t.system.localPath(name))
 	t.addLink(mergedUsrPath(name), to)
 	return err
 }
 
 // installedPackagesWithDependencies returns the named packages and their transitive dependencies, omitting
 // any that are not installed.
-func installedPackagesWithDependencies(ctx context.Context, names []string) ([]string, error) {
-	native, err := commandOutput(ctx, "dpkg", "--print-architecture")
+func (s System) installedPackagesWithDependencies(ctx context.Context, names []string) ([]string, error) {
+	native, err := s.debianArchitecture(ctx)
 	if err != nil {
 		return nil, err
 	}
-	list, err := commandOutput(ctx, "dpkg-query", "-W", "-f", "${db:Status-Status}\t${Package}\t${Architecture}\t${Depends},${Pre-Depends}\n")
+	list, err := s.queryPackages(ctx, "-W", "-f", "${db:Status-Status}\t${Package}\t${Architecture}\t${Depends},${Pre-Depends}\n")
 	if err != nil {
 		return nil, err
 	}
 	type details struct{ architecture, depends string }
 	installed := map[string]details{}
 	for line := range strings.SplitSeq(list, "\n") {
-		if f := strings.Split(line, "\t"); len(f) == 4 && f[0] == "installed" && (f[2] == "all" || f[2] == strings.TrimSpace(native)) {
+		if f := strings.Split(line, "\t"); len(f) == 4 && f[0] == "installed" && (f[2] == "all" || f[2] == native) {
 			installed[f[1]] = details{f[2], f[3]}
 		}
 	}

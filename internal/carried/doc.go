@@ -3,6 +3,9 @@
 // Node and Rust images come from the toolchains on PATH. There are also images for BuildKit and Mesh's own
 // registry.
 //
+// For a release, the images are assembled from a directory of unpacked packages instead, which may be for
+// another architecture; see [System].
+//
 // Each image is cached as an OCI image layout, and reassembled when the machine's packages change. The images
 // are reproducible: entries are sorted, times and owners are zero, and layers are uncompressed, so no
 // compressor affects a digest.

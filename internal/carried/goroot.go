@@ -54,7 +54,7 @@ func (t imageFiles) checkGoCanCompile(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	for name, e := range t {
+	for name, e := range t.entries {
 		if !strings.HasPrefix(name, imageGoRoot+"/") || e.from == "" {
 			continue
 		}

@@ -20,7 +20,7 @@ func TestGoRootFollowsLinksThatLeaveIt(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		image := imageFiles{}
+		image := System{}.newImageFiles()
 		if err := image.addGoRoot(root, "."); err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -22,8 +21,13 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// imageFiles is the content of an image layer. Keys are slash-separated paths without a leading slash.
-type imageFiles map[string]entry
+// imageFiles is the content of an image layer, and the system that it is taken from.
+type imageFiles struct {
+	system  System
+	entries map[string]entry // by slash-separated path without a leading slash
+}
+
+func (s System) newImageFiles() imageFiles { return imageFiles{s, map[string]entry{}} }
 
 // entry is a file, symbolic link or directory in an image. An entry with only its mode set is a directory.
 type entry struct {
@@ -34,28 +38,30 @@ type entry struct {
 }
 
 func (t imageFiles) addFile(name, from string, mode int64) {
-	t[cleanPath(name)] = entry{from: from, mode: mode}
+	t.entries[cleanPath(name)] = entry{from: from, mode: mode}
 }
 
 func (t imageFiles) addTextFile(name, text string, mode int64) {
-	t[cleanPath(name)] = entry{text: []byte(text), mode: mode}
+	t.entries[cleanPath(name)] = entry{text: []byte(text), mode: mode}
 }
-func (t imageFiles) addLink(name, to string)        { t[cleanPath(name)] = entry{link: to, mode: 0o777} }
-func (t imageFiles) addDir(name string, mode int64) { t[cleanPath(name)] = entry{mode: mode} }
+func (t imageFiles) addLink(name, to string) {
+	t.entries[cleanPath(name)] = entry{link: to, mode: 0o777}
+}
+func (t imageFiles) addDir(name string, mode int64) { t.entries[cleanPath(name)] = entry{mode: mode} }
 func cleanPath(name string) string                  { return strings.Trim(path.Clean("/"+name), "/") }
 func (e entry) isDir() bool                         { return e.from == "" && e.text == nil && e.link == "" }
 
-// addLocalFile copies a file from this machine to the same path in the image. It follows links and preserves
+// addLocalFile copies a file from the system to the same path in the image. It follows links and preserves
 // the executable bit.
 func (t imageFiles) addLocalFile(name string) error {
-	info, err := os.Stat(name)
+	info, err := os.Stat(t.system.localPath(name))
 	if err != nil {
 		return err
 	}
 	if !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file", name)
 	}
-	t.addFile(mergedUsrPath(name), name, normalizedFileMode(info))
+	t.addFile(mergedUsrPath(name), t.system.localPath(name), normalizedFileMode(info))
 	return nil
 }
 
@@ -80,8 +86,8 @@ func normalizedFileMode(info os.FileInfo) int64 {
 
 // newMinimalRootFS returns the initial files for a new image. These are /etc/passwd, /etc/group and symlinks
 // such as /bin -> usr/bin. The image's users are root and the given accounts.
-func newMinimalRootFS(accounts ...string) imageFiles {
-	t := imageFiles{}
+func (s System) newMinimalRootFS(accounts ...string) imageFiles {
+	t := s.newImageFiles()
 	for _, dir := range []string{"bin", "lib", "lib64", "sbin"} {
 		t.addDir("usr/"+dir, 0o755)
 		t.addLink(dir, "usr/"+dir)
@@ -109,7 +115,7 @@ func writeImageLayout(dir string, t imageFiles, config v1.Config) error {
 		return err
 	}
 	file, err := writeJSONBlob(dir, string(types.OCIConfigJSON), v1.ConfigFile{
-		OS: "linux", Architecture: runtime.GOARCH, Config: config,
+		OS: "linux", Architecture: t.system.arch(), Config: config,
 		RootFS: v1.RootFS{Type: "layers", DiffIDs: []v1.Hash{diffID}},
 	})
 	if err != nil {
@@ -147,8 +153,8 @@ func writeJSONBlob(dir, mediaType string, v any) (v1.Descriptor, error) {
 func writeLayer(dir string, t imageFiles) (v1.Descriptor, error) {
 	return writeBlob(dir, string(types.OCIUncompressedLayer), func(w io.Writer) error {
 		archive := tar.NewWriter(w)
-		for _, name := range slices.Sorted(maps.Keys(t.addParentDirs())) {
-			if err := writeTarEntry(archive, name, t[name]); err != nil {
+		for _, name := range slices.Sorted(maps.Keys(t.addParentDirs().entries)) {
+			if err := writeTarEntry(archive, name, t.entries[name]); err != nil {
 				return fmt.Errorf("add file %s to the image layer: %w", name, err)
 			}
 		}
@@ -158,9 +164,9 @@ func writeLayer(dir string, t imageFiles) (v1.Descriptor, error) {
 
 // addParentDirs adds any missing parent directories and returns t.
 func (t imageFiles) addParentDirs() imageFiles {
-	for name := range maps.Clone(t) {
+	for name := range maps.Clone(t.entries) {
 		for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
-			if _, ok := t[parent]; !ok {
+			if _, ok := t.entries[parent]; !ok {
 				t.addDir(parent, 0o755)
 			}
 		}

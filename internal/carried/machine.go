@@ -10,16 +10,18 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// addLocalDir copies a directory tree from this machine to the same path in the image, omitting entries for
+// addLocalDir copies a directory tree from the system to the same path in the image, omitting entries for
 // which the skip callback returns true. It returns the ELF files that it found, which the caller should pass
 // to addSharedLibraries.
 func (t imageFiles) addLocalDir(root string, skip func(base string) bool) ([]string, error) {
 	var programs []string
-	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(t.system.localPath(root), func(local string, d fs.DirEntry, err error) error {
+		name := strings.TrimPrefix(local, t.system.Root)
 		switch {
 		case err != nil:
 			return err
@@ -27,12 +29,12 @@ func (t imageFiles) addLocalDir(root string, skip func(base string) bool) ([]str
 			return fs.SkipDir
 		case skip(d.Name()) || d.IsDir():
 			return nil
-		case d.Type()&fs.ModeSymlink != 0 && isDirectory(name):
-			to, err := os.Readlink(name)
+		case d.Type()&fs.ModeSymlink != 0 && isDirectory(local):
+			to, err := os.Readlink(local)
 			t.addLink(name, to)
 			return err
 		}
-		if isELFExecutableOrLibrary(name) {
+		if isELFExecutableOrLibrary(local) {
 			programs = append(programs, name)
 		}
 		return t.addLocalFile(name)
@@ -75,10 +77,10 @@ func (t imageFiles) copyLocalDir(root, dest string, skip func(relative string) b
 	})
 }
 
-// addCACertificates adds the machine's CA bundle, if it has one.
+// addCACertificates adds the system's CA bundle, if it has one.
 func (t imageFiles) addCACertificates() error {
 	const bundle = "/etc/ssl/certs/ca-certificates.crt"
-	text, err := os.ReadFile(bundle)
+	text, err := os.ReadFile(t.system.localPath(bundle))
 	if err == nil {
 		t.addTextFile(bundle, string(text), 0o644)
 	}
@@ -107,21 +109,35 @@ var (
 	lddLine    = regexp.MustCompile(`(?m)^\s+(?:\S+ => )?(/\S+) \(0x`)
 )
 
-// addSharedLibraries adds the shared libraries that ldd lists for the programs.
+// addSharedLibraries adds the shared libraries that the programs need.
 func (t imageFiles) addSharedLibraries(ctx context.Context, programs []string) error {
-	out, err := commandOutput(ctx, "ldd", programs...)
+	libraries, err := t.system.sharedLibraries(ctx, programs)
 	if err != nil {
 		return err
 	}
-	if missing := lddMissing.FindStringSubmatch(out); missing != nil {
-		return fmt.Errorf("shared library %s is missing on this machine; install the package that provides it", missing[1])
-	}
-	for _, match := range lddLine.FindAllStringSubmatch(out, -1) {
-		if err := t.addLocalFile(match[1]); err != nil {
+	for _, library := range libraries {
+		if err := t.addLocalFile(library); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (s System) sharedLibraries(ctx context.Context, programs []string) (libraries []string, err error) {
+	if s.Root != "" {
+		return s.linkedFiles(programs)
+	}
+	out, err := commandOutput(ctx, "ldd", programs...)
+	if err != nil {
+		return nil, err
+	}
+	if missing := lddMissing.FindStringSubmatch(out); missing != nil {
+		return nil, fmt.Errorf("shared library %s is missing on this machine; install the package that provides it", missing[1])
+	}
+	for _, match := range lddLine.FindAllStringSubmatch(out, -1) {
+		libraries = append(libraries, match[1])
+	}
+	return libraries, nil
 }
 
 // checkInstalled returns an error with an installation hint if the package's file does not exist.
@@ -140,7 +156,7 @@ func CheckPackages(withBroker bool) error {
 			return fmt.Errorf("%s is not installed", program)
 		}
 	}
-	finders := []func() (string, error){findBusybox, foundation.PostgresBin}
+	finders := []func() (string, error){System{}.findBusybox, foundation.PostgresBin}
 	if withBroker {
 		finders = append(finders, foundation.BrokerBin)
 	}

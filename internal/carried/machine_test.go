@@ -19,7 +19,7 @@ func TestMissingSharedLibraryIsNamed(t *testing.T) {
 	if err := os.WriteFile(program, bytes.ReplaceAll(original, []byte("libc.so.6"), []byte(missing)), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := newMinimalRootFS().addSharedLibraries(t.Context(), []string{program}); err == nil || !strings.Contains(err.Error(), missing+" is missing") {
+	if err := (System{}).newMinimalRootFS().addSharedLibraries(t.Context(), []string{program}); err == nil || !strings.Contains(err.Error(), missing+" is missing") {
 		t.Errorf("error = %v, want it to name %s", err, missing)
 	}
 }

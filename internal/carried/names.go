@@ -14,7 +14,7 @@ const localHost = "local.mesh"
 const (
 	InstalledPostgres = localHost + "/postgres:installed"
 	InstalledBroker   = localHost + "/rabbitmq:installed"
-	InstalledRegistry = RegistryReference
+	InstalledRegistry = "ghcr.io/mesh-control/mesh-registry:1" // used only by the module "registry" of earlier releases
 )
 
 // LocalName returns Mesh's own name for the image, such as local.mesh/postgres:17.

@@ -32,16 +32,16 @@ func Node(ctx context.Context, cache string) (Image, error) {
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
-	key, err := installedPackagesKey(ctx)
+	key, err := System{}.packagesKey(ctx)
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
-	shell, err := findBusybox()
+	shell, err := System{}.findBusybox()
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "node", key+program+version+string(npmManifest), reference, func(dir string) error {
-		t := newMinimalRootFS()
+		t := System{}.newMinimalRootFS()
 		if err := t.addNodeGypTools(ctx, program); err != nil {
 			return err
 		}

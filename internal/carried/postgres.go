@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-
-	"github.com/mesh-control/mesh/internal/foundation"
 )
 
 const postgresRepository = "docker.io/library/postgres"
@@ -23,18 +21,18 @@ var postgresEntrypoint string
 
 // Postgres assembles an image from the newest installed PostgreSQL package, tagged with its major version. It
 // includes the shared libraries, and busybox for the entrypoint. JIT support is omitted to save 100 MB.
-func Postgres(ctx context.Context, cache string) (Image, error) {
-	bin, err := foundation.PostgresBin()
+func (s System) Postgres(ctx context.Context, cache string) (Image, error) {
+	bin, err := s.postgresBin()
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image for PostgreSQL: %w", err)
 	}
 	major := filepath.Base(filepath.Dir(bin))
-	key, err := installedPackagesKey(ctx)
+	key, err := s.packagesKey(ctx)
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image for PostgreSQL: %w", err)
 	}
 	return cachedImage(cache, "postgres", key+postgresEntrypoint, postgresRepository+":"+major, func(dir string) error {
-		t, err := postgresImageFiles(ctx, major)
+		t, err := s.postgresImageFiles(ctx, major)
 		if err != nil {
 			return err
 		}
@@ -50,8 +48,8 @@ func Postgres(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-func postgresImageFiles(ctx context.Context, majorVersion string) (imageFiles, error) {
-	t := newMinimalRootFS("postgres")
+func (s System) postgresImageFiles(ctx context.Context, majorVersion string) (imageFiles, error) {
+	t := s.newMinimalRootFS("postgres")
 	var programs []string
 	for _, root := range []string{"/usr/lib/postgresql/" + majorVersion, "/usr/share/postgresql/" + majorVersion,
 		"/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {
@@ -63,12 +61,12 @@ func postgresImageFiles(ctx context.Context, majorVersion string) (imageFiles, e
 			return strings.HasPrefix(base, "llvmjit")
 		})
 		if err != nil {
-			return nil, err
+			return t, err
 		}
 		programs = append(programs, found...)
 	}
 	if err := t.addSharedLibraries(ctx, programs); err != nil {
-		return nil, err
+		return t, err
 	}
 	t.addDir("var/lib/postgresql", 0o755)
 	t.addDir("var/run/postgresql", 0o1777)

@@ -34,12 +34,12 @@ func Python(ctx context.Context, cache string) (Image, error) {
 	if err := checkInstalled(pip, "python3-pip"); err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
-	key, err := installedPackagesKey(ctx)
+	key, err := System{}.packagesKey(ctx)
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "python", key, reference, func(dir string) error {
-		t := newMinimalRootFS()
+		t := System{}.newMinimalRootFS()
 		program := "/usr/bin/python" + version
 		programs, err := t.addLocalDir("/usr/lib/python"+version, isUnneededPythonLibraryFile)
 		if err != nil {
@@ -83,7 +83,7 @@ func Python(ctx context.Context, cache string) (Image, error) {
 func (t imageFiles) addPythonBytecode(version string) {
 	const timeStart, timeEnd = 8, 12 // byte range in a .pyc header that holds the .py file's modification time; see PEP 552
 	suffix := ".cpython-" + strings.ReplaceAll(version, ".", "") + ".pyc"
-	for _, e := range maps.Clone(t) {
+	for _, e := range maps.Clone(t.entries) {
 		module, ok := strings.CutSuffix(e.from, ".py")
 		if !ok {
 			continue

@@ -8,13 +8,13 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// RegistryReference is the name of the public mesh-registry image. [Registry] assembles a local substitute
-// for it.
-const RegistryReference = "ghcr.io/mesh-control/mesh-registry:1"
+// RegistryReference is the name of the image that the module "registry" runs. Each installation and upgrade
+// imports its own mesh-registry under this name.
+const RegistryReference = localHost + "/mesh-registry:1"
 
 // Registry returns a function that assembles an image containing only the static mesh-registry executable at
 // binaryPath.
-func Registry(binaryPath string) Maker {
+func (s System) Registry(binaryPath string) Maker {
 	return func(_ context.Context, cache string) (Image, error) {
 		text, err := os.ReadFile(binaryPath)
 		if err != nil {
@@ -22,7 +22,7 @@ func Registry(binaryPath string) Maker {
 		}
 		const at = "/mesh-registry"
 		return cachedImage(cache, "mesh-registry", string(text), RegistryReference, func(dir string) error {
-			t := imageFiles{}
+			t := s.newImageFiles()
 			t.addFile(at, binaryPath, 0o755)
 			return writeImageLayout(dir, t, v1.Config{Entrypoint: []string{at}})
 		})

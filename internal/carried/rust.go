@@ -37,12 +37,12 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 	}
 	version := strings.TrimPrefix(strings.TrimSpace(out), "rustc ")
 	reference := RustReference + ":" + majorMinor(version)
-	key, err := installedPackagesKey(ctx)
+	key, err := System{}.packagesKey(ctx)
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "rust", key+sysroot+version, reference, func(dir string) error {
-		t := newMinimalRootFS()
+		t := System{}.newMinimalRootFS()
 		programs, err := t.addRustToolchain(ctx, sysroot)
 		if err != nil {
 			return err
@@ -55,7 +55,7 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 			return err
 		}
 		if sysroot != "/usr" && sysroot != "/usr/local" { // drop duplicates: the image already has the sysroot's libraries in /usr/local/lib
-			maps.DeleteFunc(t, func(name string, _ entry) bool { return strings.HasPrefix(name, cleanPath(sysroot)+"/") })
+			maps.DeleteFunc(t.entries, func(name string, _ entry) bool { return strings.HasPrefix(name, cleanPath(sysroot)+"/") })
 		}
 		if err := t.addCACertificates(); err != nil {
 			return err

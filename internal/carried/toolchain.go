@@ -22,22 +22,21 @@ const ToolchainReference = "docker.io/library/golang"
 // buildCache is the path of GOCACHE in a builder's toolchain containers.
 const buildCache = "/cache/build"
 
-// Toolchain assembles a container image from the Go installation in PATH. The image also contains a shell,
-// this machine's CA certificates and a precompiled standard library. If gcc and git are installed, they are
+// Toolchain assembles a container image from the system's Go installation. The image also contains a shell,
+// the system's CA certificates and a precompiled standard library. If gcc and git are installed, they are
 // included too.
-func Toolchain(ctx context.Context, cache string) (Image, error) {
-	out, err := commandOutput(ctx, "go", "env", "GOROOT", "GOVERSION")
+func (s System) Toolchain(ctx context.Context, cache string) (Image, error) {
+	root, version, err := s.goInstallation(ctx)
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image for the Go toolchain: %w", err)
 	}
-	root, version, _ := strings.Cut(strings.TrimSpace(out), "\n")
 	reference := ToolchainReference + ":" + majorMinor(version)
-	key, err := installedPackagesKey(ctx) // part of the cache key, because the image includes files from Debian packages
+	key, err := s.packagesKey(ctx) // part of the cache key, because the image includes files from Debian packages
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "golang", root+"\n"+version+"\n"+key, reference, func(dir string) error {
-		t, err := goToolchainImageFiles(ctx, root)
+		t, err := s.goToolchainImageFiles(ctx, root)
 		if err != nil {
 			return err
 		}
@@ -64,16 +63,18 @@ func majorMinor(version string) string {
 	return strings.Join(parts[:min(2, len(parts))], ".")
 }
 
-func goToolchainImageFiles(ctx context.Context, goRoot string) (imageFiles, error) {
-	t := newMinimalRootFS()
+func (s System) goToolchainImageFiles(ctx context.Context, goRoot string) (imageFiles, error) {
+	t := s.newMinimalRootFS()
 	if err := t.addGoRoot(goRoot, "."); err != nil {
-		return nil, err
+		return t, err
 	}
-	if err := t.checkGoCanCompile(ctx); err != nil {
-		return nil, err
+	if s.arch() == runtime.GOARCH {
+		if err := t.checkGoCanCompile(ctx); err != nil {
+			return t, err
+		}
 	}
 	if err := t.addDebianPackages(ctx, "gcc", "libc6-dev", "git"); err != nil {
-		return nil, err
+		return t, err
 	}
 	return t, t.addShell(ctx)
 }
@@ -85,7 +86,7 @@ func goToolchainImageFiles(ctx context.Context, goRoot string) (imageFiles, erro
 // packages on demand.
 func (t imageFiles) addStdlibCache(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "go", "list", "-export", "-trimpath", "-f", "{{.BuildID}} {{.Export}}", "std")
-	cmd.Env = append(os.Environ(), "GOENV=off", "GOWORK=off", "GOFLAGS=", "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+runtime.GOARCH)
+	cmd.Env = append(os.Environ(), "GOENV=off", "GOWORK=off", "GOFLAGS=", "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+t.system.arch())
 	out, err := runCommand(cmd)
 	if err != nil {
 		return err

@@ -36,7 +36,12 @@ var (
 // missing, Program compiles it and prints progress messages to the given writer. Concurrent processes share
 // one compilation.
 func Program(ctx context.Context, name string, progress io.Writer) (string, error) {
-	sum := sha256.Sum256([]byte(goMod + runtime.Version() + runtime.GOARCH))
+	return ProgramFor(ctx, name, runtime.GOARCH, progress)
+}
+
+// ProgramFor is like [Program], for the given GOARCH.
+func ProgramFor(ctx context.Context, name, arch string, progress io.Writer) (string, error) {
+	sum := sha256.Sum256([]byte(goMod + runtime.Version() + arch))
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", fmt.Errorf("find a cache directory for %s: %w", name, err)
@@ -48,7 +53,7 @@ func Program(ctx context.Context, name string, progress io.Writer) (string, erro
 	fmt.Fprintf(progress, "      compiling %s %s, which takes a few minutes once per machine\n", name, Version)
 	started := time.Now()
 	done := make(chan error, 1)
-	go func() { done <- compileBuildKitBinary(ctx, program) }()
+	go func() { done <- compileBuildKitBinary(ctx, arch, program) }()
 	for {
 		select {
 		case <-time.After(30 * time.Second):
@@ -65,7 +70,7 @@ func Program(ctx context.Context, name string, progress io.Writer) (string, erro
 
 // compileBuildKitBinary builds buildkitd or buildctl and installs it atomically at outputPath, unless another
 // process does so first.
-func compileBuildKitBinary(ctx context.Context, outputPath string) error {
+func compileBuildKitBinary(ctx context.Context, arch, outputPath string) error {
 	dir, name := filepath.Split(outputPath)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -87,7 +92,7 @@ func compileBuildKitBinary(ctx context.Context, outputPath string) error {
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-mod=readonly",
 		"-ldflags=-s -w -buildid= -X "+module+"/version.Version=v"+Version, "-o", outputPath+".part", module+"/cmd/"+name)
 	build.Dir = dir
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off", "GOFLAGS=", "GOOS=linux", "GOARCH="+runtime.GOARCH)
+	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off", "GOFLAGS=", "GOOS=linux", "GOARCH="+arch)
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out[max(0, len(out)-2000):])
 	}
