@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"os"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -42,7 +43,7 @@ func ReadContext(path string) (ContextFile, error) {
 	if err != nil {
 		return file, fmt.Errorf("read context file: %w", err)
 	}
-	if info.Mode().Perm()&0o077 != 0 {
+	if runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0 { // Windows has ACLs, and reports 0666 for every file
 		return file, fmt.Errorf("read context file %s: others can read it (mode %04o); run chmod 600 on it", path, info.Mode().Perm())
 	}
 	text, err := input.ReadFile(path, 1<<20)
