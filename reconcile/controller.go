@@ -128,7 +128,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	builtIn := []extension.Extension{
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
-		certificatesExtension(config), c.endpoints.Extension(),
+		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.tunnels.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),

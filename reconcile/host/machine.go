@@ -74,4 +74,5 @@ func (h *Host) addMachineDetailsToReport(r *schema.Report, broker bus.State) {
 		}
 	}
 	setInventory(r, schema.InventoryMachine, machine)
+	addNetworksToReport(r)
 }
