@@ -69,6 +69,8 @@ type File struct {
 	// top-scoring nodes from which the scheduler picks at random.
 	Placing      string `json:"placing,omitempty"`
 	PlacingAmong int    `json:"placingAmong,omitempty"`
+	// MetricsAuth makes /metrics require a token.
+	MetricsAuth bool `json:"metricsAuth,omitempty"`
 }
 
 // Scheduler configures how nodes are chosen for reservations.
@@ -104,7 +106,8 @@ type Config struct {
 	RetentionInterval time.Duration
 	// StreamRecheckInterval is how often the permission of each open stream is checked; 0 means 20 seconds.
 	StreamRecheckInterval time.Duration
-	Approvals             int // approvals required for a batch of commands
+	Approvals             int  // approvals required for a batch of commands
+	MetricsAuth           bool // /metrics requires a token
 	Placer                string
 	Scheduler             Scheduler
 	Plugins               []extension.Extension // created with extension.Plugin
@@ -136,7 +139,7 @@ func Load(pathOrJSON string) (Config, error) {
 	c := Config{
 		Mesh: file.Mesh, Version: file.Version, Listen: file.Listen, Address: file.advertisedAddress(),
 		BrokerAddress: file.BrokerAddress, Toolchains: file.Toolchains,
-		Placer: file.Placer, Scheduler: Scheduler{TopN: file.PlacingAmong},
+		MetricsAuth: file.MetricsAuth, Placer: file.Placer, Scheduler: Scheduler{TopN: file.PlacingAmong},
 	}
 	switch file.Placing {
 	case "", "pack":
@@ -151,7 +154,7 @@ func Load(pathOrJSON string) (Config, error) {
 			return c, err
 		}
 	}
-	c.Broker, c.Admin = bus.NewConfig(broker), bus.NewAdmin(admin)
+	c.Broker, c.Admin = bus.NewConfig(broker), withLoopback(bus.NewAdmin(admin), file.Address)
 	c.Broker.Name = "mesh-controller"
 	var err error
 	if c.Database, err = store.CredentialURL(database); err != nil {

@@ -32,6 +32,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
 	"github.com/mesh-control/mesh/reconcile/internal/endpoints"
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
+	"github.com/mesh-control/mesh/reconcile/internal/exposure"
 	"github.com/mesh-control/mesh/reconcile/internal/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/monitoring"
 	"github.com/mesh-control/mesh/reconcile/internal/releases"
@@ -143,7 +144,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Store: c.pool, Log: c.log, ID: id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.monitoring.Extension(),
-			c.signIn.Extension(), audit.New(config.DeclarationKey),
+			exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),
 		Parts:   slices.Concat(config.Scheduler.pluginsAsExtensionParts(), config.Parts), Table: iamActionsByRoute(),

@@ -71,6 +71,7 @@ func rootCommand(o *options) *cobra.Command {
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{err} })
 	o.addFlags(cmd.PersistentFlags())
 	cmd.Flags().StringVar(&o.metrics, "listen-metrics", "", "host:port on which to serve /metrics, /healthz and /readyz")
+	o.metricsAuth.AddFlags(cmd.Flags())
 	cmd.Flags().StringVar(&o.brokerCredential, "broker-credential", "", "JSON file with the broker's URL and certificate fingerprint")
 	cmd.AddCommand(buildCommand(o))
 	return cmd
@@ -149,10 +150,14 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 	worker := &builder.Worker{Builder: b, Bus: conn, Log: log}
 	group, ctx := errgroup.WithContext(ctx)
 	if o.metrics != "" {
+		token, err := o.metricsAuth.Token()
+		if err != nil {
+			return err
+		}
 		metrics := listen.NewMetrics()
 		worker.Measure(metrics)
 		health := listen.Health(metrics, func() (string, error) { return checkReadiness(conn.State(), b.AboutImages()) })
-		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, health); err != nil {
+		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, listen.ProtectMetrics(token, health)); err != nil {
 			return err
 		}
 	}

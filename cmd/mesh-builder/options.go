@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/engine"
+	"github.com/mesh-control/mesh/internal/listen"
 	"github.com/mesh-control/mesh/internal/lock"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/registry"
@@ -30,6 +31,7 @@ type options struct {
 	brokerCredential string
 	storeCredential  string
 	metrics          string
+	metricsAuth      listen.MetricsAuth
 	work             string
 	engine           string
 	name             string

@@ -45,6 +45,11 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 	if err != nil {
 		return nil, err
 	}
+	return sealToBuilders(ctx, q, pki.BuildAccess, job.Repository, plaintext)
+}
+
+// sealToBuilders encrypts a repository's secret for each builder. The result is keyed by the builder's name.
+func sealToBuilders(ctx context.Context, q inventory.Queryer, purpose, repository string, plaintext []byte) (map[string]schema.Sealed, error) {
 	rows, err := q.Query(ctx, `SELECT node, public_key FROM mesh.builders WHERE public_key IS NOT NULL`)
 	if err != nil {
 		return nil, fmt.Errorf("list the builders' public keys: %w", err)
@@ -53,7 +58,7 @@ WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module 
 	var node string
 	var key []byte
 	_, err = pgx.ForEachRow(rows, []any{&node, &key}, func() (err error) {
-		sealed[node], err = pki.SealRepository(key, pki.BuildAccess, job.Repository, 1, plaintext)
+		sealed[node], err = pki.SealRepository(key, purpose, repository, 1, plaintext)
 		return err
 	})
 	return sealed, err

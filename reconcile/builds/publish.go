@@ -34,7 +34,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if err := json.Unmarshal(document, &job); err != nil {
 		return "", fmt.Errorf("decode the stored job for build %s: %w", id, err)
 	}
-	credentials, ready, err := repositoryCredentialsByBuilder(ctx, run.Store, job.Repository)
+	credentials, ready, err := b.gitCredentialsByBuilder(ctx, run.Store, job.Repository)
 	if err != nil {
 		return "", err
 	}

@@ -55,8 +55,9 @@ func (f containerFoundation) BrokerAdmin() bus.Admin {
 	}
 	fingerprint, _ := f.Fingerprint(keys.BrokerServer) // cannot fail: the installer's "keys" phase already created the certificate
 	return bus.Admin{
-		URL:  fmt.Sprintf("https://%s:%d", f.Address, brokerManagementPort),
-		User: "admin", Password: f.Keys.BrokerAdmin, Fingerprints: []string{fingerprint},
+		URL:       fmt.Sprintf("https://127.0.0.1:%d", brokerManagementPort),
+		Addresses: fmt.Sprintf("%s:%d", f.Address, brokerManagementPort), // in case an operator moves the port there
+		User:      "admin", Password: f.Keys.BrokerAdmin, Fingerprints: []string{fingerprint},
 	}
 }
 
@@ -138,6 +139,9 @@ func (f containerFoundation) Declaration(_ context.Context, report schema.Report
 			return schema.Declaration{}, err
 		}
 		input.Secrets = append(input.Secrets, compose.Secret{Module: secret.Module, Name: secret.Name, Given: true, Sealed: sealed})
+	}
+	if err := f.applySafeDefaults(&input, seal); err != nil {
+		return schema.Declaration{}, err
 	}
 	token, err := seal(compose.FoundationModule, schema.ConfigArtifactStore, []byte(f.signRegistryToken("pull")))
 	if err != nil {
