@@ -28,6 +28,9 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if err != nil {
 		return "", fmt.Errorf("read the job for build %s: %w", id, err)
 	}
+	if yields, err := yieldsToAssignedModule(ctx, run.Store, id); err != nil || yields {
+		return extension.SyncAgain, err
+	}
 	// Read the repository's credential at publish time: it may have been set or changed since the build was
 	// requested.
 	var job schema.Job

@@ -99,7 +99,7 @@ func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.Buil
 	}
 	var jobs []plannedJob
 	if in.Behind {
-		for _, name := range facts.sortedNames() {
+		for _, name := range facts.assignedFirst() {
 			module := facts.modules[name]
 			if catalogue.Buildable(b.reasonsModuleNeedsBuild(module), in.Retry) {
 				jobs = append(jobs, b.jobForModule(module, platforms))
