@@ -99,6 +99,7 @@ func (r *Restorer) phases() []journal.Phase {
 		{Name: "hand-over", Run: r.resumeControlPlane},
 		{Name: "watch", Run: r.waitForCatalogueToReadSource},
 		{Name: "builder", Run: r.awaitBuilder},
+		{Name: "init build", Run: r.rebuildOwnModules},
 		{Name: "proof", Run: r.verifyImagesAfterHostReport},
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -19,8 +20,9 @@ func (r *Restorer) printRestoreSummary() {
 	printf := func(format string, arguments ...any) { fmt.Fprintf(r.Out, format+"\n", arguments...) }
 	printf("\nmesh %s is running at %s, restored to %s", r.Mesh, r.controllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
 	printf("restored  database, keys, identity of %s; %s", r.Node, strings.Join(moduleNames(r.backup.Held), ", "))
-	if len(r.backup.Rebuilt) > 0 {
-		printf("rebuild   %s: mesh build --behind, then mesh push --behind", strings.Join(moduleNames(r.backup.Rebuilt), ", "))
+	builtByInstaller := func(module string) bool { return fsutil.Exists(r.layout().ResultFile(module)) }
+	if rest := slices.DeleteFunc(moduleNames(r.backup.Rebuilt), builtByInstaller); len(rest) > 0 {
+		printf("rebuild   %s: mesh build --behind, then mesh push --behind", strings.Join(rest, ", "))
 	}
 	if len(r.backup.Included) > 0 {
 		printf("images    %s: restored; mesh push --behind starts them", strings.Join(moduleNames(r.backup.Included), ", "))

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/registry"
 )
 
 // AssembleSource copies each Mesh module from a checkout to modules/<name> in the Git repository bareRepo. It
@@ -73,9 +74,13 @@ func (in *Installer) buildInitialModules(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer client.Close()
+	return in.installerBuild(client).Run(ctx)
+}
+
+func (in *Installer) installerBuild(client *registry.Client) initbuild.Build {
 	return initbuild.Build{
 		Layout: in.layout(), Node: in.Node, Engine: in.Engine, GoImage: in.toolchains["go"], GoProxy: in.goProxyForBuilds(in.machineGoProxy),
 		GitAddress: net.JoinHostPort(in.Address, strconv.Itoa(in.ports.Git)), SourceURL: in.sourceURL(),
 		Registry: client, SigningKey: in.keys.InitBuilder, Out: in.Out,
-	}.Run(ctx)
+	}
 }
