@@ -77,7 +77,7 @@ func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error
 	}
 	if !in.layout().HandedOver() { // only for a new mesh: another version may be unable to read the servers' data
 		makers = append(makers, carried.Postgres)
-		if in.Foundation == FoundationContainers {
+		if in.Foundation == FoundationContainers && !in.services.HasBroker() {
 			makers = append(makers, carried.Broker)
 		}
 	}

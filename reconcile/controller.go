@@ -29,6 +29,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/fleet"
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/controlplane"
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
 	"github.com/mesh-control/mesh/reconcile/internal/endpoints"
 	"github.com/mesh-control/mesh/reconcile/internal/environments"
@@ -118,6 +119,9 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	statusExt := status.Extension(status.Config{
 		Mesh: config.Mesh, Version: config.Version, Builds: buildsExt, Delivery: deliveryExt, Registry: registriesExt.Client,
 	})
+	backupExt := backup.New(backup.Config{
+		Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
+	})
 	c.signIn = signin.New()
 	c.endpoints = endpoints.New(endpoints.Config{Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.tunnels = tunnels.New(tunnels.Config{
@@ -133,9 +137,11 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.tunnels.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),
-		backup.New(backup.Config{
-			Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
-		}).Extension(),
+		backupExt.Extension(),
+		controlplane.Extension(controlplane.Config{
+			Secrets: secretStore, Installation: backupExt.Installation, SetEndpoints: c.endpoints.Set,
+			IssueBuilder: buildsExt.IssueBuilder, IssueRegistry: registriesExt.IssueRegistry,
+		}),
 	}
 	if sinks := config.auditSinks(); len(sinks) > 0 {
 		builtIn = append(builtIn, auditsinks.Extension(sinks))
