@@ -1,5 +1,4 @@
-// Command mesh-registry runs the embedded OCI registry as a standalone process, supervised by the host. It is
-// for single-machine meshes that do not run a registry container.
+// Command mesh-registry runs the embedded OCI registry, as a container or as a process that the host supervises.
 package main
 
 import (
@@ -28,16 +27,16 @@ func main() {
 }
 
 type options struct {
-	dir, certificate, key, public string
-	listen                        []string
-	verbose                       bool
+	dir, s3, certificate, key, public string
+	listen                            []string
+	verbose                           bool
 }
 
 func rootCommand() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:           "mesh-registry",
-		Short:         "Serve an OCI registry from local disk, with TLS and token authentication",
+		Short:         "Serve an OCI registry from local disk or S3, with TLS and token authentication",
 		Example:       "  mesh-registry --dir /srv/registry --listen :5000 --certificate tls.crt --key tls.key --token-key token.pub",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -46,14 +45,18 @@ func rootCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.dir, "dir", "", "directory for the registry's data")
+	flags.StringVar(&o.s3, "s3-credential", "", s3FlagUsage+" to use instead of --dir; ignored if empty")
 	flags.StringVar(&o.certificate, "certificate", "", "PEM file with the server's TLS certificate")
 	flags.StringVar(&o.key, "key", "", "PEM file with the private key of the TLS certificate")
 	flags.StringVar(&o.public, "token-key", "", "PEM file with the Ed25519 public key (PKIX format) that verifies access tokens")
 	flags.StringArrayVar(&o.listen, "listen", nil, "host:port to listen on; may be repeated")
 	flags.BoolVarP(&o.verbose, "verbose", "v", false, "log at debug level, which includes rejected requests")
-	for _, name := range []string{"dir", "certificate", "key", "token-key", "listen"} {
+	for _, name := range []string{"certificate", "key", "token-key", "listen"} {
 		_ = cmd.MarkFlagRequired(name)
 	}
+	cmd.MarkFlagsOneRequired("dir", "s3-credential")
+	cmd.CompletionOptions.DisableDefaultCmd = true
+	cmd.AddCommand(copyCommand())
 	return cmd
 }
 
@@ -71,13 +74,17 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
+	s3, err := readS3Credential(o.s3)
+	if err != nil {
+		return err
+	}
 	server, err := server.New(server.Config{
-		Dir: o.dir, Certificate: certificate, Key: key, Renew: o.readKeyPair, Public: public, Listen: o.listen, Log: log,
+		Dir: o.dir, S3: s3, Certificate: certificate, Key: key, Renew: o.readKeyPair, Public: public, Listen: o.listen, Log: log,
 	})
 	if err != nil {
 		return err
 	}
-	log.Info("registry is listening", "addresses", server.Addresses(), "dir", o.dir)
+	log.Info("registry is listening", "addresses", server.Addresses(), "dir", o.dir, "s3", s3 != nil)
 	return server.Serve(ctx)
 }
 

@@ -2,14 +2,17 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,7 +28,8 @@ import (
 // updates the blob's modification time, because the collector skips recently modified blobs.
 type blobStore struct {
 	dir    string
-	driver driver.StorageDriver // Distribution's driver for the storage directory
+	driver driver.StorageDriver
+	shared *s3Usage // set instead of dir for a bucket, whose modification times cannot be updated
 
 	mu    sync.Mutex
 	inUse map[string]int // number of in-flight requests, by digest
@@ -33,6 +37,12 @@ type blobStore struct {
 
 func newBlobStore(dir string, driver driver.StorageDriver) *blobStore {
 	return &blobStore{dir: dir, driver: driver, inUse: map[string]int{}}
+}
+
+func (s *blobStore) close() {
+	if s.shared != nil {
+		s.shared.bucket.close()
+	}
 }
 
 // protectBlobsFromGC prevents garbage collection of the blobs with the given digests until the returned
@@ -65,7 +75,7 @@ func (s *blobStore) serveWithBlobsProtectedFromGC(w http.ResponseWriter, r *http
 	}
 	defer s.protectBlobsFromGC(digests)()
 	if r.Method != http.MethodDelete {
-		if err := s.touchBlobs(digests); err != nil {
+		if err := s.touchBlobs(r.Context(), digests); err != nil {
 			registry.Refuse(w, http.StatusInternalServerError, "UNKNOWN", "cannot write to registry storage")
 			return fmt.Errorf("update blob modification time: %w", err)
 		}
@@ -102,21 +112,22 @@ func extractDigestsFromRequest(w http.ResponseWriter, r *http.Request) ([]string
 }
 
 // touchBlobs sets the modification time of existing blobs to now.
-func (s *blobStore) touchBlobs(digests []string) error {
+func (s *blobStore) touchBlobs(ctx context.Context, digests []string) error {
+	digests = slices.DeleteFunc(slices.Clone(digests), func(digest string) bool { return !registry.IsDigest(digest) })
+	if s.shared != nil {
+		return s.shared.markUsed(ctx, digests)
+	}
 	now := time.Now()
 	for _, digest := range digests {
-		if !registry.IsDigest(digest) {
-			continue
-		}
-		if err := os.Chtimes(s.blobPath(digest), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Chtimes(filepath.Join(s.dir, blobPath(digest)), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-// blobPath returns the path of a blob's data file.
-func (s *blobStore) blobPath(digest string) string {
+// blobPath returns the storage path of a blob's data file.
+func blobPath(digest string) string {
 	hex := strings.TrimPrefix(digest, "sha256:")
-	return filepath.Join(s.dir, filepath.FromSlash(blobsRoot), "sha256", hex[:2], hex, "data")
+	return path.Join(blobsRoot, "sha256", hex[:2], hex, "data")
 }

@@ -21,7 +21,7 @@ const collectWait = 20 * time.Second
 // Collect garbage-collects a registry storage directory that no server is using. It calls beforeDelete before
 // each deletion and stops if that returns an error.
 func Collect(ctx context.Context, dir string, grace time.Duration, beforeDelete func(path string) error) (registry.Collected, error) {
-	files := filesystem.New(filesystem.DriverParameters{RootDirectory: dir, MaxThreads: storeThreads})
+	files := filesystem.New(filesystem.DriverParameters{RootDirectory: dir, MaxThreads: fileThreads})
 	return newBlobStore(dir, deleteHookDriver{files, beforeDelete}).collectGarbage(ctx, time.Now().Add(-grace), false)
 }
 

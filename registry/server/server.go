@@ -15,15 +15,21 @@ import (
 
 	"github.com/distribution/distribution/v3/configuration"
 	"github.com/distribution/distribution/v3/registry/handlers"
-	"github.com/distribution/distribution/v3/registry/storage/driver/filesystem" // the only supported storage driver
+	"github.com/distribution/distribution/v3/registry/storage/driver"
+	"github.com/distribution/distribution/v3/registry/storage/driver/factory"
+	"github.com/distribution/distribution/v3/registry/storage/driver/filesystem"
 	"github.com/sirupsen/logrus"
 
 	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Config configures a [Server].
 type Config struct {
-	Dir         string // storage directory; created if missing
+	Dir string // storage directory; created if missing
+	// S3, if not nil, replaces Dir with a bucket that several registries can share. Its URL has the form
+	// https://HOST/BUCKET[/PREFIX][?region=REGION], User is the access key, and Password is the secret key.
+	S3          *schema.Credential
 	Certificate []byte // PEM, leaf first
 	Key         []byte // PEM-encoded TLS private key
 	// Renew, if not nil, reloads the certificate and key for each connection, so that a host can replace
@@ -34,18 +40,19 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// Server is an OCI registry with file system storage, TLS and token authentication.
+// Server is an OCI registry with file system or S3 storage, TLS and token authentication.
 type Server struct {
 	app       *handlers.App
+	store     *blobStore
 	collector *garbageCollector
 	http      *http.Server
 	listeners []net.Listener
 }
 
-// storeThreads limits the concurrent file system operations of a garbage collection.
-const storeThreads = 25
+// fileThreads limits concurrent file system operations. It is Distribution's default.
+const fileThreads = 100
 
-// New opens the storage directory and the listeners. Call [Server.Serve] to handle requests.
+// New opens the storage and the listeners. Call [Server.Serve] to handle requests.
 func New(config Config) (*Server, error) {
 	if len(config.Public) != ed25519.PublicKeySize {
 		return nil, errors.New("start registry: the public key for verifying tokens is missing")
@@ -60,19 +67,20 @@ func New(config Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start registry: load TLS certificate: %w", err)
 	}
-	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("start registry: create storage directory: %w", err)
-	}
-	forwardDistributionLogs(config.Log)
-	app, err := newDistributionApp(config.Dir)
+	store, err := openStore(config)
 	if err != nil {
 		return nil, fmt.Errorf("start registry: %w", err)
 	}
-	store := newBlobStore(config.Dir, filesystem.New(filesystem.DriverParameters{RootDirectory: config.Dir, MaxThreads: storeThreads}))
+	forwardDistributionLogs(config.Log)
+	app, err := newDistributionApp(store.driver, uploadSecret(config))
+	if err != nil {
+		store.close()
+		return nil, fmt.Errorf("start registry: %w", err)
+	}
 	collector := newGarbageCollector(store, config.Log)
-	uploads := &uploadCleaner{store: config.Dir, next: app, log: config.Log}
+	uploads := &uploadCleaner{store: store.driver, next: app, log: config.Log}
 	guarded := &authHandler{public: config.Public, next: uploads, store: store, collector: collector, log: config.Log}
-	server := &Server{app: app, collector: collector, http: &http.Server{
+	server := &Server{app: app, store: store, collector: collector, http: &http.Server{
 		Handler:           withIdleTimeout(recoverPanics(guarded, config.Log)),
 		ReadHeaderTimeout: 30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
@@ -90,18 +98,55 @@ func New(config Config) (*Server, error) {
 	return server, nil
 }
 
+func openStore(config Config) (*blobStore, error) {
+	if config.S3 != nil {
+		bucket, err := openS3(context.Background(), *config.S3)
+		if err != nil {
+			return nil, err
+		}
+		store := newBlobStore("", bucket)
+		store.shared = &s3Usage{bucket}
+		return store, nil
+	}
+	if config.Dir == "" {
+		return nil, errors.New("neither a storage directory nor an S3 bucket is configured")
+	}
+	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
+		return nil, fmt.Errorf("create storage directory: %w", err)
+	}
+	return newBlobStore(config.Dir, filesystem.New(filesystem.DriverParameters{RootDirectory: config.Dir, MaxThreads: fileThreads})), nil
+}
+
+// uploadSecret returns the key that signs the state in upload URLs. Registries that share a bucket derive the same key, so
+// that each can continue the others' uploads. For "", Distribution picks a random one.
+func uploadSecret(config Config) string {
+	if config.S3 == nil {
+		return ""
+	}
+	return schema.Digest([]byte("mesh-registry-uploads/1\x00" + config.S3.Password))
+}
+
+// openedDriver lets Distribution, which only creates storage drivers by name, use one that is already open.
+type openedDriver struct{}
+
+func init() { factory.Register("opened", openedDriver{}) }
+
+func (openedDriver) Create(_ context.Context, parameters map[string]any) (driver.StorageDriver, error) {
+	return parameters["driver"].(driver.StorageDriver), nil
+}
+
 // newDistributionApp creates the Distribution handler. It converts the library's panics to errors.
-func newDistributionApp(dir string) (app *handlers.App, err error) {
+func newDistributionApp(storage driver.StorageDriver, uploadSecret string) (app *handlers.App, err error) {
 	defer func() {
 		if problem := recover(); problem != nil {
-			err = fmt.Errorf("open registry storage directory %s: %v", dir, problem)
+			err = fmt.Errorf("open registry storage: %v", problem)
 		}
 	}()
 	config := &configuration.Configuration{
 		Storage: configuration.Storage{
-			"filesystem": {"rootdirectory": dir},
-			"delete":     {"enabled": true},
-			"redirect":   {"disable": true},
+			"opened":   {"driver": storage},
+			"delete":   {"enabled": true},
+			"redirect": {"disable": true},
 			"maintenance": {"uploadpurging": map[any]any{
 				"enabled": true, "age": "24h", "interval": "6h", "dryrun": false,
 			}},
@@ -110,6 +155,7 @@ func newDistributionApp(dir string) (app *handlers.App, err error) {
 	}
 	// Relative upload URLs work with any host name that the client uses.
 	config.HTTP.RelativeURLs = true
+	config.HTTP.Secret = uploadSecret
 	return handlers.NewApp(context.Background(), config), nil
 }
 
@@ -146,6 +192,7 @@ func (s *Server) Close() error {
 		_ = listener.Close() // already closed if Serve was called
 	}
 	s.collector.close()
+	defer s.store.close()
 	return errors.Join(err, s.app.Shutdown())
 }
 

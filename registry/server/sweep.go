@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path"
 	"strings"
 	"time"
@@ -16,8 +14,12 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// blobsRoot is Distribution's blob directory, relative to the storage root.
-const blobsRoot = "/docker/registry/v2/blobs/"
+// Distribution's directories in the storage.
+const (
+	storageRoot      = "/docker/registry/v2/"
+	blobsRoot        = storageRoot + "blobs/"
+	repositoriesRoot = storageRoot + "repositories/"
+)
 
 // collectGarbage removes unreferenced blobs that were last used before the given time. It uses the
 // Distribution library's garbage collector, which assumes an idle registry. To make collection safe on a live
@@ -31,6 +33,9 @@ func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bo
 	// RemoveUntagged is not needed, because Mesh tags everything it publishes. Unused manifests are deleted
 	// separately, by `mesh registry retain`.
 	err = storage.MarkAndSweep(ctx, sweeper, namespace, storage.GCOpts{Quiet: true})
+	if err == nil && s.shared != nil && !dry {
+		err = s.shared.prune(ctx, before)
+	}
 	return sweeper.result, err
 }
 
@@ -79,14 +84,28 @@ func (s *sweepDriver) Delete(ctx context.Context, target string) error {
 	if !registry.IsDigest(digest) {
 		return nil // Mesh stores only sha256 blobs
 	}
+	remove := func(ctx context.Context) error { return s.deleteIfUnused(ctx, target, digest) }
+	if s.store.shared != nil && !s.dry {
+		return s.store.shared.withClaim(ctx, digest, remove)
+	}
+	return remove(ctx)
+}
+
+func (s *sweepDriver) deleteIfUnused(ctx context.Context, target, digest string) error {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
-	info, err := os.Stat(s.store.blobPath(digest))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	info, err := s.Stat(ctx, blobPath(digest))
+	if err != nil && !isPathNotFound(err) {
 		return err
 	}
-	protected := s.store.inUse[digest] > 0 || err == nil && !info.ModTime().Before(s.before)
-	if strings.HasPrefix(target, blobsRoot) && err == nil {
+	exists := err == nil
+	protected := s.store.inUse[digest] > 0 || exists && !info.ModTime().Before(s.before)
+	if !protected && s.store.shared != nil {
+		if protected, err = s.store.shared.usedSince(ctx, digest, s.before); err != nil {
+			return err
+		}
+	}
+	if strings.HasPrefix(target, blobsRoot) && exists {
 		if protected {
 			s.result.Young++
 		} else {

@@ -1,19 +1,21 @@
 package server
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
-	"path/filepath"
+	"path"
 	"regexp"
+
+	"github.com/distribution/distribution/v3/registry/storage/driver"
 )
 
 // uploadCleaner is HTTP middleware that removes the temporary directory of a cancelled blob upload. The
 // Distribution library would leave that directory behind forever. An upload is cancelled if the client sends
 // DELETE, or disconnects during the final PUT, which clients do not resume.
 type uploadCleaner struct {
-	store string // Distribution's storage root
+	store driver.StorageDriver
 	next  http.Handler
 	log   *slog.Logger
 }
@@ -33,8 +35,10 @@ func (u *uploadCleaner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !body.broken && (r.Method != http.MethodDelete || response.status != http.StatusNoContent) {
 		return
 	}
-	dir := filepath.Join(u.store, "docker/registry/v2/repositories", filepath.FromSlash(match[1]), "_uploads", match[2])
-	if err := os.RemoveAll(dir); err != nil {
+	dir := path.Join(repositoriesRoot, match[1], "_uploads", match[2])
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), deleteTimeout)
+	defer cancel()
+	if err := u.store.Delete(ctx, dir); err != nil && !isPathNotFound(err) {
 		u.log.Warn("failed to remove cancelled upload", "directory", dir, "error", err)
 	}
 }
