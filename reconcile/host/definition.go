@@ -69,6 +69,7 @@ func (p *reconcilePass) containerDefinition(ctx context.Context, w DesiredResour
 	if d.Resource.Mounts, err = p.prepareMounts(ctx, w, image); err != nil {
 		return d, err
 	}
+	d.OwnedSources = p.ownedSources(d.Resource.Mounts)
 	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
 	d.NoModuleAlias = slices.ContainsFunc(filterByModule(p.wanted, module), func(other DesiredResource) bool {
@@ -96,9 +97,12 @@ func (p *reconcilePass) prepareMounts(ctx context.Context, w DesiredResource, im
 	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
 	for i, m := range mounts {
 		var err error
-		if m.Volume != "" {
+		switch {
+		case m.Volume != "":
 			mounts[i].Volume, err = p.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
-		} else {
+		case m.Source == certificateDir && m.ReadOnly && p.paths.resolvePath(m.Source) == m.Source:
+			mounts[i] = mountCertificateBundle(m, otherCertificateBundles)
+		default:
 			mounts[i].Source = p.paths.resolvePath(m.Source)
 			if _, missing := os.Lstat(mounts[i].Source); m.Create && missing != nil {
 				err = os.MkdirAll(mounts[i].Source, 0o755)

@@ -28,6 +28,8 @@ type Definition struct {
 	Networks map[string]string // maps each declared network name to the network's name in the engine
 	// NoModuleAlias prevents the module's name from being added as a network alias of the container.
 	NoModuleAlias bool
+	// OwnedSources lists the mount sources that Mesh manages, and may therefore relabel for SELinux.
+	OwnedSources []string
 }
 
 // logLimits caps container logs, so that they cannot fill the disk.
@@ -42,6 +44,9 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 	host, err := d.dockerHostConfig()
 	if err != nil {
 		return "", fmt.Errorf("create container %s: %w", d.Name, err)
+	}
+	if selinuxEnabled() {
+		adaptToSELinux(host, d.OwnedSources)
 	}
 	first, rest, err := e.ensureNetworks(ctx, d)
 	if err != nil {

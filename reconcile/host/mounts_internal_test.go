@@ -1,0 +1,45 @@
+package host
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestCertificateBundleIsMountedWhereDirectoryHasOnlyLinks(t *testing.T) {
+	t.Parallel()
+	debian, fedora, rhel, bundle := t.TempDir(), t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "tls-ca-bundle.pem")
+	err := errors.Join(os.WriteFile(bundle, nil, 0o600), os.WriteFile(filepath.Join(debian, certificateBundle), nil, 0o600),
+		os.Symlink(bundle, filepath.Join(fedora, certificateBundle)), os.Symlink(bundle, filepath.Join(rhel, "ca-bundle.crt")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := schema.Mount{Source: bundle, Target: "/certs/ca-certificates.crt", ReadOnly: true}
+	for dir, want := range map[string]schema.Mount{debian: {Source: debian, Target: "/certs", ReadOnly: true}, fedora: file, rhel: file} {
+		got := mountCertificateBundle(schema.Mount{Source: dir, Target: "/certs", ReadOnly: true}, []string{filepath.Join(dir, "ca-bundle.crt")})
+		if got != want {
+			t.Errorf("mount = %+v, want %+v", got, want)
+		}
+	}
+}
+
+func TestOwnedSourcesExcludeTheMachinesOwnPaths(t *testing.T) {
+	t.Parallel()
+	p := &reconcilePass{}
+	p.paths.layout = NewLayout("")
+	p.wanted = []DesiredResource{
+		{Resource: schema.Resource{Type: schema.TypeDirectory, Path: "/srv/data"}}, {Resource: schema.Resource{Type: schema.TypeFile, Path: "/etc/app.conf"}},
+	}
+	want := []string{"/srv/data/uploads", "/etc/app.conf", "/etc/mesh/app/secrets"}
+	mounts := []schema.Mount{{Source: "/etc"}, {Source: "/srv/database"}, {Source: certificateDir}, {Volume: "cache"}}
+	for _, source := range want {
+		mounts = append(mounts, schema.Mount{Source: source})
+	}
+	if got := p.ownedSources(mounts); !slices.Equal(got, want) {
+		t.Errorf("owned sources = %q, want %q", got, want)
+	}
+}
