@@ -33,7 +33,7 @@ func (in *Installer) applyDefaults() error {
 	in.Mesh = cmp.Or(in.Mesh, existing.Mesh, defaultMesh)
 	in.Node = cmp.Or(in.Node, existing.Node, defaultNode)
 	in.Address = cmp.Or(in.Address, existing.Address)
-	in.Engine = cmp.Or(in.Engine, existing.Engine, defaultEngine)
+	in.Engine = cmp.Or(in.Engine, existing.Engine, findEngine())
 	return in.resolveExternal()
 }
 

@@ -13,7 +13,7 @@ import (
 func TestRerunKeepsExistingOptions(t *testing.T) {
 	t.Parallel()
 	in := &Installer{Dir: t.TempDir()}
-	if err := in.applyDefaults(); err != nil || in.Mesh != defaultMesh || in.Node != defaultNode || in.Engine != defaultEngine || in.Address != "" {
+	if err := in.applyDefaults(); err != nil || in.Mesh != defaultMesh || in.Node != defaultNode || in.Engine != findEngine() || in.Address != "" {
 		t.Errorf("new installation = %+v, %v; want the defaults", in, err)
 	}
 	config := host.Config{Mesh: "lab", Node: "m1", Address: "127.0.0.2", Engine: "unix:///nonexistent.sock", DeclarationKey: make([]byte, 32)}

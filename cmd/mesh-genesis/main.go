@@ -142,7 +142,7 @@ func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags.StringVar(&in.Node, "node", "", "node name for this machine (default \"n1\")")
 	flags.StringVar(&in.Address, "address", "",
 		"IP address at which containers and other machines reach this machine (default: its address on the container engine's bridge network)")
-	flags.StringVar(&in.Engine, "engine", "", "the container engine's socket (default unix:///var/run/docker.sock)")
+	flags.StringVar(&in.Engine, "engine", "", "the container engine's socket (default: unix:///var/run/docker.sock, or else Podman's)")
 	flags.BoolVar(&in.Offline, "offline", false,
 		"use images assembled from local packages in place of public ones such as busybox:1.35 (implied when the installer ships with images)")
 	programs, _, _ := defaultReleasePaths()

@@ -3,6 +3,7 @@ package carried
 import (
 	"context"
 	"debug/elf"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -151,10 +152,11 @@ func checkInstalled(file, packageName string) error {
 // CheckPackages verifies that the software needed to assemble a mesh's images is installed. The error names
 // the first missing package.
 func CheckPackages(withBroker bool) error {
-	for _, program := range []string{"dpkg-query", "go"} {
-		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("%s is not installed", program)
-		}
+	if _, err := exec.LookPath("dpkg-query"); err != nil {
+		return errors.New("this system is not based on Debian; run the mesh-genesis of a release tarball or a carried directory, which include the images")
+	}
+	if _, err := exec.LookPath("go"); err != nil {
+		return errors.New("go is not installed")
 	}
 	finders := []func() (string, error){System{}.findBusybox, foundation.PostgresBin}
 	if withBroker {
