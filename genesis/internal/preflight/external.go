@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/registry/server"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -43,6 +44,7 @@ func (t Target) CheckExternal(ctx context.Context) []Check {
 	}
 	run("database", t.External.Database, saved.Database, t.checkDatabase)
 	run("broker", t.External.Broker, saved.Broker, t.checkBroker)
+	run("storage", t.External.S3, saved.S3, t.checkS3)
 	run("repository", t.External.Source, saved.Source, t.checkSourceRepository)
 	return checks
 }
@@ -174,6 +176,14 @@ func checkHosts(ctx context.Context, flags string, hosts []string, isNew bool, t
 		check.Level = Warn
 	}
 	return check, true
+}
+
+func (t Target) checkS3(ctx context.Context, _ bool) Check {
+	address := external.Address(t.External.S3)
+	if err := server.CheckS3(ctx, t.External.S3); err != nil {
+		return failedCheck("create the bucket, and check --s3, --s3-region and --s3-credentials-file", "cannot use %s: %v", address, err)
+	}
+	return okCheck("S3 at %s", address)
 }
 
 func (t Target) checkSourceRepository(ctx context.Context, _ bool) Check {
