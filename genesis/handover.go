@@ -98,14 +98,8 @@ func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile
 	if input.Config, err = in.controllerConfig(); err != nil {
 		return input, err
 	}
-	identity, err := host.LoadIdentity(in.layout().Host())
-	if err != nil {
-		return input, err
-	}
-	public := identity.Public(in.Node)
-	input.Node = api.NodeAddIn{Name: in.Node, Address: in.Address, Identity: public.Identity, SealingKey: public.Sealing}
-	report, err := localnode.Report(ctx, in.layout().Host())
-	if err != nil {
+	var report schema.Report
+	if input.Node, report, err = in.describeNode(ctx); err != nil {
 		return input, err
 	}
 	input.Platform, input.Schema, input.Capabilities = report.Agent.Platform, report.Agent.Schema, report.Capabilities
@@ -137,6 +131,17 @@ func (in *Installer) buildInitialControllerState(ctx context.Context) (reconcile
 	input.Assignments = append(input.Assignments, records.Assignments...)
 	input.Given = append(input.Given, records.Secrets...)
 	return input, nil
+}
+
+// describeNode returns this machine's public keys and its host's status.
+func (in *Installer) describeNode(ctx context.Context) (api.NodeAddIn, schema.Report, error) {
+	identity, err := host.LoadIdentity(in.layout().Host())
+	if err != nil {
+		return api.NodeAddIn{}, schema.Report{}, err
+	}
+	public := identity.Public(in.Node)
+	report, err := localnode.Report(ctx, in.layout().Host())
+	return api.NodeAddIn{Name: in.Node, Address: in.Address, Identity: public.Identity, SealingKey: public.Sealing}, report, err
 }
 
 // controllerConfig returns the configuration for running controller code inside the installer.

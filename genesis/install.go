@@ -79,6 +79,9 @@ func (in *Installer) Install(ctx context.Context) error {
 		return fmt.Errorf("a restore is unfinished in %s: run mesh-genesis restore again with the same file, "+
 			"or discard it with mesh-genesis uninstall", in.Dir)
 	}
+	if fsutil.Exists(in.layout().MoveStateFile()) {
+		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
+	}
 	if err := errors.Join(in.applyDefaults(), in.chooseFoundation(), in.checkPrivateRange()); err != nil {
 		return err
 	}

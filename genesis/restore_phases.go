@@ -159,6 +159,12 @@ func (r *Restorer) collectRestoredControllerInput(ctx context.Context) (reconcil
 	if input.Config, err = r.controllerConfig(); err != nil {
 		return input, err
 	}
+	if len(r.services.Missing()) == 0 { // only then can the node have left the control plane
+		input.Node = &api.NodeAddIn{}
+		if *input.Node, input.Host, err = r.describeNode(ctx); err != nil {
+			return input, err
+		}
+	}
 	records, err := r.servers.Backend().DatabaseRecords(ctx)
 	if err != nil {
 		return input, err
@@ -178,9 +184,7 @@ func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
 	}
 	client := r.apiClient()
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
-	defer cancel()
-	return controlplane.AwaitBuilderConnected(ctx, client, r.Node)
+	return controlplane.AwaitBuilderIfAssigned(ctx, client, r.Node)
 }
 
 // verifyImagesAfterHostReport verifies the running images. It first waits for a report from the host, because

@@ -52,8 +52,10 @@ func (in *Installer) gitServerURL() string {
 }
 
 func (in *Installer) sourceURL() string {
-	return cmp.Or(in.services.Source.URL, in.gitServerURL()+"/mesh.git")
+	return cmp.Or(in.services.Source.URL, in.localSourceURL())
 }
+
+func (in *Installer) localSourceURL() string { return in.gitServerURL() + "/mesh.git" }
 
 // sourceRepository returns the request that makes the catalogue watch Mesh's source.
 func (in *Installer) sourceRepository() *api.RepositoryAddIn {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
@@ -71,6 +72,13 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	}
 	defer store.Close()
 	containers, processes := in.controlPlaneComponents(registryNode)
+	assigned, err := api.AssignmentList.Do(ctx, client, api.None{})
+	if err != nil {
+		return "", err
+	}
+	containers = slices.DeleteFunc(containers, func(c component) bool { // the operator may have moved it to other nodes
+		return !slices.ContainsFunc(assigned.Assignments, func(a api.Assignment) bool { return a.Module == c.module && a.Node == c.node })
+	})
 	waitCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	verified, err := retry.Do(waitCtx, func() ([]string, error) { return findRunningImagesInRegistry(ctx, client, store, containers) })

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/builds"
@@ -34,6 +35,9 @@ type ResumeInput struct {
 	// is keyed by module name, then by setting name.
 	Settings map[string]map[string]string
 	Given    []GivenSecret
+	// Node and Host, if set, describe the machine. They are needed if the node had left the control plane.
+	Node *api.NodeAddIn
+	Host schema.Report
 }
 
 // Resume puts a restored database into service. It starts a new epoch and updates the control-plane node's
@@ -65,6 +69,9 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	if err := work.ForgetWorkers(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
+	if err := in.reinstateNode(ctx, tx); err != nil {
+		return AdoptOutput{}, err
+	}
 	if err := in.recordRestoreAndRunHooks(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
@@ -76,6 +83,16 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 		return out, err
 	}
 	return out, inventory.InvalidateAll(ctx, c, tx)
+}
+
+func (in ResumeInput) reinstateNode(ctx context.Context, tx pgx.Tx) error {
+	if in.Node == nil {
+		return nil
+	}
+	if err := inventory.ReinstateNode(ctx, tx, *in.Node); err != nil {
+		return err
+	}
+	return inventory.SetPlatform(ctx, tx, in.Node.Name, in.Host.Agent.Platform, in.Host.Agent.Schema, in.Host.Capabilities)
 }
 
 // Resumed reports whether [Resume] has finished on the restored database at url. Each restore assigns a new
@@ -125,17 +142,10 @@ func (in ResumeInput) recordRestoreTarget(ctx context.Context, tx pgx.Tx) error 
 	if err := inventory.UseRegistry(ctx, tx, in.Registry.Node); err != nil {
 		return err
 	}
-	for module, settings := range in.Settings {
-		if err := inventory.MergeSettings(ctx, tx, node, module, settings); err != nil {
-			return err
-		}
+	if err := in.Config.configureNode(ctx, tx, node, in.Settings, in.Given); err != nil {
+		return err
 	}
 	secretStore := in.Config.newSecretStore()
-	for _, secret := range in.Given {
-		if err := secretStore.Give(ctx, tx, node, secret.Module, secret.Name, secret.Value); err != nil {
-			return err
-		}
-	}
 	buildsExt := builds.New(builds.Config{
 		Admin: in.Config.Admin, Secrets: secretStore, BrokerAddress: in.Config.brokerAddress(), Fingerprint: strings.Join(in.Config.Broker.Fingerprints, " "),
 		BrokerCA: in.Config.Broker.CA,

@@ -2,10 +2,13 @@ package inventory
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -27,4 +30,56 @@ SELECT EXISTS (SELECT FROM mesh.reports WHERE node = $1 AND received_at > mesh.m
 		return false, fmt.Errorf("read the last report of node %s: %w", node, err)
 	}
 	return running, nil
+}
+
+// RetireFoundation records that a node no longer runs the installer's servers or the broker module. Its registry
+// module takes the place of the installer's registry, so backups include it.
+func RetireFoundation(ctx context.Context, tx pgx.Tx, node string) error {
+	_, err := tx.Exec(ctx, `
+WITH retired AS (DELETE FROM mesh.assignments WHERE node = $1 AND module = 'broker' AND origin = $2)
+UPDATE mesh.assignments SET origin = CASE module WHEN $3 THEN $2 ELSE $4 END WHERE node = $1 AND module IN ($3, 'postgres') AND origin IN ($2, $4)`,
+		node, OriginGenesis, RegistryModule, OriginHand)
+	if err != nil {
+		return fmt.Errorf("unassign the installer's servers from node %s: %w", node, err)
+	}
+	return errors.Join(PutFoundation(ctx, tx, node, nil), ForgetReplacedRegistry(ctx, tx, ""))
+}
+
+// CopyAccounts creates the accounts of all hosts and builders on a new broker, with their current passwords.
+func CopyAccounts(ctx context.Context, q Queryer, admin bus.Admin) error {
+	rows, err := q.Query(ctx, `SELECT name, node, password_hash FROM mesh.accounts WHERE password_hash IS NOT NULL ORDER BY name`)
+	if err != nil {
+		return fmt.Errorf("read broker accounts from the database: %w", err)
+	}
+	accounts, err := pgx.CollectRows(rows, pgx.RowToStructByPos[accountRow])
+	for _, account := range accounts {
+		if err := admin.PutAccount(ctx, account.toBrokerAccount()); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// ReinstateNode prepares a node for a restore if it has been removed from the control plane, forgotten or replaced.
+// It gives the node its original keys, and copies a member's controller, catalogue and registry.
+func ReinstateNode(ctx context.Context, tx pgx.Tx, node api.NodeAddIn) error {
+	fingerprint := pki.KeyFingerprint(node.SealingKey)
+	_, err := tx.Exec(ctx, `
+WITH replaced AS (UPDATE mesh.nodes SET identity = $2, sealing_key = $3, fingerprint = $4 WHERE name = $1 AND fingerprint <> $4 RETURNING name)
+DELETE FROM mesh.assignments a USING replaced WHERE a.node = replaced.name AND a.module = 'builder'`, node.Name, node.Identity, node.SealingKey, fingerprint)
+	if err == nil {
+		err = PutNode(ctx, tx, node)
+	}
+	if err == nil {
+		_, err = tx.Exec(ctx, `
+INSERT INTO mesh.assignments (module, node, settings, bindings, origin, pinned)
+SELECT module, $1, settings, bindings, origin, pinned FROM mesh.assignments
+WHERE module IN ('controller', 'catalogue', $2) AND node = (SELECT min(node) FROM mesh.assignments WHERE module = 'controller')
+  AND NOT EXISTS (SELECT FROM mesh.assignments WHERE module = 'controller' AND node = $1)
+ON CONFLICT DO NOTHING`, node.Name, RegistryModule)
+	}
+	if err != nil {
+		return fmt.Errorf("return node %s to the control plane: %w", node.Name, err)
+	}
+	return nil
 }

@@ -65,14 +65,23 @@ func SetRepositoryToken(ctx context.Context, client *apiclient.Client, repositor
 // PushNode pushes the node's pending changes and waits until they are applied.
 func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) error {
 	plan, retry, err := api.PlanWithRetry(ctx, client, nodeName)
-	if err != nil || len(plan.Nodes) == 0 {
+	if err != nil {
 		return err
 	}
-	hashes := map[string]string{}
 	for _, node := range plan.Nodes {
 		if err := servers.BlockedError(node.Blocked); err != nil {
 			return err
 		}
+	}
+	return pushPlan(ctx, client, plan, retry, Timeout)
+}
+
+func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, retry bool, timeout time.Duration) error {
+	if len(plan.Nodes) == 0 {
+		return nil
+	}
+	hashes := map[string]string{}
+	for _, node := range plan.Nodes {
 		hashes[node.Node] = node.Hash
 	}
 	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry})
@@ -83,7 +92,7 @@ func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) er
 	for _, node := range pushed.Nodes {
 		generations[node.Node] = node.Generation
 	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		waiting := false

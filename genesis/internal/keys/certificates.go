@@ -72,6 +72,17 @@ func (k *Set) IssueModuleCertificates(node string, hosts []string) error {
 	return k.writeKeyPair(BrokerServer, certificate, key)
 }
 
+// ReplaceProcessCertificates is like [Set.IssueModuleCertificates], for an installation whose registry has been a
+// process until now. A restore needs the module's certificate.
+func (k *Set) ReplaceProcessCertificates(node string, hosts []string) error {
+	if !fsutil.Exists(k.layout.KeyFile(RegistryServer + "-ca.pem")) {
+		if err := os.RemoveAll(k.layout.KeyFile(RegistryServer + ".pem")); err != nil {
+			return err
+		}
+	}
+	return k.IssueModuleCertificates(node, hosts)
+}
+
 // RegistryCA returns the PEM certificate of the registry module's CA.
 func (k *Set) RegistryCA() ([]byte, error) {
 	return os.ReadFile(k.layout.KeyFile(RegistryServer + "-ca.pem"))

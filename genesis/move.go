@@ -1,0 +1,135 @@
+package genesis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/genesis/internal/preflight"
+	"github.com/mesh-control/mesh/genesis/internal/servers"
+	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// mover moves a running mesh to external servers. Its Installer describes the mesh as it will be.
+type mover struct {
+	*Installer
+	old    servers.Foundation
+	state  moveState
+	client *apiclient.Client
+}
+
+// moveState is stored on disk so that an interrupted move can resume.
+type moveState struct {
+	Services external.Services `json:"services"`
+	Copied   bool              `json:"copied"`   // the new database is complete, and the old one is locked
+	Switched bool              `json:"switched"` // this node runs with the new servers
+}
+
+// Move moves the running mesh in Dir to the servers in External, with its data and its nodes. Applications keep
+// running; the control plane is unavailable while its database is copied. Run it again to resume.
+func (in *Installer) Move(ctx context.Context) error {
+	options := in.External
+	in.External = ExternalOptions{} // first load the installation as it is
+	m := &mover{Installer: in}
+	beforeCopy := func(run func(context.Context) (string, error)) func(context.Context) (string, error) {
+		return func(ctx context.Context) (string, error) {
+			if m.state.Copied {
+				return "skipped: already done", nil
+			}
+			return run(ctx)
+		}
+	}
+	defer func() {
+		if m.client != nil {
+			m.client.Close()
+		}
+	}()
+	return in.rerunPhases(ctx,
+		journal.Phase{Name: "check", Run: func(ctx context.Context) (string, error) { return m.prepare(ctx, options) }},
+		journal.Phase{Name: "source", Run: beforeCopy(m.publishSource)},
+		journal.Phase{Name: "storage", Run: beforeCopy(m.moveRegistry)},
+		journal.Phase{Name: "broker", Run: beforeCopy(m.announceBroker)},
+		journal.Phase{Name: "data", Run: beforeCopy(m.copyDatabase)},
+		journal.Phase{Name: "switch", Run: m.switchServers},
+		journal.Phase{Name: "nodes", Run: m.finish},
+	)
+}
+
+// prepare checks the mesh and the new servers, unless an interrupted move has already done so.
+func (m *mover) prepare(ctx context.Context, options ExternalOptions) (string, error) {
+	m.old, m.client = m.servers, m.apiClient()
+	m.state.Services = m.services
+	err := files.ReadJSON(m.layout().MoveStateFile(), &m.state)
+	resuming := err == nil
+	if !resuming && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
+	if m.services, err = options.Apply(m.state.Services); err != nil {
+		return "", err
+	}
+	if missing := m.services.Missing(); len(missing) > 0 {
+		return "", fmt.Errorf("all servers move together: pass %s", strings.Join(missing, ", "))
+	}
+	m.Foundation = FoundationContainers
+	m.initFoundationConfig(m.keys)
+	switch {
+	case !resuming:
+		if err := m.checkMove(ctx); err != nil {
+			return "", fmt.Errorf("nothing was changed: %w", err)
+		}
+	case !slices.Equal(m.services.Describe(), m.state.Services.Describe()):
+		return "", errors.New("an unfinished move has other addresses: run mesh-genesis move with only --dir to finish it")
+	case !m.state.Copied && !m.old.External.HasDatabase():
+		if err := m.old.UnlockDatabase(ctx); err != nil {
+			return "", err
+		}
+	}
+	m.state.Services = m.services
+	return "the mesh and the external servers are ready", m.saveState()
+}
+
+func (m *mover) checkMove(ctx context.Context) error {
+	if len(m.old.External.Missing()) == 0 {
+		return errors.New("the mesh already uses external servers; mesh-genesis install changes their addresses and passwords")
+	}
+	var problems []error
+	for _, check := range m.preflightTarget().CheckExternal(ctx) {
+		if check.Level == preflight.Fail {
+			problems = append(problems, fmt.Errorf("%s; %s", check.Message, check.Fix))
+		} else if check.Level == preflight.Warn {
+			fmt.Fprintf(m.Out, "        warning: %s; %s\n", check.Message, check.Fix)
+		}
+	}
+	if _, err := api.ControlPlaneList.Do(ctx, m.client, api.None{}); err != nil {
+		return errors.Join(append(problems, fmt.Errorf("the controller must be running and upgraded to this release: %w", err))...)
+	}
+	nodes, err := api.NodeList.Do(ctx, m.client, api.None{})
+	return errors.Join(append(problems, err, checkNodesCanFollow(nodes.Nodes))...)
+}
+
+// checkNodesCanFollow refuses a move that would strand a node, or push changes that the operator has not.
+func checkNodesCanFollow(nodes []api.Node) error {
+	var problems []error
+	for _, node := range nodes {
+		if node.State != api.NodeApplied {
+			problems = append(problems, fmt.Errorf("node %s is %s: push it, or forget it if it is gone", node.Name, node.State))
+		} else if !slices.Contains(node.Capabilities, schema.CapabilityFailover) {
+			problems = append(problems, fmt.Errorf("the host on node %s cannot change brokers: upgrade it", node.Name))
+		}
+	}
+	return errors.Join(problems...)
+}
+
+func (m *mover) saveState() error { return fsutil.WriteJSON(m.layout().MoveStateFile(), m.state) }
+
+func (m *mover) removeState() error { return os.Remove(m.layout().MoveStateFile()) }

@@ -1,0 +1,18 @@
+package backup
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+)
+
+// Dump writes only the database to file, in the form that [Load] reads, and returns its migrations. tx must
+// belong to the controller's role.
+func Dump(ctx context.Context, tx pgx.Tx, file *archive.Writer) (summary archive.Summary, err error) {
+	if err := fillSummary(ctx, tx, &summary); err != nil {
+		return summary, err
+	}
+	return summary, dumpTables(ctx, tx, file)
+}

@@ -1,0 +1,107 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
+)
+
+// RelocateInput describes the external servers that a mesh is moving to.
+type RelocateInput struct {
+	Config   Config // with the new database and broker
+	Node     string // the node that has run the servers
+	Settings map[string]map[string]string
+	Given    []GivenSecret
+}
+
+// Relocate puts a copy of a running mesh's database into service, and creates the machines' accounts on the new
+// broker. It returns a declaration that restarts the node's controller and catalogue with the new credentials and
+// stops its own servers. The node's other modules stay as they are. Relocate can be repeated.
+func Relocate(ctx context.Context, in RelocateInput) (out AdoptOutput, err error) {
+	err = withPool(ctx, in.Config.Database, func(ctx context.Context, pool *store.Pool) error {
+		return runInstallerTransaction(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
+			if err := in.recordServers(ctx, tx); err != nil {
+				return err
+			}
+			if out, err = in.recordDeclaration(ctx, tx); err != nil {
+				return err
+			}
+			if err := inventory.InvalidateAll(ctx, c, tx); err != nil {
+				return err
+			}
+			return inventory.CopyAccounts(ctx, tx, in.Config.Admin)
+		})
+	})
+	if err != nil {
+		return out, fmt.Errorf("switch node %s to the external servers: %w", in.Node, err)
+	}
+	return out, nil
+}
+
+func (in RelocateInput) recordServers(ctx context.Context, tx pgx.Tx) error {
+	if err := work.ForgetWorkers(ctx, tx); err != nil {
+		return err
+	}
+	if err := inventory.RetireFoundation(ctx, tx, in.Node); err != nil {
+		return err
+	}
+	return in.Config.configureNode(ctx, tx, in.Node, in.Settings, in.Given)
+}
+
+// configureNode stores the installer's settings and secrets for a node's modules.
+func (c Config) configureNode(ctx context.Context, tx pgx.Tx, node string, settings map[string]map[string]string, given []GivenSecret) error {
+	for _, module := range slices.Sorted(maps.Keys(settings)) {
+		if err := inventory.MergeSettings(ctx, tx, node, module, settings[module]); err != nil {
+			return err
+		}
+	}
+	secretStore := c.newSecretStore()
+	for _, secret := range given {
+		if err := secretStore.Give(ctx, tx, node, secret.Module, secret.Name, secret.Value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (in RelocateInput) recordDeclaration(ctx context.Context, tx pgx.Tx) (out AdoptOutput, err error) {
+	pushed, err := delivery.LastPushed(ctx, tx, in.Node)
+	if err != nil {
+		return out, err
+	}
+	if pushed == nil {
+		return out, api.NoNode(in.Node)
+	}
+	if _, err := delivery.Compose(ctx, tx, in.Config.newSecretStore(), extension.Section{}, in.Node); err != nil {
+		return out, err
+	}
+	composed, blocked, err := delivery.Composed(ctx, tx, in.Node)
+	if err != nil {
+		return out, err
+	}
+	changed := []string{compose.FoundationModule, "broker", "controller", "catalogue"}
+	out.Blocked = slices.DeleteFunc(blocked, func(b api.Blocked) bool { return !slices.Contains(changed, b.Module) })
+	next, wanted := splice.State{Declaration: *pushed}, splice.State{Declaration: composed}
+	for _, module := range changed {
+		next = next.WithModule(wanted, module)
+	}
+	if next, err = next.Arranged(wanted); err != nil {
+		return out, err
+	}
+	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, pushed.Epoch, next.Declaration, pushed.Generation+1); err != nil {
+		return out, err
+	}
+	return out, delivery.Record(ctx, tx, out.Declaration, adoptedBy)
+}
