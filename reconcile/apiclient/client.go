@@ -241,10 +241,8 @@ func (c *Client) send(ctx context.Context, call call, do func(*http.Request) (*h
 		request.Header.Set("Idempotency-Key", call.key)
 	}
 	response, err := do(request)
-	if err != nil || response.StatusCode == http.StatusServiceUnavailable {
-		c.deselect()
-	}
 	if err != nil {
+		c.deselect()
 		if connecting.Load() && !errors.Is(ctx.Err(), context.Canceled) {
 			return nil, &connectError{url + c.proxyHint, err}
 		}
@@ -252,6 +250,12 @@ func (c *Client) send(ctx context.Context, call call, do func(*http.Request) (*h
 			return nil, ctx.Err()
 		}
 		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, url+c.proxyHint, err)
+	}
+	if response == nil { // the connection has become a stream
+		return nil, nil
+	}
+	if response.StatusCode == http.StatusServiceUnavailable {
+		c.deselect()
 	}
 	c.learnControllers(response)
 	return response, nil
