@@ -69,7 +69,7 @@ func (u Upgrade) Run(ctx context.Context) error {
 	return u.printSummary(ctx, state)
 }
 
-// steps builds everything before it replaces anything, so a release that does not compile changes no node. Hosts come
+// steps compiles everything before it replaces anything, so a release that does not compile changes no node. Hosts come
 // last: a new controller supports old hosts, and must be running to notice a host that fails.
 func (u Upgrade) steps(state meshState) []step {
 	toolchain := step{title: "replace the builders' Go toolchain"}
@@ -82,15 +82,15 @@ func (u Upgrade) steps(state meshState) []step {
 
 	build := step{title: "build the release"}
 	build.add("repo", "refresh", state.modules[controller].Repository)
-	build.add(slices.Concat([]string{"build"}, upgraded, []string{longTimeout})...)
+	build.add("build", controller, catalogue, builder, host, longTimeout)
 
 	control := step{title: "upgrade the control plane, one node at a time"}
-	for _, node := range state.nodesOf(controlPlane...) {
+	for _, node := range state.nodesOf(controller, catalogue, builder) {
 		control.add("push", node)
 	}
 
-	// The registry's program is in an imported image. If its module.json is unchanged, only --no-cache reads that again,
-	// and the previous release's controller lacks that option.
+	// The registry's program is in an imported image, which only --no-cache reads again. The previous release's
+	// controller lacks that option, so this step follows the control plane.
 	store := step{title: "upgrade the registry"}
 	if nodes := state.nodesOf(registry); len(nodes) > 0 {
 		store.add("build", registry, "--no-cache")

@@ -1,0 +1,113 @@
+package rollout
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// fakeMesh returns fixed responses, and records the commands of an upgrade.
+type fakeMesh struct {
+	modules  []api.ModuleStatus
+	nodes    []api.Node
+	plan     []api.NodePlan
+	failing  string // a command that fails
+	commands []string
+	out      strings.Builder
+}
+
+// newFakeMesh has a control plane on n1 and n2, a further builder, and one node each that is up, down and without the
+// module host.
+func newFakeMesh() *fakeMesh {
+	m := &fakeMesh{nodes: []api.Node{
+		{Name: "n1"}, {Name: "n2"}, {Name: "ci"}, {Name: "up"}, {Name: "down", State: api.NodeSilent}, {Name: "packaged"},
+	}}
+	for name, nodes := range map[string][]string{
+		controller: {"n1", "n2"}, catalogue: {"n1", "n2"}, builder: {"ci", "n1"}, registry: {"n2"}, host: {"ci", "down", "n2", "up"},
+	} {
+		m.modules = append(m.modules, api.ModuleStatus{Module: name, Repository: "mesh.git", Nodes: nodes})
+	}
+	m.modules = append(m.modules, api.ModuleStatus{Module: "ingress", Repository: "mesh.git", State: "behind", Nodes: []string{"up"}})
+	return m
+}
+
+func (m *fakeMesh) Post(_ context.Context, path string, _ []byte) ([]byte, error) {
+	return json.Marshal(map[string]any{
+		api.ModuleList.Path():   api.ModuleListOut{Modules: m.modules},
+		api.NodeList.Path():     api.NodeListOut{Nodes: m.nodes},
+		api.DeliveryPlan.Path(): api.PlanOut{Nodes: m.plan},
+	}[path])
+}
+
+func (m *fakeMesh) upgrade(ctx context.Context, goImage string) error {
+	run := func(_ context.Context, args ...string) error {
+		m.commands = append(m.commands, strings.Join(args, " "))
+		if strings.Join(args, " ") == m.failing {
+			return errors.New("exit status 4")
+		}
+		return nil
+	}
+	return Upgrade{Controller: m, RunCLI: run, Node: "n1", GoImage: goImage, Out: &m.out}.Run(ctx)
+}
+
+func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	// An interrupted upgrade leaves its own changes pending, and a failing application is retried by every push.
+	m.plan = []api.NodePlan{{Node: "n2", Changes: []api.Change{
+		{Resource: "controller/server", Action: "recreate"}, {Resource: "shop/server", Action: "retry"},
+	}}}
+	if err := m.upgrade(t.Context(), "go@digest"); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{
+		"assign builder --node ci --set toolchain-go=go@digest", "push ci",
+		"assign builder --node n1 --set toolchain-go=go@digest", "push n1",
+		"repo refresh mesh.git", "build controller catalogue builder host --timeout=2h",
+		"push n1", "push n2", "push ci",
+		"build registry --no-cache", "push n2",
+		"assign host --node n1", "push n1", "push --wave=10% --timeout=2h n2 ci up",
+	}
+	if !slices.Equal(m.commands, want) {
+		t.Errorf("commands:\n%s\nwant:\n%s", strings.Join(m.commands, "\n"), strings.Join(want, "\n"))
+	}
+	for _, want := range []string{"nodes     down:", "hosts     packaged:", "modules   ingress:"} {
+		if !strings.Contains(m.out.String(), want) {
+			t.Errorf("output does not contain %q:\n%s", want, &m.out)
+		}
+	}
+}
+
+func TestUpgradeStopsAtFirstFailedNode(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	m.failing = "push n1"
+	err := m.upgrade(t.Context(), "")
+	if err == nil || !strings.Contains(err.Error(), `"mesh push n1"`) || slices.Contains(m.commands, "push n2") {
+		t.Errorf("error = %v, commands = %q; want a stop at push n1", err, m.commands)
+	}
+}
+
+func TestUpgradeChangesNothingInMeshThatIsNotReady(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*fakeMesh){
+		"node n2 is unreachable":     func(m *fakeMesh) { m.nodes[1].State = api.NodeSilent },
+		"node ci is unreachable or":  func(m *fakeMesh) { m.nodes[2].Suspended = "maintenance" },
+		"controller is pinned on n1": func(m *fakeMesh) { m.plan = []api.NodePlan{{Node: "n1", Pins: map[string]api.Pin{controller: {}}}} },
+		"changes to shop on up": func(m *fakeMesh) {
+			m.plan = []api.NodePlan{{Node: "up", Changes: []api.Change{{Resource: "shop/server", Action: "recreate"}}}}
+		},
+		"changes to blog on n1": func(m *fakeMesh) { m.plan = []api.NodePlan{{Node: "n1", Blocked: []api.Blocked{{Module: "blog"}}}} },
+	} {
+		m := newFakeMesh()
+		change(m)
+		if err := m.upgrade(t.Context(), "go@digest"); err == nil || !strings.Contains(err.Error(), want) || len(m.commands) > 0 {
+			t.Errorf("error = %v, commands = %q; want %q and no command", err, m.commands, want)
+		}
+	}
+}
