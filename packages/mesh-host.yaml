@@ -1,4 +1,4 @@
-# nfpm configuration for the node agent. scripts/packages sets the variables and builds dist/.
+# nfpm configuration for the node agent. scripts/packages sets the variables and stages the files.
 name: mesh-host
 arch: ${ARCH}
 version: ${VERSION}
@@ -13,16 +13,16 @@ description: |
   command that "mesh node invite" prints.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
-recommends: [docker.io | podman]
+recommends: [docker.io | docker-ce | podman, restic]
 contents:
-  - { src: dist/root/mesh-host, dst: /usr/bin/mesh-host, file_info: { mode: 0755 } }
+  - { src: mesh/mesh-host, dst: /usr/bin/mesh-host, file_info: { mode: 0755 } }
   - { src: packages/mesh-host.service, dst: /usr/lib/systemd/system/mesh-host.service }
-  - { src: dist/root/completions/mesh-host.bash, dst: /usr/share/bash-completion/completions/mesh-host }
-  - { src: dist/root/completions/mesh-host.zsh, dst: /usr/share/zsh/vendor-completions/_mesh-host }
-  - { src: dist/root/completions/mesh-host.fish, dst: /usr/share/fish/vendor_completions.d/mesh-host.fish }
-  - { src: dist/root/man/mesh-host/*.gz, dst: /usr/share/man/man1/ }
+  - { src: completions/mesh-host.bash, dst: /usr/share/bash-completion/completions/mesh-host }
+  - { src: completions/mesh-host.zsh, dst: /usr/share/zsh/vendor-completions/_mesh-host }
+  - { src: completions/mesh-host.fish, dst: /usr/share/fish/vendor_completions.d/mesh-host.fish }
+  - { src: man/mesh-host/*.gz, dst: /usr/share/man/man1/ }
   - { src: packages/copyright, dst: /usr/share/doc/mesh-host/copyright }
-  - { src: dist/root/changelog.gz, dst: /usr/share/doc/mesh-host/changelog.gz }
+  - { src: changelog.gz, dst: /usr/share/doc/mesh-host/changelog.gz }
 scripts:
   postinstall: packages/mesh-host.postinst
   preremove: packages/mesh-host.prerm

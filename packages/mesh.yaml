@@ -1,4 +1,4 @@
-# nfpm configuration for the CLI. scripts/packages sets the variables and builds dist/.
+# nfpm configuration for the CLI. scripts/packages sets the variables and stages the files.
 name: mesh
 arch: ${ARCH}
 version: ${VERSION}
@@ -12,12 +12,12 @@ description: |
   HTTPS access to the controller.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
-suggests: [mesh-host]
+suggests: [mesh-host, restic]
 contents:
-  - { src: dist/root/mesh, dst: /usr/bin/mesh, file_info: { mode: 0755 } }
-  - { src: dist/root/completions/mesh.bash, dst: /usr/share/bash-completion/completions/mesh }
-  - { src: dist/root/completions/mesh.zsh, dst: /usr/share/zsh/vendor-completions/_mesh }
-  - { src: dist/root/completions/mesh.fish, dst: /usr/share/fish/vendor_completions.d/mesh.fish }
-  - { src: dist/root/man/mesh/*.gz, dst: /usr/share/man/man1/ }
+  - { src: mesh/mesh, dst: /usr/bin/mesh, file_info: { mode: 0755 } }
+  - { src: completions/mesh.bash, dst: /usr/share/bash-completion/completions/mesh }
+  - { src: completions/mesh.zsh, dst: /usr/share/zsh/vendor-completions/_mesh }
+  - { src: completions/mesh.fish, dst: /usr/share/fish/vendor_completions.d/mesh.fish }
+  - { src: man/mesh/*.gz, dst: /usr/share/man/man1/ }
   - { src: packages/copyright, dst: /usr/share/doc/mesh/copyright }
-  - { src: dist/root/changelog.gz, dst: /usr/share/doc/mesh/changelog.gz }
+  - { src: changelog.gz, dst: /usr/share/doc/mesh/changelog.gz }

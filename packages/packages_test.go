@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -32,7 +33,7 @@ func buildPackages(t *testing.T, version string) (files []string) {
 		t.Fatal("NFPM is not set in the Makefile")
 	}
 	dir := t.TempDir()
-	out, err := exec.Command("../scripts/packages", string(nfpm[1]), version, dir).CombinedOutput()
+	out, err := exec.Command("../scripts/packages", "--no-installer", string(nfpm[1]), version, dir, "linux/"+runtime.GOARCH).CombinedOutput()
 	if err != nil {
 		if strings.Contains(string(out), "dial tcp") {
 			t.Skipf("nfpm cannot be fetched here: %s", out)
