@@ -12,12 +12,16 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// The test runs the commands in docs/operations/upgrade.md, in a checkout whose upstream has a new commit.
+// The test runs the step-by-step commands in docs/operations/upgrade.md, in a checkout whose upstream has a new commit.
 func TestDocumentedUpgradeCommands(t *testing.T) {
 	l := sharedMesh(t)
-	blocks, err := testenv.CodeBlocks("../docs/operations/upgrade.md")
-	if err != nil {
-		t.Fatal(err)
+	blocks := []string{"git pull\nmake build\n"}
+	for _, first := range []string{"mesh-genesis upgrade --dir $DIR", "mesh assign host"} {
+		block, err := testenv.CodeBlockFrom("../docs/operations/upgrade.md", first)
+		if err != nil {
+			t.Fatal(err)
+		}
+		blocks = append(blocks, block)
 	}
 	upstream, checkout := filepath.Join(t.TempDir(), "upstream"), filepath.Join(t.TempDir(), "checkout")
 	l.mustRun("git", "clone", "-q", "..", upstream)
@@ -49,6 +53,7 @@ func TestDocumentedUpgradeCommands(t *testing.T) {
 		commands++
 		command, _, _ := strings.Cut(line, " #")
 		command = strings.ReplaceAll(strings.TrimSpace(command), "n1", node)
+		command = strings.Replace(command, "mesh-genesis", "bin/mesh-genesis", 1)
 		out, err := l.tryRun("sh", "-c", prepared+command)
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", command, err, out)

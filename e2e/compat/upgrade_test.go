@@ -104,17 +104,12 @@ func (in *installation) runSQL(connection, sql string) string {
 	return mustRun(in.t, in.apps, "psql", "-Atc", sql, connection)
 }
 
-// runDocumentedUpgrade runs the commands in the upgrade guide. It skips "git pull", because the checkout is
-// already at the new version.
+// runDocumentedUpgrade runs the upgrade guide's commands for a checkout. It skips "git pull", because the
+// checkout is already at the new version.
 func (in *installation) runDocumentedUpgrade() {
-	blocks, err := testenv.CodeBlocks("../../docs/operations/upgrade.md")
+	commands, err := testenv.CodeBlockFrom("../../docs/operations/upgrade.md", "make build")
 	must(in.t, err)
-	for command := range strings.Lines(strings.Join(blocks, "")) {
-		if command = strings.TrimSpace(command); command != "git pull" {
-			in.t.Log(command)
-			in.runShell(strings.ReplaceAll(command, "n1", node))
-		}
-	}
+	in.t.Log(in.runShell(commands))
 }
 
 // keepOnlyApplicationAssignments returns an exported mesh.json without the assignments of Mesh's own modules, which an

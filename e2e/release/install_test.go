@@ -1,0 +1,99 @@
+//go:build packages
+
+package release
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/carried"
+)
+
+const (
+	installPage = "getting-started/install.md"
+	upgradePage = "operations/upgrade.md"
+	carriedDir  = "/usr/lib/mesh/carried"
+)
+
+func TestInstallAndUpgradeFromPackageWithoutGo(t *testing.T) {
+	t.Parallel()
+	m := labMachine(t, "m1")
+	m.removeDevelopmentTools()
+	m.shareGoCache()
+	m.runDocumented(installPage, "sha256sum")
+	m.deployApplication()
+	if mappings := m.shell("mesh registry mappings"); strings.Contains(mappings, "docker.io") {
+		t.Errorf("local images replace public ones, although --offline was not given:\n%s", mappings)
+	}
+
+	before := m.containerIDs("hello", "postgres", "broker", "controller", "registry")
+	m.simulateNextRelease()
+	m.runDocumented(upgradePage, "mesh-genesis upgrade")
+	for module, id := range m.containerIDs("hello", "postgres", "broker", "controller", "registry") {
+		if got, want := id != before[module], module == "controller" || module == "registry"; got != want {
+			t.Errorf("the upgrade replaced %s: %v, want %v", module, got, want)
+		}
+	}
+	m.checkApplicationResponds()
+	m.shell("test -x /srv/mesh/node/var/lib/mesh/programs/host/mesh-host")
+
+	m.shell("dpkg --purge mesh-genesis; mesh status") // the mesh runs its own copies of the programs
+	m.checkApplicationResponds()
+}
+
+func TestInstallFromGitURL(t *testing.T) {
+	t.Parallel()
+	m := labMachine(t, "m2")
+	labMachine(t, "git").shell(`export GIT_DIR="$(mktemp -d)"; git init -q --initial-branch=main
+cd /usr/src/mesh; git --work-tree=. add -A; git --work-tree=. commit -qm Mesh; git push -q http://git/mesh.git main`)
+	m.shell("umount /usr/src/mesh")
+	m.runDocumented(installPage, "mesh-genesis install --source")
+	m.deployApplication()
+}
+
+// removeDevelopmentTools hides the checkout, Go, git and the servers, and removes the programs that the lab installed.
+func (m machine) removeDevelopmentTools() {
+	m.t.Helper()
+	compiler, err := exec.LookPath("go")
+	must(m.t, err)
+	m.shell(`umount /usr/src/mesh; rm /usr/local/bin/mesh /usr/local/bin/mesh-*; mv /usr/bin/git /srv/hidden-git
+for dir in /usr/lib/postgresql /usr/lib/rabbitmq /usr/lib/erlang; do mount -t tmpfs none "$dir"; done
+mount --bind /dev/null "$1"
+for program in go git mesh; do if $program version; then exit 1; fi; done 2>/dev/null`, compiler)
+}
+
+// simulateNextRelease changes the controller's source and the registry's image in the installed package.
+func (m machine) simulateNextRelease() {
+	m.t.Helper()
+	m.shell(`mkdir /srv/git-only; ln -s /srv/hidden-git /srv/git-only/git; PATH=$PATH:/srv/git-only
+cd "$(mktemp -d)"; git clone -q "$1/source.git" .
+printf 'package main\n\nfunc init() { println("the next release") }\n' >modules/controller/cmd/mesh-controller/next.go
+git add -A; git commit -qm 'The next release'; git push -q origin main`, carriedDir)
+
+	program, err := os.ReadFile(m.Path("/usr/lib/mesh/mesh-registry"))
+	must(m.t, err)
+	changed, dir := filepath.Join(m.t.TempDir(), "mesh-registry"), m.Path(carriedDir)
+	must(m.t, os.WriteFile(changed, append(program, '\n'), 0o600))
+	image, err := carried.Registry(changed)(m.t.Context(), dir)
+	must(m.t, err)
+	images, err := carried.ReadIndex(dir)
+	must(m.t, err)
+	images[slices.IndexFunc(images, func(i carried.Image) bool { return i.Reference == image.Reference })] = image
+	must(m.t, carried.WriteIndex(dir, images))
+}
+
+// containerIDs returns the IDs of each module's running containers.
+func (m machine) containerIDs(modules ...string) map[string]string {
+	m.t.Helper()
+	ids := map[string]string{}
+	for _, module := range modules {
+		if ids[module] = m.shell(`docker ps --quiet --filter "label=mesh.module=$1"`, module); ids[module] == "" {
+			m.t.Fatalf("%s has no running container", module)
+		}
+	}
+	return ids
+}
