@@ -29,8 +29,8 @@ build: ## Build the programs into bin/
 	@$(GOBUILD) -o $(BIN)/ $(addprefix ./cmd/,$(PROGRAMS))
 
 .PHONY: packages
-packages: ## Build Debian packages of the host and the CLI into dist/
-	@scripts/packages $(NFPM) $(VERSION)
+packages: ## Build a release into dist/ (TARGETS="linux/amd64 darwin/arm64" selects platforms)
+	@scripts/packages $(NFPM) $(VERSION) $(or $(DIST),dist) $(TARGETS)
 
 .PHONY: run
 run: PROGRAMS := mesh mesh-host mesh-registry mesh-genesis # the mesh builds the others
@@ -66,6 +66,10 @@ test-compat: deps ## Test upgrades from the last release, and its Go API
 test-ha: ## Power off each machine of a replicated control plane during builds and deploys
 	@scripts/deps ha
 	@PACKAGES=./e2e/lab TEST_LOG=.cache/test-ha.json scripts/test -tags ha -v -run '^TestHA'
+
+.PHONY: test-packages
+test-packages: deps ## Install and upgrade a mesh from the packages, on lab machines
+	@PACKAGES=./e2e/release TEST_LOG=.cache/test-packages.json scripts/test -tags packages -timeout 1h
 
 .PHONY: race
 race: deps ## Run all tests under the race detector

@@ -144,7 +144,7 @@ func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 		"IP address at which containers and other machines reach this machine (default: its address on the container engine's bridge network)")
 	flags.StringVar(&in.Engine, "engine", "", "the container engine's socket (default: unix:///var/run/docker.sock, or else Podman's)")
 	flags.BoolVar(&in.Offline, "offline", false,
-		"use images assembled from local packages in place of public ones such as busybox:1.35 (implied when the installer ships with images)")
+		"use images assembled from local packages in place of public ones such as busybox:1.35 (implied by a directory from make carried)")
 	programs, _, _ := defaultReleasePaths()
 	flags.StringVar(&in.Programs, "programs", programs, "directory that contains the Mesh binaries (default: the directory of this executable)")
 	flags.Lookup("programs").DefValue = "" // hide the default from help and man pages, because it depends on this executable's location
