@@ -1,0 +1,37 @@
+package backupstore
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// retain applies a retention policy to backups that are sorted newest first. It always keeps the newest.
+//
+// The rules are those of restic forget, which cannot be used: it selects snapshots one by one, so the part of a failed
+// backup could displace that of a complete one.
+func retain(backups []api.DataBackup, keep api.BackupRetention) (kept []api.DataBackup) {
+	rules := []struct {
+		left   int
+		period func(time.Time) string
+		last   string
+	}{
+		{left: keep.Daily, period: func(t time.Time) string { return t.Format(time.DateOnly) }},
+		{left: keep.Weekly, period: func(t time.Time) string { return fmt.Sprint(t.ISOWeek()) }},
+		{left: keep.Monthly, period: func(t time.Time) string { return t.Format("2006-01") }},
+	}
+	for i, backup := range backups {
+		selected := i < max(keep.Last, 1)
+		for j := range rules {
+			rule := &rules[j]
+			if period := rule.period(backup.Time.UTC()); rule.left > 0 && period != rule.last {
+				rule.left, rule.last, selected = rule.left-1, period, true
+			}
+		}
+		if selected {
+			kept = append(kept, backup)
+		}
+	}
+	return kept
+}

@@ -1,0 +1,128 @@
+// Package backupstore stores a module's backups in a restic repository.
+//
+// Each part of a backup is a snapshot. A last snapshot, the index, lists them, and the backup exists only once its
+// index does. A failed or interrupted backup is therefore never listed or restored, and does not count for retention.
+// The index is also a tag of its snapshot, so one call to restic lists all backups.
+package backupstore
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+const (
+	meshTag     = "mesh" // marks the snapshots that [Store.Expire] may delete
+	indexPrefix = "index="
+)
+
+// Store holds the backups of one module. Only one process may write to it at a time.
+type Store struct{ restic.Repository }
+
+// PartLabels returns the labels for a snapshot that is to be part of a backup.
+func PartLabels(node, backup string) restic.Labels {
+	return restic.Labels{Host: node, Tags: []string{meshTag, "backup=" + backup}}
+}
+
+// StreamName returns the file name of a part that is saved as a stream.
+func StreamName(part api.BackupPart) string {
+	if part.Kind == api.PartMesh {
+		return "mesh.backup"
+	}
+	return "database.dump"
+}
+
+// Record writes the index of a backup whose parts have been saved.
+func (s Store) Record(ctx context.Context, node string, backup api.DataBackup) error {
+	index, err := json.Marshal(backup)
+	if err != nil {
+		return err
+	}
+	labels := PartLabels(node, backup.ID)
+	labels.Tags = append(labels.Tags, indexPrefix+base64.RawURLEncoding.EncodeToString(index))
+	_, err = s.BackUpStream(ctx, labels, "index.json", func(_ context.Context, w io.Writer) error {
+		_, err := w.Write(index)
+		return err
+	})
+	return err
+}
+
+// List returns the backups, newest first.
+func (s Store) List(ctx context.Context) ([]api.DataBackup, error) {
+	snapshots, err := s.Snapshots(ctx, meshTag)
+	if err != nil {
+		return nil, err
+	}
+	return readIndexes(snapshots)
+}
+
+// Expire deletes the backups that keep does not select, and whatever failed backups have left behind. It returns the
+// remaining backups.
+func (s Store) Expire(ctx context.Context, keep api.BackupRetention) ([]api.DataBackup, error) {
+	snapshots, err := s.Snapshots(ctx, meshTag)
+	if err != nil {
+		return nil, err
+	}
+	all, err := readIndexes(snapshots)
+	if err != nil {
+		return nil, err
+	}
+	kept := retain(all, keep)
+	var expired []string
+	for _, snapshot := range snapshots {
+		if !slices.ContainsFunc(kept, func(backup api.DataBackup) bool { return belongsTo(snapshot, backup) }) {
+			expired = append(expired, snapshot.ID)
+		}
+	}
+	return kept, s.Forget(ctx, expired)
+}
+
+func belongsTo(snapshot restic.Snapshot, backup api.DataBackup) bool {
+	if indexTag(snapshot) != "" {
+		return slices.Contains(snapshot.Tags, "backup="+backup.ID)
+	}
+	return slices.ContainsFunc(backup.Parts, func(part api.BackupPart) bool { return strings.HasPrefix(snapshot.ID, part.Snapshot) })
+}
+
+func indexTag(snapshot restic.Snapshot) string {
+	for _, tag := range snapshot.Tags {
+		if index, ok := strings.CutPrefix(tag, indexPrefix); ok {
+			return index
+		}
+	}
+	return ""
+}
+
+// readIndexes returns the backups that have all their parts, newest first. An interrupted [Store.Expire] can leave an
+// index without them.
+func readIndexes(snapshots []restic.Snapshot) ([]api.DataBackup, error) {
+	var backups []api.DataBackup
+	for _, snapshot := range snapshots {
+		tag := indexTag(snapshot)
+		if tag == "" {
+			continue
+		}
+		var backup api.DataBackup
+		index, err := base64.RawURLEncoding.DecodeString(tag)
+		if err := errors.Join(err, json.Unmarshal(index, &backup)); err != nil {
+			return nil, fmt.Errorf("read the index in snapshot %s: %w; delete it with restic forget", snapshot.ID, err)
+		}
+		incomplete := slices.ContainsFunc(backup.Parts, func(part api.BackupPart) bool {
+			return !slices.ContainsFunc(snapshots, func(s restic.Snapshot) bool { return part.Snapshot != "" && strings.HasPrefix(s.ID, part.Snapshot) })
+		})
+		repeated := slices.ContainsFunc(backups, func(other api.DataBackup) bool { return other.ID == backup.ID })
+		if !incomplete && !repeated {
+			backups = append(backups, backup)
+		}
+	}
+	slices.SortFunc(backups, func(a, b api.DataBackup) int { return b.Time.Compare(a.Time) })
+	return backups, nil
+}

@@ -1,0 +1,111 @@
+package backupstore
+
+import (
+	"bufio"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"unicode"
+
+	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+const maxLocationBytes = 1024
+
+// IsDirectory reports whether a target is a directory rather than an S3 bucket.
+func IsDirectory(target api.BackupTarget) bool {
+	return strings.HasPrefix(target.Location, "/") || filepath.IsAbs(target.Location)
+}
+
+// CheckTarget validates a target without contacting it.
+func CheckTarget(target api.BackupTarget) error {
+	const expected = "use an absolute directory such as /mnt/backups, or an S3 URL such as https://s3.example.com/BUCKET"
+	if len(target.Location) > maxLocationBytes || strings.ContainsFunc(target.Location+target.AccessKey+target.SecretKey+target.Region, unicode.IsControl) {
+		return fmt.Errorf("the backup target is longer than %d bytes, or contains a control character", maxLocationBytes)
+	}
+	if IsDirectory(target) {
+		if target != (api.BackupTarget{Location: target.Location}) {
+			return errors.New("a directory takes no S3 credentials, region or CA")
+		}
+		return nil
+	}
+	// These errors omit the location, which may contain a password.
+	switch u, err := url.Parse(target.Location); {
+	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.Trim(u.Path, "/") == "":
+		return errors.New("invalid backup target: " + expected)
+	case u.User != nil || strings.ContainsAny(target.Location, "?#"):
+		return errors.New("the S3 URL must have no user, password or query; use --s3-credentials-file and --s3-region")
+	case target.AccessKey == "" || target.SecretKey == "":
+		return errors.New("an S3 target requires an access key and a secret key; use --s3-credentials-file")
+	case target.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(target.CA)):
+		return errors.New("the CA of the S3 target contains no PEM certificate")
+	}
+	return nil
+}
+
+// ReadS3Credentials reads the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from lines of the form NAME=VALUE.
+func ReadS3Credentials(r io.Reader) (accessKey, secretKey string, err error) {
+	values := map[string]string{}
+	lines := bufio.NewScanner(io.LimitReader(r, 64<<10))
+	for lines.Scan() {
+		name, value, _ := strings.Cut(strings.TrimPrefix(lines.Text(), "export "), "=")
+		values[strings.ToUpper(strings.TrimSpace(name))] = strings.Trim(value, " \t\"'")
+	}
+	accessKey, secretKey = values["AWS_ACCESS_KEY_ID"], values["AWS_SECRET_ACCESS_KEY"]
+	if accessKey == "" || secretKey == "" {
+		return "", "", errors.Join(lines.Err(), errors.New("expected the lines AWS_ACCESS_KEY_ID=KEY and AWS_SECRET_ACCESS_KEY=SECRET"))
+	}
+	return accessKey, secretKey, nil
+}
+
+// Password derives the password of a module's repository from the target's secret. It reveals neither the secret nor
+// any other module's password.
+func Password(secret, module string) string {
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte("mesh-restic/1\x00" + module))
+	return hex.EncodeToString(mac.Sum(nil))
+}
+
+// repositoryPath returns the path of a module's repository within a target.
+func repositoryPath(module string) string {
+	if module == api.MeshBackups {
+		return "/mesh"
+	}
+	return "/modules/" + module
+}
+
+// Open returns the store of a module's backups. cacheDir may be empty.
+func Open(target api.BackupTarget, module, password, cacheDir string) Store {
+	repository := restic.Repository{
+		Location: strings.TrimRight(target.Location, "/") + repositoryPath(module), Password: password, CA: target.CA, CacheDir: cacheDir,
+	}
+	if !IsDirectory(target) {
+		repository.Location = "s3:" + repository.Location
+		repository.Env = []string{"AWS_ACCESS_KEY_ID=" + target.AccessKey, "AWS_SECRET_ACCESS_KEY=" + target.SecretKey, "AWS_DEFAULT_REGION=" + target.Region}
+	}
+	return Store{Repository: repository}
+}
+
+// CheckMounted returns an error if a directory target is missing, or if it should have been prepared and has not. Restic
+// would otherwise fill the disk beneath an empty mount point, where no other node finds the backups.
+func CheckMounted(target api.BackupTarget, prepared bool) error {
+	if !IsDirectory(target) {
+		return nil
+	}
+	if _, err := os.Stat(target.Location); err != nil {
+		return fmt.Errorf("open the backup target: %w; create or mount the directory on this node", err)
+	}
+	if _, err := os.Stat(target.Location + repositoryPath(api.MeshBackups) + "/config"); err != nil && prepared {
+		return fmt.Errorf("%s is not the mesh's backup target: %w; mount the same shared directory on every node with data", target.Location, err)
+	}
+	return nil
+}

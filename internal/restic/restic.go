@@ -1,0 +1,160 @@
+// Package restic runs the program restic, version 0.14 or later.
+package restic
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+)
+
+// Causes of failure that have their own remedy.
+var (
+	ErrNotInstalled  = errors.New("restic is not installed on this machine; install version 0.14 or later, for example with: apt-get install restic")
+	ErrNoRepository  = errors.New("there is no repository")
+	ErrWrongPassword = errors.New("wrong key: the repository was created with another one")
+	ErrFull          = errors.New("no space left")
+	errLocked        = errors.New("the repository is locked")
+)
+
+// interruptTimeout is how long an interrupted restic may take to remove its lock.
+const interruptTimeout = 10 * time.Second
+
+// Repository is a restic repository. Its secrets reach restic through the environment.
+type Repository struct {
+	Location string // in restic's syntax
+	Password string
+	Env      []string // such as S3 credentials
+	CA       string   // PEM; empty for the public CAs
+	CacheDir string   // empty for no cache
+}
+
+// Snapshot is an entry of [Repository.Snapshots].
+type Snapshot struct {
+	ID   string   `json:"id"`
+	Tags []string `json:"tags"`
+}
+
+// Ensure creates the repository if it does not exist, and otherwise checks the password.
+func (r Repository) Ensure(ctx context.Context) error {
+	err := r.run(ctx, call{args: []string{"cat", "config", "--no-lock"}})
+	if errors.Is(err, ErrNoRepository) {
+		return r.run(ctx, call{args: []string{"init"}})
+	}
+	return err
+}
+
+// Snapshots lists the snapshots that have a tag. Like all reads it takes no lock, so it works on a full or read-only
+// repository.
+func (r Repository) Snapshots(ctx context.Context, tag string) (snapshots []Snapshot, err error) {
+	var out bytes.Buffer
+	if err := r.run(ctx, call{args: []string{"snapshots", "--no-lock", "--json", "--tag", tag}, stdout: &out}); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(out.Bytes(), &snapshots); err != nil {
+		return nil, fmt.Errorf("decode restic's list of snapshots: %w", err)
+	}
+	return snapshots, nil
+}
+
+// Restore writes a snapshot's files to dir, and verifies their content.
+func (r Repository) Restore(ctx context.Context, snapshot, dir string) error {
+	return r.run(ctx, call{args: []string{"restore", "--no-lock", "--verify", "--target", dir, "--", snapshot}})
+}
+
+// Dump writes one file of a snapshot to w.
+func (r Repository) Dump(ctx context.Context, snapshot, name string, w io.Writer) error {
+	return r.run(ctx, call{args: []string{"dump", "--no-lock", "--", snapshot, "/" + name}, stdout: w})
+}
+
+// Forget deletes snapshots, and then all data that no snapshot uses.
+func (r Repository) Forget(ctx context.Context, snapshots []string) error {
+	args := []string{"prune"}
+	if len(snapshots) > 0 {
+		args = append([]string{"forget", "--prune", "--"}, snapshots...)
+	}
+	return r.retryUnlocked(ctx, func() error { return r.run(ctx, call{args: args}) })
+}
+
+// retryUnlocked calls attempt again if it finds a lock, after removing those of dead processes.
+func (r Repository) retryUnlocked(ctx context.Context, attempt func() error) error {
+	if err := attempt(); !errors.Is(err, errLocked) {
+		return err
+	}
+	if err := r.run(ctx, call{args: []string{"unlock"}}); err != nil {
+		return err
+	}
+	return attempt()
+}
+
+// call is one invocation of restic.
+type call struct {
+	args   []string
+	dir    string
+	stdin  *os.File
+	stdout io.Writer
+	// onError, if not nil, receives each line of standard error, and returns whether the line reports a problem.
+	onError func(line string) bool
+}
+
+func (r Repository) run(ctx context.Context, c call) error {
+	options := []string{"--no-cache"}
+	if r.CacheDir != "" {
+		options = []string{"--cache-dir", r.CacheDir, "--cleanup-cache"}
+	}
+	if r.CA != "" {
+		name, err := writeTemporaryFile(r.CA)
+		if err != nil {
+			return fmt.Errorf("store the CA for restic: %w", err)
+		}
+		defer os.Remove(name)
+		options = append(options, "--cacert", name)
+	}
+	problems := problemLog{filter: c.onError}
+	stderr := &lineWriter{onLine: problems.add}
+	cmd := exec.CommandContext(ctx, "restic", append(options, c.args...)...)
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = c.dir, r.environment(), c.stdout, stderr
+	if c.stdin != nil {
+		cmd.Stdin = c.stdin
+	}
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, interruptTimeout
+	err := cmd.Run()
+	stderr.flush()
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, exec.ErrNotFound):
+		return ErrNotInstalled
+	case ctx.Err() != nil:
+		return fmt.Errorf("restic %s was interrupted: %w", c.args[0], context.Cause(ctx))
+	}
+	return problems.explain(c.args[0], err)
+}
+
+// environment omits this process's RESTIC_ and AWS_ variables, which could select another repository or account.
+func (r Repository) environment() []string {
+	var env []string
+	for _, variable := range os.Environ() {
+		if !strings.HasPrefix(variable, "RESTIC_") && !strings.HasPrefix(variable, "AWS_") {
+			env = append(env, variable)
+		}
+	}
+	// With --json, restic would otherwise print its progress 60 times a second.
+	env = append(env, "RESTIC_REPOSITORY="+r.Location, "RESTIC_PASSWORD="+r.Password, "RESTIC_PROGRESS_FPS=0.1")
+	return append(env, r.Env...)
+}
+
+func writeTemporaryFile(content string) (string, error) {
+	file, err := os.CreateTemp("", "mesh-restic-")
+	if err != nil {
+		return "", err
+	}
+	_, err = file.WriteString(content)
+	return file.Name(), errors.Join(err, file.Close())
+}

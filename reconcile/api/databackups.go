@@ -1,0 +1,213 @@
+package api
+
+import (
+	"strings"
+	"time"
+)
+
+// The methods that back up modules' data to a restic target, and restore and move it.
+var (
+	// BackupTargetSet starts a run that prepares a target. Backups go there once the run has succeeded.
+	BackupTargetSet = Call[BackupTargetIn, BackupRun]{"backups", "setTarget", "mesh:backups:configure", Mutation}
+	// BackupTargetRemove stops all backups. It deletes nothing at the target.
+	BackupTargetRemove = Call[None, None]{"backups", "removeTarget", "mesh:backups:configure", Mutation}
+	// BackupPolicySet replaces the schedule, the retention and the excluded modules.
+	BackupPolicySet = Call[BackupPolicy, BackupPolicy]{"backups", "setPolicy", "mesh:backups:configure", Mutation}
+	// BackupStatusShow returns the target, the policy and the state of each module's backups.
+	BackupStatusShow = Call[None, BackupStatus]{"backups", "status", "mesh:backups:read", Query}
+	// BackupStart backs up one module now, or everything that the schedule covers.
+	BackupStart = Call[BackupModuleIn, BackupRuns]{"backups", "start", "mesh:backups:run", Mutation}
+	// BackupScan starts a run that reads the list of a module's backups from the target.
+	BackupScan = Call[BackupModuleIn, BackupRun]{"backups", "scan", "mesh:backups:run", Mutation}
+	// BackupList returns a module's backups as of the last run that read the target.
+	BackupList = Call[BackupModuleIn, DataBackups]{"backups", "list", "mesh:backups:read", Query}
+	// BackupRestore starts a run that replaces a module's data with a backup.
+	BackupRestore = Call[RestoreIn, BackupRun]{"backups", "restore", "mesh:backups:restore", Mutation}
+	// BackupMove starts a run that moves a module's data to another node, by way of the target.
+	BackupMove = Call[MoveIn, BackupRun]{"backups", "move", "mesh:backups:restore", Mutation}
+	// BackupRunShow returns the progress of a run.
+	BackupRunShow = Call[BackupRunRef, BackupRun]{"backups", "run", "mesh:backups:read", Query}
+	// BackupCancel makes a module's run fail at its next copying step, and undo its changes.
+	BackupCancel = Call[BackupModuleIn, BackupRun]{"backups", "cancel", "mesh:backups:restore", Mutation}
+	// BackupDownload streams the mesh's own backup to the host that stores it. It takes a ticket instead of a token.
+	BackupDownload = Call[BackupTicket, File]{"backups", "download", "mesh:backups:write", Mutation}
+)
+
+// MeshBackups takes the place of a module's name for the mesh's own backups.
+const MeshBackups = "_mesh"
+
+// BackupTarget is a place for backups. It contains one restic repository for each module.
+type BackupTarget struct {
+	// Location is a directory that the nodes share, or an S3 URL such as https://s3.example.com/BUCKET/PREFIX.
+	Location  string `json:"location"`
+	AccessKey string `json:"accessKey,omitempty"`
+	SecretKey string `json:"secretKey,omitempty"`
+	Region    string `json:"region,omitempty"`
+	CA        string `json:"ca,omitempty"` // PEM; empty for the node's public CAs
+}
+
+// BackupTargetIn selects the target for all backups.
+type BackupTargetIn struct {
+	Target BackupTarget `json:"target"`
+	// Secret determines the repositories' passwords. The CLI derives it from the recovery key.
+	Secret    string `json:"secret"`
+	Recipient string `json:"recipient"`      // public key of that recovery key
+	Node      string `json:"node,omitempty"` // stores the mesh's own backups; the default is a controller's node
+}
+
+// BackupPolicy specifies when backups are written, and how long they are retained.
+type BackupPolicy struct {
+	Schedule string          `json:"schedule"` // cron expression; empty for no schedule
+	TimeZone string          `json:"timeZone,omitempty"`
+	Keep     BackupRetention `json:"keep"`
+	Exclude  []string        `json:"exclude,omitempty"` // patterns of the module names that the schedule skips, such as shop-pr-*
+}
+
+// BackupRetention selects the backups to keep: the last few, and the last of each recent UTC day, week and month
+// that has one.
+type BackupRetention struct {
+	Last    int `json:"last"`
+	Daily   int `json:"daily"`
+	Weekly  int `json:"weekly"`
+	Monthly int `json:"monthly"`
+}
+
+// BackupStatus describes the configuration and health of the backups.
+type BackupStatus struct {
+	Location string          `json:"location,omitempty"` // empty if there is no target
+	Policy   BackupPolicy    `json:"policy"`
+	Next     time.Time       `json:"next,omitzero"`
+	Modules  []ModuleBackups `json:"modules"`
+}
+
+// ModuleBackups summarises the backups of a module, or of [MeshBackups].
+type ModuleBackups struct {
+	Module    string     `json:"module"`
+	Scheduled bool       `json:"scheduled"`
+	Count     int        `json:"count"`
+	Newest    time.Time  `json:"newest,omitzero"`
+	LastRun   *BackupRun `json:"lastRun,omitempty"`
+}
+
+// BackupModuleIn names a module, or [MeshBackups].
+type BackupModuleIn struct {
+	Module string `json:"module,omitempty"`
+}
+
+// DataBackups lists backups, newest first.
+type DataBackups struct {
+	Backups []DataBackup `json:"backups"`
+}
+
+// DataBackup is a complete backup of one module.
+type DataBackup struct {
+	ID    string       `json:"id"`
+	Time  time.Time    `json:"time"`
+	Parts []BackupPart `json:"parts"`
+}
+
+// The kinds of [BackupPart].
+const (
+	PartVolume   = "volume"
+	PartPath     = "path"
+	PartDatabase = "database"
+	PartMesh     = "mesh" // the file that mesh-genesis restore reads
+)
+
+// BackupPart is one volume, path or database of a module.
+type BackupPart struct {
+	Kind     string `json:"kind"`
+	Name     string `json:"name"` // a path is written as in module.json
+	Node     string `json:"node"`
+	Provider string `json:"provider,omitempty"` // the module that serves a database
+	Snapshot string `json:"snapshot,omitempty"` // restic's ID
+	Bytes    int64  `json:"bytes,omitempty"`    // before compression
+	// Extensions lists a database's PostgreSQL extensions that a superuser installed.
+	Extensions []string `json:"extensions,omitempty"`
+}
+
+// String describes the part for display.
+func (p BackupPart) String() string { return p.Kind + " " + p.Name }
+
+// DescribeParts lists parts for display.
+func DescribeParts(parts []BackupPart) string {
+	names := make([]string, len(parts))
+	for i, part := range parts {
+		names[i] = part.String()
+	}
+	return strings.Join(names, ", ")
+}
+
+// MoveIn specifies where a module's data goes. Data that it does not mention stays where it is.
+type MoveIn struct {
+	Module   string `json:"module"`
+	To       string `json:"to,omitempty"`       // new node of the replica and its files
+	From     string `json:"from,omitempty"`     // selects the replica, if there are several
+	Provider string `json:"provider,omitempty"` // new provider of the database, as module@node
+	DryRun   bool   `json:"dryRun,omitempty"`   // only return the steps
+}
+
+// Values of [RestoreIn.Only].
+const (
+	OnlyFiles    = "files"
+	OnlyDatabase = "database"
+)
+
+// RestoreIn selects a backup, and where to restore it.
+type RestoreIn struct {
+	MoveIn
+	Backup string `json:"backup,omitempty"` // the default is the newest
+	Only   string `json:"only,omitempty"`
+}
+
+// The kinds of [BackupRun].
+const (
+	RunTarget  = "target"
+	RunBackup  = "backup"
+	RunScan    = "scan"
+	RunRestore = "restore"
+	RunMove    = "move"
+)
+
+// The states of a [BackupRun].
+const (
+	RunRunning   = "running"
+	RunSucceeded = "succeeded"
+	RunFailed    = "failed"
+)
+
+// BackupRun is an operation on a module's backups. A module has at most one in progress.
+type BackupRun struct {
+	ID      string       `json:"id"`
+	Module  string       `json:"module"`
+	Kind    string       `json:"kind"`
+	By      string       `json:"by"`
+	Backup  string       `json:"backup,omitempty"` // ID of the backup that it writes or restores
+	State   string       `json:"state"`
+	Message string       `json:"message,omitempty"`
+	Steps   []BackupStep `json:"steps"` // a failure appends the steps that undo the run
+	Started time.Time    `json:"started"`
+	Ended   time.Time    `json:"ended,omitzero"`
+}
+
+// BackupStep is one step of a run. It has the states of a [ReleaseStep].
+type BackupStep struct {
+	Description string `json:"description"`
+	State       string `json:"state"`
+}
+
+// BackupRuns lists runs.
+type BackupRuns struct {
+	Runs []BackupRun `json:"runs"`
+}
+
+// BackupRunRef identifies a run.
+type BackupRunRef struct {
+	Module string `json:"module"`
+	ID     string `json:"id"`
+}
+
+// BackupTicket authorises a host to download the mesh's backup during one step of a run.
+type BackupTicket struct {
+	Ticket string `json:"ticket"`
+}
