@@ -16,10 +16,11 @@ const (
 	LaneProvision = "provision" // operations that may take minutes
 	LaneBulk      = "bulk"      // large reads, such as logs
 	LaneStream    = "stream"    // opening a stream, for which an operator is waiting
+	LaneBackup    = "backup"    // backups and restores, which may take hours
 )
 
 // Lanes lists the names of all of a host's command queues.
-var Lanes = []string{LaneControl, LaneProvision, LaneBulk, LaneStream}
+var Lanes = []string{LaneControl, LaneProvision, LaneBulk, LaneStream, LaneBackup}
 
 // RoleNode is the agent role of mesh-host, currently the only kind of agent that runs commands.
 const RoleNode = "node"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/json"
+	"slices"
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -30,7 +31,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	runner, err := commands.Open(commands.Config{
 		Dir: h.layout.statePath("commands"), Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey),
 		Epoch: func() int64 { return h.snapshotState().Epoch },
-		Handlers: append(machine.Handlers(),
+		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine)),
 			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
 			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
 			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},

@@ -1,0 +1,64 @@
+package command
+
+import (
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// CapabilityBackups is reported by a host that supports the [BackupKinds].
+const CapabilityBackups = "backups"
+
+// The steps of backups and restores. Each can be repeated.
+var (
+	BackupPrepare = backupKind("backup.prepare") // create the repository, or check its password
+	BackupSave    = backupKind("backup.save")    // write a snapshot of each part that exists
+	BackupRecord  = backupKind("backup.record")  // make saved parts a backup
+	BackupExpire  = backupKind("backup.expire")  // delete old backups, and the remains of failed ones
+	BackupScan    = backupKind("backup.scan")    // list the backups
+	RestoreStage  = backupKind("restore.stage")  // download each part next to the present data
+	RestoreSwap   = backupKind("restore.swap")   // exchange the present data with the download
+	RestoreCommit = backupKind("restore.commit") // delete the replaced data
+	RestoreRevert = backupKind("restore.revert") // return to the replaced data, and delete the download
+)
+
+// BackupKinds lists the commands for backups and restores.
+var BackupKinds = []Kind{BackupPrepare, BackupSave, BackupRecord, BackupExpire, BackupScan, RestoreStage, RestoreSwap, RestoreCommit, RestoreRevert}
+
+func backupKind(name string) Kind {
+	return Kind{Name: name, Lane: LaneBackup, RetrySafe: true, Attested: true, Timeout: 24 * time.Hour, Payload: BackupIn{}}
+}
+
+// BackupIn is the payload of all [BackupKinds].
+type BackupIn struct {
+	Run    string              `json:"run"`
+	Module string              `json:"module"`
+	Access schema.Sealed       `json:"access"` // a [BackupAccess] as JSON
+	Parts  []BackupPart        `json:"parts,omitempty"`
+	Time   time.Time           `json:"time"` // start of the run
+	Keep   api.BackupRetention `json:"keep"`
+}
+
+// BackupPart is a part of a module's data, and its place on the node that receives the command.
+type BackupPart struct {
+	api.BackupPart
+	Path string `json:"path,omitempty"` // for [api.PartPath], the name with its references resolved
+}
+
+// BackupAccess gives a host access to one module's repository.
+type BackupAccess struct {
+	Target   api.BackupTarget `json:"target"`
+	Password string           `json:"password"`
+
+	// These fields are set only to save an [api.PartMesh].
+	Controller  string `json:"controller,omitempty"`  // host:port
+	Fingerprint string `json:"fingerprint,omitempty"` // of the controller's CA
+	Ticket      string `json:"ticket,omitempty"`
+}
+
+// BackupOut is the result of the [BackupKinds].
+type BackupOut struct {
+	Parts   []api.BackupPart `json:"parts,omitempty"`   // from [BackupSave]
+	Backups []api.DataBackup `json:"backups,omitempty"` // from [BackupExpire] and [BackupScan], newest first
+}

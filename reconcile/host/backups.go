@@ -1,0 +1,111 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/commands"
+	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// maxErrorOutput is how much of a program's standard error is quoted when it fails.
+const maxErrorOutput = 2 << 10
+
+// backupHandlers returns the handlers of the commands that back up and restore modules' data.
+func (h *Host) backupHandlers(machine *commands.Machine) (handlers []commands.Handler) {
+	runner := &appdata.Runner{
+		Node: h.cfg.Node, SealingKey: h.identity.Sealing, StateDir: h.layout.State, CacheDir: h.layout.statePath("restic-cache"),
+		Machine: dataMachine{h, machine},
+	}
+	for _, kind := range command.BackupKinds {
+		handlers = append(handlers, commands.Handler{Kind: kind, Do: runner.Handle})
+	}
+	return handlers
+}
+
+// dataMachine implements [appdata.Machine].
+type dataMachine struct {
+	*Host
+	containers *commands.Machine
+}
+
+func (m dataMachine) Path(declared string) string {
+	var resources []schema.Resource
+	if d := m.currentDeclaration(); d != nil {
+		resources = d.Resources
+	}
+	return newPathResolver(m.layout, resources).resolvePath(declared)
+}
+
+func (m dataMachine) Volume(ctx context.Context, module, name string, create bool) (string, error) {
+	if m.engine == nil {
+		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.cfg.Node)
+	}
+	if create {
+		if _, err := m.ensureVolume(ctx, module, name); err != nil {
+			return "", err
+		}
+	}
+	volumes, err := m.listVolumes(ctx, nil)
+	for _, v := range volumes {
+		if v.Module == module && v.Name == name {
+			return v.Path, nil
+		}
+	}
+	return "", err
+}
+
+func (m dataMachine) Exec(ctx context.Context, resource string, program []string, stdin io.Reader, stdout io.Writer) error {
+	container, err := m.containers.RunningContainer(ctx, resource)
+	if err != nil {
+		return err
+	}
+	var stderr headBuffer
+	code, err := m.engine.Run(ctx, container.ID, program, stdin, stdout, &stderr)
+	if err == nil && code != 0 {
+		err = fmt.Errorf("%s in %s exited with code %d: %s", program[0], resource, code, strings.Join(strings.Fields(string(stderr)), " "))
+	}
+	return err
+}
+
+func (m dataMachine) LockUnused(ctx context.Context, module string) (func(), error) {
+	unlock, err := m.lockMachine(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.checkNotRunning(ctx, module); err != nil {
+		unlock()
+		return nil, err
+	}
+	return unlock, nil
+}
+
+func (m dataMachine) checkNotRunning(ctx context.Context, module string) error {
+	for resource, status := range m.supervisor.Status() {
+		if schema.ModuleOf(resource) == module && status.Pid != 0 {
+			return fmt.Errorf("service %s is running", resource)
+		}
+	}
+	if m.engine == nil {
+		return nil
+	}
+	containers, err := m.engine.List(ctx, m.ownerLabels())
+	for _, c := range containers {
+		if schema.ModuleOf(c.Resource()) == module && c.Running() {
+			return fmt.Errorf("container %s is running", c.Resource())
+		}
+	}
+	return err
+}
+
+// headBuffer retains the first maxErrorOutput bytes that are written to it.
+type headBuffer []byte
+
+func (b *headBuffer) Write(p []byte) (int, error) {
+	*b = append(*b, p[:min(len(p), maxErrorOutput-len(*b))]...)
+	return len(p), nil
+}

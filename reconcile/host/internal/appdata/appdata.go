@@ -1,0 +1,203 @@
+// Package appdata runs the commands that back up and restore modules' volumes, paths and databases on a node.
+//
+// A restore has three steps, each of which can be repeated. Staging downloads a part next to the present data. The swap
+// renames both. The commit deletes the replaced data; until then, a revert returns to it.
+package appdata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"sync"
+
+	"github.com/mesh-control/mesh/internal/backupstore"
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// Machine gives access to a node's data.
+type Machine interface {
+	// Path returns where a path in a declaration is on this machine.
+	Path(declared string) string
+	// Volume returns the directory of a module's volume. If the volume is missing, it creates it or returns "".
+	Volume(ctx context.Context, module, name string, create bool) (string, error)
+	// Exec runs a program in a resource's container. An exit code other than 0 is an error.
+	Exec(ctx context.Context, resource string, program []string, stdin io.Reader, stdout io.Writer) error
+	// LockUnused keeps the host from changing the machine until unlock is called. It fails if the module is running.
+	LockUnused(ctx context.Context, module string) (unlock func(), err error)
+}
+
+// Runner runs the [command.BackupKinds].
+type Runner struct {
+	Node       string
+	SealingKey []byte
+	StateDir   string // the host's own, which is never backed up or replaced
+	CacheDir   string
+	Machine    Machine
+
+	active sync.Map // maps a module to its *activeCommand
+}
+
+type activeCommand struct {
+	cancel context.CancelCauseFunc
+	done   chan struct{}
+}
+
+// task is one command, with its access unsealed.
+type task struct {
+	*Runner
+	command.BackupIn
+	access command.BackupAccess
+	store  backupstore.Store
+}
+
+// copier saves and replaces one part.
+type copier interface {
+	// save returns no snapshot if there is nothing to save.
+	save(ctx context.Context) (api.BackupPart, error)
+	stage(ctx context.Context) error
+	swap(ctx context.Context) error
+	commit(ctx context.Context) error
+	revert(ctx context.Context) error
+}
+
+// namePattern matches the module names and run IDs that are safe in paths.
+var namePattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+
+// Handle runs one command.
+func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
+	t := task{Runner: r}
+	if err := command.Decode(order.Payload, &t.BackupIn); err != nil {
+		return nil, err
+	}
+	if !namePattern.MatchString(t.Module) || !namePattern.MatchString(t.Run) {
+		return nil, command.Refuse(command.Malformed, "invalid module %q or run %q", t.Module, t.Run)
+	}
+	access, err := pki.Open(r.SealingKey, t.Access) // the command's signature binds it to this node and purpose
+	if err == nil {
+		err = command.Decode(access, &t.access)
+	}
+	if err != nil {
+		return nil, command.Refuse(command.Malformed, "unseal the access to the backup target: %v", err)
+	}
+	t.store = backupstore.Open(t.access.Target, t.Module, t.access.Password, r.CacheDir)
+	ctx, done := r.supersede(ctx, t.Module)
+	defer done()
+	out, err := t.run(ctx, order.Kind)
+	if err != nil {
+		return nil, addRemedy(err)
+	}
+	return out, nil
+}
+
+// supersede interrupts the module's previous command and waits for it. The controller sends one at a time, so it has
+// given up on any that is still running.
+func (r *Runner) supersede(ctx context.Context, module string) (_ context.Context, done func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	current := &activeCommand{cancel, make(chan struct{})}
+	if previous, found := r.active.Swap(module, current); found {
+		previous.(*activeCommand).cancel(errors.New("a later command arrived"))
+		<-previous.(*activeCommand).done
+	}
+	return ctx, func() {
+		cancel(nil)
+		r.active.CompareAndDelete(module, current)
+		close(current.done)
+	}
+}
+
+func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err error) {
+	switch kind {
+	case command.RestoreSwap.Name:
+		return out, t.forEachPart(ctx, copier.swap)
+	case command.RestoreCommit.Name:
+		return out, t.forEachPart(ctx, copier.commit)
+	case command.RestoreRevert.Name:
+		return out, t.forEachPart(ctx, copier.revert)
+	}
+	if err := backupstore.CheckMounted(t.access.Target, kind != command.BackupPrepare.Name); err != nil {
+		return out, err
+	}
+	switch kind {
+	case command.BackupPrepare.Name:
+		err = t.store.Ensure(ctx)
+	case command.BackupSave.Name:
+		out.Parts, err = t.saveParts(ctx)
+	case command.BackupRecord.Name:
+		err = t.record(ctx)
+	case command.BackupExpire.Name:
+		out.Backups, err = t.store.Expire(ctx, t.Keep)
+	case command.BackupScan.Name:
+		out.Backups, err = t.store.List(ctx)
+	case command.RestoreStage.Name:
+		err = t.forEachPart(ctx, copier.stage)
+	default:
+		err = command.Refuse(command.UnknownKind, "unknown command %s", kind)
+	}
+	return out, err
+}
+
+func (t *task) saveParts(ctx context.Context) (saved []api.BackupPart, err error) {
+	if err := t.store.Ensure(ctx); err != nil {
+		return nil, err
+	}
+	err = t.forEachPart(ctx, func(c copier, ctx context.Context) error { //nolint:revive // has the signature of copier's methods
+		part, err := c.save(ctx)
+		if part.Snapshot != "" {
+			saved = append(saved, part)
+		}
+		return err
+	})
+	return saved, err
+}
+
+func (t *task) record(ctx context.Context) error {
+	backup := api.DataBackup{ID: t.Run, Time: t.Time}
+	for _, part := range t.Parts {
+		backup.Parts = append(backup.Parts, part.BackupPart)
+	}
+	return t.store.Record(ctx, t.Node, backup)
+}
+
+func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context) error) error {
+	for i, part := range t.Parts {
+		id := fmt.Sprintf("%s_%d", t.Run, i)
+		var c copier
+		switch part.Kind {
+		case api.PartVolume, api.PartPath:
+			c = fileCopier{t, part, id}
+		case api.PartDatabase:
+			c = databaseCopier{t, part.BackupPart, id}
+		case api.PartMesh:
+			c = meshCopier{t, part.BackupPart}
+		default:
+			return command.Refuse(command.Malformed, "this host does not support %s; upgrade it", part)
+		}
+		if err := do(c, ctx); err != nil {
+			return fmt.Errorf("%s: %w", part, err)
+		}
+	}
+	return nil
+}
+
+func (t *task) labels() restic.Labels { return backupstore.PartLabels(t.Node, t.Run) }
+
+func (t *task) saveStream(ctx context.Context, part api.BackupPart, write func(context.Context, io.Writer) error) (api.BackupPart, error) {
+	summary, err := t.store.BackUpStream(ctx, t.labels(), backupstore.StreamName(part), write)
+	part.Snapshot, part.Bytes = summary.Snapshot, summary.Bytes
+	return part, err
+}
+
+func addRemedy(err error) error {
+	switch {
+	case errors.Is(err, restic.ErrWrongPassword):
+		return fmt.Errorf("%w; run mesh backup target with that recovery key, or with an empty target", err)
+	case errors.Is(err, restic.ErrFull):
+		return fmt.Errorf("%w; free space there, and try again", err)
+	}
+	return err
+}

@@ -1,0 +1,151 @@
+package appdata
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// databaseCopier copies a PostgreSQL database with the programs in its server's container, which therefore have the
+// server's version. They connect through the Unix socket, which needs no password.
+type databaseCopier struct {
+	*task
+	part api.BackupPart
+	id   string
+}
+
+func (d databaseCopier) restoredName() string { return "mesh_restored_" + d.id }
+
+// The scripts for psql. The variables live, restored and replaced are database names, and restored also names the
+// login that loads the dump.
+const (
+	readStateSQL = `
+SELECT count(*) FILTER (WHERE datname = :'live') > 0 AS has_live, count(*) FILTER (WHERE datname = :'restored') > 0 AS has_restored,
+  count(*) FILTER (WHERE datname = :'replaced') > 0 AS has_replaced,
+  coalesce(min(pg_get_userbyid(datdba)::text) FILTER (WHERE datname = :'live'), '') AS owner FROM pg_database \gset
+`
+	listExtensionsSQL = `
+SELECT extname FROM pg_extension e JOIN pg_roles r ON r.oid = e.extowner WHERE r.rolsuper AND extname <> 'plpgsql' ORDER BY e.oid;`
+	dropRestoredSQL = `
+DROP DATABASE IF EXISTS :"restored" WITH (FORCE);
+DROP ROLE IF EXISTS :"restored";`
+	createRestoredSQL = readStateSQL + `
+\if :has_live` + dropRestoredSQL + `
+CREATE DATABASE :"restored" OWNER :"owner" TEMPLATE template0;
+REVOKE ALL ON DATABASE :"restored" FROM PUBLIC;
+CREATE ROLE :"restored" LOGIN IN ROLE :"owner";
+\echo :owner
+\endif`
+	disconnectSQL = `
+SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname IN (:'live', :'restored', :'replaced');`
+	swapSQL = readStateSQL + `
+\if :has_replaced
+\else` + disconnectSQL + `
+BEGIN;
+ALTER DATABASE :"live" RENAME TO :"replaced";
+ALTER DATABASE :"restored" RENAME TO :"live";
+COMMIT;
+\endif`
+	revertSQL = readStateSQL + `
+\if :has_replaced` + disconnectSQL + `
+BEGIN;
+ALTER DATABASE :"live" RENAME TO :"restored";
+ALTER DATABASE :"replaced" RENAME TO :"live";
+COMMIT;
+\endif` + dropRestoredSQL
+	commitSQL = `DROP DATABASE IF EXISTS :"replaced" WITH (FORCE);`
+)
+
+func (d databaseCopier) exec(ctx context.Context, stdin io.Reader, stdout io.Writer, program ...string) error {
+	return d.Machine.Exec(ctx, d.part.Provider+"/server", program, stdin, stdout)
+}
+
+// psql runs a script as the superuser, and returns its output.
+func (d databaseCopier) psql(ctx context.Context, database, script string, variables ...string) (string, error) {
+	program := []string{"psql", "--no-psqlrc", "--quiet", "--tuples-only", "--no-align", "--username=postgres", "--dbname=" + database}
+	for _, variable := range append(variables, "ON_ERROR_STOP=1", "live="+d.part.Name, "restored="+d.restoredName(), "replaced=mesh_replaced_"+d.id) {
+		program = append(program, "--set="+variable)
+	}
+	var out bytes.Buffer
+	// A database's owner can set its search path, and so substitute their own functions.
+	err := d.exec(ctx, strings.NewReader("SET search_path = pg_catalog;\n"+script+"\n"), &out, program...)
+	return strings.TrimSpace(out.String()), err
+}
+
+// save dumps the database in one transaction. The dump is uncompressed, so that restic can deduplicate it.
+func (d databaseCopier) save(ctx context.Context) (api.BackupPart, error) {
+	extensions, err := d.psql(ctx, d.part.Name, listExtensionsSQL)
+	if err != nil {
+		return d.part, err
+	}
+	d.part.Extensions = strings.Fields(extensions)
+	return d.saveStream(ctx, d.part, func(ctx context.Context, w io.Writer) error {
+		return d.exec(ctx, nil, w, "pg_dump", "--username=postgres", "--format=custom", "--compress=0", "--lock-wait-timeout=10min", "--dbname="+d.part.Name)
+	})
+}
+
+// stage loads the dump into a new database. A dump contains the application's code, so it is loaded by a login that has
+// only the owner's permissions.
+func (d databaseCopier) stage(ctx context.Context) error {
+	owner, err := d.psql(ctx, "postgres", createRestoredSQL)
+	if err != nil {
+		return err
+	}
+	if owner == "" {
+		return fmt.Errorf("it does not exist on this server; to create it, pass --provider %s@%s", d.part.Provider, d.Node)
+	}
+	program := []string{
+		"pg_restore", "--exit-on-error", "--no-owner", "--no-privileges", "--username=" + d.restoredName(), "--role=" + owner, "--dbname=" + d.restoredName(),
+	}
+	for _, extension := range d.part.Extensions {
+		if _, err := d.psql(ctx, d.restoredName(), `SET search_path = public; CREATE EXTENSION :"extension";`, "extension="+extension); err != nil {
+			return err
+		}
+	}
+	if len(d.part.Extensions) > 0 {
+		program = append(program, "--no-comments") // only an extension's owner may comment on it
+	}
+	if err := d.load(ctx, program); err != nil {
+		return err
+	}
+	_, err = d.psql(ctx, "postgres", `DROP ROLE :"restored";`)
+	return err
+}
+
+// load pipes the dump to a program, and then gathers the statistics that a dump lacks.
+func (d databaseCopier) load(ctx context.Context, program []string) error {
+	reader, writer := io.Pipe()
+	dumped := make(chan error, 1)
+	go func() {
+		err := d.store.Dump(ctx, d.part.Snapshot, backupstore.StreamName(d.part), writer)
+		writer.CloseWithError(err)
+		dumped <- err
+	}()
+	err := d.exec(ctx, reader, io.Discard, program...)
+	if err == nil {
+		_, err = io.Copy(io.Discard, reader) // returns restic's error, if any
+	}
+	reader.Close()
+	if dumpErr := <-dumped; dumpErr != nil && errors.Is(err, dumpErr) {
+		return dumpErr
+	}
+	if err != nil {
+		return err
+	}
+	return d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", "--username="+d.restoredName(), "--dbname="+d.restoredName(), "--command=ANALYZE")
+}
+
+func (d databaseCopier) swap(ctx context.Context) error   { return d.administer(ctx, swapSQL) }
+func (d databaseCopier) commit(ctx context.Context) error { return d.administer(ctx, commitSQL) }
+func (d databaseCopier) revert(ctx context.Context) error { return d.administer(ctx, revertSQL) }
+
+func (d databaseCopier) administer(ctx context.Context, script string) error {
+	_, err := d.psql(ctx, "postgres", script)
+	return err
+}

@@ -1,0 +1,196 @@
+package appdata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/backupstore"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// runtimeDirectories hold devices and sockets that modules mount, and no data.
+var runtimeDirectories = []string{"/dev", "/proc", "/sys", "/run"}
+
+// fileCopier copies a volume or path.
+type fileCopier struct {
+	*task
+	part command.BackupPart
+	id   string
+}
+
+// locate returns the part's real path, or "" for a volume that does not exist.
+func (f fileCopier) locate(ctx context.Context, create bool) (string, error) {
+	if f.part.Kind == api.PartVolume {
+		return f.Machine.Volume(ctx, f.Module, f.part.Name, create)
+	}
+	path := filepath.Clean(f.Machine.Path(f.part.Path))
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		path = resolved
+	}
+	if !filepath.IsAbs(path) || isWithin(f.StateDir, path) || backupstore.IsDirectory(f.access.Target) && isWithin(f.access.Target.Location, path) {
+		return "", fmt.Errorf(`%s contains the host's state or the backup target; mount it as "read-only" or "disposable"`, path)
+	}
+	return path, nil
+}
+
+func isWithin(name, dir string) bool {
+	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
+}
+
+func (f fileCopier) save(ctx context.Context) (api.BackupPart, error) {
+	part := f.part.BackupPart
+	path, err := f.locate(ctx, false)
+	if path == "" || slices.ContainsFunc(runtimeDirectories, func(dir string) bool { return isWithin(path, dir) }) {
+		return part, err
+	}
+	switch info, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist) && part.Kind == api.PartPath:
+		return part, nil
+	case err != nil:
+		return part, err
+	case !info.IsDir() && !info.Mode().IsRegular():
+		return part, nil
+	}
+	summary, err := f.store.BackUpPath(ctx, f.labels(), path)
+	part.Snapshot, part.Bytes = summary.Snapshot, summary.Bytes
+	return part, err
+}
+
+// staging holds the paths of a restore. All are on one file system, so that they can be renamed.
+type staging struct{ live, dir, restored, replaced string }
+
+func (f fileCopier) withStaging(ctx context.Context, create bool, do func(staging) error) error {
+	live, err := f.locate(ctx, create)
+	if live == "" {
+		return err
+	}
+	dir := filepath.Join(filepath.Dir(live), ".mesh-restore-"+f.id)
+	return do(staging{live, dir, filepath.Join(dir, "restored"), filepath.Join(dir, "replaced")})
+}
+
+func (f fileCopier) stage(ctx context.Context) error {
+	return f.withStaging(ctx, true, func(s staging) error {
+		if exists(s.replaced) {
+			return nil
+		}
+		if isMountPoint(s.live) {
+			return fmt.Errorf("%s is a mount point, so it cannot be replaced safely; mount the disk at a parent directory", s.live)
+		}
+		if err := errors.Join(os.RemoveAll(s.dir), files.MakeParents(s.dir), os.Mkdir(s.dir, 0o700)); err != nil {
+			return err
+		}
+		if err := files.CheckFreeSpace(s.dir, f.part.Bytes); err != nil {
+			return err
+		}
+		download := filepath.Join(s.dir, "download")
+		if err := f.store.Restore(ctx, f.part.Snapshot, download); err != nil {
+			return err
+		}
+		entries, err := os.ReadDir(download)
+		if err != nil || len(entries) != 1 {
+			return errors.Join(fmt.Errorf("snapshot %s has %d top-level entries, expected 1", f.part.Snapshot, len(entries)), err)
+		}
+		return errors.Join(os.Rename(filepath.Join(download, entries[0].Name()), s.restored), syncFileSystem(s.dir))
+	})
+}
+
+func (f fileCopier) swap(ctx context.Context) error {
+	return f.withStaging(ctx, true, func(s staging) error {
+		if !exists(s.dir) {
+			return fmt.Errorf("the download in %s has disappeared", s.dir)
+		}
+		if !exists(s.restored) {
+			return nil
+		}
+		return f.whileUnused(ctx, func() error {
+			if !exists(s.replaced) {
+				if err := s.setLiveAside(); err != nil {
+					return err
+				}
+			}
+			return rename(s.restored, s.live)
+		})
+	})
+}
+
+// setLiveAside creates s.replaced even if there is no data, because it also records that the swap has started.
+func (s staging) setLiveAside() error {
+	if exists(s.live) {
+		return rename(s.live, s.replaced)
+	}
+	return os.Mkdir(s.replaced, 0o755)
+}
+
+func (f fileCopier) commit(ctx context.Context) error {
+	return f.withStaging(ctx, false, func(s staging) error { return os.RemoveAll(s.dir) })
+}
+
+func (f fileCopier) revert(ctx context.Context) error {
+	return f.withStaging(ctx, false, func(s staging) error {
+		if !exists(s.replaced) {
+			return os.RemoveAll(s.dir)
+		}
+		err := f.whileUnused(ctx, func() error {
+			if exists(s.live) && !exists(s.restored) {
+				if err := rename(s.live, s.restored); err != nil {
+					return err
+				}
+			}
+			return rename(s.replaced, s.live)
+		})
+		if err != nil {
+			return fmt.Errorf("%w; the replaced data is in %s", err, s.replaced)
+		}
+		return os.RemoveAll(s.dir)
+	})
+}
+
+func (f fileCopier) whileUnused(ctx context.Context, change func() error) error {
+	unlock, err := f.Machine.LockUnused(ctx, f.Module)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return change()
+}
+
+// rename is durable. Unlike [os.Rename], it replaces an empty directory, which the host creates if it restarts during
+// a swap.
+func rename(from, to string) error {
+	if err := syscall.Rename(from, to); err != nil {
+		return &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
+	}
+	return errors.Join(files.SyncDirectory(filepath.Dir(from)), files.SyncDirectory(filepath.Dir(to)))
+}
+
+// exists assumes that a path exists if it cannot be checked, so that no data is deleted on a guess.
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func isMountPoint(path string) bool {
+	var stat unix.Statx_t
+	return unix.Statx(unix.AT_FDCWD, path, 0, 0, &stat) == nil && stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
+}
+
+// syncFileSystem flushes the restored files, which restic does not do.
+func syncFileSystem(dir string) error {
+	file, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(file.Fd())))
+}

@@ -1,0 +1,70 @@
+package appdata
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+const dialTimeout = 20 * time.Second
+
+var errRestoreMesh = errors.New("only mesh-genesis restore can restore the mesh")
+
+// meshCopier stores the mesh's own backup, which the controller has encrypted to the recovery key.
+type meshCopier struct {
+	*task
+	part api.BackupPart
+}
+
+func (m meshCopier) save(ctx context.Context) (api.BackupPart, error) {
+	return m.saveStream(ctx, m.part, func(ctx context.Context, w io.Writer) error {
+		if err := m.download(ctx, w); err != nil {
+			return fmt.Errorf("download from the controller at %s: %w", m.access.Controller, err)
+		}
+		return nil
+	})
+}
+
+func (m meshCopier) download(ctx context.Context, w io.Writer) error {
+	body, err := json.Marshal(api.BackupTicket{Ticket: m.access.Ticket})
+	if err != nil {
+		return err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+m.access.Controller+api.BackupDownload.Path(), bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	config := pki.ClientConfig(m.access.Fingerprint)
+	config.ServerName = pki.ControllerName
+	transport := &http.Transport{
+		TLSClientConfig: config, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: dialTimeout, DisableKeepAlives: true,
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		var problem api.Error
+		_ = json.NewDecoder(io.LimitReader(response.Body, 64<<10)).Decode(&problem) // without it, the status is reported
+		return errors.New(cmp.Or(problem.Message, response.Status) + "; " + cmp.Or(problem.Remedy, "see mesh logs controller"))
+	}
+	_, err = io.Copy(w, response.Body)
+	return err
+}
+
+func (meshCopier) stage(context.Context) error  { return errRestoreMesh }
+func (meshCopier) swap(context.Context) error   { return errRestoreMesh }
+func (meshCopier) commit(context.Context) error { return errRestoreMesh }
+func (meshCopier) revert(context.Context) error { return errRestoreMesh }
