@@ -55,6 +55,9 @@ type ReleaseWorkflow struct {
 	By     string
 	Reason string
 	Nodes  []string // see [ReleaseIn.Nodes]
+	// WithData is set if the caller copies the module's data. A [ReleaseScale] then also stops or starts the existing
+	// replicas, and switches their database without release jobs.
+	WithData bool
 }
 
 // ReleasePlan lists the steps that a release would take. It has none if the module is up to date or blocked.

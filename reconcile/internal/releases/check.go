@@ -58,6 +58,9 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 // checkReplica keeps a deploy from repeating a failed version, a replica from switching to a database that no release
 // job has prepared, and an added replica from writing to another database than the running ones.
 func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
+	if p.WithData {
+		return nil, nil
+	}
 	next := p.Targets[node].State
 	if p.Kind == api.ReleaseDeploy && !p.Retry {
 		return delivery.FindRejection(ctx, q, p.last[node], next, p.Module)

@@ -26,6 +26,7 @@ type progress struct {
 	Only  []string `json:"only,omitempty"` // see [api.ReleaseIn.Nodes]
 	// StopsOrStarts is set if the request stopped or started the module.
 	StopsOrStarts bool `json:"stopsOrStarts,omitempty"`
+	WithData      bool `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
 	// Targets holds the affected nodes. It is nil until the release has been drafted.
 	Targets map[string]target `json:"targets"`
 	Plan    []step            `json:"plan"`

@@ -84,6 +84,7 @@ func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) 
 		return "", fmt.Errorf("start a release of %s: %w", in.Module, err)
 	}
 	r := newRelease(request, in.By)
+	r.WithData = in.WithData
 	if err := s.insert(ctx, tx, r); err != nil {
 		return "", err
 	}
