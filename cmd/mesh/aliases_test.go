@@ -48,7 +48,7 @@ func TestGuessedCommandsGetTheRightHint(t *testing.T) {
 		"get pods": "mesh module ls lists", "ls": "mesh module ls lists", "describe web": "mesh module show MODULE", "ssh n1": "mesh exec -it",
 		"init": "mesh module init", "drain n1 --reason x": "did you mean mesh node drain?", "restore": "mesh-genesis restore",
 		"unplace web": "mesh place MODULE --replicas 0", "rollout status web": "mesh status MODULE", "rollout undo web": "mesh rollback MODULE",
-		"backup restore": "mesh-genesis restore", "build web --push": "mesh deploy MODULE", "push web": "mesh deploy web",
+		"build web --push": "mesh deploy MODULE", "push web": "mesh deploy web",
 		"nodes rm n1": "mesh node drain NODE", "psuh": "did you mean mesh push?", "statuz": "did you mean mesh status?",
 		"rollbcak": "did you mean mesh rollback?", "cp": "mesh --help", "tail": "mesh --help", "rm web": "mesh --help",
 	} {

@@ -23,13 +23,14 @@ func (a *app) backupCommand() *cobra.Command {
 	var images bool
 	command := &cobra.Command{
 		Use:   "backup -o FILE [--images]",
-		Short: "Back up the control plane to an encrypted file",
+		Short: "Back up the control plane to a file, or manage backups of modules' data",
 		Long: "Back up the database, the keys, the first machine's identity and the control plane's artifacts to\n" +
 			"one file. The file is encrypted to the recovery key, which 'mesh backup key' generates.\n" +
 			"'mesh-genesis restore' needs both the file and the key.\n\n" +
 			"Modules outside the control plane are rebuilt after a restore, and their digests may change. To\n" +
 			"avoid that, use --images to include the images of deployed and pinned modules, and imported\n" +
-			"images. Module data is not backed up.",
+			"images.\n\n" +
+			"The file contains no module data. 'mesh backup target' schedules backups of both.",
 		Example: "  mesh backup -o mesh.backup\n  mesh backup -o mesh.backup --images",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -42,7 +43,8 @@ func (a *app) backupCommand() *cobra.Command {
 	command.Flags().StringVarP(&to, "output", "o", "", "backup file to write; use - for standard output")
 	command.Flags().BoolVar(&images, "images", false,
 		"also back up the images of deployed and pinned modules, and the imported images listed by 'mesh registry mappings'")
-	command.AddCommand(a.backupKeyCommand(), a.backupVerifyCommand(), a.backupListCommand())
+	command.AddCommand(a.backupKeyCommand(), a.backupVerifyCommand(), a.backupListCommand(), a.backupTargetCommand(), a.backupScheduleCommand(),
+		a.backupStatusCommand(), a.backupRunCommand(), a.backupCancelCommand(), a.backupRestoreCommand(), a.backupFetchCommand(), a.backupPasswordCommand())
 	return command
 }
 
@@ -53,14 +55,10 @@ func (a *app) backUp(ctx context.Context, client *apiclient.Client, to string, i
 	}
 	started := time.Now()
 	var written int64
-	if to == "-" {
-		if file, ok := unsanitizedWriter(a.stdout).(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-			return usageError("cannot write a backup to a terminal; use -o FILE")
-		}
-		written, err = a.fetchBackup(ctx, client, a.stdout, images)
-	} else {
-		written, err = a.backUpToFile(ctx, client, to, images)
-	}
+	err = a.writeBackup(ctx, to, func(w io.Writer) (err error) {
+		written, err = a.fetchBackup(ctx, client, w, images)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -74,33 +72,39 @@ func (a *app) backUp(ctx context.Context, client *apiclient.Client, to string, i
 	return nil
 }
 
-// backUpToFile writes the backup atomically: to a temporary file, which it then syncs and renames.
-func (a *app) backUpToFile(ctx context.Context, client *apiclient.Client, to string, images bool) (int64, error) {
+// writeBackup writes a backup to standard output if to is "-". Otherwise it writes atomically: to a temporary file, which
+// it then syncs and renames.
+func (a *app) writeBackup(ctx context.Context, to string, write func(io.Writer) error) error {
+	if to == "-" {
+		if file, ok := unsanitizedWriter(a.stdout).(*os.File); ok && term.IsTerminal(int(file.Fd())) {
+			return usageError("cannot write a backup to a terminal; use -o FILE")
+		}
+		return write(a.stdout)
+	}
 	if info, err := os.Stat(to); err == nil {
 		if !info.Mode().IsRegular() {
-			return 0, usageError("%s is not a regular file; use -o - for standard output", to)
+			return usageError("%s is not a regular file; use -o - for standard output", to)
 		}
 		if !a.yes && !a.isInteractive() {
-			return 0, &exitError{code: exitUsage, message: to + " already exists", hints: []string{"pass -y to overwrite it"}}
+			return &exitError{code: exitUsage, message: to + " already exists", hints: []string{"pass -y to overwrite it"}}
 		}
 		if err := a.confirm(ctx, to+" already exists; overwrite it?"); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	file, err := os.CreateTemp(filepath.Dir(to), "."+filepath.Base(to)+".*") // created with mode 0600
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer os.Remove(file.Name())
 	defer file.Close()
-	written, err := a.fetchBackup(ctx, client, file, images)
-	if err != nil {
-		return 0, err
+	if err := write(file); err != nil {
+		return err
 	}
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
-		return 0, fmt.Errorf("write backup file %s: %w", to, err)
+		return fmt.Errorf("write backup file %s: %w", to, err)
 	}
-	return written, os.Rename(file.Name(), to)
+	return os.Rename(file.Name(), to)
 }
 
 func (a *app) fetchBackup(ctx context.Context, client *apiclient.Client, to io.Writer, images bool) (int64, error) {
@@ -240,7 +244,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().StringVar(&keyFile, "key-file", "", "file with the recovery key from 'mesh backup key'; use - for standard input")
+	command.Flags().StringVar(&keyFile, "key-file", "", keyFileHelp)
 	_ = command.MarkFlagRequired("key-file")
 	check := command.Args
 	command.Args = func(cmd *cobra.Command, args []string) error {
@@ -257,12 +261,16 @@ func (a *app) readRecoveryKey(ctx context.Context, name string) (archive.Key, er
 }
 
 func (a *app) backupListCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "ls",
-		Short:   "List past backups",
-		Example: "  mesh backup ls",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+	var refresh bool
+	command := &cobra.Command{
+		Use:     "ls [MODULE]",
+		Short:   "List the past backups of the mesh, or a module's backups at the target",
+		Example: "  mesh backup ls\n  mesh backup ls shop",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 || refresh {
+				return a.listDataBackups(cmd, append(args, api.MeshBackups)[0], refresh)
+			}
 			return callAndPrint(a, cmd, api.BackupShow, api.None{}, func(out api.Backups) {
 				rows := make([][]string, 0, len(out.Backups))
 				for _, b := range out.Backups {
@@ -272,4 +280,6 @@ func (a *app) backupListCommand() *cobra.Command {
 			})
 		},
 	}
+	command.Flags().BoolVar(&refresh, "refresh", false, "read the list from the target, instead of the controller's copy")
+	return command
 }

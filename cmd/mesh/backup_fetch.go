@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/backupstore"
+	"github.com/mesh-control/mesh/internal/restic"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+func (a *app) backupFetchCommand() *cobra.Command {
+	var flags targetFlags
+	var to, id string
+	command := &cobra.Command{
+		Use:   "fetch DIRECTORY|S3_URL --key-file KEY [-o FILE]",
+		Short: "Download the mesh's own backup from a target, without a running mesh",
+		Long: "Download the mesh's own backup from a target, for 'mesh-genesis restore'. This needs restic on this\n" +
+			"machine, and no mesh. Without -o, the command lists the backups.",
+		Example: "  mesh backup fetch /mnt/backups --key-file recovery.key -o mesh.backup",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			target, key, err := a.readTarget(cmd.Context(), args[0], flags)
+			if err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
+			defer cancel()
+			store := backupstore.Open(target, api.MeshBackups, backupstore.Password(key.TargetSecret(), api.MeshBackups), "")
+			err = a.fetchFromTarget(ctx, store, id, to)
+			if errors.Is(err, restic.ErrWrongPassword) {
+				return &exitError{code: exitFailed, message: args[0] + ": " + err.Error(), hints: []string{"pass the key that mesh backup target was given"}}
+			}
+			return err
+		},
+	}
+	flags.addTo(command)
+	command.Flags().StringVarP(&to, "output", "o", "", "backup file to write")
+	command.Flags().StringVar(&id, "backup", "", "ID of the backup to download (default: the newest)")
+	return command
+}
+
+func (a *app) fetchFromTarget(ctx context.Context, store backupstore.Store, id, to string) error {
+	backups, err := store.List(ctx)
+	if err != nil {
+		return err
+	}
+	if to == "" {
+		a.printDataBackups(api.DataBackups{Backups: backups})
+		return nil
+	}
+	i := slices.IndexFunc(backups, func(b api.DataBackup) bool { return len(b.Parts) == 1 && (id == "" || b.ID == id) })
+	if i < 0 {
+		return &exitError{code: exitFailed, message: "the target has no such backup of the mesh", hints: []string{"omit -o to list the backups"}}
+	}
+	part := backups[i].Parts[0]
+	fmt.Fprintf(a.stderr, "downloading backup %s from %s, %s\n", backups[i].ID, backups[i].Time.UTC().Format(time.RFC3339), formatBytes(part.Bytes))
+	return a.writeBackup(ctx, to, func(w io.Writer) error { return store.Dump(ctx, part.Snapshot, backupstore.StreamName(part), w) })
+}
+
+func (a *app) backupPasswordCommand() *cobra.Command {
+	var keyFile string
+	command := &cobra.Command{
+		Use:     "password MODULE --key-file KEY",
+		Short:   "Print the password of a module's repository, to use restic directly",
+		Example: "  mesh backup password shop --key-file recovery.key | restic -r /mnt/backups/modules/shop check",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := a.requireRecoveryKey(cmd.Context(), keyFile)
+			if err == nil {
+				_, err = fmt.Fprintln(a.stdout, backupstore.Password(key.TargetSecret(), args[0]))
+			}
+			return err
+		},
+	}
+	command.Flags().StringVar(&keyFile, "key-file", "", keyFileHelp)
+	return command
+}

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func addDestinationFlags(command *cobra.Command, in *api.MoveIn) {
+	flags := command.Flags()
+	flags.StringVar(&in.To, "to", "", "node that is to run the module and hold its volumes and directories")
+	flags.StringVar(&in.From, "from", "", "node of the replica, if the module has several")
+	flags.StringVar(&in.Provider, "provider", "", "server that is to hold the module's database, as MODULE@NODE")
+	flags.BoolVar(&in.DryRun, "dry-run", false, "print the steps, and change nothing")
+}
+
+func (a *app) backupRestoreCommand() *cobra.Command {
+	var in api.RestoreIn
+	command := &cobra.Command{
+		Use:   "restore MODULE [BACKUP] [--to NODE] [--from NODE] [--provider MODULE@NODE]",
+		Short: "Replace a module's data with a backup, on the same node or another",
+		Long: "Replace a module's volumes, directories and database with a backup, by default the newest. The module\n" +
+			"is stopped meanwhile. Its present data is deleted only after it has started again with the backup.\n" +
+			"With --to, a database whose server is unreachable moves to that node too.\n\n" +
+			"To restore the mesh itself, use 'mesh backup fetch' and 'mesh-genesis restore'.",
+		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3",
+		Args:    cobra.RangeArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if in.Module = args[0]; len(args) > 1 {
+				in.Backup = args[1]
+			}
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.restoreData(ctx, client, in) })
+		},
+	}
+	addDestinationFlags(command, &in.MoveIn)
+	command.Flags().StringVar(&in.Only, "only", "", "restore only the files or only the database")
+	return command
+}
+
+func (a *app) restoreData(ctx context.Context, client *apiclient.Client, in api.RestoreIn) error {
+	if err := a.refreshBackups(ctx, client, in.Module); err != nil {
+		return err
+	}
+	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: in.Module})
+	if err != nil {
+		return err
+	}
+	dryRun := in.DryRun
+	in.DryRun = true
+	plan, err := api.BackupRestore.Do(ctx, client, in)
+	if err != nil {
+		return err
+	}
+	title := "restore " + in.Module
+	for _, backup := range listed.Backups {
+		if backup.ID == plan.Backup {
+			title += fmt.Sprintf(" from backup %s of %s", backup.ID, backup.Time.UTC().Format(time.RFC3339))
+		}
+	}
+	in.Backup, in.DryRun = plan.Backup, false
+	return a.confirmAndChangeData(ctx, client, plan, title, dryRun, func() (api.BackupRun, error) { return api.BackupRestore.Do(ctx, client, in) })
+}
+
+func (a *app) moveCommand() *cobra.Command {
+	var in api.MoveIn
+	command := &cobra.Command{
+		Use:   "move MODULE [--to NODE] [--from NODE] [--provider MODULE@NODE]",
+		Short: "Move a module to another node together with its data",
+		Long: "Stop a module, back it up, restore it on another node and start it there. --to moves the module with\n" +
+			"its volumes and directories, and --provider moves its database. The data travels through the backup\n" +
+			"target. The original stays on the old node, and the module returns there if the move fails.",
+		Example: "  mesh move wiki --to n3\n  mesh move shop --provider postgres@n3",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in.Module = args[0]
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				rehearsal := in
+				rehearsal.DryRun = true
+				plan, err := api.BackupMove.Do(ctx, client, rehearsal)
+				if err != nil {
+					return err
+				}
+				return a.confirmAndChangeData(ctx, client, plan, "move "+in.Module, in.DryRun, func() (api.BackupRun, error) {
+					return api.BackupMove.Do(ctx, client, in)
+				})
+			})
+		},
+	}
+	addDestinationFlags(command, &in)
+	return command
+}
+
+// confirmAndChangeData prints the plan of a restore or move, asks for confirmation, starts it and prints its result.
+func (a *app) confirmAndChangeData(
+	ctx context.Context, client *apiclient.Client, plan api.BackupRun, title string, dryRun bool, start func() (api.BackupRun, error),
+) error {
+	printPlan := func() {
+		fmt.Fprintln(a.stdout, title+":")
+		for i, step := range plan.Steps {
+			fmt.Fprintf(a.stdout, "  %d. %s\n", i+1, step.Description)
+		}
+	}
+	if dryRun {
+		return a.printResult(plan, printPlan)
+	}
+	if err := a.confirmPlan(ctx, printPlan, title+"?"); err != nil {
+		return err
+	}
+	run, err := start()
+	if err != nil {
+		return err
+	}
+	if run, err = a.awaitBackupRun(ctx, client, run); err != nil {
+		return errors.Join(a.printResult(run, func() {}), err)
+	}
+	return a.printResult(run, func() { fmt.Fprintln(a.stdout, describeBackupRun(run)) })
+}

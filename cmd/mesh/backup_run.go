@@ -1,0 +1,219 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+const backupPollInterval = 250 * time.Millisecond
+
+// withBackups is like withClient, but has no default timeout, because copying data can take hours.
+func (a *app) withBackups(cmd *cobra.Command, fn func(ctx context.Context, client *apiclient.Client) error) error {
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		if _, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: api.MeshBackups}); isMissingMethod(err, api.BackupList) {
+			return controllerTooOldError("backups of modules' data", "mesh backup -o FILE backs up the mesh itself")
+		}
+		if !cmd.Flags().Changed("timeout") {
+			ctx = cmd.Context()
+		}
+		return fn(ctx, client)
+	})
+}
+
+// awaitBackupRun prints a run's progress until it has ended, and returns an error if it has failed.
+func (a *app) awaitBackupRun(ctx context.Context, client *apiclient.Client, run api.BackupRun) (api.BackupRun, error) {
+	printed := map[int]time.Time{}
+	for {
+		for i, step := range run.Steps {
+			first, started := printed[i].IsZero(), step.State != api.StepPending && step.State != api.StepSkipped
+			if started && (first || step.State == api.StepRunning && time.Since(printed[i]) > stillRunningInterval) {
+				printed[i] = time.Now()
+				fmt.Fprintf(a.stderr, "  %s  %s: %s\n", printed[i].Format(time.TimeOnly), run.Module, step.Description)
+			}
+		}
+		switch run.State {
+		case api.RunSucceeded:
+			return run, nil
+		case api.RunFailed:
+			return run, &exitError{code: exitFailed, message: describeBackupRun(run)}
+		}
+		backoff.Sleep(ctx, backupPollInterval)
+		err := a.retryWhileUnavailable(ctx, func() error {
+			next, err := api.BackupRunShow.Do(ctx, client, api.BackupRunRef{Module: run.Module, ID: run.ID})
+			if err == nil {
+				run = next
+			}
+			return err
+		})
+		if err != nil {
+			fmt.Fprintf(a.stderr, "the %s continues; mesh backup status shows it, and mesh backup cancel %s cancels it\n", run.Kind, run.Module)
+			return run, err
+		}
+	}
+}
+
+func describeBackupRun(run api.BackupRun) string {
+	subject := run.Kind + " of " + run.Module
+	if run.Kind == api.RunTarget {
+		subject = "setting the target"
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%s %s: %s", subject, run.State, run.Message), ": ")
+}
+
+func (a *app) backupRunCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "run [MODULE]",
+		Short:   "Back up a module's data now, or everything that the schedule covers",
+		Example: "  mesh backup run\n  mesh backup run shop",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.runBackups(ctx, client, api.BackupModuleIn{Module: strings.Join(args, "")})
+			})
+		},
+	}
+}
+
+func (a *app) runBackups(ctx context.Context, client *apiclient.Client, in api.BackupModuleIn) error {
+	out, err := api.BackupStart.Do(ctx, client, in)
+	if err != nil {
+		return err
+	}
+	var failures []string
+	for i, run := range out.Runs {
+		switch out.Runs[i], err = a.awaitBackupRun(ctx, client, run); {
+		case out.Runs[i].State == api.RunFailed:
+			failures = append(failures, err.Error())
+		case err != nil:
+			return err
+		}
+	}
+	err = a.printResult(out, func() {
+		for _, run := range out.Runs {
+			if run.State == api.RunSucceeded {
+				fmt.Fprintf(a.stdout, "wrote backup %s of %s\n", run.Backup, run.Module)
+			}
+		}
+	})
+	if len(failures) == 0 {
+		return err
+	}
+	failed := &exitError{code: exitFailed, message: strings.Join(failures, "; ")}
+	if len(failures) < len(out.Runs) {
+		failed.code = exitPartly
+	}
+	return errors.Join(err, failed)
+}
+
+func (a *app) backupCancelCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "cancel MODULE",
+		Short:   "Cancel a module's backup, restore or move, and undo its changes",
+		Example: "  mesh backup cancel shop",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				run, err := api.BackupCancel.Do(ctx, client, api.BackupModuleIn{Module: args[0]})
+				if err == nil {
+					run, err = a.awaitBackupRun(ctx, client, run)
+				}
+				if err != nil && run.State != api.RunFailed {
+					return err
+				}
+				return a.printResult(run, func() { fmt.Fprintln(a.stdout, describeBackupRun(run)) })
+			})
+		},
+	}
+}
+
+func (a *app) backupStatusCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "status",
+		Short:   "Show the target, the schedule and each module's last backup",
+		Example: "  mesh backup status",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return printCall(ctx, a, client, api.BackupStatusShow, api.None{}, a.printBackupStatus)
+			})
+		},
+	}
+}
+
+func (a *app) printBackupStatus(status api.BackupStatus) {
+	if status.Location == "" {
+		fmt.Fprintln(a.stdout, "no backup target; choose one with: mesh backup target DIRECTORY|S3_URL --key-file recovery.key")
+		return
+	}
+	fmt.Fprintf(a.stdout, "target:   %s\n", status.Location)
+	a.printBackupPolicy(status.Policy)
+	if !status.Next.IsZero() {
+		fmt.Fprintf(a.stdout, "next:     %s\n", status.Next.UTC().Format(time.RFC3339))
+	}
+	fmt.Fprintln(a.stdout)
+	rows := make([][]string, 0, len(status.Modules))
+	for _, m := range status.Modules {
+		scheduled, last := "no", "-"
+		if m.Scheduled && !status.Next.IsZero() {
+			scheduled = "yes"
+		}
+		if run := m.LastRun; run != nil {
+			last = strings.TrimSuffix(run.Kind+" "+run.State+": "+cmp.Or(run.Message, runningStep(*run)), ": ")
+		}
+		rows = append(rows, []string{m.Module, scheduled, strconv.Itoa(m.Count), timeAgoOrDash(m.Newest), last})
+	}
+	printTable(a.stdout, "no modules", []string{"MODULE", "SCHEDULED", "BACKUPS", "NEWEST", "LAST RUN"}, rows)
+}
+
+func runningStep(run api.BackupRun) string {
+	for _, step := range run.Steps {
+		if step.State == api.StepRunning {
+			return step.Description
+		}
+	}
+	return ""
+}
+
+// refreshBackups has a node read a module's backups from the target.
+func (a *app) refreshBackups(ctx context.Context, client *apiclient.Client, module string) error {
+	run, err := api.BackupScan.Do(ctx, client, api.BackupModuleIn{Module: module})
+	if err == nil {
+		_, err = a.awaitBackupRun(ctx, client, run)
+	}
+	return err
+}
+
+func (a *app) listDataBackups(cmd *cobra.Command, module string, refresh bool) error {
+	return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		if refresh {
+			if err := a.refreshBackups(ctx, client, module); err != nil {
+				return err
+			}
+		}
+		return printCall(ctx, a, client, api.BackupList, api.BackupModuleIn{Module: module}, a.printDataBackups)
+	})
+}
+
+func (a *app) printDataBackups(out api.DataBackups) {
+	rows := make([][]string, 0, len(out.Backups))
+	for _, backup := range out.Backups {
+		var size int64
+		var parts []string
+		for _, part := range backup.Parts {
+			size, parts = size+part.Bytes, append(parts, part.String()+" on "+part.Node)
+		}
+		rows = append(rows, []string{backup.ID, backup.Time.UTC().Format(time.RFC3339), formatBytes(size), strings.Join(parts, ", ")})
+	}
+	printTable(a.stdout, "no backups", []string{"BACKUP", "WRITTEN", "SIZE", "CONTENTS"}, rows)
+}

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/internal/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+)
+
+const keyFileHelp = "file with the recovery key from 'mesh backup key'; use - for standard input"
+
+// targetFlags holds the flags that give access to a backup target.
+type targetFlags struct{ keyFile, credentialsFile, region, caFile string }
+
+func (f *targetFlags) addTo(command *cobra.Command) {
+	flags := command.Flags()
+	flags.StringVar(&f.keyFile, "key-file", "", keyFileHelp)
+	flags.StringVar(&f.credentialsFile, "s3-credentials-file", "", "file with the lines AWS_ACCESS_KEY_ID=KEY and AWS_SECRET_ACCESS_KEY=SECRET")
+	flags.StringVar(&f.region, "s3-region", "", "region of the S3 bucket (default: ask the server)")
+	flags.StringVar(&f.caFile, "s3-ca", "", "PEM file with the CA of the S3 server (default: the public CAs)")
+}
+
+// readTarget reads the files that the flags name, and validates the target.
+func (a *app) readTarget(ctx context.Context, location string, f targetFlags) (target api.BackupTarget, key archive.Key, err error) {
+	target = api.BackupTarget{Location: location, Region: f.region}
+	if f.credentialsFile != "" {
+		text, err := a.readSmallFile(ctx, f.credentialsFile)
+		if err == nil {
+			target.AccessKey, target.SecretKey, err = backupstore.ReadS3Credentials(bytes.NewReader(text))
+		}
+		if err != nil {
+			return target, key, usageError("--s3-credentials-file %s: %v", f.credentialsFile, err)
+		}
+	}
+	if f.caFile != "" {
+		text, err := a.readSmallFile(ctx, f.caFile)
+		if err != nil {
+			return target, key, usageError("--s3-ca: %v", err)
+		}
+		target.CA = string(text)
+	}
+	if err := backupstore.CheckTarget(target); err != nil {
+		return target, key, usageError("%v", err)
+	}
+	key, err = a.requireRecoveryKey(ctx, f.keyFile)
+	return target, key, err
+}
+
+func (a *app) readSmallFile(ctx context.Context, name string) ([]byte, error) {
+	const limit = 64 << 10
+	return readWithTimeout(ctx, a, name, func() ([]byte, error) {
+		file, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		text, err := io.ReadAll(io.LimitReader(file, limit+1))
+		if len(text) > limit {
+			return nil, fmt.Errorf("%s is larger than %d KiB", name, limit>>10)
+		}
+		return text, err
+	})
+}
+
+func (a *app) requireRecoveryKey(ctx context.Context, keyFile string) (archive.Key, error) {
+	if keyFile == "" {
+		return archive.Key{}, usageError("--key-file is missing: pass the file that 'mesh backup key' wrote")
+	}
+	return a.readRecoveryKey(ctx, keyFile)
+}
+
+func (a *app) backupTargetCommand() *cobra.Command {
+	var flags targetFlags
+	var node string
+	var remove bool
+	command := &cobra.Command{
+		Use:   "target [DIRECTORY|S3_URL] [--key-file KEY] [--remove]",
+		Short: "Choose where scheduled backups are stored, and start them",
+		Long: "Choose where the modules' data and the mesh itself are backed up, and start a daily schedule. The\n" +
+			"target is an S3 bucket, or a directory that every node with data mounts at the same path. The\n" +
+			"passwords of its restic repositories are derived from the recovery key, which is not sent to the mesh.",
+		Example: "  mesh backup target /mnt/backups --key-file recovery.key\n" +
+			"  mesh backup target https://s3.example.com/backups --key-file recovery.key --s3-credentials-file s3.env\n" +
+			"  mesh backup target --remove",
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case remove == (len(args) > 0):
+				return usageError("name a directory or an S3 URL, or pass --remove; mesh backup status shows the present target")
+			case remove:
+				return a.withBackups(cmd, a.removeBackupTarget)
+			}
+			target, key, err := a.readTarget(cmd.Context(), args[0], flags)
+			if err != nil {
+				return err
+			}
+			in := api.BackupTargetIn{Target: target, Secret: key.TargetSecret(), Recipient: key.Recipient(), Node: node}
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.setBackupTarget(ctx, client, in) })
+		},
+	}
+	flags.addTo(command)
+	addSingleNodeFlag(command, &node, "node that prepares the target and writes the mesh's own backups (default: a controller's)")
+	command.Flags().BoolVar(&remove, "remove", false, "stop all backups; nothing is deleted from the target")
+	return command
+}
+
+func (a *app) setBackupTarget(ctx context.Context, client *apiclient.Client, in api.BackupTargetIn) error {
+	run, err := api.BackupTargetSet.Do(ctx, client, in)
+	if err == nil {
+		_, err = a.awaitBackupRun(ctx, client, run)
+	}
+	if err != nil {
+		return err
+	}
+	return printCall(ctx, a, client, api.BackupStatusShow, api.None{}, func(status api.BackupStatus) {
+		a.printBackupStatus(status)
+		fmt.Fprintln(a.stderr, "write the first backups now with: mesh backup run")
+	})
+}
+
+func (a *app) removeBackupTarget(ctx context.Context, client *apiclient.Client) error {
+	if err := a.confirm(ctx, "stop all backups?"); err != nil {
+		return err
+	}
+	if _, err := api.BackupTargetRemove.Do(ctx, client, api.None{}); err != nil {
+		return err
+	}
+	return a.printDone("the mesh has no backup target; existing backups were not deleted")
+}
+
+func (a *app) backupScheduleCommand() *cobra.Command {
+	var given api.BackupPolicy
+	command := &cobra.Command{
+		Use:   "schedule [CRON|off] [--exclude MODULE]",
+		Short: "Change when backups are written, and how many are kept",
+		Long: "Change when backups are written, how many are kept, and which modules are skipped. Anything that you\n" +
+			"omit stays as it is. A backup is kept if any of the --keep flags selects it.",
+		Example: "  mesh backup schedule '0 */6 * * *' --keep-last 8 --keep-daily 14\n  mesh backup schedule --exclude 'shop-pr-*'",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withBackups(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
+				if err != nil {
+					return err
+				}
+				policy := mergeBackupPolicy(cmd, args, status.Policy, given)
+				if status.Location == "" {
+					policy.Keep.Last = cmp.Or(policy.Keep.Last, 1) // so that the controller reports the missing target instead
+				}
+				return printCall(ctx, a, client, api.BackupPolicySet, policy, a.printBackupPolicy)
+			})
+		},
+	}
+	flags := command.Flags()
+	flags.StringVar(&given.TimeZone, "time-zone", "", "time zone of the schedule, such as Europe/Paris; initially UTC")
+	flags.IntVar(&given.Keep.Last, "keep-last", 0, "number of newest backups to keep; initially 3")
+	flags.IntVar(&given.Keep.Daily, "keep-daily", 0, "number of days whose last backup is kept; initially 7")
+	flags.IntVar(&given.Keep.Weekly, "keep-weekly", 0, "number of weeks whose last backup is kept; initially 4")
+	flags.IntVar(&given.Keep.Monthly, "keep-monthly", 0, "number of months whose last backup is kept; initially 6")
+	flags.StringSliceVar(&given.Exclude, "exclude", nil, "modules to skip, in whose names * matches any text; replaces the list, and --exclude= empties it")
+	return command
+}
+
+// mergeBackupPolicy applies the arguments and the flags that were given.
+func mergeBackupPolicy(cmd *cobra.Command, args []string, policy, given api.BackupPolicy) api.BackupPolicy {
+	if len(args) > 0 {
+		if policy.Schedule = args[0]; args[0] == "off" {
+			policy.Schedule = ""
+		}
+	}
+	for flag, apply := range map[string]func(){
+		"time-zone":    func() { policy.TimeZone = given.TimeZone },
+		"keep-last":    func() { policy.Keep.Last = given.Keep.Last },
+		"keep-daily":   func() { policy.Keep.Daily = given.Keep.Daily },
+		"keep-weekly":  func() { policy.Keep.Weekly = given.Keep.Weekly },
+		"keep-monthly": func() { policy.Keep.Monthly = given.Keep.Monthly },
+		"exclude":      func() { policy.Exclude = given.Exclude },
+	} {
+		if cmd.Flags().Changed(flag) {
+			apply()
+		}
+	}
+	return policy
+}
+
+func (a *app) printBackupPolicy(policy api.BackupPolicy) {
+	schedule := "off"
+	if policy.Schedule != "" {
+		schedule = policy.Schedule + " (" + cmp.Or(policy.TimeZone, "UTC") + ")"
+	}
+	keep := policy.Keep
+	fmt.Fprintf(a.stdout, "schedule: %s\nkeep:     %d last, %d daily, %d weekly, %d monthly\n", schedule, keep.Last, keep.Daily, keep.Weekly, keep.Monthly)
+	if len(policy.Exclude) > 0 {
+		fmt.Fprintf(a.stdout, "exclude:  %s\n", strings.Join(policy.Exclude, ", "))
+	}
+}
