@@ -29,6 +29,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/fleet"
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/backups"
 	"github.com/mesh-control/mesh/reconcile/internal/controlplane"
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
 	"github.com/mesh-control/mesh/reconcile/internal/endpoints"
@@ -138,6 +139,10 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.tunnels.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),
 		backupExt.Extension(),
+		backups.Extension(backups.Config{
+			Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate),
+			MeshBackup: backupExt.Prepare, MoveReplica: capacityExt.MoveReplica,
+		}),
 		controlplane.Extension(controlplane.Config{
 			Secrets: secretStore, Installation: backupExt.Installation, SetEndpoints: c.endpoints.Set,
 			IssueBuilder: buildsExt.IssueBuilder, IssueRegistry: registriesExt.IssueRegistry,

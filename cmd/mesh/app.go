@@ -73,7 +73,7 @@ func (a *app) rootCommand() *cobra.Command {
 	add("change", a.deployCommand(), a.scaleCommand(), a.stopCommand(), a.startCommand(),
 		a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
 		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.portForwardCommand(),
-		a.volumeCommand(), a.runJobCommand(), a.jobCommand(),
+		a.volumeCommand(), a.moveCommand(), a.runJobCommand(), a.jobCommand(),
 		a.secretCommand(), a.routeCommand(), a.certCommand(), a.databaseCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.newCallAPIMethodCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.sessionCommand(), a.oidcCommand(), a.tenantCommand(), a.quotaCommand())

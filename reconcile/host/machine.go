@@ -28,7 +28,10 @@ func setInventory(r *schema.Report, section string, v any) {
 // detectCapabilities returns the node's capabilities. It pings the engine, which can be slow, so the caller
 // must not hold h.mu.
 func (h *Host) detectCapabilities(ctx context.Context) []string {
-	found := []string{schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases, command.CapabilityStreams}
+	found := []string{
+		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
+		command.CapabilityStreams, command.CapabilityBackups,
+	}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
