@@ -21,10 +21,9 @@ func (b *Builder) cancelOnLowDiskSpace(parent context.Context) (ctx context.Cont
 	disks := []string{b.Work}
 	if b.Engine != nil {
 		// Also watch the container engine's disk. If the engine is unreachable, carry on: a build that needs
-		// it fails later anyway. If the engine is remote, its data directory does not exist on this machine,
-		// and checkFreeSpace skips it.
+		// it fails later anyway.
 		if root, err := b.engineDataDir(ctx); err == nil {
-			disks = append(disks, root)
+			disks = append(disks, pathsOnEngineDisks(root, fileExists)...)
 		}
 	}
 	checkDisks := func() {
@@ -55,6 +54,28 @@ func (b *Builder) cancelOnLowDiskSpace(parent context.Context) (ctx context.Cont
 	}
 }
 
+// pathsOnEngineDisks returns paths through which the builder can measure the container engine's disks. There
+// are none for a remote engine.
+//
+// A builder in a container cannot see the engine's data directory. But its own root file system is in the
+// image store, wherever that is, and Docker mounts /etc/hostname from the data directory, which has the volumes.
+func pathsOnEngineDisks(dataDir string, exists func(string) bool) []string {
+	switch {
+	case exists(dataDir):
+		return []string{dataDir}
+	case exists("/.dockerenv"):
+		return []string{"/", "/etc/hostname"}
+	case exists("/run/.containerenv"):
+		return []string{"/"}
+	}
+	return nil
+}
+
+func fileExists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
+}
+
 // engineTimeout keeps an unresponsive container engine from blocking the builder.
 const engineTimeout = 5 * time.Second
 
@@ -81,6 +102,9 @@ func (b *Builder) checkFreeSpace(dir string) error {
 	}
 	if free >= minFree {
 		return nil
+	}
+	if dir != b.Work {
+		dir = "the container engine's data"
 	}
 	return fault.Failed(ReasonDiskShort, remedyDiskShort,
 		"only %d MiB are free on the disk that contains %s; builds must leave %d MiB free", free>>20, dir, minFree>>20)
