@@ -23,11 +23,12 @@ func (r *buildRun) attachProvenance(ctx context.Context, subject registry.Subjec
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
 		s := r.staged[name]
 		used = append(used, s.used...)
-		if s.sbom == nil {
-			continue
+		for i, file := range s.built.Files(name) {
+			if sbom := s.parts()[i].sbom; sbom != nil {
+				sbomRefs = append(sbomRefs, provenance.SBOM(file.Name, schema.Digest(sbom)))
+				sboms.Files = append(sboms.Files, registry.AttachedFile{Name: file.Name, MediaType: provenance.MediaTypeSBOM, Data: sbom})
+			}
 		}
-		sbomRefs = append(sbomRefs, provenance.SBOM(name, schema.Digest(s.sbom)))
-		sboms.Files = append(sboms.Files, registry.AttachedFile{Name: name, MediaType: provenance.MediaTypeSBOM, Data: s.sbom})
 	}
 	if len(sbomRefs) > 0 {
 		if _, err := r.builder.Registry.Attach(ctx, subject, sboms); err != nil {

@@ -175,7 +175,7 @@ func (b *Builder) expireCaches() error {
 // concurrently.
 func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schema.Progress)) (result schema.Result) {
 	r := &buildRun{
-		builder: b, job: job, networked: map[string]bool{},
+		builder: b, job: job, platform: nativePlatform, networked: map[string]bool{},
 		log: &buildLog{builder: b.Name, id: job.ID, listener: progress},
 		result: schema.Result{
 			Schema: schema.Version, ID: job.ID, Repository: giturl.Redact(job.Repository), Path: job.Path, Ref: job.Ref,

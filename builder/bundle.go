@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
@@ -15,8 +16,9 @@ import (
 	"github.com/mesh-control/mesh/internal/provenance"
 )
 
-// buildBundle compiles and packs a bundle. If a container uses the bundle, it also creates an image.
+// buildBundle compiles and packs a bundle for r.platform. If a container uses the bundle, it also creates an image.
 func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
+	_, s.Arch, _ = strings.Cut(r.platform, "/")
 	b, err := r.moduleWithClonedFiles().Bundle(s)
 	if err != nil {
 		return nil, classifyPackError(err)
@@ -29,7 +31,7 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	if err != nil {
 		return nil, err
 	}
-	artifact.built.Platforms = []string{platform}
+	artifact.built.Platforms = []string{r.platform}
 	artifact.built.Language, artifact.built.Toolchain = s.Language, r.versions[s.Language]
 	if product.Image != "" {
 		artifact.used = append(artifact.used, provenance.Image(product.Image, product.ImageDigest))
@@ -77,7 +79,7 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 		r.logBundleWarnings(s, b.Job.Warnings...)
 		return r.builder.Toolchains[s.Language].Compile(ctx, c)
 	}
-	image, err := r.toolchainImage(ctx, s.Language)
+	image, err := r.toolchainImage(ctx, s.Language, r.toolchainPlatform(s))
 	if err != nil {
 		return compile.Product{}, err
 	}
@@ -87,6 +89,12 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 // shouldCompileInBuildKit reports whether to run a bundle's compile steps in BuildKit. Pure Go projects
 // normally compile without BuildKit. This lets Mesh build its own Go components before BuildKit is running.
 func (r *buildRun) shouldCompileInBuildKit(ctx context.Context, s plan.Step, j *compile.Job) (bool, error) {
+	if r.toolchainPlatform(s) != nativePlatform && (len(j.Steps) > 0 || j.NeedsSandbox != nil) {
+		if r.builder.BuildKit == "" || !r.canGiveStepsNetworkAccess(ctx) {
+			return false, r.declineJob("emulating a bundle's toolchain needs BuildKit with its network on")
+		}
+		return true, nil
+	}
 	need := j.NeedsSandbox
 	if need == nil {
 		_, contained := r.builder.Toolchains[s.Language].(*toolchain.Container)

@@ -3,6 +3,7 @@ package builder
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"regexp"
 	"strings"
@@ -24,7 +25,7 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 		return err
 	}
 	spec := registry.BundleImage{
-		Layer: artifact.blob, Digest: artifact.built.Digest, Size: artifact.built.Size, Platform: platform,
+		Layer: artifact.blob, Digest: artifact.built.Digest, Size: artifact.built.Size, Platform: r.platform,
 		Entrypoint: entrypoint, WorkingDir: product.WorkingDir, Env: product.Env, Path: product.Path,
 		OmitLayer: func(layer registry.StoredBlob) { artifact.baseLayers = append(artifact.baseLayers, layer) },
 	}
@@ -37,7 +38,7 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 	}
 	image, err := r.builder.Registry.BundleImage(ctx, layout, spec)
 	if err != nil {
-		return fault.Failed(ReasonUpstream, "check that the base image exists for "+platform, "create the bundle's image: %w", err)
+		return fault.Failed(ReasonUpstream, "check that the base image exists for "+r.platform, "create the bundle's image: %w", err)
 	}
 	artifact.layout, artifact.built.Image = layout, image.Digest
 	return nil
@@ -51,7 +52,7 @@ func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *re
 	case compile.NeedsBase(s.Language):
 		// The bundle specifies no base image, so use the toolchain image. It contains the interpreter, and
 		// the shared libraries that the bundle's native code needs.
-		image, err := r.toolchainImage(ctx, s.Language)
+		image, err := r.toolchainImage(ctx, s.Language, r.platform)
 		if err != nil {
 			return err
 		}
@@ -66,24 +67,29 @@ func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *re
 // copyBaseImageToRegistry copies a bundle's base image into the mesh's registry, and returns the copy's
 // reference. The base image is named in module.json, and was resolved to a digest earlier in this build.
 func (r *buildRun) copyBaseImageToRegistry(ctx context.Context, s plan.Step) (string, error) {
-	stored, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
+	stored, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{r.platform})
 	if err != nil {
-		return "", fault.Failed(ReasonUpstream, "check that the base image exists for "+platform, "copy base image %s to the registry: %w", s.Base, err)
+		return "", fault.Failed(ReasonUpstream, "check that the base image exists for "+r.platform, "copy base image %s to the registry: %w", s.Base, err)
 	}
 	return schema.RegistryName + "/" + stored.Repository + "@" + stored.Digest, nil
 }
 
 // toolchainImage returns the language's toolchain image. If the builder uses a locally installed toolchain,
 // it returns Docker Hub's official image of the same version.
-func (r *buildRun) toolchainImage(ctx context.Context, language string) (toolchain.Image, error) {
-	if c, ok := r.builder.Toolchains[language].(*toolchain.Container); ok {
+func (r *buildRun) toolchainImage(ctx context.Context, language, platform string) (image toolchain.Image, err error) {
+	switch c, contained := r.builder.Toolchains[language].(*toolchain.Container); {
+	case contained && platform == nativePlatform:
 		return c.Pinned(), nil
-	}
-	if r.builder.Registry == nil {
+	case contained:
+		if image, err = c.PinFor(ctx, platform); errors.Is(err, registry.ErrNoPlatform) {
+			return image, fault.Refused(ReasonPlatform, "use a multi-platform toolchain: "+r.cliCommandToChangeSetting("toolchain-"+language+"=IMAGE"), "%w", err)
+		}
+	case r.builder.Registry == nil:
 		return toolchain.Image{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential",
 			"cannot fetch the %s toolchain image: this builder is not connected to the mesh's registry", language)
+	default:
+		image, err = toolchain.PinOfficialFor(ctx, r.builder.Registry, language, r.versions[language], platform)
 	}
-	image, err := toolchain.PinOfficial(ctx, r.builder.Registry, language, r.versions[language])
 	if err != nil {
 		return image, classifyUpstreamError(err)
 	}
@@ -114,7 +120,7 @@ func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (fo
 	r.logf(s.Name, "checking the interpreter in base image %s", s.Base)
 	installer := map[string]string{compile.Node: "/npm/bin/npm-cli.js", compile.Python: "/pip/__main__.py"}[s.Language]
 	debian := false // whether the image is based on Debian, which uses glibc even if musl is installed
-	env, err := r.builder.Registry.WalkImage(ctx, found.reference, platform, func(name string) {
+	env, err := r.builder.Registry.WalkImage(ctx, found.reference, r.platform, func(name string) {
 		found.Musl = found.Musl || strings.HasPrefix(path.Base(name), "ld-musl-")
 		found.installer = found.installer || strings.HasSuffix(name, installer)
 		debian = debian || name == "/etc/debian_version"

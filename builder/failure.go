@@ -34,6 +34,7 @@ const (
 	ReasonUpstream         = "UpstreamUnavailable"
 	ReasonUnpublished      = schema.ReasonBaseNotPublished
 	ReasonOwnOutput        = "MadeFromOwnOutput"
+	ReasonPlatform         = schema.ReasonPlatformUnavailable
 	ReasonTooLarge         = "ArtifactTooLarge"
 	ReasonPublish          = "PublishFailed"
 	ReasonDeadline         = "DeadlineExceeded"

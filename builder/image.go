@@ -17,6 +17,12 @@ import (
 
 // buildImage builds a Dockerfile and stages the result as an OCI layout.
 func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
+	if len(s.Artifact.Platforms) == 0 {
+		var err error
+		if s.Artifact.Platforms, _, err = r.selectPlatforms(s); err != nil {
+			return nil, err
+		}
+	}
 	source, err := r.moduleWithClonedFiles().Image(s)
 	if err != nil {
 		return nil, classifyPackError(err)
@@ -69,7 +75,7 @@ func (r *buildRun) canSkipLayerExport(ctx context.Context, s plan.Step, digest s
 func (r *buildRun) buildDockerfileIntoDir(
 	ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string,
 ) ([]provenance.Resource, error) {
-	spec := buildkit.Spec{Dockerfile: dockerfile, Context: files}
+	spec := buildkit.Spec{Dockerfile: dockerfile, Context: files, Platforms: []string{r.toolchainPlatform(s)}}
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) error {
 		return build.Files(ctx, daemon, dir)
 	})
@@ -88,6 +94,9 @@ func (r *buildRun) runBuildKit(
 	if r.builder.BuildKit == "" {
 		return nil, fault.Failed(ReasonNoEngine, "start the builder with --buildkit and the address of a buildkitd", "this builder has no BuildKit daemon")
 	}
+	if err := r.checkShouldEmulate(spec.Platforms); err != nil {
+		return nil, err
+	}
 	if err := r.configureBuildKitSpec(s, &spec); err != nil {
 		return nil, err
 	}
@@ -105,16 +114,16 @@ func (r *buildRun) runBuildKit(
 	defer daemon.Close()
 	r.engine = "BuildKit " + daemon.Version
 	r.networked[s.Name] = r.networked[s.Name] || build.UsesNetwork()
-	if err := export(build, daemon); err != nil {
+	switch err := export(build, daemon); {
+	case r.lacksEmulator(spec.Platforms, err):
+		return nil, r.declineJob("it has no emulator")
+	case err != nil:
 		return nil, r.classifyImageError(s, ReasonImage, err)
 	}
 	return bases, nil
 }
 
 func (r *buildRun) configureBuildKitSpec(s plan.Step, spec *buildkit.Spec) (err error) {
-	if len(spec.Platforms) == 0 {
-		spec.Platforms = []string{platform}
-	}
 	spec.Scope, spec.NoCache = r.job.Repository, r.job.NoCache || r.job.Verify
 	if r.job.Environment != "" {
 		spec.Scope += " " + r.job.Environment

@@ -67,8 +67,11 @@ func (r *buildRun) verifyArtifactsAndAssembleManifest(ctx context.Context) error
 	built := map[string]schema.Built{}
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
 		s := r.staged[name]
-		if s.blob != "" {
-			if err := verifyFileDigest(ctx, s.blob, s.built.Digest); err != nil {
+		for _, part := range s.parts() {
+			if part.blob == "" {
+				continue
+			}
+			if err := verifyFileDigest(ctx, part.blob, part.built.Digest); err != nil {
 				return fmt.Errorf("verify artifact %s: %w", name, err)
 			}
 		}
@@ -125,11 +128,13 @@ func (r *buildRun) publishArtifactsAndManifest(ctx context.Context) error {
 		if err := r.publishImage(ctx, name, s); err != nil {
 			return fault.Failed(ReasonPublish, "build again when the registry is reachable", "publish artifact %s: %w", name, err)
 		}
-		if s.blob != "" {
-			layers = append(layers, registry.Layer{
-				Artifact: name, Digest: s.built.Digest, Size: s.built.Size, MediaType: s.built.MediaType,
-				Open: func() (io.ReadCloser, error) { return os.Open(s.blob) },
-			})
+		for i, file := range s.built.Files(name) {
+			if blob := s.parts()[i].blob; blob != "" {
+				layers = append(layers, registry.Layer{
+					Artifact: file.Name, Digest: file.Digest, Size: file.Size, MediaType: s.built.MediaType,
+					Open: func() (io.ReadCloser, error) { return os.Open(blob) },
+				})
+			}
 		}
 	}
 	digest, err := r.builder.Registry.PublishManifest(ctx, *r.result.Manifest, layers, r.attachProvenance)

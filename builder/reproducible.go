@@ -3,8 +3,10 @@ package builder
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/plan"
@@ -31,7 +33,7 @@ func (r *buildRun) checkReproducible(ctx context.Context, s plan.Step, first *st
 	if err != nil {
 		return fmt.Errorf("rebuild artifact to check reproducibility: %w", err)
 	}
-	reproduction := schema.Reproduction{Same: rebuilt.built.Digest == first.built.Digest && rebuilt.built.Image == first.built.Image}
+	reproduction := schema.Reproduction{Same: haveSameDigests(first, rebuilt)}
 	if !reproduction.Same {
 		if reproduction.Difference, err = describeDifference(first, rebuilt); err != nil {
 			return fmt.Errorf("compare the artifact with its rebuild to check reproducibility: %w", err)
@@ -48,8 +50,21 @@ func (r *buildRun) checkReproducible(ctx context.Context, s plan.Step, first *st
 	return nil
 }
 
+func haveSameDigests(a, b *stagedArtifact) bool {
+	return a.built.Digest == b.built.Digest && a.built.Image == b.built.Image && maps.Equal(a.built.Variants, b.built.Variants)
+}
+
 // describeDifference describes the first difference between two builds of one artifact.
 func describeDifference(first, second *stagedArtifact) (string, error) {
+	if first.built.Kind == schema.KindBundle && !slices.Equal(first.built.Platforms, second.built.Platforms) {
+		return fmt.Sprintf("the first build is for %v and the second for %v", first.built.Platforms, second.built.Platforms), nil
+	}
+	for i, variant := range first.variants {
+		if !haveSameDigests(variant, second.variants[i]) {
+			difference, err := describeDifference(variant, second.variants[i])
+			return first.built.Platforms[i] + ": " + difference, err
+		}
+	}
 	switch {
 	case first.upstream != "":
 		return fmt.Sprintf("the image reference resolved to %s in the first build and %s in the second", first.built.Digest, second.built.Digest), nil

@@ -42,6 +42,7 @@ type buildRun struct {
 	engine    string // BuildKit's name and version; empty until the build uses it
 	access    schema.BuildAccess
 	networked map[string]bool // whether each artifact, by name, was built with network access
+	platform  string          // the platform that a bundle is being built for
 	plan      []plan.Step
 	staged    map[string]*stagedArtifact
 	// unchanged is the module's current manifest if it was built from the same inputs, and nil otherwise.
@@ -255,6 +256,10 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	if manifest.Source.Repository != r.job.Repository || manifest.Source.Path != r.job.Path {
 		r.logf("", "the current manifest was built from another source (repository %s, path %s): building it again",
 			manifest.Source.Repository, manifest.Source.Path)
+		return nil
+	}
+	if missing := r.platformsMissingFrom(&manifest); len(missing) > 0 {
+		r.logf("", "the current manifest lacks %s: building it again", strings.Join(missing, ", "))
 		return nil
 	}
 	if format, ok := recipe.UsedToolchains(&manifest)[recipe.Images]; ok && format != recipe.ImageFormat {

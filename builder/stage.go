@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"runtime"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
@@ -29,10 +28,16 @@ type stagedArtifact struct {
 	upstream   string                // digest reference of the upstream image to mirror
 	used       []provenance.Resource // base and toolchain images, for the provenance statement
 	sbom       []byte                // set only for bundles
+	variants   []*stagedArtifact     // a bundle's builds in the order of built.Platforms, if it has several; each has its own blob and sbom
 }
 
-// platform is the target platform of this builder.
-var platform = "linux/" + runtime.GOARCH
+// parts returns the artifact's builds in the order of [schema.Built.Files].
+func (s *stagedArtifact) parts() []*stagedArtifact {
+	if len(s.variants) > 0 {
+		return s.variants
+	}
+	return []*stagedArtifact{s}
+}
 
 // buildArtifacts builds the planned artifacts sequentially.
 func (r *buildRun) buildArtifacts(ctx context.Context) error {
@@ -68,7 +73,7 @@ func (r *buildRun) buildArtifact(ctx context.Context, s plan.Step) (*stagedArtif
 		}
 		return r.writeArtifactTar(ctx, s, entries)
 	case schema.KindBundle:
-		return r.buildBundle(ctx, s)
+		return r.buildBundleForTargets(ctx, s)
 	}
 	return r.buildImage(ctx, s)
 }

@@ -85,6 +85,9 @@ func (w *Worker) runJob(ctx context.Context, d bus.Delivery) schema.Result {
 			Error: &schema.BuildError{Reason: ReasonMalformedJob, Message: err.Error(), Remedy: "upgrade the builder and controller to the same release"},
 		}
 	}
+	if job.Targets != nil && job.Targets.Declined[w.Builder.Name] > 0 {
+		return w.Builder.declineAgain(*job)
+	}
 	w.Log.Info("build started", "build", job.ID, "repository", giturl.Redact(job.Repository), "path", job.Path, "attempt", d.Attempts)
 	progress := w.startProgressSender(ctx, job.ID)
 	defer progress.flushAndClose()

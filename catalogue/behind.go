@@ -1,6 +1,9 @@
 package catalogue
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 // Module states. The catalogue stores "ok", "invalid", "conflict" and "removed" in its database. The others
 // are computed by [State].
@@ -22,6 +25,7 @@ const (
 	RecipeChanged   = "RecipeChanged"
 	UpstreamMoved   = "UpstreamMoved"
 	ArtifactsLost   = "ArtifactsLost"
+	PlatformNeeded  = "PlatformNeeded"
 	LastBuildFailed = "LastBuildFailed"
 	Suspended       = "Suspended"
 )
@@ -50,6 +54,8 @@ type ManifestFacts struct {
 	Recipe string
 	Moved  []Moved
 	Lost   bool // the manifest's artifacts are missing from the registry
+	// Needed lists the platforms of the module's nodes that it has not been built for.
+	Needed []string
 }
 
 // Moved describes an upstream image tag that has changed since the module was built. Reference is the tag,
@@ -99,6 +105,9 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 	}
 	if manifest != nil && manifest.Lost {
 		reasons = append(reasons, Reason{ArtifactsLost, "built artifacts are missing from the registry; a rebuild with a different digest is a new release"})
+	}
+	if manifest != nil && len(manifest.Needed) > 0 {
+		reasons = append(reasons, Reason{PlatformNeeded, "not built for " + strings.Join(manifest.Needed, ", ") + ", which one of its nodes needs"})
 	}
 	if len(reasons) > 0 && buildFailedOnSameSourceAndRecipe(lastBuild, source, recipe) {
 		message := fmt.Sprintf("build %s of the current source failed", lastBuild.ID)

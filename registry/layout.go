@@ -105,20 +105,22 @@ func writeLayoutMetadata(dir string, base v1.ConfigFile, config v1.Config, layer
 	if err != nil {
 		return Image{}, err
 	}
-	index, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": mediaTypeIndex, "manifests": []ociDescriptor{root}})
-	if err != nil {
-		return Image{}, err
-	}
-	if err := os.WriteFile(filepath.Join(dir, "index.json"), index, 0o644); err != nil {
-		return Image{}, err
-	}
-	if err := os.WriteFile(filepath.Join(dir, "oci-layout"), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o644); err != nil {
-		return Image{}, err
-	}
 	return Image{
 		Digest: root.Digest, Size: root.Size, MediaType: mediaTypeImage,
 		Platforms: []string{base.OS + "/" + base.Architecture},
-	}, nil
+	}, writeLayoutRoot(dir, root)
+}
+
+// writeLayoutRoot completes an OCI layout whose image or index is root.
+func writeLayoutRoot(dir string, root ociDescriptor) error {
+	index, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": mediaTypeIndex, "manifests": []ociDescriptor{root}})
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, "index.json"), index, 0o644); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "oci-layout"), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o644)
 }
 
 // writeJSONBlob stores a value as a blob of canonical JSON in the OCI layout in dir.

@@ -3,10 +3,16 @@ package registry
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
+
+// ErrNoPlatform is returned by [Client.Pin] for an image that lacks the platform.
+var ErrNoPlatform = errors.New("image has no platform")
 
 // Pin resolves an image reference to a fixed digest, so that all builders use the same image. The first call
 // for a reference and platform copies the image into repository. Later calls return that copy, even if the
@@ -39,6 +45,13 @@ func (c *Client) copyPlatformImage(ctx context.Context, reference, platform stri
 	}
 	if local, carried := from.(meshSource); carried {
 		to.mountFrom = local.repository
+	}
+	offered, err := c.listPlatforms(ctx, from, root)
+	if err != nil {
+		return Image{}, err
+	}
+	if len(offered) > 0 && !slices.Contains(offered, platform) {
+		return Image{}, fmt.Errorf("%w %s, only %s", ErrNoPlatform, platform, strings.Join(offered, ", "))
 	}
 	// For a multi-platform image, pin the OCI manifest of the requested platform, because the upstream
 	// registry knows that digest. Trimming the image index to one platform would create a digest that

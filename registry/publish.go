@@ -14,7 +14,7 @@ import (
 
 // Layer is the blob of an archive or bundle.
 type Layer struct {
-	Artifact  string // the artifact's name in the manifest
+	Artifact  string // the name from [schema.Built.Files]
 	Digest    string
 	Size      int64
 	MediaType string
@@ -119,7 +119,9 @@ func checkLayersMatchArtifacts(manifest schema.Manifest, layers []Layer) error {
 	want := map[string]string{}
 	for name, built := range manifest.Artifacts {
 		if built.Kind == schema.KindArchive || built.Kind == schema.KindBundle {
-			want[name] = built.Digest
+			for _, file := range built.Files(name) {
+				want[file.Name] = file.Digest
+			}
 		}
 	}
 	for _, layer := range layers {

@@ -34,6 +34,21 @@ type Job struct {
 	Platforms []string `json:"platforms,omitempty"`
 	// Environment, if set, builds the module as NAME-ENVIRONMENT, with separate caches.
 	Environment string `json:"environment,omitempty"`
+	// Targets selects the platforms of bundles and images. Nil means the builder's own platform.
+	Targets *Targets `json:"targets,omitempty"`
+}
+
+// Targets tells a builder which platforms to build for, in a mesh whose nodes have more than one.
+type Targets struct {
+	// Required lists the platforms of the nodes that need the module. It is never empty.
+	Required []string `json:"required"`
+	// Optional lists the platforms of the other nodes. They are added if the module can be cross-compiled.
+	Optional []string `json:"optional,omitempty"`
+	// Native means that a builder of the only required platform is connected, so the others must not emulate it.
+	Native bool `json:"native,omitempty"`
+	// Declined counts, by builder name, the results with [ReasonPlatformUnavailable] so far. A listed builder
+	// declines the job again without cloning.
+	Declined map[string]int `json:"declined,omitempty"`
 }
 
 // BuildAccess holds the credentials that one build may use. It is only ever sent sealed.
@@ -145,6 +160,10 @@ type PhaseTime struct {
 // ReasonBaseNotPublished is the [BuildError] reason when a module's base image comes from another module that
 // has not been built yet. Retry the build after building that module; no source change is needed.
 const ReasonBaseNotPublished = "BaseNotPublished"
+
+// ReasonPlatformUnavailable is the [BuildError] reason when a builder cannot run build steps for a required
+// platform. The controller then offers the job to the other builders.
+const ReasonPlatformUnavailable = "PlatformUnavailable"
 
 // BuildError explains why a build failed and how to fix it. Reason is a code such as "RepositoryUnreachable".
 type BuildError struct {

@@ -16,6 +16,14 @@ package schema
 	access?: [#Name]: #Sealed
 	platforms?: [...#Platform]
 	environment?: #RepositoryName
+	targets?:     #Targets
+}
+
+#Targets: {
+	required!: [#Platform, ...#Platform]
+	optional?: [...#Platform]
+	native?: bool
+	declined?: [#Name]: #Count
 }
 
 // A path in canonical form, because the controller accepts a result only if its path equals the job's.

@@ -39,6 +39,13 @@ package schema
 	image?:    #Digest
 	upstream?: #BuiltUpstream
 	bases?: {[#Text]: #Digest} @key("an image reference")
+	variants?: {[#Platform]: #Variant} @key("a platform such as linux/amd64")
+}
+
+#Variant: {
+	digest!: #Digest
+	size!:   #Count
+	image?:  #Digest
 }
 
 #BuiltUpstream: {

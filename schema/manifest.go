@@ -59,6 +59,16 @@ type Built struct {
 	Upstream *BuiltUpstream `json:"upstream,omitempty"`
 	// Bases maps each image reference in a Dockerfile, as written, to its digest at build time.
 	Bases map[string]string `json:"bases,omitempty"`
+	// Variants holds each build of a bundle that has several platforms, by platform. Digest and Size are then
+	// those of the first platform, and Image is an index of all.
+	Variants map[string]Variant `json:"variants,omitempty"`
+}
+
+// Variant is a bundle's tar file and image for one platform.
+type Variant struct {
+	Digest string `json:"digest"`
+	Size   int64  `json:"size"`
+	Image  string `json:"image,omitempty"`
 }
 
 // BuiltUpstream records a mirrored image's original reference and the digest it resolved to.

@@ -119,7 +119,7 @@ package schema
 	args?: [string]: string
 	// The stage to build. Default: the last.
 	target?: #Text
-	// The platforms to build for. Default: the builder's.
+	// The platforms to build for. Default: those of the nodes that the module is assigned to.
 	platforms?: [...#Platform]
 	// Build secrets that steps can use with `RUN --mount=type=secret`. Grant them with `mesh repo secret set`.
 	secrets?: [...#BuildSecret]

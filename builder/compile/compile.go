@@ -10,10 +10,12 @@
 package compile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"path"
+	"runtime"
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -237,6 +239,8 @@ type Options struct {
 	// compiling.
 	Runtime Runtime
 
+	Arch string // target architecture, such as arm64; "" is this machine's
+
 	Hermetic bool // set by "network": "none": download only hash-pinned packages, and run project code offline
 	Sandbox  bool // true if the compile steps run in BuildKit
 }
@@ -246,6 +250,8 @@ type Runtime struct {
 	Version string // for example "3.13" for Python or "22" for Node; empty if unknown
 	Musl    bool
 }
+
+func (o Options) arch() string { return cmp.Or(o.Arch, runtime.GOARCH) }
 
 // allowsNetwork reports whether project code may use the network.
 func (o Options) allowsNetwork() bool { return o.Sandbox && !o.Hermetic }

@@ -2,7 +2,6 @@ package compile
 
 import (
 	"path"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -35,13 +34,13 @@ func goEnvironment(network bool, proxy, mode string) []string {
 	return []string{
 		"GOENV=off", "GOWORK=off", "GOTOOLCHAIN=local", "GO111MODULE=on", "GOFLAGS=-mod=" + mode + " -modcacherw",
 		"GOPROXY=" + proxy, "GOSUMDB=off", // -mod=readonly already requires every module to be in go.sum
-		"CGO_ENABLED=0", "GOOS=linux", "GOARCH=" + runtime.GOARCH,
+		"CGO_ENABLED=0", "GOOS=linux",
 	}
 }
 
 func planGoBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	pkg := relativeGoPackagePattern(o.Package)
-	project, err := loadGoProject(tree, o.Dir, pkg, o.CGO)
+	project, err := loadGoProject(tree, o.Dir, pkg, o.arch(), o.CGO)
 	if err != nil {
 		return nil, err
 	}
@@ -63,6 +62,7 @@ func planGoBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 		j.warnIgnoredProcfileArguments(src, o)
 	}
 	env := []string{"GOPATH=" + path.Join(at.Home, "go"), "GOMODCACHE=" + at.Cache("mod"), "GOCACHE=" + at.Cache(goBuildCache)}
+	env = append(env, "GOARCH="+o.arch())
 	if at.Certificates != "" {
 		env = append(env, "SSL_CERT_FILE="+at.Certificates)
 	}

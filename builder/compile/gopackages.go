@@ -43,7 +43,7 @@ func goFilesByDirectory(tree sourceFiles) map[string][]string {
 	return dirs
 }
 
-func readGoPackage(tree sourceFiles, files []string, cgo bool) goPackage {
+func readGoPackage(tree sourceFiles, arch string, files []string, cgo bool) goPackage {
 	var pkg goPackage
 	for _, name := range files {
 		data, err := tree.read(name)
@@ -52,7 +52,7 @@ func readGoPackage(tree sourceFiles, files []string, cgo bool) goPackage {
 			continue
 		}
 		target := build.Context{
-			GOOS: "linux", GOARCH: runtime.GOARCH, Compiler: "gc", CgoEnabled: cgo, ReleaseTags: build.Default.ReleaseTags,
+			GOOS: "linux", GOARCH: arch, Compiler: "gc", CgoEnabled: cgo, ReleaseTags: build.Default.ReleaseTags,
 			OpenFile: func(string) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(data)), nil },
 		}
 		if selected, err := target.MatchFile(path.Split(name)); err == nil && !selected {
@@ -83,7 +83,7 @@ func GoPrograms(files []archive.Entry) []string {
 	tree := newSourceFiles(files)
 	var mains []string
 	for dir, names := range goFilesByDirectory(tree) {
-		if !isExcludedFromGoWildcard(dir) && readGoPackage(tree, names, true).name == "main" {
+		if !isExcludedFromGoWildcard(dir) && readGoPackage(tree, runtime.GOARCH, names, true).name == "main" {
 			mains = append(mains, relativeGoPackagePattern(dir))
 		}
 	}
@@ -107,7 +107,7 @@ func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
 	}
 	seen := map[string]bool{}
 	for queue := slices.Clone(p.mains); len(queue) > 0; queue = queue[1:] {
-		pkg := readGoPackage(p.tree, files[queue[0]], cgo)
+		pkg := readGoPackage(p.tree, p.arch, files[queue[0]], cgo)
 		if err := p.checkCompilesWithoutCGO(pkg); err != nil {
 			return err
 		}
@@ -147,14 +147,14 @@ func (p *goProject) recordMainPackages(files map[string][]string, dir, pattern s
 				continue
 			}
 		}
-		if pkg := readGoPackage(p.tree, files[at], cgo); pkg.name == "main" || pkg.opaque && !recursive {
+		if pkg := readGoPackage(p.tree, p.arch, files[at], cgo); pkg.name == "main" || pkg.opaque && !recursive {
 			p.mains = append(p.mains, at)
 		}
 	}
 	if len(p.mains) > 0 || recursive {
 		return nil
 	}
-	if readGoPackage(p.tree, files[root], true).name == "main" {
+	if readGoPackage(p.tree, p.arch, files[root], true).name == "main" {
 		return fault.Failed(ReasonCompile, remedyCGO, "package %s is built only with cgo, and %w", pattern, ErrNeedsCGO)
 	}
 	remedy := remedyMain

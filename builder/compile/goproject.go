@@ -16,6 +16,7 @@ import (
 // goProject describes a Go module or workspace. It is derived from the source files, without running the go
 // command.
 type goProject struct {
+	arch     string // GOARCH, for build constraints
 	tree     sourceFiles
 	local    map[string]string // maps the path of each Go module in the source tree to its directory
 	known    []string          // paths of the Go modules listed in go.sum or vendor/
@@ -30,10 +31,10 @@ type goProject struct {
 //
 // A module in a subdirectory of tree is loaded with the nearest go.work, if any. A module at the root is
 // first loaded on its own, and with go.work only if that fails.
-func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject, error) {
+func loadGoProject(tree sourceFiles, dir, pattern, arch string, cgo bool) (*goProject, error) {
 	workDir, workspace := tree.nearestDirWith(dir, "go.work")
 	load := func(read func(*goProject) error) (*goProject, error) {
-		p := &goProject{tree: tree, local: map[string]string{}}
+		p := &goProject{tree: tree, arch: arch, local: map[string]string{}}
 		if err := read(p); err != nil {
 			return nil, err
 		}

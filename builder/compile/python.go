@@ -5,7 +5,6 @@ import (
 	_ "embed"
 	"maps"
 	"path"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -253,7 +252,7 @@ func (p *pythonProject) pipPlatformFlags() []string {
 		options = append(options, "--python-version="+p.Runtime.Version)
 	}
 	if p.Runtime.Musl {
-		machine := cmp.Or(map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH], runtime.GOARCH)
+		machine := cmp.Or(map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[p.arch()], p.arch())
 		options = append(options, "--platform=musllinux_1_2_"+machine, "--platform=musllinux_1_1_"+machine)
 	}
 	return options

@@ -3,7 +3,6 @@ package compile
 import (
 	"maps"
 	"path"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,11 +20,11 @@ var rust = language{
 	components: listRustDependencies,
 }
 
-// rustTargetTriple returns this machine's target triple, to pass to Cargo. Without an explicit target, Cargo
+// rustTargetTriple returns an architecture's target triple, to pass to Cargo. Without an explicit target, Cargo
 // applies RUSTFLAGS to procedural macros too. Those flags enable static linking, which is meant only for the
 // program.
-func rustTargetTriple() string {
-	if runtime.GOARCH == "arm64" {
+func rustTargetTriple(arch string) string {
+	if arch == "arm64" {
 		return "aarch64-unknown-linux-gnu"
 	}
 	return "x86_64-unknown-linux-gnu"
@@ -88,7 +87,7 @@ func planRustBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 			return assembleRustBundle(built.subtree(rustOutput+"/bin").entries(), src, built, o)
 		}
 	}
-	common := []string{"--target", rustTargetTriple()}
+	common := []string{"--target", rustTargetTriple(o.arch())}
 	if vendored {
 		common = append(common, "--config", `source.crates-io.replace-with="vendored-sources"`, "--config",
 			`source.vendored-sources.directory=`+strconv.Quote(path.Join(at.Src, vendor)))

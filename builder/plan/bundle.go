@@ -101,7 +101,7 @@ func (m Module) Bundle(s Step) (Bundle, error) {
 func (m Module) loadBundleSourceAndPlanCompile(root string, s Step) (b Bundle, err error) {
 	a := s.Artifact
 	b.Options = compile.Options{
-		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets,
+		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets, Arch: s.Arch,
 		Container: s.AsImage, OwnBase: a.Base != "", OwnStart: s.AsImage && !m.NeedsEntrypoint(s), Hermetic: a.Network == schema.NetworkNone,
 		OwnArgs: slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.Artifact == s.Name && len(r.Command) > 0 }),
 	}

@@ -59,6 +59,7 @@ type Step struct {
 	Language string // a bundle's language
 	AsImage  bool   // a container uses the bundle, so it needs an image
 	Base     string // reference of a bundle's base image; "" for the default base or scratch
+	Arch     string // a bundle's target architecture; "" is this machine's
 
 	Dockerfile string // path of an image's Dockerfile
 	Context    string // an image's build context directory

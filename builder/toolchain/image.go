@@ -29,14 +29,28 @@ func (c *Container) Pinned() Image {
 	return pinnedImage(c.Language, c.Image, c.digest)
 }
 
+// PinFor copies the image that [Container.Version] resolved into the mesh's registry for another platform.
+func (c *Container) PinFor(ctx context.Context, platform string) (Image, error) {
+	c.mu.Lock()
+	reference := c.pinned
+	c.mu.Unlock()
+	pinned, err := c.Registry.Pin(ctx, reference, platform, toolchainRepository(c.Language))
+	return pinnedImage(c.Language, c.Image, pinned.Digest), err
+}
+
 // PinOfficial copies Docker Hub's official image for a toolchain version into the mesh's registry. Later
 // calls return the same copy.
 func PinOfficial(ctx context.Context, client *registry.Client, language, version string) (Image, error) {
+	return PinOfficialFor(ctx, client, language, version, "linux/"+runtime.GOARCH)
+}
+
+// PinOfficialFor is like [PinOfficial], for any platform.
+func PinOfficialFor(ctx context.Context, client *registry.Client, language, version, platform string) (Image, error) {
 	name := language
 	if language == compile.Go {
 		name = "golang"
 	}
 	name = "docker.io/library/" + name + ":" + compile.Series(language, version)
-	pinned, err := client.Pin(ctx, name, "linux/"+runtime.GOARCH, toolchainRepository(language))
+	pinned, err := client.Pin(ctx, name, platform, toolchainRepository(language))
 	return pinnedImage(language, name, pinned.Digest), err
 }

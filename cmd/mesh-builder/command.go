@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -77,8 +78,11 @@ func rootCommand(o *options) *cobra.Command {
 	return cmd
 }
 
+var linuxPlatform = regexp.MustCompile(`^linux/[a-z0-9]+$`)
+
 func buildCommand(o *options) *cobra.Command {
 	var ref string
+	var platforms []string
 	var asJSON, verify, noCache bool
 	cmd := &cobra.Command{
 		Use:   "build DIR|URL [PATH]",
@@ -103,12 +107,19 @@ func buildCommand(o *options) *cobra.Command {
 			if len(args) > 1 {
 				job.Path = args[1]
 			}
+			for _, platform := range platforms {
+				if !linuxPlatform.MatchString(platform) {
+					return &usageError{fmt.Errorf("invalid --platform %q: use linux/ARCH, such as linux/arm64", platform)}
+				}
+				job.Targets = &schema.Targets{Required: platforms}
+			}
 			return runManualBuild(cmd.Context(), o, job, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	cmd.Flags().BoolVar(&verify, "verify", false, "check reproducibility: build every artifact twice and report any differences")
 	cmd.Flags().BoolVar(&noCache, "no-cache", false, "run every build step again, without cached layers and with empty cache mounts")
 	cmd.Flags().StringVar(&ref, "ref", "", "branch, tag or commit to build (default: the repository's HEAD)")
+	cmd.Flags().StringSliceVar(&platforms, "platform", nil, "platforms to build for, such as linux/amd64,linux/arm64 (default: this machine's)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the build result as JSON")
 	return cmd
 }
@@ -121,7 +132,7 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 		return err
 	}
 	config := bus.NewConfig(broker)
-	config.Name, config.Log = bus.WithFeatures("builder "+o.name, bus.FeatureApplications), log
+	config.Name, config.Log = bus.WithFeatures("builder "+o.name, bus.FeatureApplications, bus.FeaturePlatforms), log
 	// Re-read the broker credential file, because `mesh builder issue` replaces it when it changes the
 	// account's password.
 	config.Reload = func() (schema.Credential, error) { return readCredential(o.brokerCredential, "--broker-credential") }

@@ -9,6 +9,9 @@ import (
 // requests and to module.json, and builders without this feature reject those fields.
 const FeatureApplications = "applications"
 
+// FeaturePlatforms is advertised by builders that accept the field "targets" in a job.
+const FeaturePlatforms = "platforms"
+
 // WithFeatures appends a client's supported features to its broker connection name, as in
 // "builder +applications". Use the result as [Config.Name].
 //

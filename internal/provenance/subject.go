@@ -14,7 +14,9 @@ func statementSubjects(b Build) []Resource {
 	all := []Resource{{Name: repository, Digest: sha256Digest(b.Digest)}}
 	for _, name := range slices.Sorted(maps.Keys(b.Artifacts)) {
 		built := b.Artifacts[name]
-		all = append(all, Resource{Name: repository + "/" + name, Digest: sha256Digest(built.Digest), MediaType: built.MediaType})
+		for _, file := range built.Files(name) {
+			all = append(all, Resource{Name: repository + "/" + file.Name, Digest: sha256Digest(file.Digest), MediaType: built.MediaType})
+		}
 		if built.Image != "" {
 			all = append(all, Resource{Name: repository + "/" + name + "#image", Digest: sha256Digest(built.Image)})
 		}

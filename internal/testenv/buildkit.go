@@ -25,15 +25,18 @@ type BuildKitOptions struct {
 	Allow []string // URLs or host:port pairs on this machine that builds may reach, including loopback addresses
 	Args  []string // extra flags for `mesh-buildkit run`
 	Env   []string // the daemon's environment variables, such as HTTP_PROXY
+	// Programs is a directory that replaces /usr/local/sbin for the daemon only, to give it an emulator.
+	Programs string
 }
 
 // BuildKitDaemon is a buildkitd that runs as it does in a mesh, with a confined network.
 type BuildKitDaemon struct {
 	Address string // unix:///path
 
-	t       testing.TB
-	command foundation.Command
-	process *process
+	t        testing.TB
+	programs string
+	command  foundation.Command
+	process  *process
 }
 
 var sharedBuildKit lazy[string]
@@ -95,7 +98,7 @@ func newBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
 	}
 	goMod, err := exec.CommandContext(t.Context(), "go", "env", "GOMOD").Output()
 	must(t, err)
-	return &BuildKitDaemon{t: t, Address: "unix://" + dir + "/run/buildkitd.sock", command: foundation.Command{
+	return &BuildKitDaemon{t: t, programs: options.Programs, Address: "unix://" + dir + "/run/buildkitd.sock", command: foundation.Command{
 		Exec: Program(t, filepath.Join(filepath.Dir(string(goMod)), "cmd", "mesh-buildkit")), Dir: dir,
 		Args: append([]string{"run", "--dir", dir, "--buildkitd", program, "--network-allow", strings.Join(options.Allow, ",")}, options.Args...),
 		Env:  append([]string{}, options.Env...),
@@ -111,7 +114,12 @@ func (d *BuildKitDaemon) Start() {
 }
 
 func (d *BuildKitDaemon) start(ctx context.Context) (err error) {
-	if d.process, err = servers.startProcess(d.command, syscall.SIGTERM); err != nil {
+	command := d.command
+	if d.programs != "" {
+		const script = `mount --bind "$0" /usr/local/sbin && exec "$@"`
+		command.Exec, command.Args = "/usr/bin/unshare", append([]string{"--mount", "/bin/sh", "-c", script, d.programs, command.Exec}, command.Args...)
+	}
+	if d.process, err = servers.startProcess(command, syscall.SIGTERM); err != nil {
 		return err
 	}
 	return d.process.waitReady(ctx, func(ctx context.Context) error {

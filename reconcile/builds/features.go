@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -31,16 +32,26 @@ func (b *Builds) adaptJobToBuilderVersions(ctx context.Context, run *extension.R
 	if err != nil {
 		return false, err
 	}
-	if len(required) == 0 && job.Access == nil && len(job.Platforms) == 0 {
+	if len(required) == 0 && job.Access == nil && len(job.Platforms) == 0 && job.Targets == nil {
 		return true, nil
 	}
-	outdated, known, err := b.nodesWithOutdatedBuilder(ctx)
-	if err != nil || len(outdated) == 0 {
-		return known, err
+	builders, known, err := b.connectedBuilders(ctx)
+	if err != nil {
+		return false, err
 	}
-	if len(required) == 0 {
-		job.Access, job.Platforms = nil, nil
-		return true, nil
+	outdated := builders.lacking(bus.FeatureApplications)
+	if len(outdated) > 0 && len(required) == 0 {
+		job.Access, job.Platforms, outdated = nil, nil, nil
+		known = known || job.Targets == nil
+	}
+	if len(outdated) == 0 {
+		if !known {
+			return false, nil
+		}
+		if outdated, err = adaptTargetsToBuilders(ctx, run.Store, job, builders); err != nil || len(outdated) == 0 {
+			return true, err
+		}
+		required = []string{"building for " + strings.Join(job.Targets.Required, " and ")}
 	}
 	defer b.progress.notifyBuildEnded()
 	return false, b.host.Transact(ctx, func(tx pgx.Tx) error {
@@ -80,10 +91,22 @@ WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.d
 	return append(required, module.NewFields()...), nil
 }
 
-// nodesWithOutdatedBuilder returns the nodes whose builder is too old to support BuildKit
-// ([bus.FeatureApplications]). It checks only builders that are connected to the broker. known is false if
-// there are none, or if the broker's connection list does not yet include them all.
-func (b *Builds) nodesWithOutdatedBuilder(ctx context.Context) (nodes []string, known bool, _ error) {
+// builderConnections holds the consuming connections of the connected builders, by node.
+type builderConnections map[string][]bus.Connection
+
+// lacking returns the sorted nodes whose builder does not advertise a feature.
+func (builders builderConnections) lacking(feature string) (nodes []string) {
+	for _, node := range slices.Sorted(maps.Keys(builders)) {
+		if slices.ContainsFunc(builders[node], func(c bus.Connection) bool { return !c.HasFeature(feature) }) {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// connectedBuilders lists the builders that are connected to the broker. known is false if there are none, or
+// if the broker's connection list does not yet include them all.
+func (b *Builds) connectedBuilders(ctx context.Context) (_ builderConnections, known bool, _ error) {
 	consumers := b.Consumers(ctx)
 	if consumers == 0 {
 		return nil, false, nil
@@ -92,16 +115,12 @@ func (b *Builds) nodesWithOutdatedBuilder(ctx context.Context) (nodes []string, 
 	if err != nil {
 		return nil, false, err
 	}
+	builders := builderConnections{}
 	for _, connection := range connections {
-		node, isBuilder := strings.CutPrefix(connection.User, bus.BuilderName(""))
-		if !isBuilder || !connection.Consumes() {
-			continue
-		}
-		consumers--
-		if !connection.HasFeature(bus.FeatureApplications) {
-			nodes = append(nodes, node)
+		if node, isBuilder := strings.CutPrefix(connection.User, bus.BuilderName("")); isBuilder && connection.Consumes() {
+			builders[node] = append(builders[node], connection)
+			consumers--
 		}
 	}
-	slices.Sort(nodes)
-	return slices.Compact(nodes), consumers <= 0, nil
+	return builders, consumers <= 0, nil
 }

@@ -32,12 +32,15 @@ type moduleBuildState struct {
 	build                       string // ID of the build that produced the manifest
 	recipe                      string // hash of the build rules and toolchain versions that a rebuild would use; empty if never built
 	last                        *catalogue.BuildFacts
+	lastTargets                 []string // the platforms that the last build required, if it succeeded
 	nodes                       []string
+	targets                     *schema.Targets // nil if any builder's own platform is right
 }
 
 type moduleIndex struct {
-	modules map[string]*moduleBuildState
-	refs    map[string]string // watched ref by repository URL
+	modules   map[string]*moduleBuildState
+	refs      map[string]string // watched ref by repository URL
+	platforms []string          // of the mesh's nodes; the first is the default for a module that no node needs yet
 
 	only          []string // if not nil, the entries of other modules are incomplete
 	withDocuments bool     // whether each module.json is loaded
@@ -114,7 +117,10 @@ func (b *Builds) fillIndex(ctx context.Context, q inventory.Queryer, index *modu
 	if err := markSuspendedModules(ctx, q, index); err != nil {
 		return nil, err
 	}
-	return index, addAssignedNodesToIndex(ctx, q, index)
+	if err := addAssignedNodesToIndex(ctx, q, index); err != nil {
+		return nil, err
+	}
+	return index, addTargetsToIndex(ctx, q, index)
 }
 
 func addAssignedNodesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
@@ -194,7 +200,8 @@ WITH RECURSIVE names AS (
   UNION ALL SELECT (SELECT min(b.module) FROM mesh.builds b WHERE b.module > n.module) FROM names n WHERE n.module IS NOT NULL
 )
 SELECT last.* FROM (SELECT module FROM names UNION ALL SELECT unnest($1)) n CROSS JOIN LATERAL (
-  SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', '')
+  SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', ''),
+    CASE WHEN outcome IN ('built', 'unchanged') THEN job->'targets'->'required' END
   FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' ORDER BY requested_at DESC LIMIT 1) AS last`
 
 // addLastBuildsToIndex adds each module's last finished build to the index, ignoring cancelled builds.
@@ -205,11 +212,13 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 	}
 	var name, outcome, reason string
 	var last catalogue.BuildFacts
-	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason}, func() error {
+	var targets []string
+	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets}, func() error {
 		build := last
 		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated ||
 			outcome == string(schema.OutcomeRefused)
-		index.getOrCreate(name).last = &build
+		m := index.getOrCreate(name)
+		m.last, m.lastTargets = &build, slices.Clone(targets)
 		return nil
 	})
 	if err != nil {

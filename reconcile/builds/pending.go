@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -65,7 +66,8 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 	}
 	var superseded []string
 	for _, other := range pending {
-		same := other.job.Verify == job.Verify && (other.job.NoCache || !job.NoCache) && other.job.Recipe == job.Recipe
+		same := other.job.Verify == job.Verify && (other.job.NoCache || !job.NoCache) && other.job.Recipe == job.Recipe &&
+			slices.Equal(requiredPlatforms(other.job), requiredPlatforms(job.Job))
 		current := other.started.IsZero() || !job.seen.IsZero() && other.started.After(job.seen)
 		switch {
 		case same && current:

@@ -51,7 +51,8 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job); err != nil || !ready {
 		return extension.SyncAgain, err
 	}
-	if document, err = json.Marshal(job); err != nil {
+	body, err := json.Marshal(job)
+	if err != nil {
 		return "", fmt.Errorf("encode the job for build %s: %w", id, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -59,13 +60,17 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	// Use the build ID as the message ID so that consumers can detect duplicates.
 	err = b.config.Bus.Publish(ctx, bus.Message{
 		Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, MessageID: id,
-		ReplyTo: bus.ReplyQueue(b.config.Client), Type: "job", Body: document,
+		ReplyTo: bus.ReplyQueue(b.config.Client), Type: "job", Body: body,
 	})
 	if err != nil {
 		return "", fmt.Errorf("send the job for build %s to the broker: %w", id, err)
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `UPDATE mesh.builds SET published_at = mesh.mesh_now() WHERE id = $1`, id)
+		// A builder may already have declined the job. That changes the stored job and queues it to be sent again.
+		// Targets that an old builder did not receive are removed, so that the module stays behind for them.
+		_, err := tx.Exec(ctx, `
+UPDATE mesh.builds SET published_at = mesh.mesh_now(), job = CASE WHEN $3 THEN job - 'targets' ELSE job END
+WHERE id = $1 AND job = $2`, id, document, job.Targets == nil)
 		return err
 	})
 }

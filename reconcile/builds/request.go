@@ -88,13 +88,9 @@ func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.Buil
 	if err != nil {
 		return nil, err
 	}
-	platforms, err := nodePlatforms(ctx, tx)
-	if err != nil {
-		return nil, err
-	}
 	if in.Repository != "" {
 		in.Repository, in.Path = matchWatchedURL(slices.Collect(maps.Keys(facts.refs)), in.Repository), cleanSourcePath(in.Path)
-		job := b.jobForRepository(facts, in, platforms)
+		job := b.jobForRepository(facts, in)
 		return []plannedJob{job}, checkJob(job.Job)
 	}
 	var jobs []plannedJob
@@ -102,7 +98,7 @@ func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.Buil
 		for _, name := range facts.assignedFirst() {
 			module := facts.modules[name]
 			if catalogue.Buildable(b.reasonsModuleNeedsBuild(module), in.Retry) {
-				jobs = append(jobs, b.jobForModule(module, platforms))
+				jobs = append(jobs, b.jobForModule(module, facts.platforms))
 			}
 		}
 		return jobs, nil
@@ -117,7 +113,7 @@ func (b *Builds) jobsForBuildRequest(ctx context.Context, tx pgx.Tx, in api.Buil
 				Code: api.CodeConflict, Message: fmt.Sprintf("the source of %s is %s: %s", name, module.source.State, module.problem), Remedy: "mesh why " + name,
 			}
 		}
-		jobs = append(jobs, b.jobForModule(module, platforms))
+		jobs = append(jobs, b.jobForModule(module, facts.platforms))
 	}
 	return jobs, nil
 }
@@ -152,7 +148,7 @@ func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJo
 	job := plannedJob{
 		Job: schema.Job{
 			Schema: schema.Version, ID: newBuildID(), Repository: m.repository, Path: m.path, Ref: m.ref,
-			Module: m.name, Recipe: recipe.Version, Environment: m.environment,
+			Module: m.name, Recipe: recipe.Version, Environment: m.environment, Targets: m.targets,
 		},
 		recipe: m.recipe, commit: m.source.Commit, tree: m.source.Tree, seen: m.seen,
 	}
@@ -169,12 +165,12 @@ func (b *Builds) jobForModule(m *moduleBuildState, platforms []string) plannedJo
 
 // jobForRepository returns the build job for a request that names a repository and path instead of a module.
 // The Git ref defaults to the one that the catalogue watches.
-func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, platforms []string) plannedJob {
+func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn) plannedJob {
 	for _, module := range facts.modules {
 		if module.repository != in.Repository || module.path != in.Path || module.environment != "" {
 			continue
 		}
-		job := b.jobForModule(module, platforms)
+		job := b.jobForModule(module, facts.platforms)
 		if in.Ref != "" && in.Ref != module.ref {
 			// The caller wants a different ref from the one that the catalogue watches. Clear the commit and
 			// tree, which describe the watched ref. Keep job.Current, the module's current manifest: the
@@ -187,8 +183,11 @@ func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, pla
 	if ref == "" {
 		ref = facts.refs[in.Repository]
 	}
+	var unknown moduleBuildState
+	unknown.setTargets(facts.platforms, nil)
 	return plannedJob{Job: schema.Job{
 		Schema: schema.Version, ID: newBuildID(), Repository: in.Repository, Path: in.Path, Ref: ref, Recipe: recipe.Version,
+		Targets: unknown.targets,
 	}}
 }
 

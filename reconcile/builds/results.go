@@ -37,6 +37,12 @@ func (b *Builds) handleBuildResultMessage(ctx context.Context, d bus.Delivery) e
 	if result.ID != d.CorrelationID {
 		return b.rejectMessage(ctx, d, fmt.Sprintf("result ID %q does not match correlation ID %q", result.ID, d.CorrelationID))
 	}
+	switch offered, err := b.offerDeclinedJobAgain(ctx, builder, *result); {
+	case err != nil:
+		return requeueErrorWithBackoff(ctx, err)
+	case offered:
+		return nil
+	}
 	err = b.host.Transact(ctx, func(tx pgx.Tx) error {
 		if err := b.Record(ctx, b.host, tx, builder, *result); err != nil {
 			return err

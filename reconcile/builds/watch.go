@@ -125,14 +125,15 @@ func (b *Builds) handleBuilderReply(ctx context.Context, d bus.Delivery) error {
 }
 
 // recordBuildStart stores a build's start time and builder in the database. It skips the write if this
-// process has already recorded that build.
+// process has already recorded them.
 func (b *Builds) recordBuildStart(ctx context.Context, id, builder string) error {
 	b.mu.Lock()
-	known := b.started[id]
+	key := id + " " + builder // a declined build starts again on another builder
+	known := b.started[key]
 	if len(b.started) > ringSize {
 		clear(b.started)
 	}
-	b.started[id] = true
+	b.started[key] = true
 	b.mu.Unlock()
 	if known {
 		return nil

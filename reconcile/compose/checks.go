@@ -66,7 +66,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	out := make([]schema.Resource, 0, len(manifest.Document.Resources)+len(files))
 	for _, resource := range manifest.Document.Resources {
 		v.resource = name + "/" + resource.ID
-		expanded, problem := v.expandResource(resource)
+		expanded, problem := v.expandResource(manifest.Document.ResourceForPlatform(resource, c.node.Platform))
 		if problem != nil {
 			blocked = append(blocked, *problem)
 			continue
@@ -143,8 +143,8 @@ func (c *composer) checkCompatibility(name string, document schema.Manifest) []a
 		}
 	}
 	for artifact, built := range document.Artifacts {
-		if c.node.Platform != "" && !supportsPlatform(built.Platforms, c.node.Platform) {
-			block(PlatformMissing, "build "+name+" for "+c.node.Platform,
+		if c.node.Platform != "" && !built.RunsOn(c.node.Platform) {
+			block(PlatformMissing, "mesh build "+name+"; its log names any artifact that rules out "+c.node.Platform,
 				"artifact %s is built for %s, but node %s is %s", artifact, strings.Join(built.Platforms, ", "), c.node.Name, c.node.Platform)
 		}
 	}
@@ -155,18 +155,4 @@ func (c *composer) checkCompatibility(name string, document schema.Manifest) []a
 		}
 	}
 	return blocked
-}
-
-// supportsPlatform reports whether platforms includes the given os/arch. A variant such as linux/arm64/v8
-// matches its architecture, and an empty list matches everything.
-func supportsPlatform(platforms []string, platform string) bool {
-	if len(platforms) == 0 {
-		return true
-	}
-	for _, offered := range platforms {
-		if offered == platform || strings.HasPrefix(offered, platform+"/") {
-			return true
-		}
-	}
-	return false
 }
