@@ -35,7 +35,7 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 		return err
 	}
 	for _, image := range images {
-		if _, err := client.PushLayout(ctx, image.Dir, image.LocalName()); err != nil {
+		if err := client.PushLayoutPlatform(ctx, image.Dir, image.LocalName()); err != nil {
 			return err
 		}
 		if im.Offline || record.PublicNames && !running {
