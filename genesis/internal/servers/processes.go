@@ -18,6 +18,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// processStartTimeout limits the start of a server. RabbitMQ needs the most: about ten seconds of a fast
+// processor, and minutes of a small or emulated one.
+const processStartTimeout = 3 * time.Minute
+
 // processFoundation runs the registry, PostgreSQL and the broker as processes, from this machine's packages.
 type processFoundation struct{ *Foundation }
 
@@ -86,7 +90,7 @@ func (f processFoundation) Declaration(ctx context.Context, _ schema.Report) (sc
 }
 
 func (f processFoundation) waitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, ReadyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, processStartTimeout)
 	defer cancel()
 	if err := f.UpdateLaunchers(); err != nil {
 		return err
@@ -173,7 +177,7 @@ func serviceResource(id string, command foundation.Command, port int) schema.Res
 		StopSignal: command.StopSignal, StopTimeout: 60,
 	}
 	if port != 0 {
-		resource.Health = &schema.Health{TCP: "127.0.0.1:" + strconv.Itoa(port), Interval: 5, Window: 60}
+		resource.Health = &schema.Health{TCP: "127.0.0.1:" + strconv.Itoa(port), Interval: 5, Window: int(processStartTimeout.Seconds())}
 	}
 	return resource
 }
