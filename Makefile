@@ -71,6 +71,12 @@ test-ha: ## Power off each machine of a replicated control plane during builds a
 test-packages: deps ## Install and upgrade a mesh from the packages, on lab machines
 	@PACKAGES=./e2e/release TEST_LOG=.cache/test-packages.json scripts/test -tags packages -timeout 1h
 
+.PHONY: test-platforms
+test-platforms: ## Test on Debian 13, under systemd in QEMU, and an arm64 build under emulation
+	@scripts/deps platforms
+	@PACKAGES=./builder TEST_LOG=.cache/test-arm64.json scripts/test -tags platforms -run TestARM64
+	@PACKAGES=./e2e/platforms TEST_LOG=.cache/test-platforms.json scripts/test -tags platforms -timeout 2h
+
 .PHONY: race
 race: deps ## Run all tests under the race detector
 	@CGO_ENABLED=1 scripts/test -race
