@@ -10,5 +10,5 @@ const safeDefaultsFile = "safe-defaults"
 func (k *Set) HasSafeDefaults() bool { return fsutil.Exists(k.layout.KeyFile(safeDefaultsFile)) }
 
 func (k *Set) recordSafeDefaults() error {
-	return fsutil.WriteFile(k.layout.KeyFile(safeDefaultsFile), []byte("true\n"), 0o600)
+	return fsutil.WriteFile(k.layout.KeyFile(safeDefaultsFile), []byte("This file marks an installation with safe defaults.\n"), 0o600)
 }
