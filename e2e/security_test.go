@@ -144,7 +144,7 @@ func TestBuilderHasOnlyItsOwnCredentials(t *testing.T) {
 	slices.Sort(names)
 	for _, name := range names {
 		// The builder's key decrypts the repository credentials that are sealed to it.
-		if !slices.Contains([]string{"artifact-store.json", "broker.json", "key.json", "key"}, name) {
+		if !slices.Contains([]string{"artifact-store.json", "broker.json", "key.json", "key", "metrics-token"}, name) {
 			t.Errorf("the builder can read the unexpected secret %s", name)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,8 +17,10 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/issuer"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
@@ -199,7 +202,13 @@ func TestWebExampleUsesProvisionedDatabase(t *testing.T) {
 	values := map[string]string{
 		"node.address": n.address, "node.name": "n1", "max_connections": "20",
 		"secret.superuser.path": postgres.OwnSecrets["superuser"].Path, "secret.postgresql.path": web.Secrets["postgresql"],
+		"tls": "required", "secret.tls.path": postgres.OwnSecrets["tls"].Path,
 	}
+	keyPair, err := issuer.New([]byte("key")).DatabaseSecret(n.address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.writeFile(postgres.OwnSecrets["tls"].Path, keyPair)
 	n.writeFile(postgres.OwnSecrets["superuser"].Path, []byte("superusers-secret"))
 	grant := schema.Grant{
 		Schema: schema.Version, Consumer: "web", Node: "n1", Provision: "postgresql",
@@ -229,6 +238,17 @@ func TestWebExampleUsesProvisionedDatabase(t *testing.T) {
 			t.Errorf("response = %q, want it to contain %q, the greeting and the database name", response, want)
 		}
 	}
+
+	eventually(t, "the server rejects a login without TLS", func() error {
+		conn, err := pgx.Connect(t.Context(), fmt.Sprintf("postgres://postgres:superusers-secret@%s:%d/postgres?sslmode=disable", n.address, database))
+		if err == nil {
+			_ = conn.Close(t.Context())
+		}
+		if refusal, ok := errors.AsType[*pgconn.PgError](err); !ok || refusal.Code != "28000" {
+			return fmt.Errorf("want a rejection by pg_hba.conf, got: %w", err)
+		}
+		return nil
+	})
 
 	// Rotate the superuser's password after the server has initialised its data directory.
 	superuser := func(password string) func() error {
