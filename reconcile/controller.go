@@ -144,7 +144,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 			MeshBackup: backupExt.Prepare, MoveReplica: capacityExt.MoveReplica,
 		}),
 		controlplane.Extension(controlplane.Config{
-			Secrets: secretStore, Installation: backupExt.Installation, SetEndpoints: c.endpoints.Set,
+			Secrets: secretStore, Installation: backupExt.Installation, ReplaceInstallation: backupExt.ReplaceInstallation, SetEndpoints: c.endpoints.Set,
 			IssueBuilder: buildsExt.IssueBuilder, IssueRegistry: registriesExt.IssueRegistry,
 		}),
 	}

@@ -49,6 +49,7 @@ func Extension(config Config) extension.Extension {
 			return []extension.Method{
 				extension.Handle(api.ControlPlaneAdd, change, config.add),
 				extension.Handle(api.ControlPlaneRemove, change, config.remove),
+				extension.Handle(api.ControlPlaneConfigure, extension.Options{}, config.configure),
 				extension.Handle(api.ControlPlaneList, extension.Options{},
 					func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.ControlPlane, error) {
 						return list(ctx, c.Tx)
