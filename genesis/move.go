@@ -100,7 +100,7 @@ func (m *mover) prepare(ctx context.Context, options ExternalOptions) (string, e
 
 func (m *mover) checkMove(ctx context.Context) error {
 	if len(m.old.External.Missing()) == 0 {
-		return errors.New("the mesh already uses external servers; mesh-genesis install changes their addresses and passwords")
+		return errors.New("the mesh already uses external servers; mesh control-plane set changes their addresses and passwords")
 	}
 	var problems []error
 	for _, check := range m.preflightTarget().CheckExternal(ctx) {

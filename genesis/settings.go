@@ -76,9 +76,5 @@ func (in *Installer) goProxyForBuilds(externalProxy string) string {
 	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
 		return externalProxy
 	}
-	separator := ","
-	if in.services.HasSource() {
-		separator = "|" // Go then also tries the next proxy if this machine is down
-	}
-	return in.gitServerURL() + "/" + gitserve.GoProxy + separator + cmp.Or(externalProxy, environment.DefaultGoProxy)
+	return in.gitServerURL() + "/" + gitserve.GoProxy + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
 }

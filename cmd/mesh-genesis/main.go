@@ -149,7 +149,7 @@ func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags.StringVar(&in.Programs, "programs", programs, "directory that contains the Mesh binaries (default: the directory of this executable)")
 	flags.Lookup("programs").DefValue = "" // hide the default from help and man pages, because it depends on this executable's location
 	addReleaseFlags(cmd, in)
-	addExternalFlags(cmd, &in.External)
+	in.External.AddInstallerFlags(cmd.Flags())
 	_ = cmd.MarkFlagRequired("dir")
 }
 

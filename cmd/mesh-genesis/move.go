@@ -32,6 +32,6 @@ func moveCommand() *cobra.Command {
 		},
 	}
 	addDirFlag(cmd, &in.Dir)
-	addExternalFlags(cmd, &in.External)
+	in.External.AddInstallerFlags(cmd.Flags())
 	return cmd
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -45,7 +46,43 @@ func (a *app) controlPlaneCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClient(cmd, a.listControlPlane) },
 	}
-	command.AddCommand(add, remove, list)
+	command.AddCommand(add, remove, list, a.controlPlaneSetCommand())
+	return command
+}
+
+func (a *app) controlPlaneSetCommand() *cobra.Command {
+	var options external.Options
+	waves := waveOptions{}
+	command := &cobra.Command{
+		Use:   "set [--database URL] [--broker URL] [--s3 URL]",
+		Short: "Change the addresses or passwords of the external database, broker or bucket",
+		Long: "Change the addresses or passwords of the external database, broker or bucket. Pass all flags of\n" +
+			"each server that changes. The controller tests the database and the broker first. The affected\n" +
+			"nodes are then pushed; the plan is shown first.\n\n" + exitHelp,
+		Example: "  mesh control-plane set --database postgres://mesh@db1,db2,db4/mesh --database-password-file db.password",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			s, err := options.Apply(external.Services{})
+			if err != nil {
+				return usageError("%v", err)
+			}
+			if s == (external.Services{}) {
+				return usageError("specify --database, --broker or --s3")
+			}
+			if _, err := waves.resolveWaveSize(1); err != nil {
+				return err
+			}
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				in := api.ControlPlaneConfigureIn{Database: s.Database, Broker: s.Broker, BrokerAdmin: s.BrokerAdmin, S3: s.S3}
+				if _, err := api.ControlPlaneConfigure.Do(ctx, client, in); err != nil {
+					return err
+				}
+				return a.pushReachableNodes(ctx, client, waves)
+			})
+		},
+	}
+	options.AddFlags(command.Flags())
+	command.Flags().StringVar(&waves.size, "wave", "1", "number or percentage of nodes to update at a time")
 	return command
 }
 
@@ -63,12 +100,12 @@ func (a *app) changeControlPlane(cmd *cobra.Command, change api.Call[api.Control
 			members = append(members, member.Node)
 		}
 		fmt.Fprintf(a.stderr, "the control plane is assigned to %s\n", strings.Join(members, ", "))
-		return a.pushReachableNodes(ctx, client)
+		return a.pushReachableNodes(ctx, client, waveOptions{})
 	})
 }
 
 // pushReachableNodes is like `mesh push --behind`, but does not fail because a node is down.
-func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client) error {
+func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, waves waveOptions) error {
 	states, err := nodeStates(ctx, client)
 	if err != nil {
 		return err
@@ -88,7 +125,7 @@ func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client) 
 			reachable = append(reachable, node.Node)
 		}
 	}
-	return a.planAndPush(ctx, client, api.PlanIn{Nodes: reachable, Behind: len(reachable) == 0}, waveOptions{})
+	return a.planAndPush(ctx, client, api.PlanIn{Nodes: reachable, Behind: len(reachable) == 0}, waves)
 }
 
 func nodeStates(ctx context.Context, client *apiclient.Client) (map[string]string, error) {

@@ -21,7 +21,10 @@ func TestHAMeshMovesToClusterAndLeavesFirstMachine(t *testing.T) {
 	for _, step := range []struct {
 		name string
 		run  func(fleet)
-	}{{"move", fleet.testMove}, {"add", fleet.testAddMembers}, {"remove", fleet.testRemoveFirstMember}, {"restore", fleet.testRestoreCluster}} {
+	}{
+		{"move", fleet.testMove}, {"add", fleet.testAddMembers}, {"password", fleet.testChangeDatabasePassword},
+		{"remove", fleet.testRemoveFirstMember}, {"restore", fleet.testRestoreCluster},
+	} {
 		if !t.Run(step.name, func(t *testing.T) { f.TB = t; step.run(f) }) {
 			break
 		}
@@ -84,6 +87,24 @@ func (f fleet) testAddMembers() {
 	f.waitFor("the new builders connect", func() bool { return f.builderConnected(f.m2) && f.builderConnected(f.m3) })
 }
 
+func (f fleet) testChangeDatabasePassword() {
+	f.mustRun(f.m1, "sh", "-c", "echo changed >/tmp/password")
+	set := []string{"control-plane", "set", "-y", "--database", f.clusterDatabase(), "--database-password-file", "/tmp/password", "--database-ca", "/etc/cluster/ca.pem"}
+	f.assertMeshFails("password authentication failed", set...)
+	f.execOnCluster("/etc/cluster/password", "ALTER ROLE mesh PASSWORD 'changed'")
+	f.Log(f.runMesh(set...))
+}
+
+func (f fleet) clusterDatabase() string {
+	flags := f.lab.ClusterFlags()
+	return flags[slices.Index(flags, "--database")+1]
+}
+
+func (f fleet) execOnCluster(passwordFile, statement string) {
+	f.Helper()
+	f.mustRun(f.m1, "sh", "-c", `PGPASSWORD=$(cat "$0") psql -q "$1?target_session_attrs=read-write" -c "$2"`, passwordFile, f.clusterDatabase(), statement)
+}
+
 func (f fleet) testRemoveFirstMember() {
 	f.Log(f.runMesh("control-plane", "rm", "m1", "-y"))
 	f.assertMembers("m2", "m3")
@@ -107,9 +128,7 @@ func (f fleet) testRestoreCluster() {
 	if _, err := f.tryRun(f.m1, "mesh-genesis", restore...); err == nil || !strings.Contains(err.Error(), "already contains a mesh") {
 		f.Fatalf("restore into the mesh's own database: %v, want a refusal", err)
 	}
-	flags := f.lab.ClusterFlags()
-	f.mustRun(f.m1, "sh", "-c", `PGPASSWORD=$(cat /etc/cluster/password) psql -q "$0?target_session_attrs=read-write" -c 'DROP SCHEMA mesh, catalogue CASCADE'`,
-		flags[slices.Index(flags, "--database")+1])
+	f.execOnCluster("/tmp/password", "DROP SCHEMA mesh, catalogue CASCADE")
 	f.Log(f.mustRun(f.m1, "mesh-genesis", restore...))
 	f.assertMembers("m1", "m2", "m3")
 }

@@ -78,6 +78,11 @@ func (b *Backup) Installation(ctx context.Context, q inventory.Queryer) (Install
 	return readInstallerKeysAndConfig(ctx, q, b.config.Key)
 }
 
+// ReplaceInstallation stores a changed copy of the result of [Backup.Installation].
+func (b *Backup) ReplaceInstallation(ctx context.Context, tx pgx.Tx, in Installation) error {
+	return KeepInstallation(ctx, tx, b.config.Key, in)
+}
+
 func readInstallerKeysAndConfig(ctx context.Context, q inventory.Queryer, declarationKey ed25519.PrivateKey) (Installation, error) {
 	var in Installation
 	sealed := schema.Sealed{}

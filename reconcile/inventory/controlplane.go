@@ -83,3 +83,9 @@ ON CONFLICT DO NOTHING`, node.Name, RegistryModule)
 	}
 	return nil
 }
+
+// AssignmentsLocked reports whether another session of q's database has called [LockAssignments].
+func AssignmentsLocked(ctx context.Context, q Queryer) (locked bool, err error) {
+	err = q.QueryRow(ctx, `SELECT NOT pg_try_advisory_xact_lock(hashtext('mesh.assignments'))`).Scan(&locked)
+	return locked, err
+}

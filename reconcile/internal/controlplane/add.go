@@ -64,21 +64,19 @@ func (config Config) prepareNode(ctx context.Context, c *extension.MethodContext
 	if err := requireSharedStorage(ctx, c.Tx, name); err != nil {
 		return nil, err
 	}
-	values, err := keys.secretsFor(node.Address)
+	secrets, err := keys.controllerKeys(node.Address)
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range values {
-		if err := config.Secrets.Give(ctx, c.Tx, name, s.module, s.name, s.value); err != nil {
-			return nil, err
-		}
+	if err := config.give(ctx, c.Tx, name, append(secrets, keys.logins()...)); err != nil {
+		return nil, err
 	}
 	if err := config.IssueRegistry(ctx, c.Context, c.Tx, name); err != nil {
 		return nil, err
 	}
 	assignments := make([]api.Assignment, len(modules))
 	for i, module := range modules {
-		if assignments[i], err = assignmentFor(ctx, c.Tx, module, name); err != nil {
+		if assignments[i], err = assignmentFor(ctx, c.Tx, module, node); err != nil {
 			return nil, err
 		}
 	}
@@ -111,34 +109,55 @@ func requireSharedStorage(ctx context.Context, q inventory.Queryer, node string)
 	return err
 }
 
-// assignmentFor returns the node's assignment of a module. If it has none, it returns a copy of a member's,
-// without the settings that are specific to that member's machine.
-func assignmentFor(ctx context.Context, q inventory.Queryer, module, node string) (api.Assignment, error) {
+// assignmentFor returns the node's assignment of a module or, if it has none, a copy of a member's.
+func assignmentFor(ctx context.Context, q inventory.Queryer, module string, node compose.Node) (api.Assignment, error) {
 	existing, err := inventory.AssignmentsTo(ctx, q, module)
 	if err != nil {
 		return api.Assignment{}, err
+	}
+	if i := slices.IndexFunc(existing, func(a api.Assignment) bool { return a.Node == node.Name }); i >= 0 {
+		return existing[i], nil
 	}
 	members, err := inventory.AssignmentsTo(ctx, q, controllerModule)
 	if err != nil {
 		return api.Assignment{}, err
 	}
-	if i := slices.IndexFunc(existing, func(a api.Assignment) bool { return a.Node == node }); i >= 0 {
-		return existing[i], nil
-	}
 	onMember := func(a api.Assignment) bool {
 		return slices.ContainsFunc(members, func(member api.Assignment) bool { return member.Node == a.Node })
 	}
-	a := api.Assignment{Module: module, Node: node, Origin: inventory.OriginGenesis, Settings: map[string]string{}}
+	a := api.Assignment{Module: module, Node: node.Name, Origin: inventory.OriginGenesis, Settings: map[string]string{}}
 	if i := slices.IndexFunc(existing, onMember); i >= 0 {
-		a.Origin, a.At, a.RolledBack = existing[i].Origin, existing[i].At, existing[i].RolledBack
-		maps.Copy(a.Settings, existing[i].Settings)
-	}
-	delete(a.Settings, "engine-socket")
-	if hooks := a.Settings["hooks"]; hooks != "" && !strings.HasPrefix(hooks, "127.") {
-		a.Settings["hooks"] = hooks[max(0, strings.LastIndex(hooks, ":")):] // the same port, on every address
+		model := existing[i]
+		member, err := readNode(ctx, q, model.Node)
+		if err != nil {
+			return a, err
+		}
+		a.Origin, a.At, a.RolledBack = model.Origin, model.At, model.RolledBack
+		a.Settings = portableSettings(model.Settings, member.Address, node.Address)
 	}
 	if module == inventory.RegistryModule {
 		maps.Copy(a.Settings, external.RegistrySettings())
 	}
 	return a, nil
+}
+
+// portableSettings adapts the settings of the machine at one address for the machine at another.
+func portableSettings(settings map[string]string, from, to string) map[string]string {
+	out := map[string]string{}
+	maps.Copy(out, settings)
+	delete(out, "engine-socket")
+	if port, ok := strings.CutPrefix(out["hooks"], from+":"); ok {
+		out["hooks"] = to + ":" + port
+	}
+	// The first machine serves the Go modules that came with the installer. Go skips a failing proxy only before
+	// "|", and ignores entries after "direct" or "off", so that machine becomes the last proxy to try.
+	if local, others, ok := strings.Cut(out["go-proxy"], ","); ok && strings.Contains(local, "://"+from+":") {
+		proxies := strings.FieldsFunc(others, func(r rune) bool { return r == ',' || r == '|' })
+		end := slices.IndexFunc(proxies, func(proxy string) bool { return proxy == "direct" || proxy == "off" })
+		if end < 0 {
+			end = len(proxies)
+		}
+		out["go-proxy"] = strings.Join(slices.Insert(proxies, end, local), "|")
+	}
+	return out
 }

@@ -31,11 +31,12 @@ var modules = []string{controllerModule, catalogueModule, builderModule, invento
 
 // Config gives the extension access to the extensions that it coordinates.
 type Config struct {
-	Secrets       *secrets.Secrets
-	Installation  func(context.Context, inventory.Queryer) (backup.Installation, error)
-	IssueBuilder  func(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error
-	IssueRegistry func(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error
-	SetEndpoints  func(context.Context, *extension.Context, pgx.Tx, api.EndpointsSetIn) (api.Endpoints, error)
+	Secrets             *secrets.Secrets
+	Installation        func(context.Context, inventory.Queryer) (backup.Installation, error)
+	ReplaceInstallation func(context.Context, pgx.Tx, backup.Installation) error
+	IssueBuilder        func(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error
+	IssueRegistry       func(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error
+	SetEndpoints        func(context.Context, *extension.Context, pgx.Tx, api.EndpointsSetIn) (api.Endpoints, error)
 }
 
 // Extension returns the extension to register with the controller.

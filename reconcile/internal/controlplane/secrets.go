@@ -3,26 +3,28 @@ package controlplane
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// meshKeys holds the installer's keys and passwords. They come from the database, so adding a member does not
-// need the first machine.
+// meshKeys holds the installer's keys and passwords. They come from the database, so changing the control plane
+// does not need the first machine.
 type meshKeys struct {
-	files    map[string][]byte
+	backup.Installation
 	services external.Services
 }
 
-func (k meshKeys) file(name string) []byte { return k.files["genesis/keys/"+name] }
+func (k meshKeys) file(name string) []byte { return k.Files["genesis/keys/"+name] }
 
 func (config Config) readKeys(ctx context.Context, q inventory.Queryer) (meshKeys, error) {
 	installation, err := config.Installation(ctx, q)
@@ -36,20 +38,41 @@ func (config Config) readKeys(ctx context.Context, q inventory.Queryer) (meshKey
 	if missing := services.Missing(); len(missing) > 0 {
 		return meshKeys{}, &api.Error{
 			Code:    api.CodeBlocked,
-			Message: "the mesh was installed without " + strings.Join(missing, ", ") + ", so a second control plane would still depend on " + installation.Node,
+			Message: "the mesh was installed without " + strings.Join(missing, ", ") + ", so its control plane depends on " + installation.Node,
 			Remedy:  "run mesh-genesis move on " + installation.Node + "; see docs/operations/high-availability.md",
 		}
 	}
-	return meshKeys{installation.Files, services}, nil
+	return meshKeys{installation, services}, nil
 }
 
-type secret struct {
-	module, name string
-	value        []byte
+type secret struct{ module, name, value string }
+
+func (config Config) give(ctx context.Context, tx pgx.Tx, node string, secrets []secret) error {
+	for _, s := range secrets {
+		if err := config.Secrets.Give(ctx, tx, node, s.module, s.name, []byte(s.value)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// secretsFor returns the secrets of a member, with a new controller certificate for its address.
-func (k meshKeys) secretsFor(address string) ([]secret, error) {
+// logins returns the secrets with which a member reaches the external servers.
+func (k meshKeys) logins() []secret {
+	encode := func(c schema.Credential) string {
+		text, _ := json.Marshal(c) // strings and numbers always encode
+		return string(text)
+	}
+	return []secret{
+		{controllerModule, "database", encode(k.services.Database)},
+		{controllerModule, "broker", encode(k.services.BrokerAccount(bus.ControllerName, string(k.file("controller-account"))))},
+		{controllerModule, "broker-admin", encode(k.services.BrokerAdmin)},
+		{catalogueModule, "database", encode(k.services.Database)},
+		{inventory.RegistryModule, external.RegistrySecret, encode(k.services.S3)},
+	}
+}
+
+// controllerKeys returns the signing keys, and a new certificate for a controller at address.
+func (k meshKeys) controllerKeys(address string) ([]secret, error) {
 	ca, err := pki.LoadCA(k.file("ca.pem"), k.file("ca-key.pem"))
 	if err != nil {
 		return nil, fmt.Errorf("read the installation's keys: %w", err)
@@ -59,22 +82,10 @@ func (k meshKeys) secretsFor(address string) ([]secret, error) {
 		return nil, err
 	}
 	key, err = ca.AppendCAKey(key) // lets the controller renew its certificate
-	problems := []error{err}
-	encode := func(c schema.Credential) []byte {
-		text, err := json.Marshal(c)
-		problems = append(problems, err)
-		return text
-	}
-	secrets := []secret{
-		{controllerModule, "database", encode(k.services.Database)},
-		{controllerModule, "broker", encode(k.services.BrokerAccount(bus.ControllerName, string(k.file("controller-account"))))},
-		{controllerModule, "broker-admin", encode(k.services.BrokerAdmin)},
-		{controllerModule, "certificate", certificate},
-		{controllerModule, "certificate-key", key},
-		{controllerModule, "declaration-key", k.file("signing-declaration.pem")},
-		{controllerModule, "registry-key", k.file("signing-registry.pem")},
-		{catalogueModule, "database", encode(k.services.Database)},
-		{inventory.RegistryModule, external.RegistrySecret, encode(k.services.S3)},
-	}
-	return secrets, errors.Join(problems...)
+	return []secret{
+		{controllerModule, "certificate", string(certificate)},
+		{controllerModule, "certificate-key", string(key)},
+		{controllerModule, "declaration-key", string(k.file("signing-declaration.pem"))},
+		{controllerModule, "registry-key", string(k.file("signing-registry.pem"))},
+	}, err
 }
