@@ -31,8 +31,9 @@ import (
 // reach.
 type joinableMesh struct {
 	*mesh
-	store   *registrytest.Registry
-	program string // path of the mesh-host binary
+	store       *registrytest.Registry
+	brokerRelay *testenv.Relay // the broker's address for other machines
+	program     string         // path of the mesh-host binary
 	// onJoinResponse, if set, runs instead of sending the response to a join request.
 	onJoinResponse atomic.Pointer[func()]
 }
@@ -43,8 +44,9 @@ func newJoinableMesh(t testing.TB, host string) *joinableMesh {
 	endpoint := newControllerEndpoint(t, host)
 	m := reconciletest.New(t, func(c *reconcile.Config) {
 		c.Certificate, c.Key, c.Address = endpoint.certificate, endpoint.key, endpoint.listener.Addr().String()
-		c.BrokerAddress = testenv.StartRelay(t, net.JoinHostPort(host, "0"),
-			c.Broker.URL[strings.LastIndex(c.Broker.URL, "@")+1:len(c.Broker.URL)-1]).Address
+		j.brokerRelay = testenv.StartRelay(t, net.JoinHostPort(host, "0"),
+			c.Broker.URL[strings.LastIndex(c.Broker.URL, "@")+1:len(c.Broker.URL)-1])
+		c.BrokerAddress = j.brokerRelay.Address
 		c.RegistryKey = j.store.Key
 		c.StreamRecheckInterval = 200 * time.Millisecond
 	})

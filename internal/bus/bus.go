@@ -79,10 +79,6 @@ type Config struct {
 	Name         string   // connection name shown by the broker
 	Log          *slog.Logger
 	MaxBackoff   time.Duration // zero means DefaultMaxBackoff
-	// ReloadCredentials, if set, is called before each connection attempt to get the current URL and
-	// certificate fingerprints, so that credentials can be rotated without a restart. The user name must not
-	// change.
-	ReloadCredentials func() (url string, fingerprints []string, err error)
 	// Reload, if set, is called before each connection attempt to get the current credential, so that the password and the
 	// addresses can change without a restart. The user name must not change.
 	Reload func() (schema.Credential, error)
@@ -110,13 +106,6 @@ func (c Config) withCurrentCredentials() (Config, error) {
 			return c, err
 		}
 		c = c.withCredential(credential)
-	}
-	if c.ReloadCredentials == nil {
-		return c, c.Check()
-	}
-	var err error
-	if c.URL, c.Fingerprints, err = c.ReloadCredentials(); err != nil {
-		return c, err
 	}
 	return c, c.Check()
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }
@@ -249,14 +250,14 @@ func TestReconnectUsesRenewedCredential(t *testing.T) {
 		t.Fatal(err)
 	}
 	var password atomic.Value
-	var readSecond atomic.Bool // set once ReloadCredentials has returned the second password
+	var readSecond atomic.Bool // set once Reload has returned the second password
 	password.Store("first")
 	conn := bus.Dial(context.Background(), bus.Config{
 		URL: accountURL(t, broker, bus.BuilderName(node), "first"), Fingerprints: []string{broker.Fingerprint}, Name: t.Name(), MaxBackoff: 100 * time.Millisecond,
-		ReloadCredentials: func() (string, []string, error) {
+		Reload: func() (schema.Credential, error) {
 			now := password.Load().(string)
 			readSecond.Store(now == "second")
-			return accountURL(t, broker, bus.BuilderName(node), now), []string{broker.Fingerprint}, nil
+			return schema.Credential{URL: accountURL(t, broker, bus.BuilderName(node), now), Fingerprint: broker.Fingerprint}, nil
 		},
 	})
 	defer conn.Close()

@@ -196,11 +196,11 @@ func TestBuilderCannotReachNodeQueues(t *testing.T) {
 				}
 				m.wantEmptyQueues(t, node, fmt.Sprintf("publishing %s to %q", queue, exchange))
 			}
-			// A CC or BCC header adds routing keys that topic permissions do not check.
+			// A CC or BCC header adds routing keys, which older brokers do not check against topic permissions.
 			for _, header := range []string{"CC", "BCC"} {
 				action := header + " header with " + queue
-				if outcome := builder.publish(t, bus.Answers, bus.KeyBuildResult, amqp.Table{header: []any{queue}}); outcome != "confirmed" {
-					t.Errorf("%s: %s, want confirmed so that routing is tested", action, outcome)
+				if outcome := builder.publish(t, bus.Answers, bus.KeyBuildResult, amqp.Table{header: []any{queue}}); outcome != "confirmed" && !refusedTopic(outcome) {
+					t.Errorf("%s: %s, want it confirmed or its topic refused", action, outcome)
 				}
 				m.wantEmptyQueues(t, node, action)
 			}
@@ -286,8 +286,10 @@ func TestHostIsLimitedToOwnQueuesAndReports(t *testing.T) {
 	}
 }
 
-// CC and BCC headers let a sender bypass the broker's topic permissions, so consumers must detect and reject
-// the forged messages.
+func refusedTopic(outcome string) bool { return strings.Contains(outcome, "access to topic") }
+
+// On older brokers, CC and BCC headers let a sender bypass topic permissions, so consumers must detect and reject the
+// forged messages. Newer brokers refuse them.
 func TestForgedMessagesAreDetected(t *testing.T) {
 	t.Parallel()
 	m := meshOnExclusiveBroker(t)
@@ -296,10 +298,22 @@ func TestForgedMessagesAreDetected(t *testing.T) {
 	builder := dialRaw(t, m, m.builderURL(t, ownNode), bus.BuilderName(ownNode))
 	host := dialRaw(t, m, m.nodeURL(t, ownNode), bus.NodeName(ownNode))
 
-	if outcome := builder.publish(t, bus.Answers, bus.KeyBuildResult, amqp.Table{"CC": []any{bus.KeyReport(otherNode)}}); outcome != "confirmed" {
+	var forged *bus.ForgedError
+	nameless := rawClient{host.conn, ""}
+	if outcome := nameless.publish(t, bus.Answers, bus.KeyReport(ownNode), nil); outcome != "confirmed" {
 		t.Fatal(outcome)
 	}
-	var forged *bus.ForgedError
+	if _, _, err := mustReceive(t, reports).Reporter(); !errors.As(err, &forged) {
+		t.Errorf("report without a user ID: err = %v, want a ForgedError", err)
+	}
+	if outcome := builder.publish(t, bus.Answers, bus.KeyBuildResult, amqp.Table{"CC": []any{bus.KeyReport(otherNode)}}); refusedTopic(outcome) {
+		if outcome := host.publish(t, bus.Answers, bus.KeyReport(ownNode), amqp.Table{"BCC": []any{bus.KeyBuildResult}}); !refusedTopic(outcome) {
+			t.Errorf("BCC header: %s, want it refused like the CC header", outcome)
+		}
+		return
+	} else if outcome != "confirmed" {
+		t.Fatal(outcome)
+	}
 	if node, _, err := mustReceive(t, reports).Reporter(); !errors.As(err, &forged) {
 		t.Errorf("builder's message: Reporter() = %q, %v; want a ForgedError", node, err)
 	}
@@ -308,13 +322,6 @@ func TestForgedMessagesAreDetected(t *testing.T) {
 	}
 	if node, topic, err := mustReceive(t, reports).Reporter(); err != nil || node != ownNode || topic != "x" {
 		t.Errorf("Reporter() = %q, %q, %v; want the sending node and topic x", node, topic, err)
-	}
-	nameless := rawClient{host.conn, ""}
-	if outcome := nameless.publish(t, bus.Answers, bus.KeyReport(ownNode), nil); outcome != "confirmed" {
-		t.Fatal(outcome)
-	}
-	if _, _, err := mustReceive(t, reports).Reporter(); !errors.As(err, &forged) {
-		t.Errorf("report without a user ID: err = %v, want a ForgedError", err)
 	}
 	results := startConsumer(t, m.controller, bus.BuildResults)
 	mustReceive(t, results) // skip the builder's result from above

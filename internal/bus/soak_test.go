@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Not parallel, because it measures the process's goroutines and heap.
@@ -35,9 +36,9 @@ func TestSoakReconnectDoesNotLeakOrFloodLog(t *testing.T) {
 	conn := bus.Dial(t.Context(), bus.Config{
 		URL: address, Fingerprints: []string{"sha256:00"}, Name: t.Name(), MaxBackoff: time.Millisecond,
 		Log: slog.New(slog.NewTextHandler(&logged, nil)),
-		ReloadCredentials: func() (string, []string, error) {
+		Reload: func() (schema.Credential, error) {
 			attempts.Add(1)
-			return address, []string{"sha256:00"}, nil
+			return schema.Credential{URL: address, Fingerprint: "sha256:00"}, nil
 		},
 	})
 	defer conn.Close()

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
-	"unicode"
 )
 
 // headStart is how long a connection attempt runs alone before the next address is tried as well.
@@ -32,16 +32,20 @@ func Addresses(first, list string) []string {
 
 // CheckAddresses returns an error for the first address that is not a host:port.
 func CheckAddresses(addresses []string) error {
-	invalid := func(c rune) bool {
-		return c > unicode.MaxASCII || !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune(".-_:", c)
-	}
 	for _, address := range addresses {
-		host, port, _ := net.SplitHostPort(address)
-		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || host == "" || strings.ContainsFunc(host, invalid) {
+		if !isHostPort(address) {
 			return fmt.Errorf("address %q must have the form host:port", address)
 		}
 	}
 	return nil
+}
+
+var hostName = regexp.MustCompile(`^[\w.-]{1,253}$`)
+
+func isHostPort(address string) bool {
+	host, port, _ := net.SplitHostPort(address)
+	number, err := strconv.ParseUint(port, 10, 16)
+	return err == nil && number > 0 && address == net.JoinHostPort(host, port) && (hostName.MatchString(host) || net.ParseIP(host) != nil)
 }
 
 // A Cursor records which address to try first. The zero value selects the first one. It is safe for concurrent use.
