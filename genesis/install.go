@@ -142,8 +142,8 @@ func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 
 // writeAddressesScript writes the installation's addresses and ports to addresses.sh, for scripts to source.
 func (in *Installer) writeAddressesScript() error {
-	text := fmt.Sprintf("address=%s\ngit_url=%s\nrepositories='%s'\ncontroller_port=%d\nproxy_port=%d\n",
-		in.Address, in.gitServerURL(), in.layout().NodePath(layout.Repositories), in.ports.Controller, in.ports.Proxy)
+	text := fmt.Sprintf("address=%s\ngit_url=%s\ngo_proxy=%s\nrepositories='%s'\ncontroller_port=%d\nproxy_port=%d\n",
+		in.Address, in.gitServerURL(), in.goProxyURL(), in.layout().NodePath(layout.Repositories), in.ports.Controller, in.ports.Proxy)
 	return fsutil.WriteFile(in.layout().Path("addresses.sh"), []byte(text), 0o644)
 }
 

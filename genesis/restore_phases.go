@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -77,7 +75,7 @@ func (r *Restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *
 }
 
 func (r *Restorer) gitURLAtBackupTime() string {
-	return "http://" + net.JoinHostPort(r.backup.Address, strconv.Itoa(r.ports.Git))
+	return r.gitServerURLAt(r.backup.Address)
 }
 
 func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {

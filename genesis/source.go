@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 
+	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/source"
@@ -47,8 +48,21 @@ func (in *Installer) fetchSource(ctx context.Context) (string, error) {
 	return fmt.Sprintf("commit %.12s in %s", commit, in.sourceURL()), nil
 }
 
-func (in *Installer) gitServerURL() string {
-	return fmt.Sprintf("http://%s:%d", in.Address, in.ports.Git)
+func (in *Installer) gitServerURL() string { return in.gitServerURLAt(in.Address) }
+
+// gitServerURLAt keeps http in an older installation even if its server now requires TLS, because a repository is
+// identified by its URL.
+func (in *Installer) gitServerURLAt(address string) string {
+	scheme := "http://"
+	if in.keys.HasSafeDefaults() {
+		scheme = "https://"
+	}
+	return scheme + net.JoinHostPort(address, strconv.Itoa(in.ports.Git))
+}
+
+// goProxyURL is always plain HTTP, because build steps have no CA for the git server.
+func (in *Installer) goProxyURL() string {
+	return fmt.Sprintf("http://%s:%d/%s", in.Address, in.ports.Git, gitserve.GoProxy)
 }
 
 func (in *Installer) sourceURL() string {

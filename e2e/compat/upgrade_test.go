@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/testenv"
@@ -41,6 +40,7 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	assertEqual(t, "rows after the upgrade", in.runSQL(url, "SELECT sum(n) FROM numbers"), "5050")
 	assertEqual(t, "pinned version", in.readContainerFiles("pinned", "/www/version"), "one")
 	in.checkReplicaJoinsPerNodeDatabase(ledger)
+	in.checkDoctorTightensUpgradedMesh()
 
 	in.runGenesis("uninstall", "--yes")
 	in.runGenesis("restore", "--engine", in.engine, "--file", backup, "--key-file", key)
