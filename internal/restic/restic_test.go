@@ -1,0 +1,56 @@
+package restic
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestMissingProgramIsExplained(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	if err := (Repository{}).Ensure(t.Context()); !errors.Is(err, ErrNotInstalled) {
+		t.Errorf("error = %v, want %v", err, ErrNotInstalled)
+	}
+}
+
+// A script replays restic's output, because a test cannot time the deletion of a file.
+func TestBackUpPathToleratesOnlyVanishedFiles(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	for report, want := range map[string]string{
+		`{"message_type":"error","error":{},"during":"archival","item":"gone"}`:                                      "<nil>",
+		`{"message_type":"error","error":{"Op":"open","Path":"restic","Err":2},"during":"archival","item":"restic"}`: "<nil>",
+		`{"message_type":"error","error":{"Op":"read","Path":"restic","Err":5},"during":"archival","item":"restic"}`: "cannot read restic: input/output error",
+	} {
+		script := fmt.Sprintf("#!/bin/sh\necho '%s' >&2\necho '{\"message_type\":\"summary\",\"snapshot_id\":\"345f81ce\"}'\nexit 3\n", report)
+		if err := os.WriteFile(filepath.Join(dir, "restic"), []byte(script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := (Repository{}).BackUpPath(t.Context(), Labels{}, filepath.Join(dir, "data")); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("after %s: error = %v, want %s", report, err, want)
+		}
+	}
+}
+
+func FuzzProblemLog(f *testing.F) {
+	f.Add("Fatal: unable to open config file: stat repo/config: no such file or directory\nIs there a repository at the following location?\nrepo\n", 7)
+	f.Add(`{"message_type":"error","error":{"Err":13},"item":"a"}`, 0)
+	f.Fuzz(func(t *testing.T, output string, split int) {
+		split = min(max(split, 0), len(output))
+		explain := func(chunks ...string) string {
+			var log problemLog
+			w := lineWriter{onLine: log.add}
+			for _, chunk := range chunks {
+				_, _ = w.Write([]byte(chunk))
+			}
+			w.flush()
+			return log.explain("backup", errors.New("exit status 1")).Error()
+		}
+		if whole, chunked := explain(output), explain(output[:split], output[split:]); whole != chunked {
+			t.Errorf("error from two writes = %q, want %q", chunked, whole)
+		}
+	})
+}
