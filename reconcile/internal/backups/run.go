@@ -147,6 +147,10 @@ func (r *run) fail(i int, cause string) {
 			}
 		}
 	}
+	if i := slices.IndexFunc(undo, func(s step) bool { return s.Action == command.BackupExpire.Name }); i >= 0 {
+		cleanup := undo[i] // it can take long, so it must not delay the start of the module
+		undo = append(slices.Delete(undo, i, i+1), cleanup)
+	}
 	r.Plan = append(r.Plan, undo...)
 }
 

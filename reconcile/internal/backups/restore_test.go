@@ -1,0 +1,69 @@
+package backups
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+const original = "postgres@n2 shop@n1 worker@n3 database@n2"
+
+func restore(to, only string) api.RestoreIn {
+	return api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", To: to}, Only: only}
+}
+
+func TestRestoreDeletesTheReplacedDataLast(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	const untilStart = "n2 restore.stage, n1 restore.stage, stop shop, stop worker, n2 restore.swap, n1 restore.swap, start shop, "
+	m.wantRun(do(m, api.BackupRestore, restore("", "")), "", untilStart+"start worker, n2 restore.commit, n1 restore.commit")
+	m.wantRun(do(m, api.BackupRestore, restore("", api.OnlyFiles)), "", "n1 restore.stage, stop shop, n1 restore.swap, start shop, n1 restore.commit")
+
+	m.broken = "n1 restore.stage"
+	m.wantRun(do(m, api.BackupRestore, restore("", "")), "download volume files on n1: it is broken",
+		"n2 restore.stage, n1 restore.stage, n1 restore.revert, n2 restore.revert")
+	m.broken = "start shop"
+	m.wantRun(do(m, api.BackupRestore, restore("", "")), "start shop: it is broken",
+		untilStart+"stop shop, n1 restore.revert, n2 restore.revert, start shop, start worker")
+	m.broken = "n2 restore.commit" // the module may have accepted writes, so nothing is undone
+	m.wantRun(do(m, api.BackupRestore, restore("", "")), "delete the replaced data on n2: it is broken",
+		untilStart+"start worker, n2 restore.commit, n1 restore.commit")
+	m.wantLayout(original)
+}
+
+func TestCancelledRestoreIsUndone(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	run := do(m, api.BackupRestore, restore("", api.OnlyFiles))
+	m.Settle()
+	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}, "a restore of shop is in progress")
+	do(m, api.BackupCancel, api.BackupModuleIn{Module: "shop"})
+	m.wantRun(run, "download volume files on n1: cancelled by anna", "n1 restore.revert")
+}
+
+func TestRestoreOffALostNodeNeverStartsWithoutData(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.down = "n2"
+	m.skip(time.Minute)
+	wantError(m, api.BackupRestore, restore("", ""), "n2 is unreachable")
+	m.broken = "n3 restore.stage"
+	m.wantRun(do(m, api.BackupRestore, restore("n3", "")),
+		"download database shop, volume files on n3: it is broken; shop is stopped, and mesh start shop starts it",
+		"relocate shop, relocate worker, n3 restore.stage, n3 restore.revert")
+	m.wantLayout("postgres@n2 postgres@n3 shop@n3 worker@n3 database@n3 stopped:shop stopped:worker")
+}
+
+func TestMoveReturnsToTheOldNodeAfterAFailure(t *testing.T) {
+	m := newMesh(t)
+	in := api.MoveIn{Module: "shop", To: "n3", Provider: "postgres@n3"}
+	const untilStart = `n3 backup.save, n1 backup.save, stop shop, stop worker, n2 backup.save, n1 backup.save, n2 backup.record,
+		relocate shop, relocate worker, n3 restore.stage, n3 restore.swap, start shop, `
+	m.broken = "start shop"
+	m.wantRun(do(m, api.BackupMove, in), "start shop: it is broken",
+		untilStart+"stop shop, n3 restore.revert, relocate shop, relocate worker, start shop, start worker, n2 backup.expire")
+	m.wantLayout(original)
+	m.wantRun(do(m, api.BackupMove, in), "", untilStart+"start worker, n3 restore.commit, n2 backup.expire")
+	m.wantLayout("postgres@n2 postgres@n3 shop@n3 worker@n3 database@n3")
+}
