@@ -28,6 +28,9 @@ const certificateTimeout = 3 * time.Second
 // foundationRenewalRemedy is the remedy for expiring certificates of the servers that the installer started.
 const foundationRenewalRemedy = "run mesh-genesis renew --dir DIR on the machine where the mesh was installed; DIR is the installation directory"
 
+// externalRenewalRemedy is the remedy for servers that Mesh verifies against a CA, and does not run.
+const externalRenewalRemedy = "install a new certificate from the same CA on that server"
+
 // certificatesExtension returns an extension whose self-check reports certificates that are overdue for
 // renewal.
 func certificatesExtension(config Config) extension.Extension {
@@ -91,6 +94,12 @@ func fetchServerCertificates(ctx context.Context, config Config, pool *store.Poo
 			name: "the database", fix: foundationRenewalRemedy,
 			fetchChain: func(ctx context.Context) ([]*x509.Certificate, error) { return fetchDatabaseCertificates(ctx, pool) },
 		},
+	}
+	if config.Broker.CA != "" {
+		servers[0].fix = externalRenewalRemedy
+	}
+	if store.HasCA(config.Database) {
+		servers[1].fix = externalRenewalRemedy
 	}
 	for _, r := range registries {
 		fix := foundationRenewalRemedy

@@ -72,6 +72,9 @@ func CredentialURL(c schema.Credential) (string, error) {
 	return address + "?" + strings.ReplaceAll(query.Encode(), "+", "%20"), nil
 }
 
+// HasCA reports whether a URL from [CredentialURL] verifies the server against a CA.
+func HasCA(url string) bool { return strings.Contains(url, caParameter+"=") }
+
 // errInvalidURL replaces the parser's error, which may quote the password.
 var errInvalidURL = errors.New("invalid URL; expected postgres://user:password@host:port/database, with commas between several host:port")
 
