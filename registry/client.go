@@ -125,7 +125,7 @@ func (c *Client) Update(config Config) error {
 // Close drops idle connections.
 func (c *Client) Close() {
 	c.conn.Load().http.CloseIdleConnections()
-	(&http.Client{Transport: c.external.transport}).CloseIdleConnections()
+	closeIdleConnections(c.external.transport)
 }
 
 func parseBaseURL(text string) (*url.URL, error) {
@@ -138,20 +138,25 @@ func parseBaseURL(text string) (*url.URL, error) {
 
 // newRegistryTransport returns a transport to the mesh's registry. With several addresses, each new connection goes to a
 // registry that responds.
-func newRegistryTransport(config Config, base *url.URL) (*http.Transport, error) {
+func newRegistryTransport(config Config, base *url.URL) (http.RoundTripper, error) {
 	tlsConfig, err := newTLSConfig(config, base.Hostname())
 	if err != nil {
 		return nil, err
 	}
 	transport := newTransport(tlsConfig, nil)
-	if config.Addresses != "" {
-		failover.Route(transport, &failover.Cursor{}, config.Addresses, func(host string) *tls.Config {
-			tlsConfig, _ := newTLSConfig(config, host) // the error does not depend on host
-			tlsConfig.ServerName = host
-			return tlsConfig
-		})
+	if config.Addresses == "" {
+		return transport, nil
 	}
-	return transport, nil
+	failover.Route(transport, &failover.Cursor{}, config.Addresses, func(host string) *tls.Config {
+		tlsConfig, _ := newTLSConfig(config, host) // the error does not depend on host
+		tlsConfig.ServerName = host
+		return tlsConfig
+	})
+	return resumingTransport{transport}, nil
+}
+
+func closeIdleConnections(transport http.RoundTripper) {
+	(&http.Client{Transport: transport}).CloseIdleConnections()
 }
 
 func newTLSConfig(config Config, host string) (*tls.Config, error) {

@@ -64,12 +64,12 @@ func (p *Proxy) Update(config Config) error {
 	}
 	old := p.target.Swap(p.newReverseProxy(base, transport, config.Token))
 	if old != nil {
-		old.Transport.(*http.Transport).CloseIdleConnections()
+		closeIdleConnections(old.Transport)
 	}
 	return nil
 }
 
-func (p *Proxy) newReverseProxy(base *url.URL, transport *http.Transport, token string) *httputil.ReverseProxy {
+func (p *Proxy) newReverseProxy(base *url.URL, transport http.RoundTripper, token string) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport: transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -142,7 +142,7 @@ func (p *Proxy) Close() error {
 	err := p.http.Close()
 	_ = p.listener.Close() // already closed if Serve was called
 	if target := p.target.Load(); target != nil {
-		target.Transport.(*http.Transport).CloseIdleConnections()
+		closeIdleConnections(target.Transport)
 	}
 	return err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/registry/server"
@@ -152,6 +153,7 @@ func TestS3ClientFailsOverInTheMiddleOfAnUpload(t *testing.T) {
 	session, err := client.PushChunk(t.Context(), repository, digest, "", content[:1000], false)
 	must(t, err)
 	stopFirst()
+	client = registrytest.Client(t, first) // the controller creates a client for each chunk
 	_, err = client.PushChunk(t.Context(), repository, digest, session, content[1000:], true)
 	must(t, err)
 
@@ -160,6 +162,27 @@ func TestS3ClientFailsOverInTheMiddleOfAnUpload(t *testing.T) {
 	if left := bucket.objects(t, "_uploads"); len(left) > 0 {
 		t.Errorf("objects of finished uploads = %q, want none", left)
 	}
+}
+
+func TestS3DownloadResumesOnAnotherRegistry(t *testing.T) {
+	t.Parallel()
+	bucket := newBucket(t)
+	config, _ := bucket.startRegistry(t)
+	content := make([]byte, 16<<20) // more than the sockets buffer
+	rand.Read(content)
+	digest := pushBlob(t, registrytest.Client(t, config), content)
+	config.Addresses = strings.TrimPrefix(config.URL, "https://")
+	first := testenv.StartRelay(t, "127.0.0.1:0", config.Addresses)
+	config.URL = "https://" + first.Address
+
+	body, _, err := registrytest.Client(t, config).Blob(t.Context(), repository, digest)
+	must(t, err)
+	defer body.Close()
+	_, err = io.CopyN(io.Discard, body, 1000)
+	must(t, err)
+	first.Cut()
+	_, err = io.Copy(io.Discard, body) // verifies the digest
+	must(t, err)
 }
 
 func TestS3RefusesContentThatDoesNotMatchItsDigest(t *testing.T) {
