@@ -57,6 +57,11 @@ func (in RelocateInput) recordServers(ctx context.Context, tx pgx.Tx) error {
 	if err := inventory.RetireFoundation(ctx, tx, in.Node); err != nil {
 		return err
 	}
+	for _, module := range []string{"controller", "catalogue"} {
+		if err := inventory.RestartForCredentials(ctx, tx, in.Node, module); err != nil {
+			return err
+		}
+	}
 	return in.Config.configureNode(ctx, tx, in.Node, in.Settings, in.Given)
 }
 

@@ -117,15 +117,30 @@ func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, 
 	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), true); err != nil {
 		return err
 	}
-	var reachable []string
-	for _, node := range plan.Nodes {
-		if state := states[node.Node]; slices.Contains([]string{api.NodeSilent, api.NodeNeverHeard}, state) {
+	plan.Nodes = slices.DeleteFunc(plan.Nodes, func(node api.NodePlan) bool {
+		state := states[node.Node]
+		unreachable := state == api.NodeSilent || state == api.NodeNeverHeard
+		if unreachable {
 			fmt.Fprintf(a.stderr, "%s is skipped: it is %s; run mesh push %[1]s when it is back\n", node.Node, state)
-		} else {
-			reachable = append(reachable, node.Node)
 		}
+		return unreachable
+	})
+	if len(plan.Nodes) == 0 {
+		return a.printResult(api.PushOut{Nodes: []api.NodePush{}}, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
 	}
-	return a.planAndPush(ctx, client, api.PlanIn{Nodes: reachable, Behind: len(reachable) == 0}, waves)
+	for i := range plan.Nodes { // these modules have no data to leave behind, and are restarted when they need to be
+		plan.Nodes[i].Warnings = slices.DeleteFunc(plan.Nodes[i].Warnings, func(w api.PlanWarning) bool {
+			return slices.Contains([]string{"controller", "catalogue", "builder", "registry"}, w.Module)
+		})
+	}
+	size, err := waves.resolveWaveSize(len(plan.Nodes))
+	if err != nil {
+		return err
+	}
+	if err := a.confirmPlan(ctx, func() { a.printPlanSummary(plan) }, "push this?"); err != nil {
+		return err
+	}
+	return a.pushWaves(ctx, client, plan, size, false)
 }
 
 func nodeStates(ctx context.Context, client *apiclient.Client) (map[string]string, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -82,6 +83,12 @@ ON CONFLICT DO NOTHING`, node.Name, RegistryModule)
 		return fmt.Errorf("return node %s to the control plane: %w", node.Name, err)
 	}
 	return nil
+}
+
+// RestartForCredentials makes the next push restart a node's controller, catalogue or registry, if it is assigned.
+// They read their credentials only at startup, and a changed secret alone does not restart a container.
+func RestartForCredentials(ctx context.Context, tx pgx.Tx, node, module string) error {
+	return MergeSettings(ctx, tx, node, module, map[string]string{"credentials-changed": time.Now().UTC().Format(time.RFC3339Nano)})
 }
 
 // AssignmentsLocked reports whether another session of q's database has called [LockAssignments].

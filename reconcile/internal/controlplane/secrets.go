@@ -52,6 +52,9 @@ func (config Config) give(ctx context.Context, tx pgx.Tx, node string, secrets [
 		if err := config.Secrets.Give(ctx, tx, node, s.module, s.name, []byte(s.value)); err != nil {
 			return err
 		}
+		if err := inventory.RestartForCredentials(ctx, tx, node, s.module); err != nil {
+			return err
+		}
 	}
 	return nil
 }
