@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -18,16 +19,20 @@ import (
 
 const backupPollInterval = 250 * time.Millisecond
 
+// backupMethod matches the message with which an older controller refuses one of the methods for backups.
+var backupMethod = regexp.MustCompile(`\bbackups/\w+$`)
+
 // withBackups is like withClient, but has no default timeout, because copying data can take hours.
 func (a *app) withBackups(cmd *cobra.Command, fn func(ctx context.Context, client *apiclient.Client) error) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-		if _, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: api.MeshBackups}); isMissingMethod(err, api.BackupList) {
-			return controllerTooOldError("backups of modules' data", "mesh backup -o FILE backs up the mesh itself")
-		}
 		if !cmd.Flags().Changed("timeout") {
 			ctx = cmd.Context()
 		}
-		return fn(ctx, client)
+		err := fn(ctx, client)
+		if hasErrorCode(err, api.CodeNotFound) && backupMethod.MatchString(err.Error()) {
+			return controllerTooOldError("backups of modules' data", "mesh backup -o FILE backs up the mesh itself")
+		}
+		return err
 	})
 }
 

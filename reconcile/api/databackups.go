@@ -29,8 +29,9 @@ var (
 	BackupRunShow = Call[BackupRunRef, BackupRun]{"backups", "run", "mesh:backups:read", Query}
 	// BackupCancel makes a module's run fail at its next copying step, and undo its changes.
 	BackupCancel = Call[BackupModuleIn, BackupRun]{"backups", "cancel", "mesh:backups:restore", Mutation}
-	// BackupDownload streams the mesh's own backup to the host that stores it. It takes a ticket instead of a token.
-	BackupDownload = Call[BackupTicket, File]{"backups", "download", "mesh:backups:write", Mutation}
+	// BackupDownload streams the mesh's own backup to the host that stores it. It takes a ticket instead of a token,
+	// and is a query so that callers without either cannot fill the audit log.
+	BackupDownload = Call[BackupTicket, File]{"backups", "download", "mesh:backups:write", Query}
 )
 
 // MeshBackups takes the place of a module's name for the mesh's own backups.

@@ -60,7 +60,7 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 			return &api.Error{
 				Code:    api.CodeConflict,
 				Message: fmt.Sprintf("%s is stateful: on another node it would start without its data on %s (%s)", module, node, strings.Join(data, ", ")),
-				Remedy:  "nothing was changed; pass --relocate-stateful to accept that",
+				Remedy:  "nothing was changed; pass --relocate-stateful to accept that, or use mesh move " + module + " --to NODE",
 			}
 		}
 	}

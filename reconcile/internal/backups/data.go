@@ -68,8 +68,8 @@ func (p *planner) checkNodes(names ...string) error {
 }
 
 // anyNode chooses a node for a step that needs only the target. It prefers those that are known to reach it.
-func (p *planner) anyNode(preferred ...string) (string, error) {
-	candidates := slices.Concat(preferred, []string{p.settings.Node}, p.assigned["controller"])
+func (p *planner) anyNode(module string) (string, error) {
+	candidates := slices.Concat([]string{p.settings.Node}, p.assigned[module], p.assigned["controller"])
 	for _, n := range p.mesh.Nodes {
 		candidates = append(candidates, n.Name)
 	}

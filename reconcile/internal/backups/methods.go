@@ -114,7 +114,7 @@ func startScan(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 	if err != nil {
 		return api.BackupRun{}, err
 	}
-	node, err := p.anyNode()
+	node, err := p.anyNode(in.Module)
 	if err != nil {
 		return api.BackupRun{}, err
 	}

@@ -59,7 +59,7 @@ func (p *planner) planBackup(ctx context.Context, module string) ([]step, error)
 // dataToSave returns at least one part.
 func (p *planner) dataToSave(ctx context.Context, module string) ([]api.BackupPart, error) {
 	if module == api.MeshBackups {
-		node, err := p.anyNode()
+		node, err := p.anyNode(module)
 		if err != nil { // the step waits for the node, and reports the problem
 			node = p.settings.Node
 		}

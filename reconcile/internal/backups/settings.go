@@ -120,7 +120,7 @@ func setTarget(ctx context.Context, c *extension.MethodContext, in api.BackupTar
 		return api.BackupRun{}, err
 	}
 	if in.Node == "" {
-		in.Node, err = p.anyNode()
+		in.Node, err = p.anyNode(api.MeshBackups)
 	} else {
 		err = p.checkNodes(in.Node)
 	}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+)
+
+func TestBackupTargetNeverSendsTheRecoveryKey(t *testing.T) {
+	t.Parallel()
+	key, err := archive.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	credentials := filepath.Join(t.TempDir(), "s3.env")
+	if err := os.WriteFile(credentials, []byte("AWS_ACCESS_KEY_ID=access\nexport AWS_SECRET_ACCESS_KEY='se/cret='\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const location = "https://s3.example.com/bucket"
+	want := api.BackupTargetIn{
+		Target: api.BackupTarget{Location: location, AccessKey: "access", SecretKey: "se/cret="}, Secret: key.TargetSecret(), Recipient: key.Recipient(),
+	}
+	o := scriptedController(t, script(api.BackupTargetSet, func(_ context.Context, in api.BackupTargetIn) (api.BackupRun, error) {
+		if in != want || strings.Contains(key.Text("", time.Now()), in.Secret) {
+			t.Errorf("request = %+v, want %+v", in, want)
+		}
+		return api.BackupRun{Kind: api.RunTarget, State: api.RunFailed, Message: "no such bucket"}, nil
+	}))
+	o.runWithInput(t.Context(), key.Text("lab", time.Now()), nil, "backup", "target", location, "--key-file", "-", "--s3-credentials-file", credentials).
+		wantExit(exitFailed).wantStderr("setting the target failed: no such bucket")
+	o.run("backup", "target", location).wantExit(exitUsage).wantStderr("--s3-credentials-file")
+	o.run("backup", "target", "/mnt/backups").wantExit(exitUsage).wantStderr("--key-file is missing")
+	o.run("backup", "status").wantExit(exitFailed).wantStderr("the controller is too old")
+}
+
+func TestBackupScheduleChangesOnlyWhatIsGiven(t *testing.T) {
+	t.Parallel()
+	before := api.BackupPolicy{Schedule: "17 3 * * *", Keep: api.BackupRetention{Last: 3, Daily: 7}, Exclude: []string{"wiki"}}
+	want := api.BackupPolicy{Schedule: before.Schedule, Keep: api.BackupRetention{Last: 3, Weekly: 2}}
+	o := scriptedController(t, respond(api.BackupStatusShow, api.BackupStatus{Location: "/mnt/backups", Policy: before}),
+		script(api.BackupPolicySet, func(_ context.Context, in api.BackupPolicy) (api.BackupPolicy, error) {
+			if !reflect.DeepEqual(in, want) {
+				t.Errorf("policy = %+v, want %+v", in, want)
+			}
+			return in, nil
+		}))
+	o.run("backup", "schedule", "--keep-daily", "0", "--keep-weekly", "2", "--exclude=").wantExit(exitDone).wantStdout("3 last, 0 daily, 2 weekly")
+}
+
+func TestBackupRestoreStartsOnlyTheConfirmedBackup(t *testing.T) {
+	t.Parallel()
+	started := make(chan string, 3)
+	o := scriptedController(t, respond(api.BackupScan, api.BackupRun{State: api.RunSucceeded}),
+		respond(api.BackupList, api.DataBackups{Backups: []api.DataBackup{{ID: "newest", Time: time.Unix(0, 0)}}}),
+		script(api.BackupRestore, func(_ context.Context, in api.RestoreIn) (api.BackupRun, error) {
+			if !in.DryRun {
+				started <- in.Backup
+			}
+			return api.BackupRun{Module: in.Module, Kind: api.RunRestore, Backup: "newest", State: api.RunSucceeded}, nil
+		}))
+	o.run("backup", "restore", "shop").wantExit(exitUsage).wantStderr("no terminal")
+	o.run("backup", "restore", "shop", "--dry-run", "-y").wantExit(exitDone).wantStdout("from backup newest of 1970-01-01T00:00:00Z")
+	o.run("backup", "restore", "shop", "-y").wantExit(exitDone).wantStdout("restore of shop succeeded")
+	if len(started) != 1 || <-started != "newest" {
+		t.Error("want exactly one restore, of the backup that the plan named")
+	}
+}
