@@ -25,7 +25,9 @@ import (
 func newMeasuredMesh(t *testing.T) *mesh {
 	t.Helper()
 	endpoint := newControllerEndpoint(t, "127.0.0.1")
-	m := reconciletest.Seeded(t, 3, 2, func(c *reconcile.Config) { c.Certificate, c.Key = endpoint.certificate, endpoint.key })
+	m := reconciletest.Seeded(t, 3, 2, func(c *reconcile.Config) {
+		c.Certificate, c.Key, c.MetricsAuth = endpoint.certificate, endpoint.key, true
+	})
 	m.Uses(inventory.Registry{URL: fmt.Sprintf("https://127.0.0.1:%d", testenv.FreePort(t))}) // a scrape connects to it
 	m.ReportUsage()
 	o := endpoint.serve(m.Handler())
