@@ -76,13 +76,5 @@ func (in *Installer) goProxyForBuilds(externalProxy string) string {
 	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
 		return externalProxy
 	}
-<<<<<<< Updated upstream
-	return in.gitServerURL() + "/" + gitserve.GoProxy + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
-=======
-	separator := ","
-	if in.services.HasSource() {
-		separator = "|" // Go then also tries the next proxy if this machine is down
-	}
-	return in.goProxyURL() + separator + cmp.Or(externalProxy, environment.DefaultGoProxy)
->>>>>>> Stashed changes
+	return in.goProxyURL() + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)
 }
