@@ -137,9 +137,14 @@ func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, 
 	if err != nil {
 		return err
 	}
-	if err := a.confirmPlan(ctx, func() { a.printPlanSummary(plan) }, "push this?"); err != nil {
+	printPlan := a.printPlan
+	if a.yes {
+		printPlan = a.printPlanSummary
+	}
+	if err := a.confirmPlan(ctx, func() { printPlan(plan) }, "push this?"); err != nil {
 		return err
 	}
+	plan.Nodes = slices.Concat(splitNewProviders(plan.Nodes))
 	return a.pushWaves(ctx, client, plan, size, false)
 }
 
