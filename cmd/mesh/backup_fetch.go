@@ -20,7 +20,7 @@ func (a *app) backupFetchCommand() *cobra.Command {
 	var to, id string
 	command := &cobra.Command{
 		Use:   "fetch DIRECTORY|S3_URL --key-file KEY [-o FILE]",
-		Short: "Download the mesh's own backup from a target, without a running mesh",
+		Short: "Copy the mesh's own backup from a target to a file, without a running mesh",
 		Long: "Download the mesh's own backup from a target, for 'mesh-genesis restore'. This needs restic on this\n" +
 			"machine, and no mesh. Without -o, the command lists the backups.",
 		Example: "  mesh backup fetch /mnt/backups --key-file recovery.key -o mesh.backup",

@@ -85,7 +85,7 @@ func (a *app) backupTargetCommand() *cobra.Command {
 	var remove bool
 	command := &cobra.Command{
 		Use:   "target [DIRECTORY|S3_URL] [--key-file KEY] [--remove]",
-		Short: "Choose where scheduled backups are stored, and start them",
+		Short: "Set where scheduled backups are stored, and start them",
 		Long: "Choose where the modules' data and the mesh itself are backed up, and start a daily schedule. The\n" +
 			"target is an S3 bucket, or a directory that every node with data mounts at the same path. The\n" +
 			"passwords of its restic repositories are derived from the recovery key, which is not sent to the mesh.",
@@ -142,7 +142,7 @@ func (a *app) backupScheduleCommand() *cobra.Command {
 	var given api.BackupPolicy
 	command := &cobra.Command{
 		Use:   "schedule [CRON|off] [--exclude MODULE]",
-		Short: "Change when backups are written, and how many are kept",
+		Short: "Set when backups are written, and how many are kept",
 		Long: "Change when backups are written, how many are kept, and which modules are skipped. Anything that you\n" +
 			"omit stays as it is. A backup is kept if any of the --keep flags selects it.",
 		Example: "  mesh backup schedule '0 */6 * * *' --keep-last 8 --keep-daily 14\n  mesh backup schedule --exclude 'shop-pr-*'",

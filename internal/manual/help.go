@@ -15,7 +15,7 @@ import (
 var verbs = strings.Fields(`
 	Add Allow Apply Approve Assemble Assign Back Block Build Call Cancel Check Close Configure Convert Copy
 	Cordon Create Delete Deploy Disconnect End Exclude Explain Export Forward Generate Grant Import Include
-	Initialise Inspect Install Join Kill List Manage Open Pause Pin Poll Print Read Regenerate Release Remove
+	Initialise Inspect Install Join Kill List Manage Move Open Pause Pin Poll Print Read Regenerate Release Remove
 	Renew Replace Reserve Restart Restore Resume Retry Revoke Roll Run Save Schedule Serve Set Show Simulate
 	Start Stop Store Suggest Suspend Trace Use Verify Watch Write`)
 
