@@ -4,12 +4,20 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/archive"
@@ -183,4 +191,51 @@ func TestDockerfileForAnotherPlatform(t *testing.T) {
 
 	running := r.mustFail(withTargets(newImageBuildJob(t, "", from+`RUN ["/program"]`), foreignPlatform), schema.OutcomeRefused, builder.ReasonPlatform)
 	assertContains(t, "remedy", running.Error.Remedy, "install qemu-user-static on node one")
+}
+
+// importRelabelled adds a platform to an imported image, with the same files. Its programs run without an emulator.
+func (r *testRig) importRelabelled(reference, platform string) {
+	r.t.Helper()
+	var saved bytes.Buffer
+	_, err := r.client.SaveImage(r.t.Context(), reference, "linux/"+runtime.GOARCH, "saved:1", "", &saved)
+	noError(r.t, err)
+	native, err := tarball.Image(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(saved.Bytes())), nil }, nil)
+	noError(r.t, err)
+	var index v1.ImageIndex = empty.Index
+	for _, arch := range []string{runtime.GOARCH, strings.TrimPrefix(platform, "linux/")} {
+		config, err := native.ConfigFile()
+		noError(r.t, err)
+		config.Architecture = arch
+		image, err := mutate.ConfigFile(native, config)
+		noError(r.t, err)
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: config.Platform()}})
+	}
+	dir := r.t.TempDir()
+	_, err = layout.Write(dir, mutate.AppendManifests(empty.Index, mutate.IndexAddendum{Add: index}))
+	noError(r.t, err)
+	_, err = r.client.PushLayout(r.t.Context(), dir, reference)
+	noError(r.t, err)
+}
+
+func TestNodeBundleForAnotherPlatformUsesThatPlatformsToolchain(t *testing.T) {
+	t.Parallel()
+	r := newBundleRig(t).withBuildKit()
+	r.Network.Enabled = true
+	image := r.importFakeNodeJSImage()
+	r.Toolchains = map[string]toolchain.Toolchain{
+		compile.Node: &toolchain.Container{Language: compile.Node, Engine: r.Engine, Registry: r.client, Owner: r.owner, Image: image},
+	}
+	t.Cleanup(func() { noError(t, toolchain.Forget(context.Background(), r.Engine, nil)) })
+	job := withTargets(shellProject.commitAsBuildJob(t, ""), foreignPlatform)
+	refused := r.mustFail(job, schema.OutcomeRefused, builder.ReasonPlatform)
+	assertContains(t, "remedy", refused.Error.Remedy, "toolchain-node=IMAGE")
+
+	r.importRelabelled(image, foreignPlatform)
+	built := r.mustBuild(job).Manifest.Artifacts["app"]
+	if got := r.readBundleFile(built.Digest, "app/index.js"); got != "built" {
+		t.Errorf("index.js = %q, want the build script's output", got)
+	}
+	stored, err := r.client.ReadImage(t.Context(), registry.ImageRepository("m", "app"), built.Image, foreignPlatform)
+	noError(t, err)
+	assertContains(t, "image config", string(stored.Config), `"architecture":"loong64"`)
 }
