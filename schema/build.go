@@ -157,13 +157,15 @@ type PhaseTime struct {
 	Millis   int64  `json:"millis"`
 }
 
-// ReasonBaseNotPublished is the [BuildError] reason when a module's base image comes from another module that
-// has not been built yet. Retry the build after building that module; no source change is needed.
-const ReasonBaseNotPublished = "BaseNotPublished"
-
-// ReasonPlatformUnavailable is the [BuildError] reason when a builder cannot run build steps for a required
-// platform. The controller then offers the job to the other builders.
-const ReasonPlatformUnavailable = "PlatformUnavailable"
+// Reasons of a [BuildError] that the controller acts on.
+const (
+	// ReasonBaseNotPublished is the [BuildError] reason when a module's base image comes from another module that
+	// has not been built yet. Retry the build after building that module; no source change is needed.
+	ReasonBaseNotPublished = "BaseNotPublished"
+	// ReasonPlatformUnavailable is the [BuildError] reason when a builder cannot run build steps for a required
+	// platform. The controller then offers the job to the other builders.
+	ReasonPlatformUnavailable = "PlatformUnavailable"
+)
 
 // BuildError explains why a build failed and how to fix it. Reason is a code such as "RepositoryUnreachable".
 type BuildError struct {

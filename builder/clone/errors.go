@@ -21,7 +21,7 @@ const (
 	ReasonPath           = "PathNotFound"
 	ReasonSubmodule      = "SubmoduleRefused"
 	ReasonLFS            = "LFSPointer"
-	ReasonLFSUnavailable = string(git.LFSUnavailable)
+	ReasonLFSUnavailable = "LFSUnavailable" // same as git.LFSUnavailable
 	ReasonUnreadable     = "RepositoryUnreadable"
 )
 

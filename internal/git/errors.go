@@ -34,7 +34,6 @@ const (
 	Unreadable           Reason = "Unreadable"           // objects missing or damaged
 	DiskShort            Reason = "DiskShort"            // the local disk is full
 	WorkingDirectory     Reason = "WorkingDirectory"     // the local fetch directory is not writable
-	LFSUnavailable       Reason = "LFSUnavailable"       // a Git LFS object cannot be downloaded, or is damaged
 )
 
 // remedies holds the default advice for each reason.

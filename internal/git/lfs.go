@@ -16,6 +16,9 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
+// LFSUnavailable means that a Git LFS object cannot be downloaded, or is damaged. Only builds report it.
+const LFSUnavailable Reason = "LFSUnavailable"
+
 // The batch size and the number of concurrent downloads are those of the git-lfs client.
 const (
 	lfsBatchSize = 100
