@@ -189,6 +189,7 @@ func startRegistryAt(t *testing.T, address string, store *registrytest.Registry,
 		Secrets: []compose.Secret{
 			given("certificate", certificate), given("certificate-key", key),
 			given("token-key", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})),
+			given("s3", []byte("{}")),
 		},
 		ArtifactStore: &schema.ArtifactStore{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint, Token: &token},
 	})
