@@ -38,7 +38,17 @@ func (r Report) moduleStatus(module string) (ModuleStatus, bool) {
 //
 // The host keeps retrying a module that "failed", such as one whose image it could not pull.
 func (r Report) ModuleOutcome(module string, generation int64) (outcome, cause string) {
-	status, reported := r.moduleStatus(module)
+	return r.ModuleOutcomes(generation)(module)
+}
+
+// ModuleOutcomes returns [Report.ModuleOutcome] as a function of the module. It decodes the report's inventory once.
+func (r Report) ModuleOutcomes(generation int64) func(module string) (outcome, cause string) {
+	statuses := r.moduleStatuses()
+	return func(module string) (outcome, cause string) { return r.moduleOutcome(statuses, module, generation) }
+}
+
+func (r Report) moduleOutcome(statuses map[string]ModuleStatus, module string, generation int64) (outcome, cause string) {
+	status, reported := statuses[module]
 	switch {
 	case r.Seen < generation && r.Refused >= generation:
 		return "refused", r.Cause

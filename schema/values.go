@@ -271,7 +271,7 @@ func (c *checker) toCUEExpr(n *jsonNode, s *jsonShape, path string, doc document
 		return ast.NewBool(n.kind == 't')
 	case '[':
 		list := &ast.ListLit{}
-		if s.kind == shapeAny {
+		if s.kind == shapeAny || areOrdinaryResourceStatuses(n, s) {
 			return list
 		}
 		for i, child := range n.children {
