@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -98,18 +99,18 @@ func describeRemoval(resource schema.Resource) string {
 
 // diffFields describes each field that differs between two resources.
 func diffFields(before, after schema.Resource) []string {
-	if reflect.DeepEqual(before, after) {
-		return nil
-	}
-	a, b := toJSONFields(before), toJSONFields(after)
 	var out []string
-	names := maps.Clone(a)
-	maps.Copy(names, b)
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if string(a[name]) == string(b[name]) {
+	x, y := reflect.ValueOf(&before).Elem(), reflect.ValueOf(&after).Elem()
+	for _, field := range resourceFields() {
+		a, b := x.Field(field.index), y.Field(field.index)
+		if isEmptyField(a) && isEmptyField(b) || reflect.DeepEqual(a.Addr().Interface(), b.Addr().Interface()) {
 			continue
 		}
-		switch name {
+		encodedA, encodedB := encodeField(a), encodeField(b)
+		if string(encodedA) == string(encodedB) {
+			continue
+		}
+		switch field.name {
 		case "sealed":
 			out = append(out, "secret replaced")
 		case "content":
@@ -121,8 +122,8 @@ func diffFields(before, after schema.Resource) []string {
 		case "env":
 			out = append(out, "env: "+strings.Join(changedKeys(before.Env, after.Env), ", ")+" changed")
 		default:
-			old, updated := elideCommonText(formatFieldValue(a[name]), formatFieldValue(b[name]))
-			out = append(out, fmt.Sprintf("%s: %s -> %s", name, old, updated))
+			old, updated := elideCommonText(formatFieldValue(encodedA), formatFieldValue(encodedB))
+			out = append(out, fmt.Sprintf("%s: %s -> %s", field.name, old, updated))
 		}
 	}
 	return out
@@ -169,16 +170,32 @@ func elideCommonText(before, after string) (old, updated string) {
 	return cut(a), cut(b)
 }
 
-func toJSONFields(value any) map[string]json.RawMessage {
-	out := map[string]json.RawMessage{}
-	data, err := schema.Canonical(value)
-	if err == nil {
-		err = json.Unmarshal(data, &out)
+type resourceField struct {
+	name  string // in JSON
+	index int
+}
+
+// resourceFields returns the fields of [schema.Resource], sorted by name.
+var resourceFields = sync.OnceValue(func() (fields []resourceField) {
+	for field := range reflect.TypeFor[schema.Resource]().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		fields = append(fields, resourceField{name, field.Index[0]})
 	}
-	if err != nil {
-		return map[string]json.RawMessage{}
+	slices.SortFunc(fields, func(a, b resourceField) int { return strings.Compare(a.name, b.name) })
+	return fields
+})
+
+// isEmptyField reports whether a resource's JSON omits the field.
+func isEmptyField(v reflect.Value) bool {
+	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+}
+
+func encodeField(v reflect.Value) json.RawMessage {
+	if isEmptyField(v) {
+		return nil
 	}
-	return out
+	text, _ := schema.Canonical(v.Interface()) // cannot fail for parts of a declaration that has been hashed
+	return text
 }
 
 func filesByContainerPath(resource schema.Resource) map[string]schema.ContainerFile {

@@ -21,7 +21,7 @@ func isContainerOrService(resource schema.Resource) bool {
 // replacing the resource.
 func sameDefinition(a, b schema.Resource) bool {
 	a.After, a.Health, a.RestartOn, a.Source = b.After, b.Health, b.RestartOn, b.Source
-	return len(diffFields(a, b)) == 0
+	return a.Image == b.Image && len(diffFields(a, b)) == 0
 }
 
 // containsPath reports whether filePath equals directory or lies below it.
@@ -72,6 +72,9 @@ func restartCauses(previous, updated schema.Resource, before, after *schema.Decl
 // UnseenFileChanges warns when a push changes a file but does not restart a container that mounts it. The
 // container may then keep using the old content. oldDecl is nil for a node's first push.
 func UnseenFileChanges(oldDecl, newDecl *schema.Declaration) []api.PlanWarning {
+	if !slices.ContainsFunc(newDecl.Resources, func(r schema.Resource) bool { return r.Type == schema.TypeFile }) {
+		return nil
+	}
 	changes := map[string]api.Change{}
 	for _, change := range Diff(oldDecl, newDecl) {
 		changes[change.Resource] = change
