@@ -160,6 +160,7 @@ type Run struct {
 	Lease string // name of the lease that stops other processes from handling this work item
 	Epoch int64
 	Tx    func(ctx context.Context, fn func(tx pgx.Tx) error) error
+	Batch *work.Batch // the keys that were due at the same time, for [work.ReadShared]
 }
 
 // Node identifies the node for which a [Section] is requested.
@@ -183,8 +184,8 @@ type Section struct {
 	Daemon    json.RawMessage
 }
 
-// StatusHandler processes a node's report, inside the transaction that stores the report. Each handler runs
-// in its own savepoint.
+// StatusHandler processes a node's report, inside the transaction that stores the report. Its failure
+// rolls back only its own writes. It can be called again for the same report.
 type StatusHandler func(ctx context.Context, c *Context, tx pgx.Tx, report schema.Report) error
 
 // Context gives hooks, handlers and reconcilers access to the rest of the system. Each extension has its own

@@ -237,7 +237,7 @@ func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 			c := *h.contexts[e.Name]
 			c.Transact = c.forbidAPICallsInTransactions(run.Tx)
 			c.Log = c.Log.With("reconciler", r.Name, "key", key)
-			return r.Run(ctx, &Run{Context: &c, Shard: run.Shard, Lease: run.Lease, Epoch: run.Epoch, Tx: c.Transact}, key)
+			return r.Run(ctx, &Run{Context: &c, Shard: run.Shard, Lease: run.Lease, Epoch: run.Epoch, Tx: c.Transact, Batch: run.Batch}, key)
 		},
 	}
 }

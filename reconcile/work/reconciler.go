@@ -57,6 +57,7 @@ type Run struct {
 	Shard int // number of the shard that the key belongs to; -1 if the reconciler is not sharded
 	Lease string
 	Epoch int64
+	Batch *Batch // the keys that were due at the same time; nil if there were no others
 	// Tx runs fn in a transaction that first checks and locks the run's lease. It returns [ErrFenced] if
 	// another worker has taken the lease over.
 	Tx func(ctx context.Context, fn func(tx pgx.Tx) error) error

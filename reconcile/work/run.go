@@ -35,7 +35,7 @@ func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueI
 	defer cancel()
 	defer context.AfterFunc(c.held.ctx, cancel)()
 
-	run := &Run{Shard: c.shard, Lease: c.lease, Epoch: c.held.epoch}
+	run := &Run{Shard: c.shard, Lease: c.lease, Epoch: c.held.epoch, Batch: c.batch}
 	if l.ShardBy == ShardNone {
 		run.Shard = -1
 	}

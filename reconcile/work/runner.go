@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -46,21 +45,6 @@ type Runner struct {
 	reconcilers map[string]*reconcilerState
 	created     bool
 	heartbeatMu sync.Mutex
-}
-
-// reconcilerState tracks which work queue keys a reconciler is currently handling in this process.
-type reconcilerState struct {
-	Reconciler
-	wake chan struct{}
-
-	mu      sync.Mutex
-	running map[string]*runningKey // runs in progress, by work queue key
-}
-
-// runningKey tracks one work queue key, from when it is dequeued until its reconciler's result is stored.
-type runningKey struct {
-	shard    int16
-	dueAgain bool // a poll returned the key while it was running, so poll again when the run ends
 }
 
 // NewRunner returns a runner for the reconcilers that have config.Role.
@@ -264,6 +248,7 @@ type queueItem struct {
 	attempts   int
 	lease      string
 	held       *heldLease
+	batch      *Batch
 }
 
 // takeDueItems reads the queue items that are due to run and marks them as running. It reads only the shards
@@ -301,7 +286,9 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState) ([]queueI
 	if err := found.Err(); err != nil {
 		return nil, err
 	}
-	return l.markRunning(items, busy), nil
+	items = l.markRunning(items, busy)
+	groupIntoBatch(r.config.Store, l.Name, items)
+	return items, nil
 }
 
 // leaseName returns the name of the lease that a worker must hold to run this reconciler on a shard of the
@@ -323,44 +310,6 @@ func (l *reconcilerState) runnableShards(role string, held map[string]*heldLease
 		}
 	}
 	return shards
-}
-
-func (l *reconcilerState) runningKeys() map[string]*runningKey {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return maps.Clone(l.running)
-}
-
-// markRunning marks items just read from the queue as running, and returns the marked items.
-//
-// runningAtPoll holds the keys that were already being reconciled during that read. Their items may be stale,
-// so they are skipped, and read again when the reconciler finishes.
-func (l *reconcilerState) markRunning(items []queueItem, runningAtPoll map[string]*runningKey) []queueItem {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.DeleteFunc(items, func(c queueItem) bool {
-		if runningAtPoll[c.key] == nil {
-			l.running[c.key] = &runningKey{shard: int16(c.shard)}
-			return false
-		}
-		if r := l.running[c.key]; r != nil {
-			r.dueAgain = true
-		} else {
-			trySignal(l.wake)
-		}
-		return true
-	})
-}
-
-// markNotRunning records that key is no longer being processed. Set pollAgain if the key may still have work
-// due: the reconciler then polls the queue immediately.
-func (l *reconcilerState) markNotRunning(key string, pollAgain bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if pollAgain || l.running[key].dueAgain {
-		trySignal(l.wake)
-	}
-	delete(l.running, key)
 }
 
 // Tick runs the named reconciler on one batch of due keys and returns the number of keys processed. It works

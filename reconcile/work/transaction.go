@@ -85,6 +85,9 @@ func AfterCommit(tx pgx.Tx, hook func()) {
 	t.hooks = append(t.hooks, hook)
 }
 
+// maxQueued is the number of queued statements at which [QueueExec] sends them, to bound their memory.
+const maxQueued = 256
+
 // QueueExec saves a round trip by delaying a write until tx's next statement or commit. The caller must not
 // modify args until then.
 //
@@ -94,6 +97,9 @@ func AfterCommit(tx pgx.Tx, hook func()) {
 func QueueExec(ctx context.Context, tx pgx.Tx, operation, sql string, args ...any) error {
 	if t, ok := tx.(*transaction); ok && t.Tx != closedTx {
 		t.queued = append(t.queued, queuedStatement{operation: operation, sql: sql, args: args})
+		if len(t.queued) >= maxQueued {
+			return t.flush(ctx)
+		}
 		return nil
 	}
 	if _, err := tx.Exec(ctx, sql, args...); err != nil {

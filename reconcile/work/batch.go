@@ -1,0 +1,98 @@
+package work
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// maxSharedKeys limits the keys that one load of [ReadShared] covers, and so the work lost when it is repeated.
+const maxSharedKeys = 128
+
+// Batch is the set of keys that one poll of the queue returned. Their runs are independent, but can share
+// a read through [ReadShared].
+type Batch struct {
+	q    Queryer
+	kind string
+
+	mu          sync.Mutex
+	waiting     []string // keys that have not called ReadShared, in the order in which they run
+	value       any
+	generations map[string]int64 // of the keys that value covers, as they were before it was loaded
+}
+
+// ReadShared returns the result of load for a list of keys that includes key. It reuses the result for the batch's
+// other keys, so callers must not modify it, and must all pass an equivalent load. A nil batch shares nothing.
+//
+// The result reflects every transaction that has enqueued key: if one has done so since the load, ReadShared loads
+// again. If loading several keys fails, each key is loaded alone, so that the error affects only those that cause it.
+//
+// ReadShared waits for other runs and uses the pool, so it must be called outside a transaction.
+func ReadShared[T any](ctx context.Context, b *Batch, key string, load func(keys []string) (T, error)) (T, error) {
+	if b != nil {
+		if value, ok := b.read(ctx, key, func(keys []string) (any, error) { return load(keys) }); ok {
+			return value.(T), nil
+		}
+	}
+	return load([]string{key})
+}
+
+// read returns the shared value, or false if the caller must load key alone.
+func (b *Batch) read(ctx context.Context, key string, load func([]string) (any, error)) (any, bool) {
+	current, err := b.readGenerations(ctx, []string{key})
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting = slices.DeleteFunc(b.waiting, func(other string) bool { return other == key })
+	if err != nil {
+		return nil, false
+	}
+	if loaded, ok := b.generations[key]; ok && loaded >= current[key] {
+		return b.value, true
+	}
+	others := b.waiting
+	if len(others) == 0 {
+		return nil, false
+	}
+	b.waiting, b.generations = nil, nil // stop sharing if the load fails or panics
+	keys := append([]string{key}, others[:min(len(others), maxSharedKeys-1)]...)
+	generations, err := b.readGenerations(ctx, keys)
+	if err == nil {
+		b.value, err = load(keys)
+	}
+	if err != nil {
+		return nil, false
+	}
+	b.waiting, b.generations = others, generations
+	return b.value, true
+}
+
+// readGenerations returns, for each key, a number that grows whenever the key is enqueued while it is running.
+func (b *Batch) readGenerations(ctx context.Context, keys []string) (map[string]int64, error) {
+	rows, err := b.q.Query(ctx, `SELECT key, (SELECT generation FROM mesh.work w WHERE kind = $1 AND w.key = k.key) FROM unnest($2::text[]) k (key)`,
+		b.kind, keys)
+	if err != nil {
+		return nil, fmt.Errorf("read the queue rows of reconciler %s: %w", b.kind, err)
+	}
+	generations := make(map[string]int64, len(keys))
+	var key string
+	var generation int64
+	_, err = pgx.ForEachRow(rows, []any{&key, &generation}, func() error {
+		generations[key] = generation
+		return nil
+	})
+	return generations, err
+}
+
+// groupIntoBatch makes the items share a [Batch], unless there is only one.
+func groupIntoBatch(q Queryer, kind string, items []queueItem) {
+	if len(items) < 2 {
+		return
+	}
+	batch := &Batch{q: q, kind: kind, waiting: make([]string, len(items))}
+	for i := range items {
+		batch.waiting[i], items[i].batch = items[i].key, batch
+	}
+}
