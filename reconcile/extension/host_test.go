@@ -436,8 +436,8 @@ func TestFailingStatusHandlerRollsBackOnlyItsOwnWrites(t *testing.T) {
 			if commit == (err != nil) {
 				t.Error(err)
 			}
-			if j.String() != "good failing panicking queuing last" {
-				t.Errorf("called handlers = %s, want all five in order", j)
+			if j.String() != "good failing "+"good failing panicking queuing last" {
+				t.Errorf("called handlers = %s, want the first two in a shared savepoint, then all five in order", j)
 			}
 			want := 0
 			if commit {

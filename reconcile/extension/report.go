@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -13,18 +14,42 @@ import (
 // HandleReport passes a node's report to every status handler in registration order, and then to
 // Config.Report. It returns an error only if tx itself fails.
 //
-// Each handler runs in its own savepoint. If a handler fails or panics, the failure is logged and only that
-// handler's writes are rolled back.
+// If a handler fails or panics, the failure is logged and only that handler's writes are rolled back.
 func (h *Host) HandleReport(ctx context.Context, tx pgx.Tx, report schema.Report) error {
-	for _, e := range h.extensions {
+	// A savepoint costs more than most handlers, so the built-in ones share one. If any fails, each runs again alone.
+	builtIn := h.extensions
+	if i := slices.IndexFunc(builtIn, func(e Extension) bool { return e.plugin }); i >= 0 {
+		builtIn = builtIn[:i]
+	}
+	handlerErr, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error {
+		return eachStatusHandler(builtIn, func(extension string, handler StatusHandler) error {
+			return callStatusHandlerRecoveringPanic(ctx, h.contexts[extension], handler, savepoint, report)
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("process the report from node %s: %w", report.Node, err)
+	}
+	remaining := h.extensions
+	if handlerErr == nil {
+		remaining = remaining[len(builtIn):]
+	}
+	err = eachStatusHandler(remaining, func(extension string, handler StatusHandler) error {
+		return h.runStatusHandler(ctx, extension, handler, tx, report)
+	})
+	if err != nil || h.config.Report == nil {
+		return err
+	}
+	return h.runStatusHandler(ctx, h.extensions[0].Name, h.config.Report, tx, report)
+}
+
+// eachStatusHandler calls fn for the extensions' status handlers in order, until it returns an error.
+func eachStatusHandler(extensions []Extension, fn func(extension string, handler StatusHandler) error) error {
+	for _, e := range extensions {
 		for _, handler := range e.StatusHandlers {
-			if err := h.runStatusHandler(ctx, e.Name, handler, tx, report); err != nil {
+			if err := fn(e.Name, handler); err != nil {
 				return err
 			}
 		}
-	}
-	if h.config.Report != nil {
-		return h.runStatusHandler(ctx, h.extensions[0].Name, h.config.Report, tx, report)
 	}
 	return nil
 }
