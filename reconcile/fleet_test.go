@@ -1,115 +1,64 @@
 package reconcile_test
 
 import (
-	"fmt"
-	"sync"
+	"context"
+	"slices"
 	"testing"
-	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
-	"github.com/mesh-control/mesh/schema"
 )
 
-// fleet is a mesh of many fake hosts that apply every declaration immediately.
-type fleet struct {
-	*reconciletest.Mesh
-	nodes   []string
-	mu      sync.Mutex
-	applied map[int64]int // number of nodes that applied each generation
+func seededNodes(count int) (names []string) {
+	for i := range count {
+		names = append(names, reconciletest.SeededNode(i))
+	}
+	return names
 }
 
-// newFleet creates size nodes and size modules, and assigns modulesPerNode modules to each node.
-func newFleet(b *testing.B, size, modulesPerNode int) *fleet {
-	f := &fleet{Mesh: reconciletest.New(b), applied: map[int64]int{}}
-	var built []schema.Result
-	for i := range size {
-		built = append(built, buildResult(newManifest(fmt.Sprintf("m%d", i), "1", nil)))
-	}
-	f.Hold(built...)
-	for i := range size {
-		node := f.Machine(fmt.Sprintf("n%d", i))
-		f.nodes = append(f.nodes, node.Name)
-		f.Transact(func(tx pgx.Tx) error {
-			err := inventory.PutNode(b.Context(), tx, node.Keys)
-			for j := 0; j < modulesPerNode && err == nil; j++ {
-				err = inventory.PutAssignment(b.Context(), tx, api.Assignment{Module: fmt.Sprintf("m%d", (i+j)%size), Node: node.Name, Origin: inventory.OriginHand})
+func TestPlanAndWatchNeedNoQueryForEachNode(t *testing.T) {
+	m := reconciletest.Seeded(t, 40, 2)
+	pushed := m.Node(reconciletest.SeededNode(0)).Pushed // the same on every node
+	count := func(nodes []string) int {
+		return reconciletest.CountQueries(t.Context(), func(ctx context.Context) {
+			planned, err := api.DeliveryPlan.Do(ctx, m, api.PlanIn{Nodes: nodes})
+			if err != nil || len(planned.Nodes) != len(nodes) {
+				t.Fatalf("planned %d nodes, want %d: %v", len(planned.Nodes), len(nodes), err)
 			}
-			return err
+			generations := map[string]int64{}
+			for _, node := range nodes {
+				generations[node] = pushed
+			}
+			watched, err := api.DeliveryWatch.Do(ctx, m, api.DeliveryWatchIn{Generations: generations})
+			if err != nil || len(watched.Nodes) != len(nodes) {
+				t.Fatalf("watched %d nodes, want %d: %v", len(watched.Nodes), len(nodes), err)
+			}
 		})
-		node.Connect()
-		node.Report(func(*schema.Report) {})
-		node.Listen(func(d schema.Declaration) {
-			node.Report(func(r *schema.Report) { reconciletest.Applied(r, d) })
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			f.applied[d.Generation]++
-		})
 	}
-	reconciletest.Until(b, "all nodes are composed", func() bool { return f.queryCount("SELECT count(*) FROM mesh.node_state") == size })
-	return f
-}
-
-func (f *fleet) queryCount(sql string) (n int) {
-	f.T.Helper()
-	if err := f.Pool.QueryRow(f.T.Context(), sql).Scan(&n); err != nil {
-		f.T.Fatal(err)
-	}
-	return n
-}
-
-// pushAll plans and pushes every node, and returns the time until all have reported the generation as
-// applied.
-func (f *fleet) pushAll(generation int64) time.Duration {
-	f.T.Helper()
-	start := time.Now()
-	plan := reconciletest.Do(f.Mesh, api.DeliveryPlan, api.PlanIn{Behind: true})
-	if len(plan.Nodes) != len(f.nodes) {
-		f.T.Fatalf("%d nodes are behind, want all", len(plan.Nodes))
-	}
-	plans, generations := map[string]string{}, map[string]int64{}
-	for _, node := range plan.Nodes {
-		plans[node.Node], generations[node.Node] = node.Hash, generation
-	}
-	reconciletest.Do(f.Mesh, api.DeliveryPush, api.PushIn{Plans: plans})
-	for {
-		watched := reconciletest.Do(f.Mesh, api.DeliveryWatch, api.DeliveryWatchIn{Generations: generations})
-		if watched.Done {
-			return time.Since(start)
-		}
+	count(seededNodes(40)) // fills the manifest cache
+	if few, many := count(seededNodes(5)), count(seededNodes(40)); many > few {
+		t.Errorf("40 nodes take %d queries, want at most the %d of five nodes", many, few)
 	}
 }
 
-// waitComposed waits until no composition is queued and returns the time since start.
-func (f *fleet) waitComposed(start time.Time) time.Duration {
-	f.T.Helper()
-	for f.queryCount("SELECT count(*) FROM mesh.work WHERE kind = 'node.compose'") > 0 {
-		time.Sleep(20 * time.Millisecond)
+func TestUnreadableNodeDoesNotBlockTheOthersInItsBatch(t *testing.T) {
+	m := reconciletest.Seeded(t, 8, 2, func(c *reconcile.Config) { c.Roles = nil })
+	nodes := seededNodes(8)
+	bad := nodes[3]
+	_, err := m.Pool.Exec(t.Context(), `
+WITH broken AS (INSERT INTO mesh.assignments (node, module, origin, settings) VALUES ($1, 'broken', 'hand', '{"not-text": 1}'))
+UPDATE mesh.node_state SET hash = 'outdated'`, bad)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return time.Since(start)
-}
-
-// BenchmarkThousandNodes simulates 1,000 nodes with 50 modules each. It rebuilds every module, then pushes.
-// It reports two rates in nodes per second: computing declarations, and pushing and applying them.
-func BenchmarkThousandNodes(b *testing.B) {
-	const size, modulesPerNode = 1000, 50
-	f := newFleet(b, size, modulesPerNode)
-	f.waitComposed(time.Now())
-	f.pushAll(1) // an unmeasured first push creates the nodes' broker queues
-	var composed, pushed time.Duration
-	for generation := int64(2); b.Loop(); generation++ {
-		var built []schema.Result
-		for i := range size {
-			built = append(built, buildResult(newManifest(fmt.Sprintf("m%d", i), fmt.Sprint(generation), nil)))
-		}
-		f.Hold(built...)
-		composed += f.waitComposed(time.Now())
-		pushed += f.pushAll(generation)
-	}
-	b.ReportMetric(float64(b.N*size)/composed.Seconds(), "composed/s")
-	b.ReportMetric(float64(b.N*size)/pushed.Seconds(), "pushed-and-applied/s")
-	b.ReportMetric(0, "ns/op")
+	m.Recompose(nodes...)
+	waitUntil(t, "only "+bad+" is outdated, and has failed", func() bool {
+		var outdated []string
+		var failed bool
+		err := m.Pool.QueryRow(t.Context(), `
+SELECT ARRAY(SELECT node FROM mesh.node_state WHERE hash = 'outdated'),
+  EXISTS (SELECT FROM mesh.work WHERE kind = 'node.compose' AND key = $1 AND attempts > 0)`, bad).Scan(&outdated, &failed)
+		return err == nil && failed && slices.Equal(outdated, []string{bad})
+	})
 }

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -28,8 +26,15 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 	if err != nil {
 		return "", err
 	}
+	// Reading the mesh costs more than composing a node, so the nodes that are due together share one read.
+	snapshot, err := work.ReadShared(ctx, run.Batch, node, func(nodes []string) (inventory.Snapshot, error) {
+		return inventory.ReadSnapshot(ctx, run.Store, nodes)
+	})
+	if err != nil {
+		return "", err
+	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		stale, err := composeAndStoreDeclaration(ctx, tx, d.config.Secrets, run.Devices, sections, node)
+		stale, err := composeFromSnapshot(ctx, tx, d.config.Secrets, run.Devices, sections, snapshot, node)
 		if err != nil {
 			if errors.Is(err, secrets.ErrNoNode) {
 				return nil
@@ -55,18 +60,32 @@ func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, secti
 func composeAndStoreDeclaration(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
 ) ([]string, error) {
-	mesh, stale, err := assignDependencies(ctx, tx, secretStore, node)
+	snapshot, err := inventory.ReadSnapshot(ctx, tx, []string{node})
 	if err != nil {
 		return nil, err
+	}
+	return composeFromSnapshot(ctx, tx, secretStore, devices, sections, snapshot, node)
+}
+
+// composeFromSnapshot is composeAndStoreDeclaration for a caller that has already read the mesh.
+func composeFromSnapshot(
+	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices,
+	sections extension.Section, snapshot inventory.Snapshot, node string,
+) (stale []string, err error) {
+	mesh, assignments := snapshot.Mesh, snapshot.Assignments[node]
+	if snapshot.LacksDependencies(node) {
+		if mesh, stale, err = assignDependencies(ctx, tx, secretStore, node); err != nil {
+			return nil, err
+		}
+		if assignments, err = inventory.AssignmentsOf(ctx, tx, node); err != nil {
+			return nil, err
+		}
 	}
 	out, outdated, err := composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, node)
 	if err != nil {
 		return nil, err
 	}
-	if err := storeComposedDeclaration(ctx, tx, out.Declaration, out.Blocked); err != nil {
-		return nil, err
-	}
-	return append(stale, outdated...), storeAssignmentSnapshot(ctx, tx, node)
+	return append(stale, outdated...), storeComposedDeclaration(ctx, tx, out.Declaration, out.Blocked, assignments)
 }
 
 // composeDeclaration generates a node's missing secrets and computes its declaration. It also returns the other
@@ -133,40 +152,18 @@ func mergeExtensionSections(declaration schema.Declaration, sections extension.S
 	return declaration, err
 }
 
-func storeComposedDeclaration(ctx context.Context, tx pgx.Tx, declaration schema.Declaration, blocked []api.Blocked) error {
+// storeComposedDeclaration stores a node's declaration with its assignments, which a rollback can restore.
+func storeComposedDeclaration(ctx context.Context, tx pgx.Tx, declaration schema.Declaration, blocked []api.Blocked, assignments []api.Assignment) error {
 	document, err := schema.Canonical(declaration)
 	if err != nil {
 		return fmt.Errorf("encode declaration for node %s: %w", declaration.Node, err)
 	}
-	if blocked == nil {
-		blocked = []api.Blocked{}
-	}
-	_, err = tx.Exec(ctx, `
-INSERT INTO mesh.node_state AS s (node, hash, document, blocked) VALUES ($1, $2, $3, $4)
-ON CONFLICT (node) DO UPDATE SET hash = excluded.hash, document = excluded.document,
-  blocked = excluded.blocked, composed_at = excluded.composed_at
-WHERE s.hash <> excluded.hash OR s.blocked <> excluded.blocked`, declaration.Node, declaration.Hash, document, blocked)
-	if err != nil {
-		return fmt.Errorf("store composed declaration for node %s: %w", declaration.Node, err)
-	}
-	return nil
-}
-
-// storeAssignmentSnapshot saves a copy of the node's current assignments, so that a rollback can restore
-// them.
-func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error {
-	assignments, err := inventory.AssignmentsOf(ctx, tx, node)
-	if err != nil {
-		return err
-	}
-	if assignments == nil {
-		assignments = []api.Assignment{}
-	}
-	_, err = tx.Exec(ctx, `UPDATE mesh.node_state SET assignments = $2 WHERE node = $1 AND assignments IS DISTINCT FROM $2`, node, assignments)
-	if err != nil {
-		return fmt.Errorf("save the assignments on node %s for later rollbacks: %w", node, err)
-	}
-	return nil
+	return work.QueueExec(ctx, tx, "store composed declaration for node "+declaration.Node, `
+INSERT INTO mesh.node_state AS s (node, hash, document, blocked, assignments) VALUES ($1, $2, $3, coalesce($4::jsonb, '[]'), coalesce($5::jsonb, '[]'))
+ON CONFLICT (node) DO UPDATE SET hash = excluded.hash, document = excluded.document, blocked = excluded.blocked, assignments = excluded.assignments,
+  composed_at = CASE WHEN (s.hash, s.blocked) = (excluded.hash, excluded.blocked) THEN s.composed_at ELSE excluded.composed_at END
+WHERE (s.hash, s.blocked, s.assignments) IS DISTINCT FROM (excluded.hash, excluded.blocked, excluded.assignments)`,
+		declaration.Node, declaration.Hash, document, blocked, assignments)
 }
 
 // lockAndReadLastPushedDeclaration is like [LastPushed], but also blocks pushes to the node until the
@@ -175,8 +172,8 @@ func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error 
 // When a module's new version cannot be declared, the caller reuses the version in the returned declaration.
 // Without the lock, a concurrent push could update that module, and the caller would then revert the update.
 func lockAndReadLastPushedDeclaration(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
-	if _, err := tx.Exec(ctx, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
-		return nil, fmt.Errorf("lock node %s against concurrent pushes: %w", node, err)
+	if err := work.QueueExec(ctx, tx, "lock the declaration of node "+node, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
+		return nil, err
 	}
 	return LastPushed(ctx, tx, node)
 }
@@ -192,42 +189,10 @@ func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.
 		return nil, fmt.Errorf("read the last declaration pushed to node %s: %w", node, err)
 	}
 	var declaration schema.Declaration
-	if err := json.Unmarshal(body, &declaration); err != nil {
+	if err := decodeStored(body, &declaration); err != nil {
 		return nil, fmt.Errorf("decode the last declaration pushed to node %s: %w", node, err)
 	}
 	return &declaration, nil
-}
-
-// composedState is a row of mesh.node_state: a node's latest composed declaration.
-type composedState struct {
-	node        string
-	declaration schema.Declaration
-	blocked     []api.Blocked
-	assignments []api.Assignment
-}
-
-func (c *composedState) state() splice.State {
-	return splice.State{Declaration: c.declaration, Assignments: c.assignments}
-}
-
-func readComposedDeclaration(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composedState, error) {
-	sql := `SELECT document, blocked, assignments FROM mesh.node_state WHERE node = $1`
-	if lock {
-		sql += ` FOR UPDATE`
-	}
-	c := composedState{node: node}
-	var document []byte
-	err := q.QueryRow(ctx, sql, node).Scan(&document, &c.blocked, &c.assignments)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(document, &c.declaration)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the composed declaration for node %s: %w", node, err)
-	}
-	return &c, nil
 }
 
 // hasPendingComposition reports whether queued work may still change the nodes' declarations. Three kinds of

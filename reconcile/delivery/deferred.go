@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 )
 
 // WorkflowPush is the kind of workflow that sends a push after its providers and release jobs. Its input is a
@@ -23,6 +24,7 @@ type Push struct {
 	Targets []splice.State
 	By      string
 	Retry   bool
+	Last    map[string]Pushed // for the node of each target
 }
 
 // deferPush hands a push over to a release, and returns the release's ID. It returns 0 if the push can be sent now.
@@ -37,18 +39,26 @@ func deferPush(ctx context.Context, c *extension.MethodContext, push Push) (int6
 	return strconv.ParseInt(id, 10, 64)
 }
 
-// reserveGeneration returns the generation by which clients watch a deferred push. They need not know about releases.
-func reserveGeneration(ctx context.Context, tx pgx.Tx, node string, release int64) (int64, error) {
-	generation, err := nextGeneration(ctx, tx, node, release)
-	if err != nil {
-		return 0, err
+// reserveGenerations adds to the results of deferred pushes the generations by which clients watch them. Clients
+// need not know about releases.
+func reserveGenerations(ctx context.Context, tx pgx.Tx, pushes []*nodePush, release int64) error {
+	last := make([]Pushed, len(pushes))
+	for i, p := range pushes {
+		last[i] = p.last
 	}
-	_, err = tx.Exec(ctx, `INSERT INTO mesh.deferred_pushes (node, reserved, release, message) VALUES ($1, $2, $3, 'queued')`,
-		node, generation, release)
+	progress, err := readProgress(ctx, tx, last, release)
 	if err != nil {
-		return 0, fmt.Errorf("reserve a generation of node %s: %w", node, err)
+		return err
 	}
-	return generation, nil
+	for i, p := range pushes {
+		p.result.Release, p.result.Generation = release, progress[i].Next
+		err := work.QueueExec(ctx, tx, "reserve a generation of node "+p.result.Node,
+			`INSERT INTO mesh.deferred_pushes (node, reserved, release, message) VALUES ($1, $2, $3, 'queued')`, p.result.Node, p.result.Generation, release)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // UpdateDeferredPush shows a release's progress to the clients that watch its push.

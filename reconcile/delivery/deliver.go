@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -28,20 +29,17 @@ const resendAfter = 30 * time.Second
 func (d *Delivery) publishDeclaration(ctx context.Context, run *extension.Run, node string) (string, error) {
 	var body []byte
 	var epoch, generation int64
-	var acknowledged *time.Time
+	// Do not send while several machines (clones) report as this node: they read the same broker queue, so
+	// any of them could receive the declaration. resendUnacknowledged retries later.
 	err := run.Store.QueryRow(ctx, `
-SELECT epoch, generation, body, acknowledged_at FROM mesh.declarations
-WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&epoch, &generation, &body, &acknowledged)
-	if errors.Is(err, pgx.ErrNoRows) || err == nil && acknowledged != nil {
+SELECT epoch, generation, body FROM mesh.nodes n,
+  LATERAL (SELECT * FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d
+WHERE n.name = $1 AND acknowledged_at IS NULL AND `+inventory.ClonesColumn()+` IS NULL`, node).Scan(&epoch, &generation, &body)
+	if errors.Is(err, pgx.ErrNoRows) {
 		return extension.Done, nil
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the declaration to send to node %s: %w", node, err)
-	}
-	// Do not send while several machines (clones) report as this node: they read the same broker queue, so
-	// any of them could receive the declaration. resendUnacknowledged retries later.
-	if machines, err := inventory.Clones(ctx, run.Store, node); err != nil || machines != nil {
-		return extension.Done, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -59,9 +57,8 @@ WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&epoch
 		return "", fmt.Errorf("send declaration to node %s: %w", node, err)
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `
+		return work.QueueExec(ctx, tx, "record the delivery to node "+node, `
 UPDATE mesh.declarations SET published_at = mesh.mesh_now() WHERE node = $1 AND epoch = $2 AND generation = $3`, node, epoch, generation)
-		return err
 	})
 }
 
@@ -86,12 +83,12 @@ WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_
 // acknowledgeReportedDeclarations marks the declarations that a node reports as received or refused, so that
 // they are not sent again. It also stores the reported outcomes.
 func (d *Delivery) acknowledgeReportedDeclarations(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	_, err := tx.Exec(ctx, `
+	err := work.QueueExec(ctx, tx, "mark declarations as acknowledged by node "+report.Node, `
 UPDATE mesh.declarations SET acknowledged_at = mesh.mesh_now()
 WHERE node = $1 AND acknowledged_at IS NULL AND
   ((epoch, generation) <= ($2, $3) OR epoch = $2 AND generation = $4)`, report.Node, report.Epoch, report.Seen, report.Refused)
 	if err != nil {
-		return fmt.Errorf("mark declarations as acknowledged by node %s: %w", report.Node, err)
+		return err
 	}
 	c.AfterCommit(tx, d.notifyWatchers)
 	return recordPushOutcomes(ctx, tx, report)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -34,15 +35,11 @@ func hashAssignments(modules map[string]string, assignments []api.Assignment) (s
 // failed.
 func recordPushOutcomes(ctx context.Context, tx pgx.Tx, report schema.Report) error {
 	store := func(generation int64, outcome, cause string) error {
-		_, err := tx.Exec(ctx, `
+		return work.QueueExec(ctx, tx, fmt.Sprintf("record the outcome of generation %d on node %s", generation, report.Node), `
 UPDATE mesh.declarations SET outcome = $4, cause = $5, settled_at = mesh.mesh_now()
 WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND (outcome, cause) <> ($4, $5)
   AND ($4 <> 'applied' OR $6 IN ('', hash))`,
 			report.Node, report.Epoch, generation, outcome, cause, report.AppliedHash)
-		if err != nil {
-			return fmt.Errorf("record the outcome of generation %d on node %s: %w", generation, report.Node, err)
-		}
-		return nil
 	}
 	err := store(report.Applied, api.NodeApplied, "")
 	if err == nil && report.Refused > 0 {

@@ -1,8 +1,12 @@
 package delivery
 
 import (
+	"context"
+	"fmt"
 	"strings"
 
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,4 +30,35 @@ func describeIgnoredSections(d schema.Declaration) string {
 		return ""
 	}
 	return "a plugin sets declaration sections that mesh-host ignores: " + strings.Join(names, ", ")
+}
+
+// warnAboutIgnoredSections adds that warning to the applied pushes that have no other message.
+func warnAboutIgnoredSections(ctx context.Context, q inventory.Queryer, pushes []api.NodePush) error {
+	var nodes []string
+	for _, push := range pushes {
+		if push.State == api.NodeApplied && push.Message == "" {
+			nodes = append(nodes, push.Node)
+		}
+	}
+	type row struct {
+		Node     string
+		Sections []byte
+	}
+	ignored, err := readByNode(ctx, q, `
+SELECT name, (body - '{modules,resources}'::text[]) #- '{host,config}' FROM unnest($1::text[]) name,
+  LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`, nodes,
+		func(r row) (string, string, error) {
+			var sections schema.Declaration
+			err := decodeStored(r.Sections, &sections)
+			return r.Node, describeIgnoredSections(sections), err
+		})
+	if err != nil {
+		return fmt.Errorf("read the sections of pushed declarations: %w", err)
+	}
+	for i, push := range pushes {
+		if warning := ignored[push.Node]; warning != "" {
+			pushes[i].Message = "warning: " + warning
+		}
+	}
+	return nil
 }

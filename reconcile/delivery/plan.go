@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 
@@ -27,22 +28,54 @@ type pushPlanner struct {
 	retry     bool // plan to try rolled-back modules again
 	skipsJobs bool
 	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
+	mu        sync.Mutex
 	volumes   []api.Volume
 	pastNodes map[string][]string // maps a module to the nodes that it was ever pushed to
 }
 
-// planNode returns the changes that a push would make on a node, or nil if no declaration has been computed
-// for the node yet.
-func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, error) {
-	now, err := readComposedDeclaration(ctx, p.q, f.Name, false)
-	if err != nil || now == nil {
-		return nil, err
-	}
-	last, err := ReadPushed(ctx, p.q, f.Name)
+// planBatch returns the plans of the named nodes. If onlyBehind is set, it omits the nodes that need no attention.
+func (p *pushPlanner) planBatch(ctx context.Context, names []string, onlyBehind bool) (plans []api.NodePlan, err error) {
+	all, err := readNodeStatuses(ctx, p.q, names)
 	if err != nil {
 		return nil, err
 	}
-	next, held, err := HoldBackRejected(ctx, p.q, last, now.state())
+	upToDate := func(f nodeStatus) bool { return onlyBehind && len(f.behindReasons()) == 0 }
+	all = slices.DeleteFunc(all, func(f nodeStatus) bool { return upToDate(f) && len(f.Blocked) == 0 })
+	planned, err := p.planNodes(ctx, all)
+	for i, plan := range planned {
+		if plan != nil && (!upToDate(all[i]) || len(plan.Blocked) > 0) {
+			plans = append(plans, *plan)
+		}
+	}
+	return plans, err
+}
+
+// planNodes returns the changes that a push would make on each node, or nil for a node that has not been composed.
+func (p *pushPlanner) planNodes(ctx context.Context, all []nodeStatus) ([]*api.NodePlan, error) {
+	names := make([]string, len(all))
+	for i := range all {
+		names[i] = all[i].Name
+	}
+	in, err := readPushInputs(ctx, p.q, names, false)
+	if err != nil {
+		return nil, err
+	}
+	plans := make([]*api.NodePlan, len(all))
+	for i, f := range all {
+		if plans[i], err = p.planNode(ctx, f, in); err != nil {
+			return nil, err
+		}
+	}
+	return plans, nil
+}
+
+func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs) (*api.NodePlan, error) {
+	now := in.composed[f.Name]
+	last, exists := in.last[f.Name]
+	if now == nil || !exists {
+		return nil, nil
+	}
+	next, held, err := in.rejections.HoldBack(last, now.state())
 	if err != nil {
 		return nil, err
 	}

@@ -59,15 +59,18 @@ func WidenRejection(ctx context.Context, tx pgx.Tx, module, node string) error {
 // rejection is a row of mesh.rejected_versions.
 type rejection struct{ Module, Node, Version, Content, Cause string }
 
-// readRejections returns the failed versions of the given modules, or of all if modules is nil, keyed by module.
-func readRejections(ctx context.Context, q inventory.Queryer, modules []string) (map[string][]rejection, error) {
+// Rejections holds the versions whose last release failed, keyed by module.
+type Rejections map[string][]rejection
+
+// ReadRejections returns the failed versions of the given modules, or of all if none is given.
+func ReadRejections(ctx context.Context, q inventory.Queryer, modules ...string) (Rejections, error) {
 	rows, err := q.Query(ctx, `
 SELECT module, node, version, content, cause FROM mesh.rejected_versions WHERE $1::text[] IS NULL OR module = ANY($1) ORDER BY node`, modules)
 	if err != nil {
 		return nil, fmt.Errorf("look up failed releases: %w", err)
 	}
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[rejection])
-	byModule := map[string][]rejection{}
+	byModule := Rejections{}
 	for _, r := range all {
 		byModule[r.Module] = append(byModule[r.Module], r)
 	}
@@ -77,17 +80,21 @@ SELECT module, node, version, content, cause FROM mesh.rejected_versions WHERE $
 // FindRejection explains why going from last to next would repeat a failed release of the module, or returns nil.
 // Either a release was rejected, or the node's host rolled back a push.
 func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State, module string) (*api.Blocked, error) {
-	if !next.Has(module) {
-		return nil, nil
+	rejections, err := ReadRejections(ctx, q, module)
+	outcome, cause := last.Outcome(module)
+	return rejections.find(last, next, module, outcome, cause), err
+}
+
+// find is [FindRejection], given the module's outcome in the last push.
+func (r Rejections) find(last Pushed, next splice.State, module, outcome, cause string) *api.Blocked {
+	switch {
+	case !next.Has(module), len(r[module]) == 0 && outcome != api.NodeRolledBack:
+	case !splice.SameModule(last.State, next, module):
+		return matchRejection(r[module], next, next.Content(module))
+	case outcome == api.NodeRolledBack:
+		return failedBefore(module, cause)
 	}
-	if content := next.Content(module); last.Content(module) != content {
-		rejections, err := readRejections(ctx, q, []string{module})
-		return matchRejection(rejections[module], next, content), err
-	}
-	if outcome, cause := last.Outcome(module); outcome == api.NodeRolledBack {
-		return failedBefore(module, cause), nil
-	}
-	return nil, nil
+	return nil
 }
 
 // matchRejection looks for the version in next among one module's failed versions. The module's content includes
@@ -119,20 +126,18 @@ func failedBefore(module, cause string) *api.Blocked {
 	}
 }
 
-// HoldBackRejected returns next without the changes that would repeat a failed release, and the reasons.
-func HoldBackRejected(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State) (splice.State, []api.Blocked, error) {
+// HoldBack returns next without the changes that would repeat a failed release, and the reasons.
+func (r Rejections) HoldBack(last Pushed, next splice.State) (splice.State, []api.Blocked, error) {
 	var held []api.Blocked
-	result := next
+	result, outcomeOf := next, last.Report.ModuleOutcomes(last.Generation)
 	for _, module := range slices.Sorted(maps.Keys(next.Modules)) {
-		blocked, err := FindRejection(ctx, q, last, next, module)
-		if err != nil {
-			return next, nil, err
-		}
+		outcome, cause := outcomeOf(module)
+		blocked := r.find(last, next, module, outcome, cause)
 		if blocked == nil {
 			continue
 		}
 		held = append(held, *blocked)
-		if last.Content(module) != next.Content(module) {
+		if !splice.SameModule(last.State, next, module) {
 			result = result.WithConsumer(last.State, module)
 		}
 	}
@@ -145,7 +150,7 @@ func HoldBackRejected(ctx context.Context, q inventory.Queryer, last Pushed, nex
 
 // addRejections lists a module as blocked on each node where its unpushed version failed before.
 func addRejections(ctx context.Context, q inventory.Queryer, all []nodeStatus) error {
-	rejections, err := readRejections(ctx, q, nil)
+	rejections, err := ReadRejections(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -179,7 +184,7 @@ FROM mesh.node_state s WHERE s.node = ANY($1)`, slices.Collect(maps.Keys(suspect
 	return rows.Err()
 }
 
-func unpushedRejections(rejections map[string][]rejection, last, next splice.State) (held []api.Blocked) {
+func unpushedRejections(rejections Rejections, last, next splice.State) (held []api.Blocked) {
 	for _, module := range slices.Sorted(maps.Keys(next.Modules)) {
 		if rejections[module] == nil {
 			continue

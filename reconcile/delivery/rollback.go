@@ -47,10 +47,11 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		plan, err := (&pushPlanner{q: c.Tx, retry: true, skipsJobs: true}).planNode(ctx, all[0])
+		plans, err := (&pushPlanner{q: c.Tx, retry: true, skipsJobs: true}).planNodes(ctx, all)
 		if err != nil {
 			return err
 		}
+		plan := plans[0]
 		plan.Hash, plan.Behind = state.planHash, true
 		out = api.RollbackPlan{To: state.generation, PushedAt: state.pushedAt, PushedBy: state.pushedBy, Plan: *plan}
 		return errDryRun
@@ -72,17 +73,18 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 				Remedy: fmt.Sprintf("mesh rollback %s --to %d shows the current plan", in.Node, state.generation),
 			}
 		}
-		p, err := preparePush(ctx, c.Tx, in.Node, state.current.declaration.Hash, true)
+		all, err := preparePushes(ctx, c.Tx, map[string]string{in.Node: state.current.declaration.Hash}, true)
 		if err != nil {
 			return err
 		}
+		p := all[0]
 		if p.result.State != api.NodePushed { // the node was suspended concurrently; returning an error undoes the assignment changes
 			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + p.result.Message}
 		}
-		pushed, err := d.pushNow(ctx, c, p)
-		if err != nil {
+		if err := d.pushNow(ctx, c, all); err != nil {
 			return err
 		}
+		pushed := p.result
 		out.Nodes = []api.NodePush{pushed}
 		if !pushed.Again {
 			_, err = c.Tx.Exec(ctx, `UPDATE mesh.declarations SET rolled_back_to = $4 WHERE node = $1 AND epoch = $2 AND generation = $3`,

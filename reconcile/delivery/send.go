@@ -2,10 +2,8 @@ package delivery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -23,33 +21,6 @@ type Pushed struct {
 	Suspended    string        // who suspended pushes, when and why
 	// Restored is set if the mesh was restored from a backup since the push. The node may run something newer.
 	Restored bool
-}
-
-// ReadPushed returns what was last pushed to a node.
-func ReadPushed(ctx context.Context, q inventory.Queryer, node string) (Pushed, error) {
-	p := Pushed{State: splice.Empty(node)}
-	var last *schema.Declaration
-	var row statusRow
-	err := q.QueryRow(ctx, `
-SELECT d.body, coalesce(d.assignments, '[]'), r.body, coalesce(s.pushed > 0 AND s.pushed_hash = '', false)
-FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
-LEFT JOIN LATERAL (SELECT body, assignments FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1) d ON true
-WHERE n.name = $1`, node).Scan(&last, &p.Assignments, &row.Report, &p.Restored)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return p, api.NoNode(node)
-	}
-	if err != nil {
-		return p, fmt.Errorf("read the last declaration pushed to node %s: %w", node, err)
-	}
-	if last != nil {
-		p.Declaration = *last
-	}
-	if row.Report != nil {
-		row.Pushed, row.PushedEpoch, row.PushedHash = p.Generation, p.Epoch, p.Hash
-		p.Report = row.reportWithoutStaleResults()
-	}
-	p.Suspended, err = describeSuspension(ctx, q, node)
-	return p, err
 }
 
 // declaration returns the last pushed declaration, or nil if there is none.
@@ -77,8 +48,6 @@ type Update struct {
 	// Release is the ID of the release that makes the change. Push is set if it does so on behalf of a push.
 	Release int64
 	Push    bool
-
-	renumber bool // send a new generation even if nothing changed
 }
 
 // Send edits and pushes a node's last pushed state under the node's lock, so that concurrent updates lose nothing.
@@ -104,62 +73,117 @@ func (d *Delivery) Send(ctx context.Context, c *extension.Context, tx pgx.Tx, up
 	if err != nil {
 		return 0, err
 	}
-	generation, _, err := d.sendState(ctx, c, tx, last, next, update)
-	return generation, err
+	o := &outgoing{last: last, next: next, retry: update.Retry}
+	err = d.sendStates(ctx, c, tx, update, o)
+	return o.generation(), err
 }
 
-// sendState signs and stores next, and schedules its delivery. If the node needs no new generation, the last one
-// is delivered again. The caller must hold the node's lock.
-func (d *Delivery) sendState(
-	ctx context.Context, c *extension.Context, tx pgx.Tx, last Pushed, next splice.State, update Update,
-) (generation int64, again bool, err error) {
-	seen, failed, err := readNodeApplyProgress(ctx, tx, next.Node, last.Generation, last.Hash)
+// outgoing is a state that is being sent to a node.
+type outgoing struct {
+	last  Pushed
+	next  splice.State
+	retry []string // see [Update.Retry]
+	whole bool     // an operator pushes the node's whole desired state
+
+	record *pushRecord // set by sendStates, unless the node needs no new generation
+}
+
+// generation returns the generation that contains o.next, once it has been sent.
+func (o *outgoing) generation() int64 {
+	if o.record == nil {
+		return o.last.Generation
+	}
+	return o.record.Generation
+}
+
+// sendStates signs and stores the states on behalf of update, and schedules their delivery. If a node needs no new
+// generation, the last one is delivered again. The caller must hold the nodes' locks.
+func (d *Delivery) sendStates(ctx context.Context, c *extension.Context, tx pgx.Tx, update Update, all ...*outgoing) error {
+	nodes, last := make([]string, len(all)), make([]Pushed, len(all))
+	for i, o := range all {
+		nodes[i], last[i] = o.next.Node, o.last
+	}
+	progress, err := readProgress(ctx, tx, last, update.Release)
 	if err != nil {
-		return 0, false, err
+		return err
 	}
-	retry := slices.DeleteFunc(slices.Clone(update.Retry), func(module string) bool {
-		outcome, _ := last.Outcome(module)
-		return !api.ApplyFailed(outcome) || !next.Has(module)
-	})
-	retryable := failed && last.Report.Outcome != api.NodeRolledBack
-	if last.Hash == next.Hash && !last.Restored && !retryable && !update.renumber && len(retry) == 0 && seen <= last.Generation {
-		return last.Generation, true, c.Work.Enqueue(ctx, tx, workDeliver, next.Node, time.Time{})
-	}
-	if next.Generation, err = nextGeneration(ctx, tx, next.Node, update.Release); err != nil {
-		return 0, false, err
-	}
-	next.Retries, next.Signature = nil, nil
-	if slices.Contains(last.Report.Capabilities, schema.CapabilityReleases) {
-		next.SetRetries(last.Retries, retry...)
-	}
-	signed, err := Sign(d.config.Key, d.config.Epoch, next.Declaration, next.Generation)
-	if err != nil {
-		return 0, false, err
+	if err := inParallel(len(all), func(i int) error { return d.signIfNeeded(all[i], progress[i]) }); err != nil {
+		return err
 	}
 	if update.Push {
 		update.Release = 0
 	}
-	if err := record(ctx, tx, signed, next.Assignments, update.By, update.Release); err != nil {
-		return 0, false, err
+	for _, o := range all {
+		if o.record == nil {
+			continue
+		}
+		if err := o.record.store(ctx, tx, update.By, update.Release); err != nil {
+			return err
+		}
+		err := c.Events.Publish(ctx, tx, extension.Event{
+			Type: "node.pushed", Subject: extension.Resource{Type: "node", ID: o.next.Node},
+			Data: map[string]any{"generation": o.record.Generation, "hash": o.record.Hash, "by": update.By},
+		})
+		if err != nil {
+			return err
+		}
 	}
-	err = c.Events.Publish(ctx, tx, extension.Event{
-		Type: "node.pushed", Subject: extension.Resource{Type: "node", ID: next.Node},
-		Data: map[string]any{"generation": signed.Generation, "hash": signed.Hash, "by": update.By},
-	})
-	if err != nil {
-		return 0, false, err
-	}
-	return signed.Generation, false, c.Work.Enqueue(ctx, tx, workDeliver, next.Node, time.Time{})
+	return c.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
 }
 
-// nextGeneration returns a generation above all that were pushed, reported, or reserved for another release.
-func nextGeneration(ctx context.Context, q inventory.Queryer, node string, release int64) (generation int64, err error) {
-	err = q.QueryRow(ctx, `
-SELECT 1 + greatest(pushed, (SELECT seen FROM mesh.reports WHERE node = $1),
-  (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = $1 AND release <> $2))
-FROM mesh.node_state WHERE node = $1`, node, release).Scan(&generation)
-	if err != nil {
-		return 0, fmt.Errorf("choose the next generation of node %s: %w", node, err)
+// signIfNeeded sets o.record, unless delivering the last generation again is enough.
+func (d *Delivery) signIfNeeded(o *outgoing, progress nodeProgress) error {
+	last, next := o.last, o.next
+	retry := slices.DeleteFunc(slices.Clone(o.retry), func(module string) bool {
+		outcome, _ := last.Outcome(module)
+		return !api.ApplyFailed(outcome) || !next.Has(module)
+	})
+	retryable := progress.Failed && last.Report.Outcome != api.NodeRolledBack
+	renumber := o.whole && progress.Abandoned
+	if last.Hash == next.Hash && !last.Restored && !retryable && !renumber && len(retry) == 0 && progress.Seen <= last.Generation {
+		return nil
 	}
-	return generation, nil
+	next.Generation, next.Retries, next.Signature = progress.Next, nil, nil
+	if slices.Contains(last.Report.Capabilities, schema.CapabilityReleases) {
+		next.SetRetries(last.Retries, retry...)
+	}
+	signed, err := Sign(d.config.Key, d.config.Epoch, next.Declaration, next.Generation)
+	if err == nil {
+		o.record, err = newPushRecord(signed, next.Assignments)
+	}
+	return err
+}
+
+// nodeProgress determines the generation of a node's next push.
+type nodeProgress struct {
+	// Seen is the newest generation that the host has received. It can be ahead of the controller's count if the node
+	// was removed and joined again.
+	Seen int64
+	// Failed is set if the host failed to apply the last push. It retries only when it receives a new generation.
+	Failed bool
+	// Abandoned is set if a deferred push used its reserved generation for a provider, and then failed. Watching that
+	// generation reports the failure.
+	Abandoned bool
+	// Next is above all generations that were pushed, reported, or reserved for another release.
+	Next int64
+}
+
+// readProgress returns the progress of the nodes that received the given pushes, in the same order.
+func readProgress(ctx context.Context, q inventory.Queryer, last []Pushed, release int64) ([]nodeProgress, error) {
+	nodes, generations, hashes := make([]string, len(last)), make([]int64, len(last)), make([]string, len(last))
+	for i, p := range last {
+		nodes[i], generations[i], hashes[i] = p.Node, p.Generation, p.Hash
+	}
+	rows, err := q.Query(ctx, `
+SELECT coalesce(r.seen, 0),
+  coalesce(r.seen = l.generation AND r.outcome IN ('failed', 'rolled-back') OR (r.body->>'refused')::bigint = l.generation
+    OR r.applied = l.generation AND r.applied_hash NOT IN ('', l.hash), false),
+  EXISTS (SELECT FROM mesh.deferred_pushes WHERE node = l.node AND reserved = l.generation AND sent = 0),
+  1 + greatest(s.pushed, r.seen, (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = l.node AND release <> $4))
+FROM unnest($1::text[], $2::bigint[], $3::text[]) WITH ORDINALITY AS l (node, generation, hash, position)
+LEFT JOIN mesh.node_state s USING (node) LEFT JOIN mesh.reports r USING (node) ORDER BY position`, nodes, generations, hashes, release)
+	if err != nil {
+		return nil, fmt.Errorf("choose the nodes' next generations: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[nodeProgress])
 }

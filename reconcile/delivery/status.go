@@ -90,10 +90,10 @@ SELECT n.name, n.address, n.labels, n.capabilities, `+inventory.ClonesColumn()+`
     FROM mesh.assignments a JOIN mesh.manifests m USING (module) WHERE a.node = n.name AND a.pinned IS NOT NULL), '{}') AS pins,
   coalesce(s.pushed, 0) AS pushed, coalesce(s.pushed_hash, '') AS pushed_hash, coalesce(s.pushed_by, '') AS pushed_by, s.pushed_at,
   coalesce(t.modules, '{}') AS pushed_modules, coalesce(t.epoch, 0) AS pushed_epoch,
-  coalesce((t.body - 'modules' - 'resources') #- '{host,config}', '{}') AS pushed_sections,
+  coalesce((t.body - '{modules,resources}'::text[]) #- '{host,config}', '{}') AS pushed_sections,
   coalesce(jsonb_set(r.body, '{inventory}', nullif(r.body->'inventory', 'null') - $5::text[]), r.body) AS report,
   r.received_at, r.applied_at,
-  coalesce(ran.body->'modules', '{}') AS running,
+  coalesce(CASE WHEN ran.hash = t.hash THEN t.modules ELSE ran.body->'modules' END, '{}') AS running,
   CASE WHEN t.hash IS DISTINCT FROM ran.hash THEN ARRAY(
     SELECT DISTINCT e->>'id' FROM jsonb_array_elements(t.body->'resources' || coalesce(ran.body->'resources', '[]')) e
     WHERE e ? 'id' GROUP BY e HAVING count(*) = 1) END AS changed,
@@ -121,12 +121,17 @@ ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, module
 	}
 	all := make([]nodeStatus, len(records))
 	for i, r := range records {
-		all[i] = nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
-		if r.Report != nil {
-			all[i].hasReport, all[i].report, all[i].received = true, r.reportWithoutStaleResults(), timeOrZero(r.ReceivedAt)
-		}
+		all[i] = r.toStatus()
 	}
 	return all, nil
+}
+
+func (r statusRow) toStatus() nodeStatus {
+	f := nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
+	if r.Report != nil {
+		f.hasReport, f.report, f.received = true, r.reportWithoutStaleResults(), timeOrZero(r.ReceivedAt)
+	}
+	return f
 }
 
 // reportWithoutStaleResults returns a copy of the node's report. If the report predates a restore from

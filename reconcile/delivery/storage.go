@@ -22,14 +22,13 @@ func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, f nodeStatus, be
 	if err != nil {
 		return nil, err
 	}
-	if p.volumes == nil {
-		if p.volumes, err = inventory.Volumes(ctx, p.q, api.VolumeListIn{}); err != nil {
-			return nil, err
-		}
+	volumes, err := p.reportedVolumes(ctx)
+	if err != nil {
+		return nil, err
 	}
 	var warnings []api.PlanWarning
 	for _, module := range slices.Sorted(maps.Keys(after.Modules)) {
-		check := moduleStorageChange{module: module, manifest: manifests[after.Modules[module]], after: after, volumes: p.volumes}
+		check := moduleStorageChange{module: module, manifest: manifests[after.Modules[module]], after: after, volumes: volumes}
 		if before != nil {
 			check.before = before.Resources
 		}
@@ -43,7 +42,18 @@ func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, f nodeStatus, be
 	return warnings, nil
 }
 
+func (p *pushPlanner) reportedVolumes(ctx context.Context) (volumes []api.Volume, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.volumes == nil {
+		p.volumes, err = inventory.Volumes(ctx, p.q, api.VolumeListIn{})
+	}
+	return p.volumes, err
+}
+
 func (p *pushPlanner) nodesThatReceivedModule(ctx context.Context, module string) ([]string, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if nodes, ok := p.pastNodes[module]; ok {
 		return nodes, nil
 	}

@@ -6,19 +6,25 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Long-poll timing for watchPushes.
 const (
 	watchTimeout      = 10 * time.Second
 	watchPollInterval = 500 * time.Millisecond // database poll interval, to notice reports that another controller stored
+	// watchPauseFactor is the pause between two reads, as a multiple of the first one's duration. Without it,
+	// watching a large push would keep a processor busy, because every report wakes the watcher.
+	watchPauseFactor = 5
 )
 
 // notifyWatchers wakes all pending watchPushes calls.
@@ -40,44 +46,77 @@ func (d *Delivery) nextReportSignal() <-chan struct{} {
 func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api.DeliveryWatchIn) (api.DeliveryWatchOut, error) {
 	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
-	names := slices.Sorted(maps.Keys(in.Generations))
 	var before string
 	for round := 0; ; round++ {
-		wake := d.nextReportSignal()
-		all, err := readNodeStatuses(context.WithoutCancel(ctx), c.Store, names)
-		if err != nil {
-			return api.DeliveryWatchOut{}, err
-		}
-		deferred, err := readDeferredPushes(context.WithoutCancel(ctx), c.Store, in.Generations)
-		if err != nil {
-			return api.DeliveryWatchOut{}, err
-		}
-		out := api.DeliveryWatchOut{Nodes: []api.NodePush{}, Done: true}
-		states := ""
-		for _, f := range all {
-			push, done, err := f.watchedPushStatus(context.WithoutCancel(ctx), c.Store, in.Generations[f.Name], deferred[f.Name], c.Clock.Now())
-			if err != nil {
-				return out, err
-			}
-			if push.Release != 0 {
-				states += push.Message // a release's progress is a change too
-			}
-			out.Nodes = append(out.Nodes, push)
-			out.Done = out.Done && done
-			states += push.State + " "
-		}
+		wake, start := d.nextReportSignal(), time.Now()
+		out, states, err := readPushStatuses(context.WithoutCancel(ctx), c, in.Generations)
 		if round == 0 {
 			before = states
 		}
-		if out.Done || states != before || ctx.Err() != nil {
-			return out, nil
+		if err != nil || out.Done || states != before || ctx.Err() != nil {
+			return out, err
 		}
+		poll := time.After(watchPollInterval)
+		backoff.Sleep(ctx, min(watchPauseFactor*time.Since(start), watchPollInterval))
 		select {
 		case <-ctx.Done():
 		case <-wake:
-		case <-time.After(watchPollInterval):
+		case <-poll:
 		}
 	}
+}
+
+// readPushStatuses returns the status of the given generation of each node, and a summary that changes with them.
+func readPushStatuses(ctx context.Context, c *extension.Context, generations map[string]int64) (api.DeliveryWatchOut, string, error) {
+	out := api.DeliveryWatchOut{Nodes: []api.NodePush{}, Done: true}
+	all, err := readPushProgress(ctx, c.Store, slices.Collect(maps.Keys(generations)))
+	if err != nil {
+		return out, "", err
+	}
+	deferred, err := readDeferredPushes(ctx, c.Store, generations)
+	if err != nil {
+		return out, "", err
+	}
+	var states strings.Builder
+	for _, f := range all {
+		push, done, err := f.watchedPushStatus(ctx, c.Store, generations[f.Name], deferred[f.Name], c.Clock.Now())
+		if err != nil {
+			return out, "", err
+		}
+		if push.Release != 0 {
+			states.WriteString(push.Message) // a release's progress is a change too
+		}
+		states.WriteString(push.State + " ")
+		out.Nodes, out.Done = append(out.Nodes, push), out.Done && done
+	}
+	if out.Done {
+		err = warnAboutIgnoredSections(ctx, c.Store, out.Nodes)
+	}
+	return out, states.String(), err
+}
+
+// readPushProgress is like readNodeStatuses, but reads only the fields that pushStatus needs. It is called many
+// times during a push, so it leaves the declarations in the database.
+func readPushProgress(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
+	rows, err := q.Query(ctx, `
+SELECT n.name, `+inventory.ClonesColumn()+`, nullif(s.blocked, '[]'), coalesce(s.pushed, 0), coalesce(s.pushed_hash, ''),
+  coalesce((SELECT max(epoch) FROM mesh.declarations WHERE node = n.name), 0), r.received_at,
+  coalesce(r.epoch, 0), coalesce(r.seen, 0), coalesce(r.applied, 0), coalesce(r.applied_hash, ''), coalesce(r.outcome, ''), coalesce(r.cause, ''),
+  coalesce((r.body->>'refused')::bigint, 0)
+FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
+WHERE n.name = ANY($1) ORDER BY n.name`, names)
+	if err != nil {
+		return nil, fmt.Errorf("read the progress of pushes: %w", err)
+	}
+	return pgx.AppendRows(make([]nodeStatus, 0, len(names)), rows, func(row pgx.CollectableRow) (f nodeStatus, err error) {
+		r := &schema.Report{}
+		err = row.Scan(&f.Name, &f.Clones, &f.Blocked, &f.Pushed, &f.PushedHash, &f.PushedEpoch, &f.ReceivedAt,
+			&r.Epoch, &r.Seen, &r.Applied, &r.AppliedHash, &r.Outcome, &r.Cause, &r.Refused)
+		if f.ReceivedAt != nil {
+			f.Report = r
+		}
+		return f.toStatus(), err
+	})
 }
 
 // pushStatus returns the status of a push, and true if the caller should stop waiting. The wait ends when the
@@ -98,9 +137,6 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 		return push, true
 	case outcome != "":
 		push.State, push.Message = outcome, cause
-		if ignored := describeIgnoredSections(f.PushedSections); outcome == api.NodeApplied && ignored != "" {
-			push.Message = "warning: " + ignored
-		}
 		if outcome == api.NodeApplied && now.Sub(f.received) > api.SilentAfter {
 			push.Message = "as of its last report at " + f.received.UTC().Format(time.RFC3339) + "; the node is unreachable now"
 		}

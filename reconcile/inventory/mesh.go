@@ -25,15 +25,43 @@ func Mesh(ctx context.Context, q Queryer) (compose.Mesh, error) {
 // own assignments, it loads those that are pinned, that provide a service to the whole mesh, or that are
 // needed to expand a ${module.nodes} reference.
 func MeshOf(ctx context.Context, q Queryer, node string) (compose.Mesh, error) {
-	return loadMesh(ctx, q, func(mesh compose.Mesh) ([]api.Assignment, error) {
+	snapshot, err := ReadSnapshot(ctx, q, []string{node})
+	return snapshot.Mesh, err
+}
+
+// Snapshot is the part of the mesh that is needed to compose certain nodes.
+type Snapshot struct {
+	Mesh        compose.Mesh
+	Assignments map[string][]api.Assignment // for each of the nodes, sorted by module
+}
+
+// ReadSnapshot is like [MeshOf] for several nodes. The number of its queries does not depend on theirs.
+func ReadSnapshot(ctx context.Context, q Queryer, nodes []string) (snapshot Snapshot, err error) {
+	snapshot.Assignments = make(map[string][]api.Assignment, len(nodes))
+	for _, node := range nodes {
+		snapshot.Assignments[node] = []api.Assignment{}
+	}
+	snapshot.Mesh, err = loadMesh(ctx, q, func(mesh compose.Mesh) ([]api.Assignment, error) {
 		pinned, err := readPinnedManifests(ctx, q)
 		if err != nil {
 			return nil, err
 		}
-		listed := mesh.Listed(pinned)
-		return queryAssignments(ctx, q, `node = $1 OR pinned IS NOT NULL OR module = ANY($2)
-  OR module = ANY($3) AND EXISTS (SELECT FROM mesh.assignments own WHERE own.node = $1 AND own.module = ANY($3))`, node, mesh.Shared(), listed)
+		all, err := queryAssignments(ctx, q, `node = ANY($1) OR pinned IS NOT NULL OR module = ANY($2)
+  OR module = ANY($3) AND EXISTS (SELECT FROM mesh.assignments own WHERE own.node = ANY($1) AND own.module = ANY($3))`,
+			nodes, mesh.Shared(), mesh.Listed(pinned))
+		for _, a := range all {
+			if own, selected := snapshot.Assignments[a.Node]; selected {
+				snapshot.Assignments[a.Node] = append(own, a)
+			}
+		}
+		return all, err
 	})
+	return snapshot, err
+}
+
+// LacksDependencies reports whether [AddDependencies] would assign anything for the node.
+func (s Snapshot) LacksDependencies(node string) bool {
+	return len(missingDependencies(s.Mesh, node)) > 0
 }
 
 func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh) ([]api.Assignment, error)) (compose.Mesh, error) {

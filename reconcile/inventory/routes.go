@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -41,16 +42,12 @@ func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) err
 	if err := checkNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, declaredRoutesSQL+`, removed AS (
+	return work.QueueExec(ctx, tx, "store the routes of node "+pushed.Node, declaredRoutesSQL+`, removed AS (
   UPDATE mesh.routes SET removed_in = $3
   WHERE node = $2 AND removed_in IS NULL AND (module, host, path) NOT IN (SELECT module, host, path FROM declared))
 INSERT INTO mesh.routes AS r (node, module, host, path, route) SELECT $2, module, host, path, route FROM declared
 ON CONFLICT (node, module, host, path) DO UPDATE SET route = excluded.route, removed_in = NULL
 WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL`, routes, pushed.Node, pushed.Generation)
-	if err != nil {
-		return fmt.Errorf("store the routes of node %s: %w", pushed.Node, err)
-	}
-	return nil
 }
 
 // checkNewRoutes locks the host names of the routes that no node has yet, and checks that they are available.

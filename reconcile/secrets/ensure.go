@@ -47,13 +47,22 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 		return result, err
 	}
 	adopted, err := adoptCredentials(ctx, tx, node)
-	if err == nil && adopted {
+	if err == nil && len(adopted) > 0 {
 		err = inventory.LoadDatabases(ctx, tx, &mesh)
 	}
 	if err != nil {
 		return result, err
 	}
 	n := nodeSecrets{Secrets: s, tx: tx, recipient: recipient, asPushed: modules, stale: map[string]bool{}, usedCredentials: map[string]bool{}}
+	for _, module := range adopted { // its replicas must not be composed from a snapshot that lacks the adopted database
+		replicas, err := inventory.AssignmentsTo(ctx, tx, module)
+		if err != nil {
+			return result, err
+		}
+		for _, a := range replicas {
+			n.stale[a.Node] = true
+		}
+	}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
 		manifest, _ := mesh.Manifest(placed.Assignment)
 		for _, name := range slices.Sorted(maps.Keys(manifest.Document.OwnSecrets)) {
@@ -65,15 +74,15 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 			return result, err
 		}
 	}
-	if err := deleteUnusedCredentials(ctx, tx, node, n.usedCredentials, n.stale); err != nil {
-		return result, err
+	var batch pgx.Batch
+	n.queueDeletingUnusedCredentials(&batch)
+	queueReadingSealedSecrets(&batch, node, &result)
+	if err := tx.SendBatch(ctx, &batch).Close(); err != nil {
+		return result, fmt.Errorf("read the secrets, credentials and grants of node %s: %w", node, err)
 	}
 	delete(n.stale, node)
 	result.Stale = slices.Sorted(maps.Keys(n.stale))
-	if result.PublicKeys, err = readPublicKeys(ctx, tx, n.keyPairModules); err != nil {
-		return result, err
-	}
-	err = loadSealedSecretsInto(ctx, tx, node, &result)
+	result.PublicKeys, err = readPublicKeys(ctx, tx, n.keyPairModules)
 	for _, shared := range n.shared { // a per-node value from before the secret was shared stays stored, for rollbacks
 		result.Secrets = slices.DeleteFunc(result.Secrets, func(s compose.Secret) bool { return s.Module == shared.Module && s.Name == shared.Name })
 		result.Secrets = append(result.Secrets, shared)
@@ -140,59 +149,47 @@ func (n *nodeSecrets) ensureCredentials(ctx context.Context, placed compose.Plac
 	return nil
 }
 
-// deleteUnusedCredentials deletes the node's credentials that are not in usedCredentials. It adds the nodes
-// of their providers to nodesToRecompose.
+// queueDeletingUnusedCredentials deletes the node's credentials that are not in n.usedCredentials, and marks the
+// nodes of their providers as stale.
 //
-// If usedCredentials is empty, pgx sends NULL instead of an empty array. Without coalesce, the query would
-// then delete nothing.
-func deleteUnusedCredentials(ctx context.Context, tx pgx.Tx, node string, usedCredentials, nodesToRecompose map[string]bool) error {
-	rows, err := tx.Query(ctx, `
+// If none is used, pgx sends NULL instead of an empty array. Without coalesce, the query would then delete nothing.
+func (n *nodeSecrets) queueDeletingUnusedCredentials(batch *pgx.Batch) {
+	batch.Queue(`
 DELETE FROM mesh.credentials WHERE node = $1 AND NOT (consumer || ' ' || provision = ANY(coalesce($2::text[], '{}')))
-RETURNING provider_node`, node, slices.Sorted(maps.Keys(usedCredentials)))
-	if err != nil {
-		return fmt.Errorf("delete unused credentials for node %s: %w", node, err)
-	}
-	providers, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return fmt.Errorf("delete unused credentials for node %s: %w", node, err)
-	}
-	for _, provider := range providers {
-		if provider != "" {
-			nodesToRecompose[provider] = true
+RETURNING provider_node`, n.recipient.node, slices.Sorted(maps.Keys(n.usedCredentials))).Query(func(rows pgx.Rows) error {
+		providers, err := pgx.CollectRows(rows, pgx.RowTo[string])
+		for _, provider := range providers {
+			if provider != "" {
+				n.stale[provider] = true
+			}
 		}
-	}
-	return nil
+		return err
+	})
 }
 
-func loadSealedSecretsInto(ctx context.Context, tx pgx.Tx, node string, result *Kept) error {
-	rows, err := tx.Query(ctx, `
+// queueReadingSealedSecrets reads the node's secrets, credentials and grants into result.
+func queueReadingSealedSecrets(batch *pgx.Batch, node string, result *Kept) {
+	batch.Queue(`
 SELECT module, name, origin = 'given', recipient, info, sealed FROM mesh.secrets
-WHERE node = $1 AND module <> $2 ORDER BY module, name`, node, compose.FoundationModule)
-	if err != nil {
-		return fmt.Errorf("read module secrets for node %s: %w", node, err)
-	}
-	result.Secrets, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Secret, error) {
-		var s compose.Secret
-		err := row.Scan(&s.Module, &s.Name, &s.Given, &s.Sealed.Recipient, &s.Sealed.Info, &s.Sealed.Data)
-		return s, err
+WHERE node = $1 AND module <> $2 ORDER BY module, name`, node, compose.FoundationModule).Query(func(rows pgx.Rows) (err error) {
+		result.Secrets, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (s compose.Secret, err error) {
+			err = row.Scan(&s.Module, &s.Name, &s.Given, &s.Sealed.Recipient, &s.Sealed.Info, &s.Sealed.Data)
+			return s, err
+		})
+		return err
 	})
-	if err != nil {
-		return fmt.Errorf("read module secrets for node %s: %w", node, err)
-	}
-	rows, err = tx.Query(ctx, `
+	batch.Queue(`
 SELECT consumer, provision, provider, provider_node, landing FROM mesh.credentials
-WHERE node = $1 ORDER BY consumer, provision`, node)
-	if err != nil {
-		return fmt.Errorf("read credentials for the modules on node %s: %w", node, err)
-	}
-	result.Credentials, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Credential, error) {
-		var c compose.Credential
-		err := row.Scan(&c.Consumer, &c.Provision, &c.Provider, &c.ProviderNode, &c.Sealed)
-		return c, err
+WHERE node = $1 ORDER BY consumer, provision`, node).Query(func(rows pgx.Rows) (err error) {
+		result.Credentials, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (c compose.Credential, err error) {
+			err = row.Scan(&c.Consumer, &c.Provision, &c.Provider, &c.ProviderNode, &c.Sealed)
+			return c, err
+		})
+		return err
 	})
-	if err != nil {
-		return fmt.Errorf("read credentials for the modules on node %s: %w", node, err)
-	}
-	result.Grants, err = readGrants(ctx, tx, node)
-	return err
+	batch.Queue(grantsSQL(`= $1`), node).Query(func(rows pgx.Rows) error {
+		byNode, err := collectGrants(rows)
+		result.Grants = byNode[node]
+		return err
+	})
 }

@@ -49,48 +49,62 @@ func lastLoginVersion(ctx context.Context, tx pgx.Tx, consumer, node, provision 
 	return version, nil
 }
 
-// readGrants returns the grants for the providers on a node: each assigned consumer's newest login, and the
-// earlier ones that it may still be using. Per-node grants have one file name, so only the newest is returned.
-func readGrants(ctx context.Context, tx pgx.Tx, node string) ([]compose.Grant, error) {
-	rows, err := tx.Query(ctx, `
-SELECT DISTINCT ON (provider, provision, consumer, node, serial)
-  provider, provision, consumer, node, request, CASE WHEN shared THEN version ELSE 0 END AS serial, `+isCurrentSQL+` AS newest
-FROM mesh.logins l WHERE provider_node = $1 AND (`+isCurrentSQL+` OR `+isInUseSQL+` AND `+isGrantedSQL+`)
+// grantsSQL selects the grants for the providers on the nodes whose names meet a condition: each assigned consumer's
+// newest login, and the earlier ones that it may still be running with and that have not been revoked.
+func grantsSQL(condition string) string {
+	return `
+SELECT DISTINCT ON (provider_node, provider, provision, consumer, node, serial)
+  provider_node, provider, provision, consumer, node, request, CASE WHEN shared THEN version ELSE 0 END AS serial, ` + isCurrentSQL + ` AS newest
+FROM mesh.logins l WHERE provider_node ` + condition + ` AND (` + isCurrentSQL + ` OR ` + isInUseSQL + ` AND ` + isGrantedSQL + `)
   AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = l.consumer AND a.node = l.node)
-ORDER BY provider, provision, consumer, node, serial, newest DESC, version DESC`, node)
-	if err != nil {
-		return nil, fmt.Errorf("read the grants for the providers on node %s: %w", node, err)
-	}
-	grants, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (g compose.Grant, err error) {
-		var newest bool
-		err = row.Scan(&g.Provider, &g.Provision, &g.Consumer, &g.ConsumerNode, &g.Sealed, &g.Serial, &newest)
-		g.Replaced = !newest
-		return g, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the grants for the providers on node %s: %w", node, err)
-	}
-	return grants, nil
+ORDER BY provider_node, provider, provision, consumer, node, serial, newest DESC, version DESC`
 }
 
-// ReplacedGrantsInUse returns the IDs of the grants on a node whose logins have been replaced, but that a replica may
-// still be running with.
-func ReplacedGrantsInUse(ctx context.Context, tx pgx.Tx, node string) (ids []string, err error) {
-	grants, err := readGrants(ctx, tx, node)
-	for _, g := range grants {
-		if g.Replaced {
-			id := schema.GrantID{Provider: g.Provider, Provision: g.Provision, Consumer: g.Consumer, Node: g.ConsumerNode, Serial: g.Serial}
-			ids = append(ids, id.String())
+// collectGrants returns the rows of grantsSQL, keyed by the provider's node.
+func collectGrants(rows pgx.Rows) (map[string][]compose.Grant, error) {
+	byNode := map[string][]compose.Grant{}
+	defer rows.Close()
+	for rows.Next() {
+		var node string
+		var g compose.Grant
+		var newest bool
+		if err := rows.Scan(&node, &g.Provider, &g.Provision, &g.Consumer, &g.ConsumerNode, &g.Sealed, &g.Serial, &newest); err != nil {
+			return nil, err
+		}
+		g.Replaced = !newest
+		byNode[node] = append(byNode[node], g)
+	}
+	return byNode, rows.Err()
+}
+
+// ReplacedGrantsInUse returns, for each of the nodes, the IDs of its grants whose logins have been replaced, but that
+// a replica may still be running with.
+func ReplacedGrantsInUse(ctx context.Context, tx pgx.Tx, nodes []string) (map[string][]string, error) {
+	var byNode map[string][]compose.Grant
+	rows, err := tx.Query(ctx, grantsSQL(`= ANY($1)`), nodes)
+	if err == nil {
+		byNode, err = collectGrants(rows)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the grants that replicas may be using: %w", err)
+	}
+	ids := map[string][]string{}
+	for node, grants := range byNode {
+		for _, g := range grants {
+			if g.Replaced {
+				id := schema.GrantID{Provider: g.Provider, Provision: g.Provision, Consumer: g.Consumer, Node: g.ConsumerNode, Serial: g.Serial}
+				ids[node] = append(ids[node], id.String())
+			}
 		}
 	}
-	return ids, err
+	return ids, nil
 }
 
 // adoptCredentials records the logins and per-node databases of the credentials that an earlier release has
-// issued, and reports whether there were any. It assumes that all were pushed. A migration would not
+// issued, and returns their consumers. It assumes that all were pushed. A migration would not
 // suffice, because a controller that is rolled back issues more. Unless node is empty, only the credentials
 // of its consumers and providers are checked.
-func adoptCredentials(ctx context.Context, tx pgx.Tx, node string) (bool, error) {
+func adoptCredentials(ctx context.Context, tx pgx.Tx, node string) (consumers []string, err error) {
 	type credential struct{ Consumer, Node, Provision, Provider, ProviderNode, Info, GrantInfo string }
 	rows, err := tx.Query(ctx, `
 SELECT consumer, node, provision, provider, provider_node, landing->>'info', request->>'info' FROM mesh.credentials c
@@ -98,13 +112,14 @@ WHERE ($1::text = '' OR $1 IN (node, provider_node)) AND request IS NOT NULL AND
   WHERE (c.consumer, c.node, c.provision, c.request) = (l.consumer, l.node, l.provision, l.request))
 ORDER BY consumer, node, provision`, node)
 	if err != nil {
-		return false, fmt.Errorf("list the credentials of earlier releases: %w", err)
+		return nil, fmt.Errorf("list the credentials of earlier releases: %w", err)
 	}
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[credential])
 	if err != nil {
-		return false, fmt.Errorf("list the credentials of earlier releases: %w", err)
+		return nil, fmt.Errorf("list the credentials of earlier releases: %w", err)
 	}
 	for _, c := range all {
+		consumers = append(consumers, c.Consumer)
 		name := compose.AccountName(c.Consumer, c.Node, 0)
 		database := compose.Database{Module: c.Consumer, Provision: c.Provision, Provider: c.Provider, Node: c.ProviderNode, Name: name}
 		// Lock the row and skip it if a concurrent transaction has replaced it with a shared login.
@@ -117,10 +132,10 @@ ORDER BY consumer, node, provision`, node)
 				inventory.RecordDatabase(ctx, tx, database))
 		}
 		if err != nil {
-			return false, fmt.Errorf("adopt database %s: %w", name, err)
+			return nil, fmt.Errorf("adopt database %s: %w", name, err)
 		}
 	}
-	return len(all) > 0, nil
+	return consumers, nil
 }
 
 // pruneLogins deletes logins that are unused and were issued over 30 days ago.

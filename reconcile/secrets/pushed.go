@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -23,12 +24,15 @@ func RecordPush(ctx context.Context, tx pgx.Tx, d schema.Declaration) error {
 		return err
 	}
 	credentials, grants := sealedLogins(d)
-	var before []string
-	err := tx.QueryRow(ctx, `
-WITH before AS (SELECT grants FROM mesh.pushed_logins WHERE node = $1)
+	const upsertSQL = `
 INSERT INTO mesh.pushed_logins AS p (node, epoch, generation, credentials, in_use, grants) VALUES ($1, $2, $3, $4, $4, $5)
 ON CONFLICT (node) DO UPDATE SET epoch = $2, generation = $3, credentials = $4, grants = $5,
-  in_use = ARRAY(SELECT DISTINCT unnest(p.in_use || excluded.in_use))
+  in_use = ARRAY(SELECT DISTINCT unnest(p.in_use || excluded.in_use))`
+	if len(grants) == 0 {
+		return work.QueueExec(ctx, tx, "record the logins pushed to node "+d.Node, upsertSQL, d.Node, d.Epoch, d.Generation, credentials, grants)
+	}
+	var before []string
+	err := tx.QueryRow(ctx, `WITH before AS (SELECT grants FROM mesh.pushed_logins WHERE node = $1)`+upsertSQL+`
 RETURNING (SELECT grants FROM before)`, d.Node, d.Epoch, d.Generation, credentials, grants).Scan(&before)
 	if err != nil {
 		return fmt.Errorf("record the logins pushed to node %s: %w", d.Node, err)

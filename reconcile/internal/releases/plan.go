@@ -3,6 +3,7 @@ package releases
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -33,11 +34,21 @@ type replica struct{ Module, Node string }
 
 // newPlanner reads everything that planning needs. It drops the targets of nodes that have left the mesh.
 func newPlanner(ctx context.Context, q extension.Queryer, r *release) (*planner, error) {
+	return newPlannerFrom(ctx, q, r, nil)
+}
+
+// newPlannerFrom is newPlanner for a caller that has already read some nodes' last pushes.
+func newPlannerFrom(ctx context.Context, q extension.Queryer, r *release, known map[string]delivery.Pushed) (*planner, error) {
 	p := &planner{
-		release: r, last: map[string]delivery.Pushed{}, declared: map[string]versions{},
+		release: r, declared: map[string]versions{},
 		switching: map[replica]bool{}, prepared: map[replica]bool{}, migrated: map[string]bool{},
 	}
+	unread := slices.DeleteFunc(sortedKeys(r.Targets), func(node string) bool { return known[node].Node != "" })
 	var err error
+	if p.last, err = delivery.ReadPushedToAll(ctx, q, unread); err != nil {
+		return nil, err
+	}
+	maps.Copy(p.last, known)
 	if p.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
 		return nil, err
 	}
@@ -45,10 +56,9 @@ func newPlanner(ctx context.Context, q extension.Queryer, r *release) (*planner,
 		return nil, err
 	}
 	for node, t := range r.Targets {
-		if p.last[node], err = delivery.ReadPushed(ctx, q, node); refusal(err) != "" {
+		if _, exists := p.last[node]; !exists {
+			p.last[node] = delivery.Pushed{State: splice.Empty(node)}
 			delete(r.Targets, node)
-		} else if err != nil {
-			return nil, err
 		}
 		if err := p.readJobInputs(ctx, q, p.last[node].State, t.State); err != nil {
 			return nil, err
@@ -80,8 +90,14 @@ func (p *planner) reachable(node string) bool {
 }
 
 func (p *planner) plan() {
+	changedOn := map[string][]string{} // by module
+	for _, node := range sortedKeys(p.Targets) {
+		for _, module := range distinct(p.Targets[node].Modules) {
+			changedOn[module] = append(changedOn[module], node)
+		}
+	}
 	for _, module := range p.locks {
-		replicas := p.replicas(module)
+		replicas := p.replicasAmong(changedOn[module], module)
 		if p.isPush() {
 			replicas = p.outdated(module, replicas)
 		}
@@ -98,8 +114,12 @@ func (p *planner) plan() {
 // replicas returns the nodes to which the release deploys a module: new ones first, so that capacity never drops,
 // and unreachable ones last.
 func (p *planner) replicas(module string) []string {
+	return p.replicasAmong(sortedKeys(p.Targets), module)
+}
+
+func (p *planner) replicasAmong(nodes []string, module string) []string {
 	var added, updated, unreachable []string
-	for _, node := range sortedKeys(p.Targets) {
+	for _, node := range nodes {
 		switch t := p.Targets[node]; {
 		case !t.changes(module) || !t.State.Has(module):
 		case !p.reachable(node):
@@ -114,7 +134,7 @@ func (p *planner) replicas(module string) []string {
 }
 
 func (p *planner) differs(module, node string) bool {
-	return p.last[node].Content(module) != p.Targets[node].State.Content(module)
+	return !splice.SameModule(p.last[node].State, p.Targets[node].State, module)
 }
 
 func (p *planner) outdated(module string, replicas []string) []string {

@@ -27,7 +27,7 @@ func (s *service) startPush(ctx context.Context, tx pgx.Tx, push delivery.Push) 
 		return "", err
 	}
 	if len(ahead) == 0 {
-		p, err := newPlanner(ctx, tx, r)
+		p, err := newPlannerFrom(ctx, tx, r, push.Last)
 		if err != nil {
 			return "", err
 		}
@@ -59,11 +59,7 @@ func draftPush(ctx context.Context, tx pgx.Tx, push delivery.Push) (*release, er
 		return nil, err
 	}
 	for _, state := range push.Targets {
-		last, err := delivery.ReadPushed(ctx, tx, state.Node)
-		if err != nil {
-			return nil, err
-		}
-		changed := splice.Changed(last.State, state)
+		changed := splice.Changed(push.Last[state.Node].State, state)
 		r.Targets[state.Node] = target{State: state, Modules: changed, Whole: true, Providers: providersOf(compose.Resolve(mesh, state.Node))}
 		r.locks = append(r.locks, changed...)
 	}
@@ -78,12 +74,16 @@ func draftPush(ctx context.Context, tx pgx.Tx, push delivery.Push) (*release, er
 
 // dropRejected removes from a push the modules whose release failed while the push was waiting for it.
 func (p *planner) dropRejected(ctx context.Context, q extension.Queryer) error {
+	rejections, err := delivery.ReadRejections(ctx, q)
+	if err != nil {
+		return err
+	}
 	for _, node := range sortedKeys(p.Targets) {
 		t := p.Targets[node]
 		if !t.Whole || p.Retry {
 			continue
 		}
-		state, held, err := delivery.HoldBackRejected(ctx, q, p.last[node], t.State)
+		state, held, err := rejections.HoldBack(p.last[node], t.State)
 		if err != nil {
 			return err
 		}
@@ -101,11 +101,12 @@ func (p *planner) dropRejected(ctx context.Context, q extension.Queryer) error {
 // keepGrantsInUse adds to a push the grants that replicas have gone back to while it was waiting, because a rotation
 // was rolled back.
 func (p *planner) keepGrantsInUse(ctx context.Context, tx pgx.Tx) error {
-	for node, t := range p.Targets {
-		inUse, err := secrets.ReplacedGrantsInUse(ctx, tx, node)
-		if err != nil {
-			return err
-		}
+	byNode, err := secrets.ReplacedGrantsInUse(ctx, tx, sortedKeys(p.Targets))
+	if err != nil {
+		return err
+	}
+	for node, inUse := range byNode {
+		t := p.Targets[node]
 		missing := slices.DeleteFunc(inUse, func(id string) bool {
 			_, present := t.State.Resource(id)
 			return present || !t.State.Has(schema.ModuleOf(id))

@@ -2,6 +2,7 @@ package splice
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/mesh-control/mesh/schema"
@@ -37,11 +38,27 @@ func (s State) Content(module string) string {
 	return digest([]any{s.Modules[module], resources})
 }
 
+// SameModule reports whether the module has the same [State.Content] in two states. It is much faster than comparing that.
+func SameModule(a, b State, module string) bool {
+	return a.Modules[module] == b.Modules[module] &&
+		(reflect.DeepEqual(a.resourcesNamedAfter(module), b.resourcesNamedAfter(module)) || a.Content(module) == b.Content(module))
+}
+
+// resourcesNamedAfter returns a module's resources and grants without copying them.
+func (s State) resourcesNamedAfter(module string) (found []*schema.Resource) {
+	for i := range s.Resources {
+		if schema.ModuleOf(s.Resources[i].ID) == module {
+			found = append(found, &s.Resources[i])
+		}
+	}
+	return found
+}
+
 // SameResource reports whether two states agree on a resource, or both lack it.
 func SameResource(a, b State, id string) bool {
 	x, _ := a.Resource(id)
 	y, _ := b.Resource(id)
-	return digest(x) == digest(y)
+	return reflect.DeepEqual(x, y) || digest(x) == digest(y)
 }
 
 // Changed returns the sorted names of the modules that differ between two states. A changed grant counts for its
@@ -52,13 +69,13 @@ func Changed(a, b State) []string {
 	maps.Copy(modules, a.Modules)
 	maps.Copy(modules, b.Modules)
 	for module := range modules {
-		if a.Content(module) != b.Content(module) {
+		if !SameModule(a, b, module) {
 			changed[module] = true
 		}
 	}
 	for _, state := range []State{a, b} {
 		for _, resource := range state.Resources {
-			if grant, ok := schema.ParseGrantID(resource.ID); ok && !SameResource(a, b, resource.ID) {
+			if grant, ok := schema.ParseGrantID(resource.ID); ok && !changed[grant.Consumer] && !SameResource(a, b, resource.ID) {
 				changed[grant.Consumer] = true
 			}
 		}

@@ -1,0 +1,31 @@
+package delivery
+
+import (
+	"fmt"
+	"runtime"
+	"runtime/debug"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// inParallel calls fn for each index below n on all processors, and returns the first error.
+func inParallel(n int, fn func(i int) error) error {
+	return inParallelUpTo(runtime.GOMAXPROCS(0), n, fn)
+}
+
+// inParallelUpTo is like inParallel, with at most limit concurrent calls.
+func inParallelUpTo(limit, n int, fn func(i int) error) error {
+	var group errgroup.Group
+	group.SetLimit(limit)
+	for i := range n {
+		group.Go(func() (err error) {
+			defer func() { // the API's own recovery does not cover this goroutine
+				if p := recover(); p != nil {
+					err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+				}
+			}()
+			return fn(i)
+		})
+	}
+	return group.Wait()
+}

@@ -1,0 +1,137 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/splice"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// decodeStored decodes a jsonb column, unless it is NULL. It is several times as fast as scanning into the value.
+func decodeStored(text []byte, into any) error {
+	if text == nil {
+		return nil
+	}
+	return json.Unmarshal(text, into)
+}
+
+// readByNode runs a query with the nodes as $1, scans each row into a Row, and decodes the rows in parallel.
+func readByNode[Row, T any](
+	ctx context.Context, q inventory.Queryer, sql string, nodes []string, decode func(Row) (node string, value T, err error),
+) (map[string]T, error) {
+	found, err := q.Query(ctx, sql, nodes)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := pgx.CollectRows(found, pgx.RowToStructByPos[Row])
+	if err != nil {
+		return nil, err
+	}
+	names, values := make([]string, len(rows)), make([]T, len(rows))
+	err = inParallel(len(rows), func(i int) (err error) {
+		if names[i], values[i], err = decode(rows[i]); err != nil {
+			return fmt.Errorf("node %s: %w", names[i], err)
+		}
+		return nil
+	})
+	byNode := make(map[string]T, len(rows))
+	for i, name := range names {
+		byNode[name] = values[i]
+	}
+	return byNode, err
+}
+
+// composedState is a row of mesh.node_state: a node's latest composed declaration.
+type composedState struct {
+	declaration schema.Declaration
+	blocked     []api.Blocked
+	assignments []api.Assignment
+}
+
+func (c *composedState) state() splice.State {
+	return splice.State{Declaration: c.declaration, Assignments: c.assignments}
+}
+
+// readComposedStates omits the nodes that have not been composed yet. If lock is set, it locks the others in name
+// order, which blocks their compositions and pushes until the transaction ends.
+func readComposedStates(ctx context.Context, q inventory.Queryer, nodes []string, lock bool) (map[string]*composedState, error) {
+	sql := `SELECT node, document, blocked, assignments FROM mesh.node_state WHERE node = ANY($1)`
+	if lock {
+		sql += ` ORDER BY node COLLATE "C" FOR UPDATE`
+	}
+	type row struct {
+		Node                           string
+		Document, Blocked, Assignments []byte
+	}
+	all, err := readByNode(ctx, q, sql, nodes, func(r row) (string, *composedState, error) {
+		c := &composedState{}
+		return r.Node, c, errors.Join(
+			decodeStored(r.Document, &c.declaration), decodeStored(r.Blocked, &c.blocked), decodeStored(r.Assignments, &c.assignments))
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read composed declarations: %w", err)
+	}
+	return all, nil
+}
+
+// readComposedDeclaration returns nil if the node has not been composed yet.
+func readComposedDeclaration(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composedState, error) {
+	all, err := readComposedStates(ctx, q, []string{node}, lock)
+	return all[node], err
+}
+
+// ReadPushed returns what was last pushed to a node.
+func ReadPushed(ctx context.Context, q inventory.Queryer, node string) (Pushed, error) {
+	all, err := ReadPushedToAll(ctx, q, []string{node})
+	last, found := all[node]
+	if found || err != nil {
+		return last, err
+	}
+	return Pushed{State: splice.Empty(node)}, api.NoNode(node)
+}
+
+// ReadPushedToAll is like [ReadPushed] for several nodes, with one query. It omits unknown nodes.
+func ReadPushedToAll(ctx context.Context, q inventory.Queryer, nodes []string) (map[string]Pushed, error) {
+	all, err := readByNode(ctx, q, `
+SELECT n.name, d.body, coalesce(d.assignments, '[]'), r.body, coalesce(s.pushed > 0 AND s.pushed_hash = '', false),
+  coalesce(x.suspended_by, ''), x.suspended_at, coalesce(x.reason, '')
+FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
+LEFT JOIN LATERAL (SELECT body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d ON true
+LEFT JOIN mesh.suspended_nodes x ON x.node = n.name
+WHERE n.name = ANY($1)`, nodes, pushedRow.decode)
+	if err != nil {
+		return nil, fmt.Errorf("read the last pushed declarations: %w", err)
+	}
+	return all, nil
+}
+
+type pushedRow struct {
+	Node                             string
+	Declaration, Assignments, Report []byte
+	Restored                         bool
+	SuspendedBy                      string
+	SuspendedAt                      *time.Time
+	SuspendedReason                  string
+}
+
+func (r pushedRow) decode() (string, Pushed, error) {
+	p := Pushed{Restored: r.Restored, Suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
+	if r.Declaration == nil {
+		p.State = splice.Empty(r.Node)
+	}
+	var status statusRow
+	err := errors.Join(decodeStored(r.Declaration, &p.Declaration), decodeStored(r.Assignments, &p.Assignments), decodeStored(r.Report, &status.Report))
+	if status.Report != nil {
+		status.Pushed, status.PushedEpoch, status.PushedHash = p.Generation, p.Epoch, p.Hash
+		p.Report = status.reportWithoutStaleResults()
+	}
+	return r.Node, p, err
+}
