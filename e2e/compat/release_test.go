@@ -4,7 +4,6 @@ package compat
 
 import (
 	"bytes"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -13,8 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// releaseCommit is the release that this checkout must stay compatible with.
-const releaseCommit = "6ae49ab"
+const releaseCommit = testenv.ReleaseCommit
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
@@ -26,23 +24,7 @@ func (c checkout) program(name string) string { return filepath.Join(string(c), 
 // releasedCheckout returns a checkout of the last release, built once and stored in the user's cache directory.
 func releasedCheckout(t *testing.T) checkout {
 	t.Helper()
-	if exec.Command("git", "cat-file", "-e", releaseCommit+"^{commit}").Run() != nil {
-		t.Skipf("this clone lacks commit %s; run git fetch --unshallow", releaseCommit)
-	}
-	cache, err := os.UserCacheDir()
-	must(t, err)
-	dir := filepath.Join(cache, "mesh", "release-"+releaseCommit)
-	if _, err := os.Stat(dir); err == nil {
-		return checkout(dir)
-	}
-	t.Logf("building release %s into %s", releaseCommit, dir)
-	partial := dir + ".partial"
-	must(t, os.RemoveAll(partial))
-	mustRun(t, repositoryRoot(t), "git", "clone", "--quiet", "--no-checkout", ".", partial)
-	mustRun(t, partial, "git", "checkout", "--quiet", releaseCommit)
-	mustRun(t, partial, "make", "build", "PROGRAMS=mesh mesh-genesis mesh-host mesh-registry")
-	must(t, os.Rename(partial, dir))
-	return checkout(dir)
+	return checkout(testenv.ReleasedCheckout(t, "mesh", "mesh-genesis", "mesh-host", "mesh-registry"))
 }
 
 // buildCurrentCheckout runs `make build` in the source tree under test and returns that tree.

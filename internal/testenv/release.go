@@ -1,0 +1,51 @@
+package testenv
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// ReleaseCommit is the release that this checkout must stay compatible with.
+const ReleaseCommit = "6ae49ab"
+
+// ReleasedCheckout returns a checkout of [ReleaseCommit] with the named programs in bin/. The checkout and the
+// programs are cached in the user's cache directory. The test is skipped if the clone lacks the commit.
+func ReleasedCheckout(t testing.TB, programs ...string) string {
+	t.Helper()
+	run := func(dir, name string, args ...string) string {
+		t.Helper()
+		cmd := exec.Command(name, args...)
+		cmd.Dir = dir
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", cmd, err, out)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	if exec.Command("git", "cat-file", "-e", ReleaseCommit+"^{commit}").Run() != nil {
+		t.Skipf("this clone lacks commit %s; run git fetch --unshallow", ReleaseCommit)
+	}
+	cache, err := os.UserCacheDir()
+	must(t, err)
+	dir := filepath.Join(cache, "mesh", "release-"+ReleaseCommit)
+	if _, err := os.Stat(dir); err != nil {
+		partial := dir + ".partial"
+		must(t, os.RemoveAll(partial))
+		run(".", "git", "clone", "--quiet", "--no-checkout", run(".", "git", "rev-parse", "--show-toplevel"), partial)
+		run(partial, "git", "checkout", "--quiet", ReleaseCommit)
+		must(t, os.Rename(partial, dir))
+	}
+	missing := slices.DeleteFunc(slices.Clone(programs), func(program string) bool {
+		_, err := os.Stat(filepath.Join(dir, "bin", program))
+		return err == nil
+	})
+	if len(missing) > 0 {
+		t.Logf("building %s of release %s in %s", strings.Join(missing, ", "), ReleaseCommit, dir)
+		run(dir, "make", "build", "PROGRAMS="+strings.Join(missing, " "))
+	}
+	return dir
+}
