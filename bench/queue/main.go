@@ -35,8 +35,8 @@ type benchQueue interface {
 	Work(ctx context.Context, insertRows bool) (stop func(), err error)
 	// Left reports whether the database has any queued or running jobs.
 	Left(ctx context.Context) (bool, error)
-	// Size returns the size of the job table and its indexes after a PostgreSQL VACUUM.
-	Size(ctx context.Context) (bytes int64, err error)
+	// Size returns the size of the job table and its indexes, before and after a PostgreSQL VACUUM.
+	Size(ctx context.Context) (size, error)
 	Close()
 }
 
@@ -58,7 +58,7 @@ func (r *runCounter) countAndSignalRun() {
 type result struct {
 	drained, written, steady float64 // jobs per second. drained: with a backlog. written: with a database write in each job. steady: while jobs keep arriving.
 	p50, p99                 time.Duration
-	size                     int64
+	size                     size
 }
 
 func main() {
@@ -218,5 +218,7 @@ func printResults(meshResult, riverResult result, total int) {
 	row(fmt.Sprintf("runs/s, %d enqueued concurrently", total), 0, meshResult.steady, riverResult.steady)
 	row("idle wake-up latency, p50 (ms)", 1, ms(meshResult.p50), ms(riverResult.p50))
 	row("idle wake-up latency, p99 (ms)", 1, ms(meshResult.p99), ms(riverResult.p99))
-	row("final table size with indexes (MB)", 1, float64(meshResult.size)/1e6, float64(riverResult.size)/1e6)
+	mb := func(bytes int64) float64 { return float64(bytes) / 1e6 }
+	row("table and indexes before a vacuum (MB)", 1, mb(meshResult.size.beforeVacuum), mb(riverResult.size.beforeVacuum))
+	row("table and indexes after a vacuum (MB)", 1, mb(meshResult.size.afterVacuum), mb(riverResult.size.afterVacuum))
 }

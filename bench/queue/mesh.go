@@ -84,7 +84,7 @@ func (m *meshQueue) Left(ctx context.Context) (left bool, err error) {
 	return left, err
 }
 
-func (m *meshQueue) Size(ctx context.Context) (int64, error) {
+func (m *meshQueue) Size(ctx context.Context) (size, error) {
 	return tableSize(ctx, m.sender, "mesh.work")
 }
 

@@ -85,7 +85,7 @@ func (r *riverQueue) Left(ctx context.Context) (left bool, err error) {
 	return left, err
 }
 
-func (r *riverQueue) Size(ctx context.Context) (int64, error) {
+func (r *riverQueue) Size(ctx context.Context) (size, error) {
 	return tableSize(ctx, r.sender, "river_job")
 }
 

@@ -99,11 +99,21 @@ func insertBenchmarkRow(ctx context.Context, tx pgx.Tx) error {
 	return err
 }
 
-// tableSize vacuums a table and returns its size, including indexes.
-func tableSize(ctx context.Context, pool *store.Pool, table string) (bytes int64, err error) {
-	if _, err := pool.Exec(ctx, `VACUUM `+table); err != nil {
-		return 0, err
+// size is the size of a table and its indexes in bytes.
+type size struct{ beforeVacuum, afterVacuum int64 }
+
+// tableSize vacuums a table and returns its sizes.
+//
+// By default, VACUUM leaves dead row pointers in place if they are on under 2% of the pages, as they are just after
+// an autovacuum. It then cannot truncate the file, and an empty table keeps its largest size. INDEX_CLEANUP ON prevents that.
+func tableSize(ctx context.Context, pool *store.Pool, table string) (s size, err error) {
+	const sizeSQL = `SELECT pg_total_relation_size($1::regclass)`
+	if err := pool.QueryRow(ctx, sizeSQL, table).Scan(&s.beforeVacuum); err != nil {
+		return s, err
 	}
-	err = pool.QueryRow(ctx, `SELECT pg_total_relation_size($1::regclass)`, table).Scan(&bytes)
-	return bytes, err
+	if _, err := pool.Exec(ctx, `VACUUM (INDEX_CLEANUP ON) `+table); err != nil {
+		return s, err
+	}
+	err = pool.QueryRow(ctx, sizeSQL, table).Scan(&s.afterVacuum)
+	return s, err
 }
