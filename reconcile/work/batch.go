@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // maxSharedKeys limits the keys that one load of [ReadShared] covers, and so the work lost when it is repeated.
@@ -15,7 +17,7 @@ const maxSharedKeys = 128
 // Batch is the set of keys that one poll of the queue returned. Their runs are independent, but can share
 // a read through [ReadShared].
 type Batch struct {
-	q    Queryer
+	pool *store.Pool
 	kind string
 
 	mu          sync.Mutex
@@ -42,14 +44,15 @@ func ReadShared[T any](ctx context.Context, b *Batch, key string, load func(keys
 
 // read returns the shared value, or false if the caller must load key alone.
 func (b *Batch) read(ctx context.Context, key string, load func([]string) (any, error)) (any, bool) {
-	current, err := b.readGenerations(ctx, []string{key})
+	var current int64
+	err := b.pool.QueryRow(ctx, `SELECT generation FROM mesh.work WHERE kind = $1 AND key = $2`, b.kind, key).Scan(&current)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waiting = slices.DeleteFunc(b.waiting, func(other string) bool { return other == key })
 	if err != nil {
 		return nil, false
 	}
-	if loaded, ok := b.generations[key]; ok && loaded >= current[key] {
+	if loaded, ok := b.generations[key]; ok && loaded >= current {
 		return b.value, true
 	}
 	others := b.waiting
@@ -71,8 +74,7 @@ func (b *Batch) read(ctx context.Context, key string, load func([]string) (any, 
 
 // readGenerations returns, for each key, a number that grows whenever the key is enqueued while it is running.
 func (b *Batch) readGenerations(ctx context.Context, keys []string) (map[string]int64, error) {
-	rows, err := b.q.Query(ctx, `SELECT key, (SELECT generation FROM mesh.work w WHERE kind = $1 AND w.key = k.key) FROM unnest($2::text[]) k (key)`,
-		b.kind, keys)
+	rows, err := b.pool.Query(ctx, `SELECT key, generation FROM mesh.work WHERE kind = $1 AND key = ANY($2)`, b.kind, keys)
 	if err != nil {
 		return nil, fmt.Errorf("read the queue rows of reconciler %s: %w", b.kind, err)
 	}
@@ -87,11 +89,11 @@ func (b *Batch) readGenerations(ctx context.Context, keys []string) (map[string]
 }
 
 // groupIntoBatch makes the items share a [Batch], unless there is only one.
-func groupIntoBatch(q Queryer, kind string, items []queueItem) {
+func groupIntoBatch(pool *store.Pool, kind string, items []queueItem) {
 	if len(items) < 2 {
 		return
 	}
-	batch := &Batch{q: q, kind: kind, waiting: make([]string, len(items))}
+	batch := &Batch{pool: pool, kind: kind, waiting: make([]string, len(items))}
 	for i := range items {
 		batch.waiting[i], items[i].batch = items[i].key, batch
 	}

@@ -190,6 +190,9 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 	var runs, acks sync.WaitGroup
 	acks.Go(func() {
 		for first := range ended {
+			if first.batch != nil && len(ended) == 0 {
+				time.Sleep(ackDelay)
+			}
 			done := []queueItem{first}
 			for range len(ended) {
 				done = append(done, <-ended)
@@ -232,6 +235,9 @@ func (r *Runner) dispatchLoop(ctx context.Context, l *reconcilerState) {
 		}
 	}
 }
+
+// ackDelay is how long a finished key waits for others of its batch, so that one statement deletes them.
+const ackDelay = 10 * time.Millisecond
 
 // pollBatch is the number of keys that one poll reads, unless Concurrency is higher.
 const pollBatch = 256
