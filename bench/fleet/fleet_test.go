@@ -106,7 +106,8 @@ func newFleet(c *controller, hosts *hosts) *fleet {
 	}
 	_, key, err := pki.NewSealingKey()
 	must(c.b, err)
-	c.exec(`INSERT INTO mesh.registries (node, url, ca, fingerprint, in_use) VALUES ('', 'https://127.0.0.1:1', 'none', 'sha256:aa', true)`)
+	c.exec(`INSERT INTO mesh.registries (node, url, ca, fingerprint, in_use) VALUES ('', $1, 'none', 'sha256:aa', true)`,
+		fmt.Sprintf("https://127.0.0.1:%d", testenv.FreePort(c.b))) // nothing pulls from it
 	c.exec(`
 INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint, platform, schema)
 SELECT name, name || '.test', $2, $2, $3, 'linux/amd64', 1 FROM unnest($1::text[]) name`, f.nodes, key, pki.KeyFingerprint(key))

@@ -79,6 +79,11 @@ func recomposeAfterPrewarmedBuild(ctx context.Context, ext *extension.Context, t
 
 // prewarmImagesSection returns the part of a node's declaration that lists the images to pull in advance.
 func prewarmImagesSection(ctx context.Context, ext *extension.Context, node extension.Node) (s extension.Section, err error) {
+	var used bool // most meshes prewarm nothing, and are spared a transaction for every node
+	err = ext.Store.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.pools WHERE policy ? $1)`, api.PolicyPrewarmImages).Scan(&used)
+	if err != nil || !used {
+		return s, err
+	}
 	err = ext.Transact(ctx, func(tx pgx.Tx) error {
 		s.Site.CacheImages, err = imagesToPrewarm(ctx, tx, node)
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -137,6 +138,10 @@ func assignDependencies(ctx context.Context, tx pgx.Tx, secretStore *secrets.Sec
 
 // mergeExtensionSections adds the fields that other extensions contribute to a node's composed declaration.
 func mergeExtensionSections(declaration schema.Declaration, sections extension.Section) (schema.Declaration, error) {
+	if len(declaration.Devices.Assignments) == 0 && reflect.DeepEqual(sections, extension.Merge()) {
+		declaration.Devices = compose.Empty(declaration.Node).Devices
+		return declaration, nil // nothing is added, so the hash is still correct
+	}
 	merged := extension.Merge(extension.Section{
 		Modules: declaration.Modules, Resources: declaration.Resources, Host: declaration.Host,
 		Devices: declaration.Devices, Instances: declaration.Instances, Site: declaration.Site, Daemon: declaration.Daemon,

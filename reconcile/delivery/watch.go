@@ -96,13 +96,13 @@ func readPushStatuses(ctx context.Context, c *extension.Context, generations map
 }
 
 // readPushProgress is like readNodeStatuses, but reads only the fields that pushStatus needs. It is called many
-// times during a push, so it leaves the declarations in the database.
+// times during a push, so it reads no declaration, and a report's body only if the node may have refused one.
 func readPushProgress(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
 	rows, err := q.Query(ctx, `
 SELECT n.name, `+inventory.ClonesColumn()+`, nullif(s.blocked, '[]'), coalesce(s.pushed, 0), coalesce(s.pushed_hash, ''),
   coalesce((SELECT max(epoch) FROM mesh.declarations WHERE node = n.name), 0), r.received_at,
   coalesce(r.epoch, 0), coalesce(r.seen, 0), coalesce(r.applied, 0), coalesce(r.applied_hash, ''), coalesce(r.outcome, ''), coalesce(r.cause, ''),
-  coalesce((r.body->>'refused')::bigint, 0)
+  CASE WHEN r.outcome <> 'applied' THEN coalesce((r.body->>'refused')::bigint, 0) ELSE 0 END
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
 WHERE n.name = ANY($1) ORDER BY n.name`, names)
 	if err != nil {
