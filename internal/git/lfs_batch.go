@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// This file implements the download half of https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md.
+// This file implements the download half of the Git LFS batch API.
 
 const (
 	lfsMediaType    = "application/vnd.git-lfs+json"
