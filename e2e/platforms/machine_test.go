@@ -99,6 +99,12 @@ func (m machine) shell(script string) string {
 	return run(m.t, cmd)
 }
 
+// waitFor repeats a command on the machine until it succeeds.
+func (m machine) waitFor(command string) {
+	m.t.Helper()
+	m.shell("until " + command + "; do [ $SECONDS -lt 180 ]; sleep 0.5; done")
+}
+
 // reboot cuts the machine's power and starts it again.
 func (m machine) reboot() {
 	m.t.Helper()

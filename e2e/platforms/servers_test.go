@@ -35,7 +35,7 @@ func TestInstallRepairsMeshAfterUpgradeFromDebian12(t *testing.T) {
 	}
 	m.shell("cat >/srv/mesh/broker/run <<'EOF'\n" + firstReleaseLauncher + "\nEOF\nrm /srv/mesh/broker/mnesia.series; mesh node label m1 before=upgrade")
 	// apt keeps the old PostgreSQL, its libraries and its user when it upgrades the distribution.
-	m.shell(`for library in $(ldd /usr/lib/postgresql/15/bin/postgres | grep -oE '/lib/\S+/lib(icu|ldap|lber|xml2)\S+'); do
+	m.shell(`for library in $(ldd /usr/lib/postgresql/15/bin/postgres | grep -oE '/lib/\S+/lib(icu|ldap|lber)\S+'); do
   cp --parents /usr$library /srv
 done
 cp -a --parents /usr/{lib,share}/postgresql/15 /srv`)
@@ -45,13 +45,14 @@ cp -a --parents /usr/{lib,share}/postgresql/15 /srv`)
 	m.reboot()
 	run(t, exec.CommandContext(t.Context(), "cp", caBundle, m.Path(caBundle)))
 	m.shell("chown -R postgres: /srv/mesh/postgres; cp -a /srv/usr/. /usr")
-	m.shell("until grep -rqs 'rabbitmq_server-3.10.*not found' /srv/mesh/node/state; do [ $SECONDS -lt 120 ]; sleep 0.5; done")
+	m.waitFor("grep -rqs 'rabbitmq_server-3.10.*not found' /srv/mesh/node/state/logs")
 
 	if err := m.lab.InstallMesh(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 
-	m.shell("mesh restart catalogue --yes; mesh node ls -o json | grep -q upgrade")
+	m.waitFor("mesh --timeout 1m restart catalogue") // the command travels through the broker
+	m.shell("mesh node ls -o json | grep upgrade")
 	data := m.shell("cd /srv/mesh; cat postgres/data/PG_VERSION; ls -d broker/mnesia*/")
 	if !strings.HasPrefix(data, "15\nbroker/mnesia-4.") || !strings.HasSuffix(data, "broker/mnesia/") {
 		t.Errorf("data = %q, want that of PostgreSQL 15, RabbitMQ 4 and the old RabbitMQ", data)

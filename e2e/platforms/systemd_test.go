@@ -31,12 +31,12 @@ func TestInstallJoinAndRebootUnderSystemd(t *testing.T) {
 	disk := prepareGuestDisk(t, system)
 	n1 := startGuest(t, 1, system, disk)
 	n1.waitBooted()
+	n2 := startGuest(t, 2, system, disk)
 	n1.expect("cat /proc/1/comm; stat -fc %T /sys/fs/cgroup; docker info --format '{{.CgroupDriver}} {{.CgroupVersion}}'", "systemd\ncgroup2fs\nsystemd 2")
 	if out := n1.shell(install); !strings.Contains(out, " 0 of ") {
 		t.Error("the guest compiled modules, want them all unchanged")
 	}
 
-	n2 := startGuest(t, 2, system, disk)
 	n1.shell(`cd $(mktemp -d); . /srv/mesh/addresses.sh
 git init -q --initial-branch=main; git init -q --bare --initial-branch=main $repositories/limited.git
 cat >module.json <<<'` + limitedModule + `'
