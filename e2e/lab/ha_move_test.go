@@ -57,7 +57,7 @@ func (f fleet) testMove() {
 	f.runMesh("build", "page")
 	f.deployModule(f.m1, "page")
 	f.deployModule(f.m2, "page")
-	f.waitAllApplied()
+	f.runMesh("push", "--behind", "-y")
 	pages := func() (started []string) {
 		for _, m := range []*lab.Machine{f.m1, f.m2} {
 			started = append(started, f.mustRun(m, "sh", "-c", "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker ps -qf name=page)"))
