@@ -18,11 +18,11 @@ func moveCommand() *cobra.Command {
 			"Applications keep running, and nodes stay joined. The control plane is unavailable while its\n" +
 			"database is copied. The old data stays on this machine. To resume an interrupted move, run the\n" +
 			"command again. See docs/operations/high-availability.md.",
-		Example: "  mesh-genesis move --dir /srv/mesh \\\n" +
-			"    --database postgres://mesh@db1,db2,db3/mesh --database-password-file db.password \\\n" +
-			"    --broker amqps://admin@mq1,mq2,mq3 --broker-password-file mq.password \\\n" +
-			"    --s3 https://s3.example.org/mesh --s3-credentials-file s3.env \\\n" +
-			"    --source-repository https://git.example.org/mesh.git --source-token-file git.token",
+		Example: "  mesh-genesis move --dir /srv/mesh " +
+			"--database postgres://mesh@db1,db2,db3/mesh --database-password-file db.password " +
+			"--broker amqps://admin@mq1,mq2,mq3 --broker-password-file mq.password " +
+			"--s3 https://s3.example.org/mesh --s3-credentials-file s3.env " +
+			"--source-repository https://git.example.org/mesh.git --source-token-file git.token",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := in.Move(cmd.Context()); err != nil {
 				return err
