@@ -75,8 +75,8 @@ DELETE FROM mesh.backup_runs WHERE id IN (
 	return deleted.RowsAffected() == int64(limits.Batch), nil
 }
 
-// abandonRuns ends the runs that were active when the mesh was backed up, which include that backup itself. It also turns
-// the schedule off: backups of modules whose data has not been restored yet would make the good ones expire.
+// abandonRuns ends the runs that were active when the mesh was backed up, which include that backup itself. It also pauses
+// the schedule: backups of modules whose data has not been restored yet would make the good ones expire.
 func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, pauseErr := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = NULL`)
 	_, err := tx.Exec(ctx, `
