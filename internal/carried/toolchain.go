@@ -35,7 +35,7 @@ func (s System) Toolchain(ctx context.Context, cache string) (Image, error) {
 	if err != nil {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
-	return cachedImage(cache, "golang", root+"\n"+version+"\n"+key, reference, func(dir string) error {
+	return cachedImage(cache, "golang", strings.TrimPrefix(root, s.Root)+"\n"+version+"\n"+key, reference, func(dir string) error {
 		t, err := s.goToolchainImageFiles(ctx, root)
 		if err != nil {
 			return err
