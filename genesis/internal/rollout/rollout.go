@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -55,7 +56,11 @@ func (u Upgrade) Run(ctx context.Context) error {
 	if err := state.checkReady(ctx, u.Controller); err != nil {
 		return fmt.Errorf("the release was imported, but not rolled out: %w", err)
 	}
-	steps := u.steps(state)
+	builders, err := u.buildersForGoImage(ctx, state)
+	if err != nil {
+		return err
+	}
+	steps := u.steps(state, builders)
 	for i, s := range steps {
 		fmt.Fprintf(u.Out, "\n%d/%d %s\n", i+1, len(steps), s.title)
 		for _, args := range s.commands {
@@ -69,15 +74,32 @@ func (u Upgrade) Run(ctx context.Context) error {
 	return u.printSummary(ctx, state)
 }
 
+// buildersForGoImage returns the nodes whose builder should get u.GoImage, which is new only for this machine's architecture.
+func (u Upgrade) buildersForGoImage(ctx context.Context, state meshState) (nodes []string, err error) {
+	if u.GoImage == "" {
+		return nil, nil
+	}
+	for _, node := range state.nodesOf(builder) {
+		shown, err := api.NodeShow.Do(ctx, u.Controller, api.NodeRef{Node: node})
+		if err != nil {
+			return nil, fmt.Errorf("look up the platform of node %s: %w", node, err)
+		}
+		if platform := shown.Agent.Platform; platform == "linux/"+runtime.GOARCH {
+			nodes = append(nodes, node)
+		} else {
+			fmt.Fprintf(u.Out, "warning: the builder on %s is %s; set its toolchain-go to an image of %s yourself\n", node, platform, runtime.Version())
+		}
+	}
+	return nodes, nil
+}
+
 // steps compiles everything before it replaces anything, so a release that does not compile changes no node. Hosts come
 // last: a new controller supports old hosts, and must be running to notice a host that fails.
-func (u Upgrade) steps(state meshState) []step {
+func (u Upgrade) steps(state meshState, builders []string) []step {
 	toolchain := step{title: "replace the builders' Go toolchain"}
-	if u.GoImage != "" {
-		for _, node := range state.nodesOf(builder) {
-			toolchain.add("assign", builder, "--node", node, "--set", "toolchain-go="+u.GoImage)
-			toolchain.add("push", node)
-		}
+	for _, node := range builders {
+		toolchain.add("assign", builder, "--node", node, "--set", "toolchain-go="+u.GoImage)
+		toolchain.add("push", node)
 	}
 
 	build := step{title: "build the release"}

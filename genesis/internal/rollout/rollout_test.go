@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // fakeMesh returns fixed responses, and records the commands of an upgrade.
@@ -21,8 +23,8 @@ type fakeMesh struct {
 	out      strings.Builder
 }
 
-// newFakeMesh has a control plane on n1 and n2, a further builder, and one node each that is up, down and without the
-// module host.
+// newFakeMesh has a control plane on n1 and n2, a builder of another architecture, and one node each that is up, down
+// and without the module host.
 func newFakeMesh() *fakeMesh {
 	m := &fakeMesh{nodes: []api.Node{
 		{Name: "n1"}, {Name: "n2"}, {Name: "ci"}, {Name: "up"}, {Name: "down", State: api.NodeSilent}, {Name: "packaged"},
@@ -36,10 +38,15 @@ func newFakeMesh() *fakeMesh {
 	return m
 }
 
-func (m *fakeMesh) Post(_ context.Context, path string, _ []byte) ([]byte, error) {
+func (m *fakeMesh) Post(_ context.Context, path string, body []byte) ([]byte, error) {
+	agent := schema.Agent{Platform: "linux/" + runtime.GOARCH}
+	if strings.Contains(string(body), `"ci"`) {
+		agent.Platform = "linux/riscv64"
+	}
 	return json.Marshal(map[string]any{
 		api.ModuleList.Path():   api.ModuleListOut{Modules: m.modules},
 		api.NodeList.Path():     api.NodeListOut{Nodes: m.nodes},
+		api.NodeShow.Path():     api.NodeShowOut{Agent: agent},
 		api.DeliveryPlan.Path(): api.PlanOut{Nodes: m.plan},
 	}[path])
 }
@@ -66,7 +73,6 @@ func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"assign builder --node ci --set toolchain-go=go@digest", "push ci",
 		"assign builder --node n1 --set toolchain-go=go@digest", "push n1",
 		"repo refresh mesh.git", "build controller catalogue builder host --timeout=2h",
 		"push n1", "push n2", "push ci",
@@ -76,7 +82,7 @@ func TestUpgradeBuildsThenPushesControlPlaneThenHosts(t *testing.T) {
 	if !slices.Equal(m.commands, want) {
 		t.Errorf("commands:\n%s\nwant:\n%s", strings.Join(m.commands, "\n"), strings.Join(want, "\n"))
 	}
-	for _, want := range []string{"nodes     down:", "hosts     packaged:", "modules   ingress:"} {
+	for _, want := range []string{"builder on ci is linux/riscv64", "nodes     down:", "hosts     packaged:", "modules   ingress:"} {
 		if !strings.Contains(m.out.String(), want) {
 			t.Errorf("output does not contain %q:\n%s", want, &m.out)
 		}
