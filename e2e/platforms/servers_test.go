@@ -35,16 +35,14 @@ func TestInstallRepairsMeshAfterUpgradeFromDebian12(t *testing.T) {
 	}
 	m.shell("cat >/srv/mesh/broker/run <<'EOF'\n" + firstReleaseLauncher + "\nEOF\nrm /srv/mesh/broker/mnesia.series; mesh node label m1 before=upgrade")
 	// apt keeps the old PostgreSQL, its libraries and its user when it upgrades the distribution.
-	m.shell(`for library in $(ldd /usr/lib/postgresql/15/bin/postgres | grep -oE '/lib/\S+/lib(icu|ldap|lber)\S+'); do
-  cp --parents /usr$library /srv
-done
-cp -a --parents /usr/{lib,share}/postgresql/15 /srv`)
+	m.shell(`libraries=$(ldd /usr/lib/postgresql/15/bin/postgres | grep -oE '/lib/\S+/lib(icu|ldap|lber)\S+' | sed s,^,usr,)
+tar -C / -chf /srv/kept.tar $libraries usr/{lib,share}/postgresql/15`)
 	if err := m.lab.SetSystem(system); err != nil {
 		t.Fatal(err)
 	}
 	m.reboot()
 	run(t, exec.CommandContext(t.Context(), "cp", caBundle, m.Path(caBundle)))
-	m.shell("chown -R postgres: /srv/mesh/postgres; cp -a /srv/usr/. /usr")
+	m.shell("chown -R postgres: /srv/mesh/postgres; tar -C / -xf /srv/kept.tar")
 	m.waitFor("grep -rqs 'rabbitmq_server-3.10.*not found' /srv/mesh/node/state/logs")
 
 	if err := m.lab.InstallMesh(t.Context()); err != nil {
