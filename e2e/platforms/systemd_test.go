@@ -59,6 +59,7 @@ mesh repo add $git_url/limited.git --watch /var/lib/mesh/repositories/limited.gi
 	}
 	checkRunning()
 
+	// systemctl reports that logind is missing, and then asks systemd directly.
 	n1.send("systemctl reboot")
 	n2.send("systemctl reboot")
 	n1.waitBooted()
@@ -66,7 +67,7 @@ mesh repo add $git_url/limited.git --watch /var/lib/mesh/repositories/limited.gi
 	// A command needs the database, the broker, the controller and the other node's host.
 	n1.waitFor("mesh --timeout 30s exec limited --node n2 -- true >/dev/null 2>&1")
 	checkRunning()
-	n1.shell("mesh status")
+	n1.waitFor("mesh status | grep -E '^builder +ok'")
 }
 
 // prepareGuestDisk returns a disk with a carried directory and an installation that stopped after its builds,
