@@ -150,7 +150,7 @@ func (b *Builds) apiMethods() []extension.Method {
 		extension.Handle(api.RepositoryCredentialRemove, repository, func(ctx context.Context, c *mc, in api.RepositoryRef) (api.None, error) {
 			return api.None{}, removeRepositorySecret(ctx, c.Tx, in.URL, pki.RepositoryCredential)
 		}),
-		extension.Handle(api.RepositoryGitAccess, plain, b.issueGitAccess),
+		extension.Handle(api.RepositoryGitAccess, extension.Options{Secret: true}, b.issueGitAccess),
 		extension.Handle(api.RepositoryHook, plain, func(ctx context.Context, c *mc, in api.RepositoryHookIn) (api.RepositoryHookOut, error) {
 			return setWebhookSecret(ctx, c.Tx, in)
 		}),
