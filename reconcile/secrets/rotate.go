@@ -84,6 +84,12 @@ func (s *Secrets) rotateOnNode(
 	case declared.Shared && !allNodes:
 		return out, sharedSecretError("rotate", in.Module, in.Name)
 	case declared.Shared:
+	case own && issuerOf(in.Module, in.Name) != nil:
+		return out, &api.Error{
+			Code:    api.CodeConflict,
+			Message: fmt.Sprintf("secret %q of %s is derived from the mesh's key: rotating it would not revoke the old one", in.Name, in.Module),
+			Remedy:  "after a leak, restrict access to the module's port; see docs/guides/secrets.md",
+		}
 	case own:
 		// Clearing the recipient key's fingerprint makes Ensure regenerate the secret, as if the node's
 		// sealing key had changed.
