@@ -94,7 +94,8 @@ func checkPostgres(mesh compose.Mesh, server instance) []api.Finding {
 		fix = append(set("tls", "on", server), deploy(server.Module))
 	}
 	if consumers := consumersOf(mesh, server); len(consumers) > 0 {
-		message += ". The fix restarts " + strings.Join(consumers, ", ") + ", but not the server"
+		message += ". The fix restarts " + strings.Join(consumers, ", ") + ", but not the server. It releases their last builds, " +
+			"and sets PGSSLMODE, PGSSLROOTCERT and NODE_EXTRA_CA_CERTS, which also affect their other connections: see docs/guides/databases.md"
 		for _, module := range consumers {
 			fix = append(fix, deploy(module))
 		}
@@ -165,7 +166,8 @@ func assign(i instance, setting, value string) string {
 	return fmt.Sprintf("mesh assign %s --node %s --set %s=%s", i.Module, i.Node, setting, value)
 }
 
-func deploy(module string) string { return "mesh deploy " + module }
+// deploy does not build, because that would release the module's newest commit along with the fix.
+func deploy(module string) string { return "mesh deploy " + module + " --no-build" }
 
 func nodesOf(instances []instance) (nodes []string) {
 	for _, i := range instances {
