@@ -174,6 +174,28 @@ func TestProvisionerAppliesEachPasswordChange(t *testing.T) {
 	}
 }
 
+func TestProvisionerRevokesLoginsWhileTLSFails(t *testing.T) {
+	data := t.TempDir()
+	p := startProvisioner(t, "", "--data", data)
+	p.writeGrant(newGrant("leaver", "one"))
+	p.waitUntilUserCanRunSQL("leaver", "one", "SELECT 1")
+
+	// The provisioner fails to remove its rule, because it cannot write the temporary file.
+	const rule = "hostnossl all all all reject # managed by the setting tls of Mesh's postgres module\n"
+	if err := errors.Join(os.Mkdir(data+"/pg_hba.conf.new", 0o700), os.WriteFile(data+"/pg_hba.conf", []byte(rule), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	p.writeGrant(newGrant("newcomer", "two"))
+	p.eventually("the failure is logged", func() error {
+		if !strings.Contains(p.log.String(), "update pg_hba.conf") {
+			return errors.New(p.log.String())
+		}
+		return nil
+	})
+	p.removeGrant("leaver")
+	p.waitLoginDenied("leaver", "one")
+}
+
 func TestProvisionerReactsBeforeNextInterval(t *testing.T) {
 	p := startProvisioner(t, "", "--interval", "1h")
 	p.eventually("the first pass has completed", func() error {

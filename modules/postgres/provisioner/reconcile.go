@@ -59,20 +59,13 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 		return errors.Join(readErr, errors.New("another provisioner holds the lock on this PostgreSQL server; retrying"))
 	}
 	s := &server{conn: conn, log: log, roles: map[string]role{}, databases: map[string]database{}}
-	// A receipt lets its consumer start, so TLS must work first.
-	if err := s.configureTLS(ctx, o, password); err != nil {
-		return errors.Join(readErr, err)
-	}
+	tlsErr := s.configureTLS(ctx, o, password)
 	if err := errors.Join(s.loadRoles(ctx), s.loadDatabases(ctx)); err != nil {
-		return errors.Join(readErr, fmt.Errorf("list roles and databases: %w", err))
+		return errors.Join(readErr, tlsErr, fmt.Errorf("list roles and databases: %w", err))
 	}
-	problems := []error{readErr, removeStaleReceipts(o.grants)}
-	for _, g := range grants {
-		if g.shared() {
-			problems = append(problems, g.file.respond(s.applySharedGrant(ctx, g)))
-		} else if err := s.applyPerNodeGrant(ctx, g); err != nil {
-			problems = append(problems, fmt.Errorf("apply grant for module %s: %w", g.Consumer, err))
-		}
+	problems := []error{readErr, tlsErr, removeStaleReceipts(o.grants)}
+	if tlsErr == nil { // a receipt lets its consumer start, so TLS must work first; revocations need not wait
+		problems = append(problems, s.applyGrants(ctx, grants))
 	}
 	problems = append(problems, s.revokeLogins(ctx, grants, unreadable))
 	for _, request := range drops {
@@ -97,6 +90,18 @@ type server struct {
 func (s *server) exec(ctx context.Context, statements ...string) error {
 	_, err := s.conn.Exec(ctx, strings.Join(statements, "; "))
 	return err
+}
+
+func (s *server) applyGrants(ctx context.Context, grants []grant) error {
+	var problems []error
+	for _, g := range grants {
+		if g.shared() {
+			problems = append(problems, g.file.respond(s.applySharedGrant(ctx, g)))
+		} else if err := s.applyPerNodeGrant(ctx, g); err != nil {
+			problems = append(problems, fmt.Errorf("apply grant for module %s: %w", g.Consumer, err))
+		}
+	}
+	return errors.Join(problems...)
 }
 
 func (s *server) applySharedGrant(ctx context.Context, g grant) error {
