@@ -24,7 +24,14 @@ func (m Mesh) servesTLS(b Binding) bool {
 			provider = a
 		}
 	}
-	settings, _ := m.Settings(provider)
+	// Resolve this setting alone: a server that is blocked by another, invalid one keeps running with TLS.
+	manifest, _ := m.Manifest(provider)
+	declared := manifest.Document.Settings
+	tls, ok := declared["tls"]
+	if !ok {
+		return false
+	}
+	settings, _ := resolveSettings(map[string]schema.Setting{"tls": tls}, m.withSafeDefaults(provider, declared))
 	return settings["tls"] == "on" || settings["tls"] == "required"
 }
 

@@ -1,6 +1,10 @@
 package compose
 
-import "maps"
+import (
+	"maps"
+
+	"github.com/mesh-control/mesh/schema"
+)
 
 // safeDefaults returns the defaults that replace those of a module's module.json in a new installation. The defaults in
 // module.json must stay permissive, because an upgrade builds the same file into a mesh that is already running.
@@ -22,10 +26,16 @@ func safeDefaults(module, nodeAddress string) map[string]string {
 func (m Mesh) Settings(a Assignment) (map[string]string, error) {
 	m = m.Indexed()
 	manifest, _ := m.Manifest(a)
-	given := a.Settings
-	if defaults := safeDefaults(a.Module, m.index.nodes[a.Node].Address); defaults != nil && !m.LegacyDefaults {
-		maps.Copy(defaults, given)
-		given = defaults
+	return resolveSettings(manifest.Document.Settings, m.withSafeDefaults(a, manifest.Document.Settings))
+}
+
+// withSafeDefaults returns the assignment's settings, and the safe defaults of the others. A module that does not accept
+// all of those defaults only shares its name with one of Mesh's, and gets none.
+func (m Mesh) withSafeDefaults(a Assignment, declared map[string]schema.Setting) map[string]string {
+	defaults := safeDefaults(a.Module, m.index.nodes[a.Node].Address)
+	if defaults == nil || m.LegacyDefaults || CheckSettings(declared, defaults) != nil {
+		return a.Settings
 	}
-	return resolveSettings(manifest.Document.Settings, given)
+	maps.Copy(defaults, a.Settings)
+	return defaults
 }

@@ -77,3 +77,35 @@ func TestSafeDefaultsApplyOnlyToNewInstallations(t *testing.T) {
 		}
 	}
 }
+
+func TestSafeDefaultsSkipModulesThatOnlyShareAName(t *testing.T) {
+	for _, c := range []struct{ module, setting, kind, value string }{{"broker", "address", "string", "1"}, {"postgres", "tls", "boolean", "true"}} {
+		declared := map[string]schema.Setting{c.setting: {Type: c.kind, Default: []byte(c.value)}}
+		mesh := compose.Mesh{
+			Nodes:     []compose.Node{{Name: "n1", Address: "10.0.0.1"}},
+			Manifests: map[string]compose.Manifest{c.module: {Document: schema.Manifest{Settings: declared}}},
+		}
+		if got, err := mesh.Settings(compose.Assignment{Module: c.module, Node: "n1"}); err != nil || got[c.setting] != c.value {
+			t.Errorf("settings of %s = %v, %v; want %s=%s", c.module, got, err, c.setting, c.value)
+		}
+	}
+}
+
+func TestConsumerKeepsTLSWhileProviderHasInvalidSetting(t *testing.T) {
+	mesh := compose.Mesh{
+		Nodes: []compose.Node{{Name: "n1", Address: "10.0.0.1"}, {Name: "n2", Address: "10.0.0.2"}},
+		Manifests: map[string]compose.Manifest{
+			"shop": {Document: schema.Manifest{Requires: []schema.Requirement{{Name: "postgresql"}}}},
+			"postgres": {Document: schema.Manifest{
+				Provides: []schema.Provision{{Name: "postgresql", Scope: "mesh", Port: 5432}},
+				Settings: map[string]schema.Setting{"tls": {Type: "string"}, "max_connections": {Type: "integer"}},
+			}},
+		},
+		Assignments: []compose.Assignment{
+			{Module: "postgres", Node: "n1", Settings: map[string]string{"max_connections": "many"}}, {Module: "shop", Node: "n2"},
+		},
+	}
+	if got := compose.Resolve(mesh, "n2").Modules[0].Bindings["postgresql"]; !got.TLS {
+		t.Errorf("binding = %+v, want TLS", got)
+	}
+}
