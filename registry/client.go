@@ -147,12 +147,13 @@ func newRegistryTransport(config Config, base *url.URL) (http.RoundTripper, erro
 	if config.Addresses == "" {
 		return transport, nil
 	}
-	failover.Route(transport, &failover.Cursor{}, config.Addresses, func(host string) *tls.Config {
+	cursor := &failover.Cursor{}
+	failover.Route(transport, cursor, config.Addresses, func(host string) *tls.Config {
 		tlsConfig, _ := newTLSConfig(config, host) // the error does not depend on host
 		tlsConfig.ServerName = host
 		return tlsConfig
 	})
-	return resumingTransport{transport}, nil
+	return resumingTransport{transport, cursor}, nil
 }
 
 func closeIdleConnections(transport http.RoundTripper) {

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/failover"
 )
 
 // maxResumes limits how often one download moves to another connection.
@@ -13,7 +15,10 @@ const maxResumes = 3
 
 // resumingTransport continues a download when its registry fails, so that the failure does not reach a container engine
 // or fail a deploy. A new connection goes to a registry that responds.
-type resumingTransport struct{ *http.Transport }
+type resumingTransport struct {
+	*http.Transport
+	cursor *failover.Cursor
+}
 
 func (t resumingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := t.Transport.RoundTrip(r)
@@ -21,6 +26,11 @@ func (t resumingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return response, err
 	}
 	if err != nil && r.Context().Err() == nil {
+		response, err = t.roundTripOnNewConnection(r)
+	} else if err == nil && response.StatusCode >= http.StatusInternalServerError { // this registry may be cut off from S3
+		_, _ = io.CopyN(io.Discard, response.Body, 64<<10) // makes the connection idle
+		response.Body.Close()
+		t.cursor.Advance()
 		response, err = t.roundTripOnNewConnection(r)
 	}
 	// A blob is named by its digest, so every registry sends the same bytes.
