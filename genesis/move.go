@@ -114,7 +114,21 @@ func (m *mover) checkMove(ctx context.Context) error {
 		return errors.Join(append(problems, fmt.Errorf("the controller must be running and upgraded to this release: %w", err))...)
 	}
 	nodes, err := api.NodeList.Do(ctx, m.client, api.None{})
-	return errors.Join(append(problems, err, checkNodesCanFollow(nodes.Nodes))...)
+	problems = append(problems, err, checkNodesCanFollow(nodes.Nodes))
+	builders, err := api.BuilderList.Do(ctx, m.client, api.None{})
+	return errors.Join(append(problems, err, checkBuildersCanFollow(builders.Builders))...)
+}
+
+// checkBuildersCanFollow refuses a move while an old builder runs. It trusts a broker only by fingerprint, so it could
+// not even build its own replacement after the move.
+func checkBuildersCanFollow(builders []api.Builder) error {
+	var problems []error
+	for _, builder := range builders {
+		if builder.Outdated {
+			problems = append(problems, fmt.Errorf("the builder on node %[1]s cannot change brokers: run mesh build builder && mesh push %[1]s", builder.Node))
+		}
+	}
+	return errors.Join(problems...)
 }
 
 // checkNodesCanFollow refuses a move that would strand a node, or push changes that the operator has not.
