@@ -10,13 +10,22 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// Canonical encodes v as canonical JSON (RFC 8785), so equal values always produce the same bytes. Nil slices
-// and maps are encoded like empty ones.
-func Canonical(v any) ([]byte, error) {
+// Encode is like [Canonical], but leaves keys unsorted and numbers as written. It is faster, and enough for storing v.
+func Encode(v any) ([]byte, error) {
 	data, err := json.Marshal(v, jsonv1.DefaultOptionsV1(),
 		json.FormatNilSliceAsNull(false), json.FormatNilMapAsNull(false))
 	if err != nil {
 		return nil, fmt.Errorf("encode %T as JSON: %w", v, err)
+	}
+	return data, nil
+}
+
+// Canonical encodes v as canonical JSON (RFC 8785), so equal values always produce the same bytes. Nil slices
+// and maps are encoded like empty ones.
+func Canonical(v any) ([]byte, error) {
+	data, err := Encode(v)
+	if err != nil {
+		return nil, err
 	}
 	text := jsontext.Value(data)
 	if err := text.Canonicalize(); err != nil {

@@ -152,7 +152,7 @@ func (f *fleet) compose() time.Duration {
 }
 
 func (f *fleet) await(description, conditionSQL string, args ...any) {
-	for start, done := time.Now(), false; ; time.Sleep(10 * time.Millisecond) {
+	for start, done := time.Now(), false; ; time.Sleep(20 * time.Millisecond) {
 		if must(f.b, f.pool.QueryRow(f.b.Context(), conditionSQL, args...).Scan(&done)); done {
 			return
 		}

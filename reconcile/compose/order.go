@@ -14,6 +14,9 @@ import (
 // and the directories that contain it. Ties are broken by ID. If there is a cycle, cyclic lists the IDs that
 // could not be ordered.
 func sortResources(resources []schema.Resource) (ordered []schema.Resource, cyclic []string) {
+	if len(resources) == 1 && len(resources[0].After) == 0 {
+		return resources, nil
+	}
 	slices.SortFunc(resources, func(a, b schema.Resource) int {
 		if a.ID < b.ID {
 			return -1
@@ -63,9 +66,13 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 // earlier. Dependencies on resources that no longer exist are dropped; a module held at an old version may
 // still list them.
 func (c *composer) orderedResources() []schema.Resource {
-	var all []schema.Resource
+	count := 0
+	for _, group := range c.groups {
+		count += len(group)
+	}
+	all := make([]schema.Resource, 0, count)
 	var networkPrograms []string
-	placed := map[string]bool{}
+	placed := make(map[string]bool, count)
 	for _, module := range sortModules(c.modulesByPriority(), c.depends) {
 		provides := false
 		if len(c.usesPrivateAddress) > 0 {

@@ -66,7 +66,7 @@ func (r Resolution) Brought() []Assignment {
 func Resolve(mesh Mesh, node string) Resolution {
 	r := newResolver(mesh, node)
 	r.addDependencies()
-	var out Resolution
+	out := Resolution{Modules: slices.Grow([]Placed(nil), len(r.assignments))}
 	for _, name := range slices.Sorted(maps.Keys(r.assignments)) {
 		placed := Placed{Assignment: r.assignments[name], Brought: r.dependencies[name], Bindings: map[string]Binding{}}
 		for _, requirement := range r.requirementsOf(placed.Assignment) {
@@ -92,7 +92,8 @@ type resolver struct {
 }
 
 func newResolver(mesh Mesh, node string) *resolver {
-	r := &resolver{mesh: mesh.Indexed(), node: node, assignments: map[string]Assignment{}, dependencies: map[string]bool{}}
+	r := &resolver{mesh: mesh.Indexed(), node: node, dependencies: map[string]bool{}}
+	r.assignments = make(map[string]Assignment, len(r.mesh.index.assigned[node]))
 	for _, assignment := range r.mesh.index.assigned[node] {
 		r.assignments[assignment.Module] = assignment
 	}

@@ -158,7 +158,9 @@ func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked))
 		}
 	case reflect.Struct:
 		for i := range x.NumField() {
-			fill(x.Field(i))
+			if field := x.Field(i); !field.IsZero() {
+				fill(field)
+			}
 		}
 	case reflect.Pointer:
 		if !x.IsNil() {
@@ -178,15 +180,16 @@ func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked))
 		}
 	case reflect.Map: // the only maps that can contain ${...} references are string maps, such as env and labels
 		texts, _ := x.Interface().(map[string]string)
+		if texts == nil {
+			break
+		}
 		clone := make(map[string]string, len(texts))
 		for _, key := range slices.Sorted(maps.Keys(texts)) {
 			text := texts[key]
 			fill(reflect.ValueOf(&text).Elem())
 			clone[key] = text
 		}
-		if texts != nil {
-			x.Set(reflect.ValueOf(clone))
-		}
+		x.Set(reflect.ValueOf(clone))
 	}
 	return first
 }

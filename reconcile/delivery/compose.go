@@ -103,16 +103,15 @@ func composeDeclaration(
 	if err != nil {
 		return out, nil, err
 	}
-	previous, err := lockAndReadLastPushedDeclaration(ctx, tx, node)
-	if err == nil && previous != nil {
-		err = removeAssignedDevices(*previous) // mergeExtensionSections adds back the devices that are still assigned
-	}
+	// A module that is held back keeps its last pushed version. Without the lock, a concurrent push could update that
+	// module, and this composition would then revert the update.
+	err = work.QueueExec(ctx, tx, "lock the declaration of node "+node, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node)
 	if err != nil {
 		return out, nil, err
 	}
 	out, err = composeWithDevices(ctx, tx, devices, compose.Input{
 		Mesh: mesh, Node: node, Secrets: ensured.Secrets, Credentials: ensured.Credentials, Grants: ensured.Grants, PublicKeys: ensured.PublicKeys,
-		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, DatabaseCA: ensured.DatabaseCA, Previous: previous,
+		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, DatabaseCA: ensured.DatabaseCA,
 	})
 	if err != nil {
 		return out, nil, err
@@ -159,7 +158,7 @@ func mergeExtensionSections(declaration schema.Declaration, sections extension.S
 
 // storeComposedDeclaration stores a node's declaration with its assignments, which a rollback can restore.
 func storeComposedDeclaration(ctx context.Context, tx pgx.Tx, declaration schema.Declaration, blocked []api.Blocked, assignments []api.Assignment) error {
-	document, err := schema.Canonical(declaration)
+	document, err := schema.Encode(declaration)
 	if err != nil {
 		return fmt.Errorf("encode declaration for node %s: %w", declaration.Node, err)
 	}
@@ -171,16 +170,20 @@ WHERE (s.hash, s.blocked, s.assignments) IS DISTINCT FROM (excluded.hash, exclud
 		declaration.Node, declaration.Hash, document, blocked, assignments)
 }
 
-// lockAndReadLastPushedDeclaration is like [LastPushed], but also blocks pushes to the node until the
-// transaction ends.
-//
-// When a module's new version cannot be declared, the caller reuses the version in the returned declaration.
-// Without the lock, a concurrent push could update that module, and the caller would then revert the update.
-func lockAndReadLastPushedDeclaration(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
-	if err := work.QueueExec(ctx, tx, "lock the declaration of node "+node, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
-		return nil, err
+// composeAgainstLastPush is [compose.Compose] with the node's last push as input.Previous. That decides only which
+// module wins a conflict and what a blocked one keeps, so it is read only if a module is blocked.
+func composeAgainstLastPush(ctx context.Context, tx pgx.Tx, input compose.Input) (compose.Output, error) {
+	out, err := compose.Compose(input)
+	if err != nil || len(out.Blocked) == 0 {
+		return out, err
 	}
-	return LastPushed(ctx, tx, node)
+	if input.Previous, err = LastPushed(ctx, tx, input.Node); err != nil || input.Previous == nil {
+		return out, err
+	}
+	if err := removeAssignedDevices(*input.Previous); err != nil { // mergeExtensionSections adds back those that are still assigned
+		return out, err
+	}
+	return compose.Compose(input)
 }
 
 // LastPushed returns the last declaration pushed to a node, or nil if there is none.

@@ -17,9 +17,14 @@ import (
 // claim. A module whose devices are unavailable stays at its last pushed version. If devices is nil, nothing
 // is allocated.
 func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Devices, input compose.Input) (compose.Output, error) {
-	out, err := compose.Compose(input)
+	out, err := composeAgainstLastPush(ctx, tx, input)
 	if err != nil || devices == nil {
 		return out, err
+	}
+	if !claimsDevices(input.Mesh, out.Resolution) {
+		if booked, err := devices.Booked(ctx, tx, input.Node); err != nil || len(booked.Assignments) == 0 {
+			return out, err // there is nothing to book or release
+		}
 	}
 	manifests := map[string]schema.Manifest{}
 	for _, placed := range out.Resolution.Modules {
@@ -37,12 +42,19 @@ func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Device
 		// the first computation must stay blocked, because no devices were booked for them. Otherwise a newly
 		// freed port or path could unblock them.
 		input.Blocked = append(input.Blocked, out.Blocked...)
-		if out, err = compose.Compose(input); err != nil {
+		if out, err = composeAgainstLastPush(ctx, tx, input); err != nil {
 			return out, err
 		}
 	}
 	out.Declaration.Devices, err = devices.Booked(ctx, tx, input.Node)
 	return out, err
+}
+
+func claimsDevices(mesh compose.Mesh, resolution compose.Resolution) bool {
+	return slices.ContainsFunc(resolution.Modules, func(placed compose.Placed) bool {
+		manifest, _ := mesh.Manifest(placed.Assignment)
+		return slices.ContainsFunc(manifest.Document.Claims, func(c schema.Claim) bool { return c.Device != "" })
+	})
 }
 
 // addAssignedDevices gives each container access to the devices that are assigned to the container's module.

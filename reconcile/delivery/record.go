@@ -47,7 +47,7 @@ type pushRecord struct {
 func newPushRecord(signed schema.Declaration, assignments []api.Assignment) (*pushRecord, error) {
 	r := &pushRecord{Declaration: signed}
 	var err error
-	if r.body, err = schema.Canonical(signed); err != nil {
+	if r.body, err = schema.Encode(signed); err != nil {
 		return nil, fmt.Errorf("encode declaration for node %s: %w", signed.Node, err)
 	}
 	if r.assignmentsHash, err = hashAssignments(signed.Modules, assignments); err == nil && assignments != nil {

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -70,8 +71,19 @@ FROM mesh.assignments WHERE `+where+` ORDER BY node, module`, args...)
 }
 
 func scanAssignment(row pgx.CollectableRow) (a api.Assignment, err error) {
-	err = row.Scan(&a.Module, &a.Node, &a.Settings, &a.Bindings, &a.Origin, &a.At, &a.RolledBack)
+	err = row.Scan(&a.Module, &a.Node, (*stringMap)(&a.Settings), (*stringMap)(&a.Bindings), &a.Origin, &a.At, &a.RolledBack)
 	return a, err
+}
+
+// stringMap scans a JSON object of strings. It spares the decoder the empty ones, which are most of those in a large mesh.
+type stringMap map[string]string
+
+// ScanBytes implements pgtype.BytesScanner.
+func (m *stringMap) ScanBytes(text []byte) error {
+	if *m = (stringMap{}); string(text) == "{}" {
+		return nil
+	}
+	return json.Unmarshal(text, (*map[string]string)(m))
 }
 
 // PutAssignment creates or updates an assignment. An automatically added dependency ([OriginBrought]) never
