@@ -7,7 +7,10 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func seededNodes(count int) (names []string) {
@@ -61,4 +64,26 @@ SELECT ARRAY(SELECT node FROM mesh.node_state WHERE hash = 'outdated'),
   EXISTS (SELECT FROM mesh.work WHERE kind = 'node.compose' AND key = $1 AND attempts > 0)`, bad).Scan(&outdated, &failed)
 		return err == nil && failed && slices.Equal(outdated, []string{bad})
 	})
+}
+
+func TestBlockedModuleIsComposedAsItWasLastPushed(t *testing.T) {
+	m := reconciletest.Seeded(t, 3, 1, func(c *reconcile.Config) { c.Roles = nil })
+	node, module := reconciletest.SeededNode(0), reconciletest.SeededModule(0)
+	if _, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.manifests WHERE module = $1`, module); err != nil {
+		t.Fatal(err)
+	}
+	m.Recompose(seededNodes(3)...)
+	var composed schema.Declaration
+	waitUntil(t, module+" is blocked", func() bool {
+		declaration, blocked, err := delivery.Composed(t.Context(), m.Pool, node)
+		composed = declaration
+		return err == nil && slices.ContainsFunc(blocked, func(b api.Blocked) bool { return b.Module == module && b.Reason == compose.NotBuilt })
+	})
+	pushed, err := delivery.LastPushed(t.Context(), m.Pool, node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := composed.Modules[module], pushed.Modules[module]; got != want || want == "" {
+		t.Errorf("composed manifest = %q, want the pushed %q", got, want)
+	}
 }

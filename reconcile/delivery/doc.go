@@ -2,7 +2,9 @@
 //
 // The node.compose reconciler computes a node's declaration in one transaction: it assigns dependencies,
 // generates missing secrets, merges in the other extensions' sections, and stores the result with its hash.
-// This sends nothing to the node. A plan compares the result with the last pushed declaration. A push takes a
+// Nodes that are due together share one read of the mesh.
+//
+// Composing sends nothing to the node. A plan compares the result with the last pushed declaration. A push takes a
 // plan's hash, allocates the next generation, and signs and stores the declaration. An outdated hash is a
 // conflict.
 //
