@@ -71,15 +71,15 @@ func (c *Client) downloadLFSBatch(ctx context.Context, source LFSSource, objects
 	for _, object := range objects {
 		group.Go(func() error {
 			return c.withIdleTimer(ctx, object.Path, func(ctx context.Context, timer *idleTimer) error {
-				return c.downloadLFSObject(ctx, timer, links[object.OID], object, dir)
+				return c.downloadLFSObject(ctx, timer, source, links[object.OID], object, dir)
 			})
 		})
 	}
 	return group.Wait()
 }
 
-func (c *Client) downloadLFSObject(ctx context.Context, timer *idleTimer, link lfsLink, object LFSObject, dir string) error {
-	response, err := c.sendLFSRequest(ctx, http.MethodGet, link, nil)
+func (c *Client) downloadLFSObject(ctx context.Context, timer *idleTimer, source LFSSource, link lfsLink, object LFSObject, dir string) error {
+	response, err := c.sendLFSRequest(ctx, source, http.MethodGet, link, nil)
 	if err != nil {
 		return err
 	}

@@ -69,7 +69,7 @@ func (c *Client) requestLFSLinks(ctx context.Context, source LFSSource, objects 
 	}
 	var response lfsBatchResponse
 	if err == nil {
-		response, err = c.postLFSBatch(ctx, endpoint, source.Ref, objects)
+		response, err = c.postLFSBatch(ctx, source, endpoint, objects)
 	}
 	if err != nil {
 		return nil, describeLFSFailure(ctx, source, objects[0], err)
@@ -148,16 +148,16 @@ func authenticateLFSOverSSH(ctx context.Context, source LFSSource) (endpoint lfs
 	return endpoint, checkLFSLink("", endpoint.Href)
 }
 
-func (c *Client) postLFSBatch(ctx context.Context, endpoint lfsLink, ref string, objects []LFSObject) (batch lfsBatchResponse, _ error) {
+func (c *Client) postLFSBatch(ctx context.Context, source LFSSource, endpoint lfsLink, objects []LFSObject) (batch lfsBatchResponse, _ error) {
 	request := map[string]any{"operation": "download", "transfers": []string{"basic"}, "hash_algo": "sha256", "objects": objects}
-	if ref != "" {
-		request["ref"] = map[string]string{"name": ref}
+	if source.Ref != "" {
+		request["ref"] = map[string]string{"name": source.Ref}
 	}
 	body, err := json.Marshal(request)
 	if err != nil {
 		return batch, err
 	}
-	response, err := c.sendLFSRequest(ctx, http.MethodPost, endpoint, body)
+	response, err := c.sendLFSRequest(ctx, source, http.MethodPost, endpoint, body)
 	if err != nil {
 		return batch, err
 	}
@@ -177,7 +177,7 @@ func (c *Client) postLFSBatch(ctx context.Context, endpoint lfsLink, ref string,
 
 // sendLFSRequest sends a request with the link's headers. A redirect to another server does not get them.
 // net/http alone would pass them to another port or a subdomain, and knows only some headers to be secret.
-func (c *Client) sendLFSRequest(ctx context.Context, method string, link lfsLink, body []byte) (*http.Response, error) {
+func (c *Client) sendLFSRequest(ctx context.Context, source LFSSource, method string, link lfsLink, body []byte) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(ctx, method, link.Href, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -189,7 +189,8 @@ func (c *Client) sendLFSRequest(ctx context.Context, method string, link lfsLink
 		request.Header.Set("Accept", lfsMediaType)
 		request.Header.Set("Content-Type", lfsMediaType)
 	}
-	client := http.Client{Transport: c.http.Transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
+	transport := lfsTransport{origin: source.URL.String(), own: c.httpClient(source.Credential).Transport, other: c.http.Transport}
+	client := http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
 		if len(via) >= maxLFSRedirects {
 			return errors.New("too many redirects")
 		}
@@ -202,6 +203,19 @@ func (c *Client) sendLFSRequest(ctx context.Context, method string, link lfsLink
 		return checkLFSLink(via[len(via)-1].URL.String(), next.URL.String())
 	}}
 	return client.Do(request)
+}
+
+// lfsTransport applies a credential's CA, and the TLS that it implies, to the credential's server only.
+type lfsTransport struct {
+	origin     string
+	own, other http.RoundTripper
+}
+
+func (t lfsTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+	if sameOrigin(t.origin, request.URL.String()) {
+		return t.own.RoundTrip(request)
+	}
+	return t.other.RoundTrip(request)
 }
 
 // checkLFSLink checks a URL that the server at from referred to. The error omits it, because it may be secret.
