@@ -100,7 +100,7 @@ func (p *reconcilePass) prepareMounts(ctx context.Context, w DesiredResource, im
 		switch {
 		case m.Volume != "":
 			mounts[i].Volume, err = p.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
-		case m.Source == certificateDir && m.ReadOnly && p.paths.resolvePath(m.Source) == m.Source:
+		case m.Source == certificateDir && m.ReadOnly && p.paths.resolvePath(m.Source) == m.Source && !usesOwnCertificateFile(w.Resource, m):
 			mounts[i] = mountCertificateBundle(m, otherCertificateBundles)
 		default:
 			mounts[i].Source = p.paths.resolvePath(m.Source)

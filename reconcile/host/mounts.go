@@ -1,10 +1,12 @@
 package host
 
 import (
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -33,6 +35,19 @@ func mountCertificateBundle(m schema.Mount, otherBundles []string) schema.Mount 
 		}
 	}
 	return m
+}
+
+// usesOwnCertificateFile reports whether a container's command or environment names a regular file in the mounted
+// directory, as the setting ca-bundle can. Mounting only the machine's bundle would hide that file.
+func usesOwnCertificateFile(r schema.Resource, m schema.Mount) bool {
+	return slices.ContainsFunc(slices.AppendSeq(slices.Concat(r.Entrypoint, r.Command), maps.Values(r.Env)), func(value string) bool {
+		_, name, found := strings.Cut(value, path.Clean(m.Target)+"/")
+		if !found {
+			return false
+		}
+		info, err := os.Lstat(path.Join(m.Source, name))
+		return err == nil && info.Mode().IsRegular()
+	})
 }
 
 // ownedSources returns the sources of the mounts that the host created or manages. mounts must have their

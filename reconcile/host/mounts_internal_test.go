@@ -27,6 +27,24 @@ func TestCertificateBundleIsMountedWhereDirectoryHasOnlyLinks(t *testing.T) {
 	}
 }
 
+func TestUsesOwnCertificateFile(t *testing.T) {
+	t.Parallel()
+	m := schema.Mount{Source: t.TempDir(), Target: "/certs", ReadOnly: true}
+	own := filepath.Join(m.Source, "company.pem")
+	if err := errors.Join(os.WriteFile(own, nil, 0o600), os.Symlink(own, filepath.Join(m.Source, certificateBundle))); err != nil {
+		t.Fatal(err)
+	}
+	for value, want := range map[string]bool{
+		"/certs/company.pem": true, "--ca=/certs/company.pem": true, "/certs/" + certificateBundle: false, "/certs/missing.pem": false, "/certs/": false,
+	} {
+		for _, r := range []schema.Resource{{Command: []string{value}}, {Env: map[string]string{"SSL_CERT_FILE": value}}} {
+			if got := usesOwnCertificateFile(r, m); got != want {
+				t.Errorf("usesOwnCertificateFile(%q, %q) = %t, want %t", r.Command, r.Env, got, want)
+			}
+		}
+	}
+}
+
 func TestOwnedSourcesExcludeTheMachinesOwnPaths(t *testing.T) {
 	t.Parallel()
 	p := &reconcilePass{}
