@@ -49,6 +49,7 @@ type Builds struct {
 	host     *extension.Context
 	running  sync.WaitGroup
 	stop     context.CancelFunc
+	unlisted unlistedConsumers
 
 	mu      sync.Mutex
 	started map[string]bool // IDs of the builds that this process has marked as started

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -122,5 +123,5 @@ func (b *Builds) connectedBuilders(ctx context.Context) (_ builderConnections, k
 			consumers--
 		}
 	}
-	return builders, consumers <= 0, nil
+	return builders, b.unlisted.listIsComplete(consumers, time.Now()) && len(builders) > 0, nil
 }
