@@ -20,6 +20,9 @@ func TestRestoreOnAirGappedMachine(t *testing.T) {
 	if err := hidePrograms(t.Context(), m.m1); err != nil {
 		t.Fatal(err)
 	}
+	if err := shareGoCache(t.Context(), m.m1); err != nil { // uninstall removed the volume
+		t.Fatal(err)
+	}
 	out, err := m.runGenesis("restore", "--file", file, "--key-file", recovery)
 	if err != nil {
 		t.Fatalf("restore: %v\n%s", err, out)
@@ -29,7 +32,7 @@ func TestRestoreOnAirGappedMachine(t *testing.T) {
 		t.Errorf("verified components = %v, want 6", verified)
 	}
 	m.commitAndBuildDockerfileModule("restored")
-	m.runMesh("build", "networking") // rebuild the module, because the backup does not contain its artifacts
+	m.runMesh("build", "networking")
 	if behind := m.runMesh("behind"); strings.Contains(behind, "networking ") {
 		t.Errorf("networking is still behind after its build:\n%s", behind)
 	}

@@ -45,7 +45,7 @@ func TestInstallAndUpgradeFromPackageWithoutGo(t *testing.T) {
 	m.checkApplicationResponds()
 }
 
-func TestInstallFromGitURL(t *testing.T) {
+func TestInstallAndRestoreFromGitURL(t *testing.T) {
 	t.Parallel()
 	m := labMachine(t, "m2")
 	labMachine(t, "git").shell(`export GIT_DIR="$(mktemp -d)"; git init -q --initial-branch=main
@@ -53,6 +53,15 @@ cd /usr/src/mesh; git --work-tree=. add -A; git --work-tree=. commit -qm Mesh; g
 	m.shell("umount /usr/src/mesh")
 	m.runDocumented(installPage, "mesh-genesis install --source")
 	m.deployApplication()
+
+	// The builder has no Go proxy here, so only the installer can build modules such as postgres.
+	t.Log(m.shell(`mesh backup key >recovery.key; mesh backup -o mesh.backup; mesh-genesis uninstall --dir /srv/mesh --yes
+mesh-genesis restore --dir /srv/mesh --source http://git/mesh.git --file mesh.backup --key-file recovery.key`))
+	if built := m.shell("mesh build --behind 2>/dev/null"); !strings.Contains(built, "hello") || strings.Contains(built, "\n") {
+		t.Errorf("builds after the restore:\n%s\nwant only hello", built)
+	}
+	m.shell("mesh push --behind --yes")
+	m.checkApplicationResponds()
 }
 
 // removeDevelopmentTools hides the checkout, Go, git and the servers, and removes the programs that the lab installed.
