@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // Migration is one schema change. Exactly one of SQL and Func must be set. Never edit a released migration:
@@ -98,7 +99,7 @@ func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migrat
 		if done[m.Name] == m.Checksum() {
 			continue // already applied; checking needs no lock, because mesh_migrations is append-only
 		}
-		if err := applyMigration(ctx, pool, schema, m); err != nil {
+		if err := applyMigrationWithRetries(ctx, pool, schema, m); err != nil {
 			return fmt.Errorf("apply migration %s: %w", m.Name, err)
 		}
 	}
@@ -169,6 +170,23 @@ CREATE TRIGGER append_only BEFORE UPDATE OR DELETE ON `+s+`.mesh_migrations
 CREATE TRIGGER no_truncate BEFORE TRUNCATE ON `+s+`.mesh_migrations
   FOR EACH STATEMENT EXECUTE FUNCTION `+s+`.mesh_migrations_append_only();`)
 	return err
+}
+
+const (
+	deadlockDetected     = "40P01" // SQLSTATE
+	maxMigrationAttempts = 5
+)
+
+// applyMigrationWithRetries retries after a deadlock. During an upgrade, a running controller may lock the
+// migration's tables in another order.
+func applyMigrationWithRetries(ctx context.Context, pool *Pool, schema string, m Migration) error {
+	for attempt := 1; ; attempt++ {
+		err := applyMigration(ctx, pool, schema, m)
+		var pg *pgconn.PgError
+		if !errors.As(err, &pg) || pg.Code != deadlockDetected || attempt == maxMigrationAttempts {
+			return err
+		}
+	}
 }
 
 func applyMigration(ctx context.Context, pool *Pool, schema string, m Migration) error {
