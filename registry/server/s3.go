@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/distribution/distribution/v3/registry/storage/driver"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
@@ -26,6 +27,20 @@ func CheckS3(ctx context.Context, credential schema.Credential) error {
 		bucket.close()
 	}
 	return err
+}
+
+// S3HasRepositories reports whether a registry has stored a repository under the credential's bucket and prefix.
+func S3HasRepositories(ctx context.Context, credential schema.Credential) (bool, error) {
+	bucket, err := newS3Driver(credential)
+	if err != nil {
+		return false, err
+	}
+	defer bucket.close()
+	names, err := bucket.List(ctx, repositoriesRoot)
+	if errors.As(err, &driver.PathNotFoundError{}) {
+		return false, nil
+	}
+	return len(names) > 0, err
 }
 
 // openS3 connects to a bucket and checks its permissions.
