@@ -174,7 +174,7 @@ func openDatabase(ctx context.Context, database string, log *slog.Logger) (*stor
 			return pool, nil
 		}
 		pool.Close()
-		if !store.Unreachable(err) || ctx.Err() != nil {
+		if !store.Unreachable(err) || store.LoginRefused(err) || ctx.Err() != nil {
 			return nil, err
 		}
 		log.Warn("database migration failed; retrying", "error", err)

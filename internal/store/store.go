@@ -59,7 +59,7 @@ func addressWithoutPassword(config *pgxpool.Config) string {
 func WaitOpen(ctx context.Context, url string) (*Pool, error) {
 	for {
 		pool, err := Open(ctx, url)
-		if err == nil || !Unreachable(err) {
+		if err == nil || !Unreachable(err) || LoginRefused(err) {
 			return pool, err
 		}
 		if !backoff.Sleep(ctx, time.Second) {
@@ -68,14 +68,21 @@ func WaitOpen(ctx context.Context, url string) (*Pool, error) {
 	}
 }
 
+// LoginRefused reports whether the server rejected the user or the password.
+func LoginRefused(err error) bool {
+	var pg *pgconn.PgError
+	return errors.As(err, &pg) && strings.HasPrefix(pg.Code, "28")
+}
+
 // Unreachable reports whether err means that the server is down, starting or stopping, so that a retry may
-// succeed.
+// succeed. It includes a refused login, because a process with a changed password is about to be replaced. A caller
+// that is starting up should stop for [LoginRefused].
 func Unreachable(err error) bool {
 	var connect *pgconn.ConnectError
 	if errors.As(err, &connect) {
 		var pg *pgconn.PgError
 		if errors.As(err, &pg) {
-			return pg.Code[:2] == "57" || pg.Code[:2] == "53" || pg.Code[:2] == "08"
+			return pg.Code[:2] == "57" || pg.Code[:2] == "53" || pg.Code[:2] == "08" || LoginRefused(err)
 		}
 		return true
 	}
