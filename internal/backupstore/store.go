@@ -58,14 +58,14 @@ func (s Store) Record(ctx context.Context, node string, backup api.DataBackup) e
 // List returns the backups, newest first.
 func (s Store) List(ctx context.Context) ([]api.DataBackup, error) {
 	snapshots, err := s.Snapshots(ctx, meshTag)
-	if err != nil {
+	if err != nil && !errors.Is(err, restic.ErrUnreadable) { // the intact backups can still be restored
 		return nil, err
 	}
 	return readIndexes(snapshots)
 }
 
 // Expire deletes the backups that keep does not select, and whatever failed backups have left behind. It returns the
-// remaining backups.
+// remaining backups. It deletes nothing while a snapshot is unreadable, because that backup would look incomplete.
 func (s Store) Expire(ctx context.Context, keep api.BackupRetention) ([]api.DataBackup, error) {
 	snapshots, err := s.Snapshots(ctx, meshTag)
 	if err != nil {

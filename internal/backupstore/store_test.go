@@ -79,6 +79,7 @@ func TestStore(t *testing.T) {
 	writeBackup(t, open(template), "first", firstTime)
 	for name, test := range map[string]func(*testing.T, Store){
 		"wrong key": testWrongKey, "full target": testFullTarget, "interrupted": testInterrupted, "killed": testKilled, "expiry": testExpiry,
+		"unreadable snapshot": testUnreadableSnapshot,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -184,6 +185,19 @@ func testExpiry(t *testing.T, s Store) {
 		t.Errorf("kept = %+v, %v, want one", kept, err)
 	}
 	assertOnlyBackup(t, s, "second")
+}
+
+func testUnreadableSnapshot(t *testing.T, s Store) {
+	names, err := filepath.Glob(filepath.Join(s.Location, "snapshots", "*"))
+	must(t, err)
+	content, err := os.ReadFile(names[0])
+	must(t, errors.Join(err, os.WriteFile(names[0], []byte("garbage"), 0o600)))
+	if _, err := s.Expire(t.Context(), api.BackupRetention{Last: 1}); !errors.Is(err, restic.ErrUnreadable) {
+		t.Errorf("error = %v, want %v", err, restic.ErrUnreadable)
+	}
+	_, err = s.List(t.Context())
+	must(t, errors.Join(err, os.WriteFile(names[0], content, 0o600)))
+	assertOnlyBackup(t, s, "first")
 }
 
 func TestStoreOnS3(t *testing.T) {

@@ -20,6 +20,7 @@ var (
 	ErrNoRepository  = errors.New("there is no repository")
 	ErrWrongPassword = errors.New("wrong key: the repository was created with another one")
 	ErrFull          = errors.New("no space left")
+	ErrUnreadable    = errors.New("a snapshot is unreadable")
 	errLocked        = errors.New("the repository is locked")
 )
 
@@ -51,16 +52,23 @@ func (r Repository) Ensure(ctx context.Context) error {
 }
 
 // Snapshots lists the snapshots that have a tag. Like all reads it takes no lock, so it works on a full or read-only
-// repository.
+// repository. If some snapshots cannot be read, it returns the others together with [ErrUnreadable].
 func (r Repository) Snapshots(ctx context.Context, tag string) (snapshots []Snapshot, err error) {
 	var out bytes.Buffer
-	if err := r.run(ctx, call{args: []string{"snapshots", "--no-lock", "--json", "--tag", tag}, stdout: &out}); err != nil {
+	var unreadable error
+	onError := func(line string) bool { // restic only warns, in words that depend on its version
+		if strings.HasPrefix(line, "could not load snapshot") || strings.HasPrefix(line, "Ignoring ") {
+			unreadable = fmt.Errorf("%w: %s; run restic check", ErrUnreadable, line)
+		}
+		return true
+	}
+	if err := r.run(ctx, call{args: []string{"snapshots", "--no-lock", "--json", "--tag", tag}, stdout: &out, onError: onError}); err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(out.Bytes(), &snapshots); err != nil {
 		return nil, fmt.Errorf("decode restic's list of snapshots: %w", err)
 	}
-	return snapshots, nil
+	return snapshots, unreadable
 }
 
 // Restore writes a snapshot's files to dir, and verifies their content.

@@ -41,6 +41,26 @@ func (m dataMachine) Path(declared string) string {
 	return newPathResolver(m.layout, resources).resolvePath(declared)
 }
 
+func (m dataMachine) PathsByModule() map[string][]string {
+	d := m.currentDeclaration()
+	if d == nil {
+		return nil
+	}
+	paths, resolver := map[string][]string{}, newPathResolver(m.layout, d.Resources)
+	for _, r := range d.Resources {
+		module := schema.ModuleOf(r.ID)
+		if r.Type == schema.TypeDirectory {
+			paths[module] = append(paths[module], resolver.resolvePath(r.Path))
+		}
+		for _, mount := range r.Mounts {
+			if mount.Source != "" {
+				paths[module] = append(paths[module], resolver.resolvePath(mount.Source))
+			}
+		}
+	}
+	return paths
+}
+
 func (m dataMachine) Volume(ctx context.Context, module, name string, create bool) (string, error) {
 	if m.engine == nil {
 		return "", command.Refuse(command.NotRunning, "node %s has no container engine", m.cfg.Node)
@@ -77,14 +97,14 @@ func (m dataMachine) LockUnused(ctx context.Context, module string) (func(), err
 	if err != nil {
 		return nil, err
 	}
-	if err := m.checkNotRunning(ctx, module); err != nil {
+	if err := m.CheckNotRunning(ctx, module); err != nil {
 		unlock()
 		return nil, err
 	}
 	return unlock, nil
 }
 
-func (m dataMachine) checkNotRunning(ctx context.Context, module string) error {
+func (m dataMachine) CheckNotRunning(ctx context.Context, module string) error {
 	for resource, status := range m.supervisor.Status() {
 		if schema.ModuleOf(resource) == module && status.Pid != 0 {
 			return fmt.Errorf("service %s is running", resource)

@@ -152,6 +152,8 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	r.State, r.Message = api.RunSucceeded, store.SanitizeText(r.Failure)
 	if r.Failure != "" {
 		r.State = api.RunFailed
+	} else if len(r.Warnings) > 0 {
+		r.Message = store.SanitizeText("the data is in place, but a later step failed: " + strings.Join(r.Warnings, "; "))
 	}
 	switch r.Kind {
 	case api.RunScan:
@@ -169,7 +171,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 		if slices.Contains(stopped, r.Module) {
-			r.Message = strings.TrimPrefix(fmt.Sprintf("%s; %s is stopped, and mesh start %[2]s starts it", r.Message, r.Module), "; ")
+			r.Message = strings.TrimPrefix(r.Message+"; "+r.stoppedAdvice(), "; ")
 		}
 	}
 	return r.c.Events.Publish(ctx, tx, r.outcomeEvent())

@@ -96,6 +96,18 @@ func TestBackupFailsWhenItsNodeStaysUnreachable(t *testing.T) {
 	}
 }
 
+func TestBackupFailsWhenAPartHasDisappeared(t *testing.T) {
+	m := newMesh(t)
+	m.missing = "files" // a part that has never existed is no loss
+	m.backUp()
+	m.missing = ""
+	m.backUp()
+	m.missing = "files"
+	m.wantRun(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0],
+		"record the backup on n2: volume files on n1 has disappeared since the last backup; restore or recreate it",
+		"n2 backup.save, n1 backup.save, n2 backup.expire")
+}
+
 func TestHostReceivesOnlyItsModulesPasswordSealed(t *testing.T) {
 	m := newMesh(t)
 	m.backUp()

@@ -63,6 +63,9 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 		if len(r.Saved) == 0 {
 			return nil, failure("none of the module's data exists")
 		}
+		if err := r.checkNothingVanished(ctx, tx); err != nil {
+			return nil, err
+		}
 		for _, part := range r.Saved {
 			parts = append(parts, command.BackupPart{BackupPart: part})
 		}
@@ -71,7 +74,7 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 	for _, planned := range s.Parts {
 		part := command.BackupPart{BackupPart: planned}
 		if r.Kind == api.RunMove && s.Action != command.BackupSave.Name {
-			i := slices.IndexFunc(r.Saved, func(saved api.BackupPart) bool { return saved.String() == part.String() && saved.Node == part.Node })
+			i := indexOfPart(r.Saved, planned)
 			if i < 0 { // it did not exist
 				continue
 			}
@@ -86,6 +89,27 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 		parts = append(parts, part)
 	}
 	return parts, nil
+}
+
+func indexOfPart(parts []api.BackupPart, part api.BackupPart) int {
+	return slices.IndexFunc(parts, func(other api.BackupPart) bool { return other.String() == part.String() && other.Node == part.Node })
+}
+
+// checkNothingVanished fails a backup that lacks a part which the module still declares and the previous backup has.
+// Such backups would make the complete ones expire.
+func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
+	earlier, err := readBackups(ctx, tx, r.Module)
+	if len(earlier) == 0 {
+		return err
+	}
+	for _, s := range r.Plan {
+		for _, part := range s.Parts {
+			if s.Action == command.BackupSave.Name && indexOfPart(r.Saved, part) < 0 && indexOfPart(earlier[0].Parts, part) >= 0 {
+				return failure(fmt.Sprintf("%s on %s has disappeared since the last backup; restore or recreate it", part, part.Node))
+			}
+		}
+	}
+	return nil
 }
 
 // seal encrypts the access to a step's node.

@@ -47,6 +47,7 @@ type mesh struct {
 	stored     map[string][]api.DataBackup // at the target, by module
 	log        []string                    // what was done, such as "n1 backup.save" or "stop shop"
 	broken     string                      // the log entry that fails, once
+	missing    string                      // the name of the part that does not exist
 	down       string                      // the node that neither reports nor responds
 	access     command.BackupAccess        // of the last command
 }
@@ -220,6 +221,9 @@ func (m *mesh) runCommand(kind string, in command.BackupIn) (out command.BackupO
 	m.check(errors.Join(err, json.Unmarshal(access, &m.access)))
 	for _, part := range in.Parts {
 		if kind == command.BackupSave.Name {
+			if part.Name == m.missing {
+				continue
+			}
 			part.Snapshot = "snapshot"
 		}
 		if part.Snapshot == "" {

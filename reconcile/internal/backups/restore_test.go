@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +10,9 @@ import (
 
 const original = "postgres@n2 shop@n1 worker@n3 database@n2"
 
+// untilStart holds the steps of a restore in place, up to the start of the module.
+const untilStart = "n2 restore.stage, n1 restore.stage, stop shop, stop worker, n2 restore.swap, n1 restore.swap, start shop, "
+
 func restore(to, only string) api.RestoreIn {
 	return api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", To: to}, Only: only}
 }
@@ -16,7 +20,6 @@ func restore(to, only string) api.RestoreIn {
 func TestRestoreDeletesTheReplacedDataLast(t *testing.T) {
 	m := newMesh(t)
 	m.backUp()
-	const untilStart = "n2 restore.stage, n1 restore.stage, stop shop, stop worker, n2 restore.swap, n1 restore.swap, start shop, "
 	m.wantRun(do(m, api.BackupRestore, restore("", "")), "", untilStart+"start worker, n2 restore.commit, n1 restore.commit")
 	m.wantRun(do(m, api.BackupRestore, restore("", api.OnlyFiles)), "", "n1 restore.stage, stop shop, n1 restore.swap, start shop, n1 restore.commit")
 
@@ -27,9 +30,29 @@ func TestRestoreDeletesTheReplacedDataLast(t *testing.T) {
 	m.wantRun(do(m, api.BackupRestore, restore("", "")), "start shop: it is broken",
 		untilStart+"stop shop, n1 restore.revert, n2 restore.revert, start shop, start worker")
 	m.broken = "n2 restore.commit" // the module may have accepted writes, so nothing is undone
-	m.wantRun(do(m, api.BackupRestore, restore("", "")), "delete the replaced data on n2: it is broken",
-		untilStart+"start worker, n2 restore.commit, n1 restore.commit")
+	run := m.finish(do(m, api.BackupRestore, restore("", "")))
+	if run.State != api.RunSucceeded || !strings.Contains(run.Message, "mesh_replaced_"+run.ID) {
+		t.Errorf("the run %s with the message %q, want a success that names the leftovers", run.State, run.Message)
+	}
+	if got, want := strings.Join(m.log, ", "), untilStart+"start worker, n2 restore.commit, n1 restore.commit"; got != want {
+		t.Errorf("steps = %s, want %s", got, want)
+	}
 	m.wantLayout(original)
+}
+
+func TestFailedRevertSkipsOnlyTheStart(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.broken = "start shop"
+	run := do(m, api.BackupRestore, restore("", ""))
+	for i := 0; i < 50 && m.broken != ""; i++ {
+		m.respond()
+	}
+	m.broken = "n1 restore.revert"
+	m.wantRun(run, "start shop: it is broken; then return to the previous data on n1: it is broken; shop is stopped with partly restored data, "+
+		"and its previous data is in directories .mesh-restore-"+run.ID+"_* or databases mesh_replaced_"+run.ID+"_*; repeat the restore before mesh start shop",
+		untilStart+"stop shop, n1 restore.revert, n2 restore.revert")
+	m.wantLayout(original + " stopped:shop stopped:worker")
 }
 
 func TestCancelledRestoreIsUndone(t *testing.T) {
@@ -50,7 +73,7 @@ func TestRestoreOffALostNodeNeverStartsWithoutData(t *testing.T) {
 	wantError(m, api.BackupRestore, restore("", ""), "n2 is unreachable")
 	m.broken = "n3 restore.stage"
 	m.wantRun(do(m, api.BackupRestore, restore("n3", "")),
-		"download database shop, volume files on n3: it is broken; shop is stopped, and mesh start shop starts it",
+		"download database shop, volume files on n3: it is broken; shop is stopped without its data; repeat the restore before mesh start shop",
 		"relocate shop, relocate worker, n3 restore.stage, n3 restore.revert")
 	m.wantLayout("postgres@n2 postgres@n3 shop@n3 worker@n3 database@n3 stopped:shop stopped:worker")
 }

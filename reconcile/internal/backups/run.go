@@ -25,6 +25,7 @@ type progress struct {
 	Plan        []step           `json:"plan"`
 	Saved       []api.BackupPart `json:"saved,omitempty"`
 	Failure     string           `json:"failure,omitempty"`
+	Warnings    []string         `json:"warnings,omitempty"` // failures after a restore or move has taken effect
 	CancelledBy string           `json:"cancelledBy,omitempty"`
 }
 
@@ -119,11 +120,18 @@ func (r *run) currentStep() int {
 }
 
 // fail records the failure of step i. Unless the step is optional, the remaining steps are skipped and those that have
-// started are undone, the latest first. A failure while undoing ends the run.
+// started are undone, the latest first. A failure while undoing ends the run, except that
+// a failed revert does not prevent those on other nodes.
 func (r *run) fail(i int, cause string) {
 	failed, undoing := &r.Plan[i], r.Failure != ""
 	failed.State, cause = api.StepFailed, failed.String()+": "+cause
 	switch {
+	case !undoing && failed.Optional && (r.Kind == api.RunRestore || r.Kind == api.RunMove):
+		// Reporting a failure would invite a second restore, which discards what the module has written since.
+		if failed.Action == command.RestoreCommit.Name {
+			cause += "; it remains in " + r.replacedData()
+		}
+		r.Warnings = append(r.Warnings, cause)
 	case !undoing:
 		r.Failure = cause
 	case failed.Action != command.BackupExpire.Name: // it often fails for the same reason
@@ -135,7 +143,7 @@ func (r *run) fail(i int, cause string) {
 	var undo []step
 	for j := len(r.Plan) - 1; j >= 0; j-- {
 		s := &r.Plan[j]
-		if s.State == "" {
+		if s.State == "" && (failed.Action != command.RestoreRevert.Name || s.Action != failed.Action) {
 			s.State = api.StepSkipped
 		}
 		if undoing || s.Command == "" && len(s.Releases) == 0 {
@@ -152,6 +160,29 @@ func (r *run) fail(i int, cause string) {
 		undo = append(slices.Delete(undo, i, i+1), cleanup)
 	}
 	r.Plan = append(r.Plan, undo...)
+}
+
+// replacedData describes the names under which the hosts retain the data that the run has replaced.
+func (r *run) replacedData() string {
+	return fmt.Sprintf("directories .mesh-restore-%s_* or databases mesh_replaced_%[1]s_*", r.ID)
+}
+
+// stoppedAdvice tells the operator how to continue with a module that the run has left stopped.
+func (r *run) stoppedAdvice() string {
+	notReverted := func(s step) bool {
+		return s.Action == command.RestoreRevert.Name && !s.Optional && s.State != api.StepDone
+	}
+	leftLostNode := func(s step) bool {
+		return s.Action == actionRelocate && s.State == api.StepDone && len(s.Undo) == 0 && !s.Move.Back
+	}
+	switch {
+	case slices.ContainsFunc(r.Plan, notReverted):
+		return fmt.Sprintf("%s is stopped with partly restored data, and its previous data is in %s; repeat the restore before mesh start %[1]s",
+			r.Module, r.replacedData())
+	case r.Failure != "" && slices.ContainsFunc(r.Plan, leftLostNode):
+		return fmt.Sprintf("%s is stopped without its data; repeat the restore before mesh start %[1]s", r.Module)
+	}
+	return fmt.Sprintf("%s is stopped, and mesh start %[1]s starts it", r.Module)
 }
 
 func displayName(module string) string {

@@ -27,6 +27,10 @@ type Machine interface {
 	Volume(ctx context.Context, module, name string, create bool) (string, error)
 	// Exec runs a program in a resource's container. An exit code other than 0 is an error.
 	Exec(ctx context.Context, resource string, program []string, stdin io.Reader, stdout io.Writer) error
+	// PathsByModule returns the directories and the sources of the mounts that each module has on this machine.
+	PathsByModule() map[string][]string
+	// CheckNotRunning returns an error if a container or service of the module is running.
+	CheckNotRunning(ctx context.Context, module string) error
 	// LockUnused keeps the host from changing the machine until unlock is called. It fails if the module is running.
 	LockUnused(ctx context.Context, module string) (unlock func(), err error)
 }

@@ -30,6 +30,7 @@ type node struct {
 	root    string
 	server  *url.URL
 	running bool
+	others  map[string][]string // the paths of other modules, which are running
 	runner  *Runner
 	in      command.BackupIn
 }
@@ -65,6 +66,10 @@ func (n *node) Volume(_ context.Context, _, name string, create bool) (string, e
 	}
 	return "", nil
 }
+
+func (n *node) PathsByModule() map[string][]string { return n.others }
+
+func (n *node) CheckNotRunning(context.Context, string) error { return errors.New("it is running") }
 
 func (n *node) LockUnused(context.Context, string) (func(), error) {
 	if n.running {

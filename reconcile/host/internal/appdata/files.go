@@ -34,10 +34,7 @@ func (f fileCopier) locate(ctx context.Context, create bool) (string, error) {
 	if f.part.Kind == api.PartVolume {
 		return f.Machine.Volume(ctx, f.Module, f.part.Name, create)
 	}
-	path := filepath.Clean(f.Machine.Path(f.part.Path))
-	if resolved, err := filepath.EvalSymlinks(path); err == nil {
-		path = resolved
-	}
+	path := resolveLinks(f.Machine.Path(f.part.Path))
 	if !filepath.IsAbs(path) || isWithin(f.StateDir, path) || backupstore.IsDirectory(f.access.Target) && isWithin(f.access.Target.Location, path) {
 		return "", fmt.Errorf(`%s contains the host's state or the backup target; mount it as "read-only" or "disposable"`, path)
 	}
@@ -84,8 +81,8 @@ func (f fileCopier) stage(ctx context.Context) error {
 		if exists(s.replaced) {
 			return nil
 		}
-		if isMountPoint(s.live) {
-			return fmt.Errorf("%s is a mount point, so it cannot be replaced safely; mount the disk at a parent directory", s.live)
+		if err := f.checkReplaceable(ctx, s.live); err != nil {
+			return err
 		}
 		if err := errors.Join(os.RemoveAll(s.dir), files.MakeParents(s.dir), os.Mkdir(s.dir, 0o700)); err != nil {
 			return err
@@ -115,6 +112,9 @@ func (f fileCopier) swap(ctx context.Context) error {
 		}
 		return f.whileUnused(ctx, func() error {
 			if !exists(s.replaced) {
+				if err := f.checkReplaceable(ctx, s.live); err != nil {
+					return err
+				}
 				if err := s.setLiveAside(); err != nil {
 					return err
 				}
@@ -132,14 +132,21 @@ func (s staging) setLiveAside() error {
 	return os.Mkdir(s.replaced, 0o755)
 }
 
+func (s staging) remove() error {
+	if err := checkNoMountBelow(s.dir); err != nil {
+		return err
+	}
+	return os.RemoveAll(s.dir)
+}
+
 func (f fileCopier) commit(ctx context.Context) error {
-	return f.withStaging(ctx, false, func(s staging) error { return os.RemoveAll(s.dir) })
+	return f.withStaging(ctx, false, staging.remove)
 }
 
 func (f fileCopier) revert(ctx context.Context) error {
 	return f.withStaging(ctx, false, func(s staging) error {
 		if !exists(s.replaced) {
-			return os.RemoveAll(s.dir)
+			return s.remove()
 		}
 		err := f.whileUnused(ctx, func() error {
 			if exists(s.live) && !exists(s.restored) {
@@ -152,7 +159,7 @@ func (f fileCopier) revert(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%w; the replaced data is in %s", err, s.replaced)
 		}
-		return os.RemoveAll(s.dir)
+		return s.remove()
 	})
 }
 
