@@ -31,8 +31,36 @@ type mover struct {
 // moveState is stored on disk so that an interrupted move can resume.
 type moveState struct {
 	Services external.Services `json:"services"`
+	Copying  bool              `json:"copying"`  // the new database may contain a partial copy
 	Copied   bool              `json:"copied"`   // the new database is complete, and the old one is locked
 	Switched bool              `json:"switched"` // this node runs with the new servers
+}
+
+// redirect changes the servers of an unfinished move. Only the database can get another address, and only until it
+// has been copied: the other servers are in use earlier.
+func (s *moveState) redirect(to external.Services) error {
+	allowed := s.Services
+	if !s.Copied {
+		allowed.Database = to.Database
+	}
+	if !slices.Equal(to.Describe(), allowed.Describe()) {
+		return errors.New("an unfinished move has other addresses: run mesh-genesis move with only --dir to finish it")
+	}
+	if external.Address(to.Database) != external.Address(s.Services.Database) {
+		s.Copying = false
+	}
+	s.Services = to
+	return nil
+}
+
+// untouched omits the servers in which the move may have stored data, which would look like another mesh's.
+func (s *moveState) untouched() external.Services {
+	services := s.Services
+	services.S3 = schema.Credential{}
+	if s.Copying {
+		services.Database = schema.Credential{}
+	}
+	return services
 }
 
 // Move moves the running mesh in Dir to the servers in External, with its data and its nodes. Applications keep
@@ -65,7 +93,7 @@ func (in *Installer) Move(ctx context.Context) error {
 	)
 }
 
-// prepare checks the mesh and the new servers, unless an interrupted move has already done so.
+// prepare checks the mesh and the new servers, and records that a move is in progress.
 func (m *mover) prepare(ctx context.Context, options ExternalOptions) (string, error) {
 	m.old, m.client = m.servers, m.apiClient()
 	m.state.Services = m.services
@@ -82,28 +110,44 @@ func (m *mover) prepare(ctx context.Context, options ExternalOptions) (string, e
 	}
 	m.Foundation = FoundationContainers
 	m.initFoundationConfig(m.keys)
-	switch {
-	case !resuming:
-		if err := m.checkMove(ctx); err != nil {
-			return "", fmt.Errorf("nothing was changed: %w", err)
-		}
-	case !slices.Equal(m.services.Describe(), m.state.Services.Describe()):
-		return "", errors.New("an unfinished move has other addresses: run mesh-genesis move with only --dir to finish it")
-	case !m.state.Copied && !m.old.External.HasDatabase():
-		if err := m.old.UnlockDatabase(ctx); err != nil {
-			return "", err
-		}
+	if resuming {
+		err = m.resume(ctx)
+	} else if err = m.checkMove(ctx, false); err != nil {
+		err = fmt.Errorf("nothing was changed: %w", err)
+	}
+	if err != nil {
+		return "", err
 	}
 	m.state.Services = m.services
 	return "the mesh and the external servers are ready", m.saveState()
 }
 
-func (m *mover) checkMove(ctx context.Context) error {
+// resume repeats the checks unless the database has been copied: the mesh and the servers may have changed since.
+func (m *mover) resume(ctx context.Context) error {
+	if err := m.state.redirect(m.services); err != nil || m.state.Copied {
+		return err
+	}
+	if !m.old.External.HasDatabase() {
+		if err := m.old.UnlockDatabase(ctx); err != nil {
+			return err
+		}
+	}
+	if err := m.checkMove(ctx, true); err != nil {
+		return fmt.Errorf("cannot resume the move yet: %w", err)
+	}
+	return nil
+}
+
+func (m *mover) checkMove(ctx context.Context, resuming bool) error {
 	if len(m.old.External.Missing()) == 0 {
 		return errors.New("the mesh already uses external servers; mesh control-plane set changes their addresses and passwords")
 	}
+	target := m.preflightTarget()
+	if resuming {
+		target.External = m.state.untouched()
+	}
 	var problems []error
-	for _, check := range m.preflightTarget().CheckExternal(ctx) {
+	for _, check := range target.CheckExternal(ctx) {
 		if check.Level == preflight.Fail {
 			problems = append(problems, fmt.Errorf("%s; %s", check.Message, check.Fix))
 		} else if check.Level == preflight.Warn {
@@ -114,6 +158,11 @@ func (m *mover) checkMove(ctx context.Context) error {
 		return errors.Join(append(problems, fmt.Errorf("the controller must be running and upgraded to this release: %w", err))...)
 	}
 	nodes, err := api.NodeList.Do(ctx, m.client, api.None{})
+	if resuming { // the storage phase pushes this node again if its registry failed to start
+		nodes.Nodes = slices.DeleteFunc(nodes.Nodes, func(n api.Node) bool {
+			return n.Name == m.Node && (n.State == api.NodeFailed || n.State == api.NodeRolledBack)
+		})
+	}
 	problems = append(problems, err, checkNodesCanFollow(nodes.Nodes))
 	builders, err := api.BuilderList.Do(ctx, m.client, api.None{})
 	return errors.Join(append(problems, err, checkBuildersCanFollow(builders.Builders))...)

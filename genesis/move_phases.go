@@ -90,6 +90,10 @@ func (m *mover) announceBroker(ctx context.Context) (string, error) {
 func (m *mover) copyDatabase(ctx context.Context) (note string, err error) {
 	note = alreadyExternal
 	if !m.old.External.HasDatabase() {
+		m.state.Copying = true
+		if err := m.saveState(); err != nil {
+			return "", err
+		}
 		databases, err := m.servers.Databases()
 		if err == nil {
 			err = m.old.CopyDatabase(ctx, databases)

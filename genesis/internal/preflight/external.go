@@ -30,8 +30,8 @@ const (
 // minPostgresVersion is the oldest major version that Mesh supports.
 const minPostgresVersion = 14
 
-// CheckExternal checks each external server. A database or broker that this installation has not used yet
-// must not belong to a mesh.
+// CheckExternal checks each external server. A database, broker or bucket that this installation has not used
+// yet must not belong to a mesh.
 func (t Target) CheckExternal(ctx context.Context) []Check {
 	saved, _ := t.Layout.ReadExternal() // the installer has already read it
 	var checks []Check
@@ -178,10 +178,19 @@ func checkHosts(ctx context.Context, flags string, hosts []string, isNew bool, t
 	return check, true
 }
 
-func (t Target) checkS3(ctx context.Context, _ bool) Check {
+func (t Target) checkS3(ctx context.Context, isNew bool) Check {
 	address := external.Address(t.External.S3)
 	if err := server.CheckS3(ctx, t.External.S3); err != nil {
 		return failedCheck("create the bucket, and check --s3, --s3-region and --s3-credentials-file", "cannot use %s: %v", address, err)
+	}
+	// A registry deletes the images that its own mesh does not need, so two meshes cannot share a prefix.
+	if isNew && !t.Restoring && !t.runsOnExternal(external.Services.HasS3) {
+		if used, err := server.S3HasRepositories(ctx, t.External.S3); err != nil {
+			return failedCheck("allow the key to list the bucket", "cannot list %s: %v", address, err)
+		} else if used {
+			return failedCheck("pass another bucket or prefix, or delete its directory docker/ if that registry is gone",
+				"%s already contains a registry", address)
+		}
 	}
 	return okCheck("S3 at %s", address)
 }

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/external"
@@ -61,6 +64,36 @@ func TestCheckDatabase(t *testing.T) {
 		t.Fatal(err)
 	}
 	expectCheck(t, l, valid, Warn, "does not verify the server")
+}
+
+func TestCheckS3RefusesAnotherRegistrysPrefix(t *testing.T) {
+	t.Parallel()
+	backend := s3mem.New()
+	if err := backend.CreateBucket("bucket"); err != nil {
+		t.Fatal(err)
+	}
+	const link = "production/docker/registry/v2/repositories/modules/web/_manifests/tags/latest/current/link"
+	if _, err := backend.PutObject("bucket", link, map[string]string{}, strings.NewReader("x"), 1, nil); err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(gofakes3.New(backend).Server())
+	defer server.Close()
+	l := layout.Layout{Dir: t.TempDir()}
+	storage := func(prefix string) external.Services {
+		return external.Services{S3: schema.Credential{URL: server.URL + "/bucket" + prefix + "?region=us-east-1", User: "access", Password: "hunter2"}}
+	}
+	expectCheck(t, l, storage(""), OK, "S3 at")
+	expectCheck(t, l, storage("/staging"), OK, "S3 at")
+	expectCheck(t, l, storage("/production"), Fail, "already contains a registry")
+
+	restore := Target{Layout: l, External: storage("/production"), Restoring: true}
+	if checks := restore.CheckExternal(t.Context()); checks[0].Level != OK {
+		t.Errorf("checks for a restore = %+v, want OK", checks)
+	}
+	if err := fsutil.WriteJSON(l.Path(external.File), storage("/production")); err != nil {
+		t.Fatal(err)
+	}
+	expectCheck(t, l, storage("/production"), OK, "S3 at")
 }
 
 func TestCheckSourceRepository(t *testing.T) {

@@ -2,7 +2,9 @@ package controlplane
 
 import (
 	"context"
+	"net"
 	"slices"
+	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -49,7 +51,8 @@ func requireWorkingMember(ctx context.Context, q inventory.Queryer, remaining []
 		if len(member.Modules) < len(modules) {
 			continue
 		}
-		if running, err := inventory.ReportsRunning(ctx, q, member.Node, controllerModule+"/server"); err != nil || running {
+		running, err := inventory.ReportsRunning(ctx, q, member.Node, controllerModule+"/server")
+		if err != nil || running && acceptsConnections(ctx, member.Address) {
 			return err
 		}
 	}
@@ -57,4 +60,15 @@ func requireWorkingMember(ctx context.Context, q inventory.Queryer, remaining []
 		Code: api.CodeConflict, Message: "no other node is known to run the whole control plane",
 		Remedy: "run mesh control-plane add NODE first, and check mesh control-plane ls",
 	}
+}
+
+const probeTimeout = 3 * time.Second
+
+// acceptsConnections detects a member that has failed since its last report.
+func acceptsConnections(ctx context.Context, address string) bool {
+	conn, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", address)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
 }
