@@ -148,9 +148,10 @@ func (m *mover) checkMove(ctx context.Context, resuming bool) error {
 	}
 	var problems []error
 	for _, check := range target.CheckExternal(ctx) {
-		if check.Level == preflight.Fail {
+		switch check.Level {
+		case preflight.Fail:
 			problems = append(problems, fmt.Errorf("%s; %s", check.Message, check.Fix))
-		} else if check.Level == preflight.Warn {
+		case preflight.Warn:
 			fmt.Fprintf(m.Out, "        warning: %s; %s\n", check.Message, check.Fix)
 		}
 	}

@@ -70,7 +70,7 @@ func (b *resumingBody) Read(p []byte) (int, error) {
 		response.Body.Close()
 		return n, err
 	}
-	b.ReadCloser.Close()
+	b.Close()
 	b.ReadCloser = response.Body
 	return n, nil
 }

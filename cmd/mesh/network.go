@@ -39,7 +39,9 @@ func (a *app) networkCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.printResult(out, func() { fmt.Fprintf(a.stdout, "the private range is %s; apply it with mesh push --behind\n", out.Range) })
+				return a.printResult(out, func() {
+					fmt.Fprintf(a.stdout, "the private range is %s; apply it with mesh push --behind\n", out.Range)
+				})
 			})
 		},
 	})

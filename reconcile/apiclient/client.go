@@ -144,7 +144,8 @@ func (c *Client) retry(ctx context.Context, call call, request func(context.Cont
 	var uncertain error // of the last attempt that may have taken effect
 	for start, notified := time.Now(), false; ; {
 		started, err := c.tryOnce(ctx, request)
-		if err == nil || started && !(call.repeatable && c.canFailOver() && isUnavailable(err)) {
+		canRepeat := call.repeatable && c.canFailOver() && isUnavailable(err)
+		if err == nil || started && !canRepeat {
 			return err
 		}
 		if started {
@@ -179,7 +180,8 @@ func (c *Client) tryOnce(ctx context.Context, request func(context.Context) erro
 	case errors.As(err, &problem):
 		started = !problem.Later
 	case err != nil:
-		started = sent.Load() || !isControllerRestartError(err) && !(c.canFailOver() && errors.Is(err, ErrUnreachable))
+		notDelivered := isControllerRestartError(err) || c.canFailOver() && errors.Is(err, ErrUnreachable)
+		started = sent.Load() || !notDelivered
 	}
 	return started, err
 }
