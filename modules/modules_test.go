@@ -172,7 +172,7 @@ func TestControllerConfigUsesCommitAsVersion(t *testing.T) {
 		}
 		text, err := schema.Expand(resource.Command[2], func(r schema.Reference) (string, error) {
 			name := strings.Trim(r.String(), "${}")
-			if setting := controller.Settings[name]; setting.Type == "integer" || len(setting.Enum) > 0 {
+			if setting := controller.Settings[name]; setting.Type == "integer" || setting.Type == "boolean" || len(setting.Enum) > 0 {
 				return strings.Trim(string(setting.Default), `"`), nil
 			}
 			return name, nil

@@ -46,7 +46,11 @@ func TestAdoptRecordsRegistry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, sql := range []string{`DROP TABLE registries CASCADE`, string(migration)} {
+	later, err := os.ReadFile("inventory/migrations/0060_endpoints.sql") // adds a column
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, sql := range []string{`DROP TABLE registries, endpoints CASCADE`, string(migration), string(later)} {
 		if _, err := pool.Exec(t.Context(), `SET search_path = mesh; `+sql); err != nil {
 			t.Fatal(err)
 		}

@@ -31,7 +31,7 @@ func (a *app) networkCommand() *cobra.Command {
 		Short: "Change the address range of the private network",
 		Long: "Change the address range of the private network. NETWORK is a private IPv4 network, /16 or larger.\n" +
 			"Each node gets its new address with its next push, which recreates containers that listen on it.",
-		Example: "  mesh network set-range 10.200.0.0/16 && mesh push --behind",
+		Example: "  mesh network set-range 10.200.0.0/16\n  mesh push --behind",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {

@@ -13,7 +13,7 @@ import (
 
 // verbs lists the words that may start a command's summary. Add any other imperative verb as needed.
 var verbs = strings.Fields(`
-	Add Allow Apply Approve Assemble Assign Back Block Build Call Cancel Check Close Configure Convert Copy
+	Add Allow Apply Approve Assemble Assign Back Block Build Call Cancel Change Check Close Configure Convert Copy
 	Cordon Create Delete Deploy Disconnect End Exclude Explain Export Forward Generate Grant Import Include
 	Initialise Inspect Install Join Kill List Manage Move Open Pause Pin Poll Print Read Regenerate Release Remove
 	Renew Replace Reserve Restart Restore Resume Retry Revoke Roll Run Save Schedule Serve Set Show Simulate

@@ -151,7 +151,8 @@ func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	last := c.reports[len(c.reports)-1]
 	parts := []string{
 		schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages,
-		schema.InventoryMachine, schema.InventoryModules, schema.InventoryReleases, schema.InventoryUsage, schema.InventoryVolumes,
+		schema.InventoryMachine, schema.InventoryModules, schema.InventoryNetworks, schema.InventoryReleases,
+		schema.InventoryUsage, schema.InventoryVolumes,
 	}
 	if got := slices.Sorted(maps.Keys(last.Inventory)); !slices.Equal(got, parts) {
 		t.Errorf("inventory sections = %v, want %v", got, parts)
