@@ -17,7 +17,7 @@ var verbs = strings.Fields(`
 	Cordon Create Delete Deploy Disconnect End Exclude Explain Export Forward Generate Grant Import Include
 	Initialise Inspect Install Join Kill List Manage Move Open Pause Pin Poll Print Read Regenerate Release Remove
 	Renew Replace Reserve Restart Restore Resume Retry Revoke Roll Run Save Schedule Serve Set Show Simulate
-	Start Stop Store Suggest Suspend Trace Use Verify Watch Write`)
+	Start Stop Store Suggest Suspend Trace Upgrade Use Verify Watch Write`)
 
 // CheckHelp checks the help text of a command tree, without running any command. Every summary must start
 // with a verb. Every runnable command must have an example. Examples must use valid commands, flags and
