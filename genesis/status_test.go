@@ -34,8 +34,8 @@ func TestStatusShowsRestorePhases(t *testing.T) {
 			t.Errorf("output does not contain %q:\n%s", want, &output)
 		}
 	}
-	if strings.Contains(output.String(), "init build") {
-		t.Errorf("output lists init build, which is not a restore phase:\n%s", &output)
+	if _, later, _ := strings.Cut(output.String(), "\nbuilder "); !strings.Contains(later, "\ninit build ") {
+		t.Errorf("output does not list init build after builder, where a restore runs it:\n%s", &output)
 	}
 }
 
