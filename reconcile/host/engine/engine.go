@@ -268,19 +268,29 @@ func (e *Engine) Start(ctx context.Context, id string) error {
 
 // Stop stops a container using its configured stop signal and timeout.
 func (e *Engine) Stop(ctx context.Context, id string) error {
-	_, err := e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
-	for tries := 0; isStateConflict(err) && tries < 20; tries++ { // Podman can refuse to stop a crash-looping container, so retry
-		time.Sleep(50 * time.Millisecond)
-		_, err = e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
-	}
-	return wrapEngineError("stop container", id, err)
+	return wrapEngineError("stop container", id, retryExitRace(ctx, isStateConflict, func() error {
+		_, err := e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
+		return err
+	}))
 }
 
 // Restart stops and starts a container. The engine recreates the bind mounts, so the container sees files
 // that were replaced in the meantime.
 func (e *Engine) Restart(ctx context.Context, id string) error {
-	_, err := e.cli.ContainerRestart(ctx, id, client.ContainerRestartOptions{})
-	return wrapEngineError("restart container", id, err)
+	return wrapEngineError("restart container", id, retryExitRace(ctx, isStateConflict, func() error {
+		_, err := e.cli.ContainerRestart(ctx, id, client.ContainerRestartOptions{})
+		return err
+	}))
+}
+
+// retryExitRace repeats an idempotent call for about a second while it fails with an error that retryable
+// accepts. An engine can refuse a call if the container exits during it, as a crash-looping one often does.
+func retryExitRace(ctx context.Context, retryable func(error) bool, call func() error) error {
+	err := call()
+	for tries := 0; retryable(err) && tries < 20 && backoff.Sleep(ctx, 50*time.Millisecond); tries++ {
+		err = call()
+	}
+	return err
 }
 
 // Remove removes a container even if it is running, and keeps its anonymous volumes. It succeeds if the
@@ -332,8 +342,14 @@ func (e *Engine) Rename(ctx context.Context, id, name string) error {
 // Podman 4.3 cannot change the policy, so there SetRestart does nothing and returns nil. The old policy
 // matters little, because Podman restarts stopped containers only at boot.
 func (e *Engine) SetRestart(ctx context.Context, id, policy string) error {
-	_, err := e.cli.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{
-		RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)},
+	// Docker passes the update on to the runtime. If the process has just exited, the result is an internal
+	// error whose text depends on how far the runtime got, so every internal error is retried.
+	retryable := func(err error) bool { return isStateConflict(err) || cerrdefs.IsInternal(err) }
+	err := retryExitRace(ctx, retryable, func() error {
+		_, err := e.cli.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{
+			RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)},
+		})
+		return err
 	})
 	if cerrdefs.IsNotFound(err) {
 		if _, inspectErr := e.Inspect(ctx, id); inspectErr == nil {
