@@ -49,7 +49,7 @@ tar -C / -chf /srv/kept.tar $libraries usr/{lib,share}/postgresql/15`)
 		t.Fatal(err)
 	}
 
-	m.waitFor("mesh --timeout 1m restart catalogue") // the command travels through the broker
+	m.waitFor("mesh --timeout 1m restart catalogue --yes") // the command travels through the broker
 	m.shell("mesh node ls -o json | grep upgrade")
 	data := m.shell("cd /srv/mesh; cat postgres/data/PG_VERSION; ls -d broker/mnesia*/")
 	if !strings.HasPrefix(data, "15\nbroker/mnesia-4.") || !strings.HasSuffix(data, "broker/mnesia/") {
