@@ -72,3 +72,16 @@ func TestBackupRestoreStartsOnlyTheConfirmedBackup(t *testing.T) {
 		t.Error("want exactly one restore, of the backup that the plan named")
 	}
 }
+
+func TestRestoreAndMoveExit4IfALaterStepFails(t *testing.T) {
+	t.Parallel()
+	const message = "the data is restored, but a later step failed: start worker: it is broken; run mesh start worker"
+	run := api.BackupRun{Module: "shop", Kind: api.RunRestore, State: api.RunSucceeded, Message: message, Steps: []api.BackupStep{
+		{Description: "start shop", State: api.StepDone}, {Description: "start worker", State: api.StepFailed},
+	}}
+	o := scriptedController(t, respond(api.BackupScan, api.BackupRun{State: api.RunSucceeded}), respond(api.BackupList, api.DataBackups{}),
+		respond(api.BackupRestore, run), respond(api.BackupMove, run))
+	o.run("backup", "restore", "shop", "-y").wantExit(exitPartly).wantStderr("restore of shop partly failed: " + message)
+	o.run("backup", "restore", "shop", "-y", "-o", "json").wantExit(exitPartly).wantStdout(message)
+	o.run("move", "shop", "--to", "n3", "-y").wantExit(exitPartly).wantStderr(message)
+}

@@ -116,7 +116,11 @@ func (a *app) confirmAndChangeData(
 	if err != nil {
 		return err
 	}
-	if run, err = a.awaitBackupRun(ctx, client, run); err != nil {
+	run, err = a.awaitBackupRun(ctx, client, run)
+	if isPartlyFailed(run) {
+		err = &exitError{code: exitPartly, message: describeBackupRun(run), hints: []string{"do not repeat the " + run.Kind + ": the data is in place"}}
+	}
+	if err != nil {
 		return errors.Join(a.printResult(run, func() {}), err)
 	}
 	return a.printResult(run, func() { fmt.Fprintln(a.stdout, describeBackupRun(run)) })

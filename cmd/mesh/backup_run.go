@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,7 +37,7 @@ func (a *app) withBackups(cmd *cobra.Command, fn func(ctx context.Context, clien
 	})
 }
 
-// awaitBackupRun prints a run's progress until it has ended, and returns an error if it has failed.
+// awaitBackupRun prints a run's progress until it has ended, and returns an error if it has failed as a whole.
 func (a *app) awaitBackupRun(ctx context.Context, client *apiclient.Client, run api.BackupRun) (api.BackupRun, error) {
 	printed := map[int]time.Time{}
 	for {
@@ -68,12 +69,24 @@ func (a *app) awaitBackupRun(ctx context.Context, client *apiclient.Client, run 
 	}
 }
 
+// isPartlyFailed reports whether a restore or move has taken effect, but a later step has failed.
+func isPartlyFailed(run api.BackupRun) bool {
+	return run.State == api.RunSucceeded && slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepFailed })
+}
+
+func describeBackupState(run api.BackupRun) string {
+	if isPartlyFailed(run) {
+		return "partly failed"
+	}
+	return run.State
+}
+
 func describeBackupRun(run api.BackupRun) string {
 	subject := run.Kind + " of " + run.Module
 	if run.Kind == api.RunTarget {
 		subject = "setting the target"
 	}
-	return strings.TrimSuffix(fmt.Sprintf("%s %s: %s", subject, run.State, run.Message), ": ")
+	return strings.TrimSuffix(fmt.Sprintf("%s %s: %s", subject, describeBackupState(run), run.Message), ": ")
 }
 
 func (a *app) backupRunCommand() *cobra.Command {
@@ -174,7 +187,7 @@ func (a *app) printBackupStatus(status api.BackupStatus) {
 			scheduled = "yes"
 		}
 		if run := m.LastRun; run != nil {
-			last = strings.TrimSuffix(run.Kind+" "+run.State+": "+cmp.Or(run.Message, runningStep(*run)), ": ")
+			last = strings.TrimSuffix(run.Kind+" "+describeBackupState(*run)+": "+cmp.Or(run.Message, runningStep(*run)), ": ")
 		}
 		rows = append(rows, []string{m.Module, scheduled, strconv.Itoa(m.Count), timeAgoOrDash(m.Newest), last})
 	}

@@ -153,7 +153,11 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	if r.Failure != "" {
 		r.State = api.RunFailed
 	} else if len(r.Warnings) > 0 {
-		r.Message = store.SanitizeText("the data is in place, but a later step failed: " + strings.Join(r.Warnings, "; "))
+		done := "restored"
+		if r.Kind == api.RunMove {
+			done = "moved"
+		}
+		r.Message = store.SanitizeText("the data is " + done + ", but a later step failed: " + strings.Join(r.Warnings, "; then "))
 	}
 	switch r.Kind {
 	case api.RunScan:

@@ -40,6 +40,23 @@ func TestRestoreDeletesTheReplacedDataLast(t *testing.T) {
 	m.wantLayout(original)
 }
 
+func TestFailureAfterTheStartNamesTheStepAndTheRemedy(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	wantMessage := func(run api.BackupRun, want string) {
+		t.Helper()
+		if run = m.finish(run); run.Message != want {
+			t.Errorf("message = %q, want %q", run.Message, want)
+		}
+	}
+	m.broken = "start worker"
+	wantMessage(do(m, api.BackupRestore, restore("", "")),
+		"the data is restored, but a later step failed: start worker: it is broken; run mesh start worker")
+	m.broken = "n2 backup.expire"
+	wantMessage(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n3"}),
+		"the data is moved, but a later step failed: delete expired and incomplete backups on n2: it is broken; run mesh backup run shop")
+}
+
 func TestFailedRevertSkipsOnlyTheStart(t *testing.T) {
 	m := newMesh(t)
 	m.backUp()

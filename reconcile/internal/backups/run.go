@@ -127,11 +127,8 @@ func (r *run) fail(i int, cause string) {
 	failed.State, cause = api.StepFailed, failed.String()+": "+cause
 	switch {
 	case !undoing && failed.Optional && (r.Kind == api.RunRestore || r.Kind == api.RunMove):
-		// Reporting a failure would invite a second restore, which discards what the module has written since.
-		if failed.Action == command.RestoreCommit.Name {
-			cause += "; it remains in " + r.replacedData()
-		}
-		r.Warnings = append(r.Warnings, cause)
+		// The state "failed" would invite a second restore, which discards what the module has written since.
+		r.Warnings = append(r.Warnings, cause+"; "+r.remedyAfterRestore(*failed))
 	case !undoing:
 		r.Failure = cause
 	case failed.Action != command.BackupExpire.Name: // it often fails for the same reason
@@ -160,6 +157,17 @@ func (r *run) fail(i int, cause string) {
 		undo = append(slices.Delete(undo, i, i+1), cleanup)
 	}
 	r.Plan = append(r.Plan, undo...)
+}
+
+// remedyAfterRestore tells the operator how to complete a step that failed after a restore or move had taken effect.
+func (r *run) remedyAfterRestore(failed step) string {
+	switch failed.Action {
+	case actionStart:
+		return "run mesh start " + strings.Join(failed.Modules, " and mesh start ")
+	case command.RestoreCommit.Name:
+		return "delete the " + r.replacedData() + " there by hand"
+	}
+	return "run mesh backup run " + r.Module
 }
 
 // replacedData describes the names under which the hosts retain the data that the run has replaced.
