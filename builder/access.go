@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// nodesFile, in the working directory, lists the mesh's node addresses, one per line. The process that
+// NodesFile, in the working directory, lists the mesh's node addresses, one per line. The process that
 // supervises buildkitd reads it, and blocks connections from build steps to those addresses.
-const nodesFile = "mesh-nodes"
+const NodesFile = "mesh-nodes"
 
 // loadBuildAccess decrypts the job's registry logins and build secrets, and registers them for redaction from
 // the build log. It also writes the file of node addresses that build steps must not reach. The returned
@@ -64,7 +64,7 @@ func (r *buildRun) writeNodeAddressFile() error {
 	if len(r.access.Nodes) == 0 {
 		return nil
 	}
-	return files.Write(filepath.Join(r.builder.Work, nodesFile), []byte(strings.Join(r.access.Nodes, "\n")+"\n"), 0o644, files.KeepOwner)
+	return files.Write(filepath.Join(r.builder.Work, NodesFile), []byte(strings.Join(r.access.Nodes, "\n")+"\n"), 0o644, files.KeepOwner)
 }
 
 // artifactSecrets returns the values of the build secrets that an artifact requests in module.json, by name.

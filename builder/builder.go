@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/toolchain"
@@ -54,6 +55,8 @@ type Builder struct {
 	// one, image artifacts fail.
 	BuildKit string
 	Network  Network
+	// SourcePolicy restricts the servers of submodules and Git LFS objects. If it is nil, all are allowed.
+	SourcePolicy clone.AddressPolicy
 	// Engine runs toolchain containers. It is nil if no container engine is configured.
 	Engine *engine.Engine
 	// Trust is ignored.

@@ -11,6 +11,9 @@
 // A Git LFS pointer is replaced by its object, which is downloaded when the file or its directory is first
 // read, and also counts against the size limit.
 //
+// [Request.Policy] checks each connection for a submodule or an object, unless it is to the top-level
+// repository's server.
+//
 // Local directories are allowed only for a builder run from the command line. Otherwise a job could read any
 // repository that the builder's process can access.
 //

@@ -24,6 +24,8 @@ type Request struct {
 	AllowLocal bool
 	Limit      int64  // maximum bytes to fetch, including submodules and Git LFS objects; 0 means [DefaultLimit]
 	Log        Logger // receives the progress of Git LFS downloads; may be nil
+	// Policy restricts the servers of submodules and Git LFS objects, other than Repository's own. nil allows all.
+	Policy AddressPolicy
 }
 
 // Logger receives lines for the build log.
@@ -84,7 +86,7 @@ const memoryLimit = 96 << 20
 func (c *Clone) fetchWithinLimit(fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
 		Dir: c.request.Directory, SkipCleanup: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,
-		OnReceive: func(n int) { c.fetched += int64(n) },
+		OnReceive: func(n int) { c.fetched += int64(n) }, CheckConnection: c.checkConnection,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create git client: %w", err)

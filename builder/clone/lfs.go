@@ -84,7 +84,7 @@ func (f *lfsFiles) download() error {
 		return nil
 	}
 	c := f.clone
-	client, err := git.New(git.Config{Dir: c.request.Directory, SkipCleanup: true})
+	client, err := git.New(git.Config{Dir: c.request.Directory, SkipCleanup: true, CheckConnection: c.checkConnection})
 	if err != nil {
 		return fmt.Errorf("create git client: %w", err)
 	}

@@ -3,11 +3,15 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/internal/buildkitd/relay"
 )
 
 // buildNetworkSettings returns the network settings for build steps.
@@ -24,6 +28,16 @@ func (o *options) buildNetworkSettings() (builder.Network, error) {
 		return network, &usageError{fmt.Errorf("invalid --network value %q: use on or off", o.network)}
 	}
 	return network, nil
+}
+
+// sourcePolicy returns the rules for submodules and Git LFS objects, which are those that mesh-buildkit applies to
+// build steps. The caller must call setProxyEnvironment first.
+func (o *options) sourcePolicy() (relay.Policy, error) {
+	return relay.Settings{
+		Allow: o.networkAllow, Deny: o.networkDeny, GoProxy: o.goProxy, Mirrors: slices.Collect(maps.Values(o.registries)),
+		NodesFile:   filepath.Join(o.work, builder.NodesFile),
+		Credentials: slices.DeleteFunc([]string{o.brokerCredential, o.storeCredential}, func(file string) bool { return file == "" }),
+	}.Policy()
 }
 
 // setProxyEnvironment exports --http-proxy and --no-proxy as environment variables, so that this process and the

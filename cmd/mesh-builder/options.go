@@ -44,6 +44,8 @@ type options struct {
 	insecure         []string
 	buildKit         string
 	network          string
+	networkAllow     string
+	networkDeny      string
 	httpProxy        string
 	noProxy          string
 	goPrivate        string
@@ -72,6 +74,10 @@ func (o *options) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.buildKit, "buildkit", os.Getenv("BUILDKIT_HOST"),
 		"address of buildkitd, such as unix:///run/buildkit/buildkitd.sock; required to build images")
 	f.StringVar(&o.network, "network", "off", "network access for build steps: on or off")
+	f.StringVar(&o.networkAllow, "network-allow", "",
+		"comma-separated networks, hosts and host:port pairs from which submodules and Git LFS objects may always be fetched")
+	f.StringVar(&o.networkDeny, "network-deny", "",
+		"comma-separated networks and hosts to block for submodules and Git LFS objects, in addition to this machine and the mesh's nodes")
 	f.StringVar(&o.httpProxy, "http-proxy", "", "URL of a proxy for HTTP and HTTPS, used by the builder and by build steps")
 	f.StringVar(&o.noProxy, "no-proxy", "", "comma-separated hosts that bypass the proxy")
 	f.StringVar(&o.goPrivate, "go-private", "", "value of GOPRIVATE for downloading Go dependencies")
@@ -96,6 +102,9 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 	}
 	if err := o.setProxyEnvironment(); err != nil {
 		return nil, err
+	}
+	if b.SourcePolicy, err = o.sourcePolicy(); err != nil {
+		return nil, &usageError{err}
 	}
 	if o.storeCredential != "" {
 		config, err := o.loadRegistryConfig(log)

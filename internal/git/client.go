@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
@@ -40,6 +42,9 @@ type Config struct {
 	IdleTimeout time.Duration
 	// OnReceive, if not nil, is called with the size of each chunk of pack data.
 	OnReceive func(bytes int)
+	// CheckConnection, if not nil, can refuse a connection before it is opened, also one for a redirect or a Git LFS
+	// link. server is the host:port of the URL or of the proxy, and to is an address that it resolves to.
+	CheckConnection func(ctx context.Context, server string, to netip.AddrPort) error
 }
 
 // Client resolves refs and fetches commits. It keeps no per-repository state and is safe for concurrent use.
@@ -74,7 +79,7 @@ func New(config Config) (*Client, error) {
 		config: config,
 		http: &http.Client{Transport: &http.Transport{
 			Proxy:                 http.ProxyFromEnvironment,
-			DialContext:           (&net.Dialer{Timeout: 15 * time.Second}).DialContext,
+			DialContext:           config.dial,
 			TLSHandshakeTimeout:   15 * time.Second,
 			ResponseHeaderTimeout: 2 * time.Minute,
 			IdleConnTimeout:       90 * time.Second,
@@ -82,6 +87,23 @@ func New(config Config) (*Client, error) {
 			ForceAttemptHTTP2:     true,
 		}},
 	}, nil
+}
+
+const dialTimeout = 15 * time.Second
+
+// dial opens every connection of a client. It checks the resolved address, so a DNS name cannot hide the destination.
+func (c Config) dial(ctx context.Context, network, server string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: dialTimeout}
+	if c.CheckConnection != nil {
+		dialer.ControlContext = func(ctx context.Context, _, address string, _ syscall.RawConn) error {
+			to, err := netip.ParseAddrPort(address)
+			if err != nil {
+				return err
+			}
+			return c.CheckConnection(ctx, server, to)
+		}
+	}
+	return dialer.DialContext(ctx, network, server)
 }
 
 // removeStalePacks removes the packs left by a crashed process.
@@ -161,7 +183,7 @@ type session interface {
 
 func (c *Client) openSession(ctx context.Context, u giturl.URL, credential *Credential) (session, error) {
 	if u.Scheme == giturl.SSH {
-		return dialSSH(ctx, u, credential, "git-upload-pack "+shellQuote(u.Path))
+		return c.dialSSH(ctx, u, credential, "git-upload-pack "+shellQuote(u.Path))
 	}
 	endpoint, err := transport.NewEndpoint(u.String())
 	if err != nil {

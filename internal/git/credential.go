@@ -42,7 +42,7 @@ func basicAuth(c *Credential) transport.AuthMethod {
 	return &githttp.BasicAuth{Username: cmp.Or(c.User, defaultUser), Password: c.Password}
 }
 
-// handshakeTimeout bounds connecting to an ssh server, key exchange and login included.
+// handshakeTimeout bounds the key exchange and login with an SSH server.
 const handshakeTimeout = 20 * time.Second
 
 // sshConfig returns the SSH client configuration for c. It logs in as c.User if that is set, and otherwise as

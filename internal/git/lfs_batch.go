@@ -63,7 +63,7 @@ type lfsBatchResponse struct {
 
 // requestLFSLinks returns the download link of every object, by OID.
 func (c *Client) requestLFSLinks(ctx context.Context, source LFSSource, objects []LFSObject) (map[string]lfsLink, error) {
-	endpoint, err := findLFSEndpoint(ctx, source)
+	endpoint, err := c.findLFSEndpoint(ctx, source)
 	if err == nil {
 		endpoint.Href, err = url.JoinPath(endpoint.Href, "objects", "batch")
 	}
@@ -114,17 +114,17 @@ func describeLFSFailure(ctx context.Context, source LFSSource, object LFSObject,
 var errLFSDenied = errors.New("access denied")
 
 // findLFSEndpoint returns the base URL of the LFS API, with the headers that authenticate the client.
-func findLFSEndpoint(ctx context.Context, source LFSSource) (lfsLink, error) {
+func (c *Client) findLFSEndpoint(ctx context.Context, source LFSSource) (lfsLink, error) {
 	if source.URL.Scheme == giturl.SSH {
-		return authenticateLFSOverSSH(ctx, source)
+		return c.authenticateLFSOverSSH(ctx, source)
 	}
 	address := source.URL
 	if !source.Endpoint {
 		address.Path = strings.TrimSuffix(strings.TrimRight(address.Path, "/"), ".git") + ".git/info/lfs"
 	}
 	endpoint := lfsLink{Href: address.String()}
-	if c := source.Credential; basicAuth(c) != nil {
-		endpoint.setHeader("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(cmp.Or(c.User, defaultUser)+":"+c.Password)))
+	if login := source.Credential; basicAuth(login) != nil {
+		endpoint.setHeader("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(cmp.Or(login.User, defaultUser)+":"+login.Password)))
 	}
 	return endpoint, nil
 }
@@ -132,12 +132,12 @@ func findLFSEndpoint(ctx context.Context, source LFSSource) (lfsLink, error) {
 var plainShellWord = regexp.MustCompile(`^[\w./][\w./-]*$`)
 
 // authenticateLFSOverSSH asks the SSH server for the LFS API's URL and a temporary token.
-func authenticateLFSOverSSH(ctx context.Context, source LFSSource) (endpoint lfsLink, _ error) {
+func (c *Client) authenticateLFSOverSSH(ctx context.Context, source LFSSource) (endpoint lfsLink, _ error) {
 	path := source.URL.Path
 	if !plainShellWord.MatchString(path) { // git-lfs never quotes the path, so a server may not expect quotes
 		path = shellQuote(path)
 	}
-	session, err := dialSSH(ctx, source.URL, source.Credential, "git-lfs-authenticate "+path+" download")
+	session, err := c.dialSSH(ctx, source.URL, source.Credential, "git-lfs-authenticate "+path+" download")
 	if err != nil {
 		return endpoint, Classify(ctx, source.URL.String(), source.Credential, err)
 	}

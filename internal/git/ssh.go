@@ -3,7 +3,6 @@ package git
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,13 +32,13 @@ type sshSession struct {
 	stop    func() bool
 }
 
-func dialSSH(ctx context.Context, u giturl.URL, credential *Credential, commandLine string) (*sshSession, error) {
+func (c *Client) dialSSH(ctx context.Context, u giturl.URL, credential *Credential, commandLine string) (*sshSession, error) {
 	config, err := sshConfig(u.User, credential)
 	if err != nil {
 		return nil, err
 	}
-	address := net.JoinHostPort(u.Host, cmp.Or(u.Port, "22"))
-	raw, err := (&net.Dialer{Timeout: handshakeTimeout}).DialContext(ctx, "tcp", address)
+	address := net.JoinHostPort(u.Host, u.EffectivePort())
+	raw, err := c.config.dial(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

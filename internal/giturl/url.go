@@ -1,6 +1,7 @@
 package giturl
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"path"
@@ -127,6 +128,9 @@ func (u URL) hostPort() string {
 	}
 	return host
 }
+
+// EffectivePort returns the URL's port, or else its scheme's default port.
+func (u URL) EffectivePort() string { return cmp.Or(u.Port, defaultPorts[u.Scheme]) }
 
 // Local returns the repository's directory and reports whether the repository is local.
 func (u URL) Local() (directory string, ok bool) { return u.Path, u.Scheme == File }

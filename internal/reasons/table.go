@@ -64,7 +64,8 @@ var Builds = Group{
 	[]Reason{
 		{"LocalRepositoryRefused", "the repository is a local path on the builder's machine",
 			"use the repository's URL, or run mesh-builder build to build a directory"},
-		{"AddressRefused", "the repository URL is invalid or unsupported", "mesh build URL, with https:// or ssh://"},
+		{"AddressRefused", "the repository URL is invalid or unsupported, or builds may not reach the server of a submodule or Git LFS object",
+			"mesh build URL, with https:// or ssh://; or add the server to the builder's network-allow"},
 		{"RepositoryUnreachable", "the builder cannot reach the git server", "check that the builder's machine can reach the server, then mesh build MODULE"},
 		{"AuthenticationFailed", "the git server requires a credential or rejected the current one", "mesh repo credential URL"},
 		{"HostKeyUnknown", "the SSH server's host key does not match the pinned keys", "mesh repo credential URL --ssh-key FILE --known-hosts FILE"},

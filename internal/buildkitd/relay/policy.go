@@ -26,6 +26,16 @@ type Policy struct {
 // privateNetwork is the default range of the mesh's WireGuard addresses. Policy.Deny lists any other range.
 var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 
+// CheckAddress returns an error unless a build step could connect to the address and send any request. It is for
+// connections that do not pass through a [Relay].
+func (p Policy) CheckAddress(ctx context.Context, to netip.AddrPort) error {
+	paths, err := p.checkDestination(ctx, netip.AddrPortFrom(to.Addr().Unmap(), to.Port()))
+	if len(paths) > 0 {
+		return errors.New("destination is allowed only as a Go module proxy")
+	}
+	return err
+}
+
 // checkDestination returns an error if builds may not connect to the address. If allowedURLPaths is not
 // empty, access is limited to HTTP downloads from those paths.
 func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowedURLPaths []string, err error) {
@@ -48,6 +58,9 @@ func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowe
 func (p Policy) rejectRestrictedDestination(ctx context.Context, to netip.AddrPort) error {
 	if !to.Addr().IsGlobalUnicast() {
 		return errors.New("destination is a loopback, link-local or multicast address")
+	}
+	if to.Addr().Is6() { // steps have no IPv6, so the deny list need not have a machine's IPv6 addresses
+		return errors.New("destination is an IPv6 address")
 	}
 	if privateNetwork.Contains(to.Addr()) {
 		return errors.New("destination is in the mesh's private network")

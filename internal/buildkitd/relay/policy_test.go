@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -58,6 +59,22 @@ func TestPolicyClassifiesDestinations(t *testing.T) {
 	unreadable := Policy{Deny: func() ([]Rule, error) { return nil, os.ErrPermission }}
 	if _, err := unreadable.checkDestination(t.Context(), netip.MustParseAddrPort("10.1.0.3:80")); err == nil {
 		t.Error("a destination is allowed although the deny list is unreadable")
+	}
+}
+
+func TestCheckAddressRefusesWhatStepsCannotReach(t *testing.T) {
+	t.Parallel()
+	policy, err := Settings{Allow: "[2001:db8::2]:443, 192.0.2.2", Deny: "192.0.2.0/24", GoProxy: "http://192.0.2.3/go-proxy"}.Policy()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for to, want := range map[string]string{
+		"192.0.2.1:443": "deny list", "[::ffff:192.0.2.1]:443": "deny list", "192.0.2.2:443": "<nil>", "192.0.2.3:80": "Go module proxy",
+		"[2001:db8::1]:443": "IPv6", "[2001:db8::2]:443": "<nil>",
+	} {
+		if got := fmt.Sprint(policy.CheckAddress(t.Context(), netip.MustParseAddrPort(to))); !strings.Contains(got, want) {
+			t.Errorf("CheckAddress(%s) = %s, want %q", to, got, want)
+		}
 	}
 }
 

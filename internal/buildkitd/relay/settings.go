@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,7 +32,8 @@ func (s Settings) Policy() (Policy, error) {
 	if err != nil {
 		return Policy{}, fmt.Errorf("parse network-deny rules: %w", err)
 	}
-	mirrors := append([]string{os.Getenv("HTTP_PROXY"), os.Getenv("HTTPS_PROXY")}, s.Mirrors...)
+	proxy := func(name string) string { return cmp.Or(os.Getenv(name), os.Getenv(strings.ToLower(name))) } // as in net/http
+	mirrors := append([]string{proxy("HTTP_PROXY"), proxy("HTTPS_PROXY")}, s.Mirrors...)
 	return Policy{
 		Allow: slices.Concat(allow, MirrorRules(strings.Join(mirrors, ",")), GoProxyRules(s.GoProxy)),
 		Deny: func() ([]Rule, error) {
