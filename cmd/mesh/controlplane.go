@@ -57,7 +57,7 @@ func (a *app) controlPlaneSetCommand() *cobra.Command {
 		Use:   "set [--database URL] [--broker URL] [--s3 URL]",
 		Short: "Change the addresses or passwords of the external database, broker or bucket",
 		Long: "Change the addresses or passwords of the external database, broker or bucket. Pass all flags of\n" +
-			"each server that changes. The controller tests the database and the broker first. The affected\n" +
+			"each server that changes. The controller tests the new credentials first. The affected\n" +
 			"nodes are then pushed; the plan is shown first.\n\n" + exitHelp,
 		Example: "  mesh control-plane set --database postgres://mesh@db1,db2,db4/mesh --database-password-file db.password",
 		Args:    cobra.NoArgs,

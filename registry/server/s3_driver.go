@@ -12,6 +12,8 @@ import (
 
 	"github.com/distribution/distribution/v3/registry/storage/driver"
 	"github.com/minio/minio-go/v7"
+
+	"github.com/mesh-control/mesh/internal/s3bucket"
 )
 
 // s3Driver is Distribution's storage interface for an S3 bucket. It keeps no state, so registries can share a bucket.
@@ -58,9 +60,7 @@ func (d *s3Driver) PutContent(ctx context.Context, name string, content []byte) 
 
 // put creates an object atomically.
 func (d *s3Driver) put(ctx context.Context, name string, content io.Reader, size int64) error {
-	// Content-MD5 is the integrity check that every server supports.
-	options := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
-	_, err := d.client.PutObject(ctx, d.bucket, d.key(name), content, size, options)
+	_, err := d.client.PutObject(ctx, d.bucket, d.key(name), content, size, s3bucket.PutOptions())
 	return err
 }
 

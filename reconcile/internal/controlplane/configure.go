@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/external"
+	"github.com/mesh-control/mesh/internal/s3bucket"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -67,6 +68,11 @@ func checkServices(ctx context.Context, next, before external.Services) error {
 	if external.Address(next.S3) != external.Address(before.S3) {
 		return errors.New("the registry's content is in " + external.Address(before.S3) + ": the bucket cannot be changed")
 	}
+	if next.S3 != before.S3 {
+		if err := checkBucket(ctx, next.S3); err != nil {
+			return err
+		}
+	}
 	if err := bus.NewConfig(next.BrokerAccount(bus.ControllerName, "")).Check(); err != nil {
 		return err
 	}
@@ -78,6 +84,16 @@ func checkServices(ctx context.Context, next, before external.Services) error {
 		return errors.New(external.Address(next.BrokerAdmin) + " is not this mesh's broker")
 	}
 	return checkDatabase(ctx, next.Database)
+}
+
+// checkBucket runs the test without which a registry does not start.
+func checkBucket(ctx context.Context, credential schema.Credential) error {
+	bucket, err := s3bucket.New(credential, nil) // the registry module has no proxy, even if the controller has
+	if err != nil {
+		return err
+	}
+	defer bucket.Close()
+	return bucket.CheckAccess(ctx)
 }
 
 func checkDatabase(ctx context.Context, credential schema.Credential) error {
