@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/backupstore"
+	"github.com/mesh-control/mesh/internal/external"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
@@ -36,7 +36,7 @@ func (a *app) readTarget(ctx context.Context, location string, f targetFlags) (t
 	if f.credentialsFile != "" {
 		text, err := a.readSmallFile(ctx, f.credentialsFile)
 		if err == nil {
-			target.AccessKey, target.SecretKey, err = backupstore.ReadS3Credentials(bytes.NewReader(text))
+			target.AccessKey, target.SecretKey, err = external.ParseS3Credentials(string(text))
 		}
 		if err != nil {
 			return target, key, usageError("--s3-credentials-file %s: %v", f.credentialsFile, err)

@@ -1,14 +1,12 @@
 package backupstore
 
 import (
-	"bufio"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -50,21 +48,6 @@ func CheckTarget(target api.BackupTarget) error {
 		return errors.New("the CA of the S3 target contains no PEM certificate")
 	}
 	return nil
-}
-
-// ReadS3Credentials reads the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from lines of the form NAME=VALUE.
-func ReadS3Credentials(r io.Reader) (accessKey, secretKey string, err error) {
-	values := map[string]string{}
-	lines := bufio.NewScanner(io.LimitReader(r, 64<<10))
-	for lines.Scan() {
-		name, value, _ := strings.Cut(strings.TrimPrefix(lines.Text(), "export "), "=")
-		values[strings.ToUpper(strings.TrimSpace(name))] = strings.Trim(value, " \t\"'")
-	}
-	accessKey, secretKey = values["AWS_ACCESS_KEY_ID"], values["AWS_SECRET_ACCESS_KEY"]
-	if accessKey == "" || secretKey == "" {
-		return "", "", errors.Join(lines.Err(), errors.New("expected the lines AWS_ACCESS_KEY_ID=KEY and AWS_SECRET_ACCESS_KEY=SECRET"))
-	}
-	return accessKey, secretKey, nil
 }
 
 // Password derives the password of a module's repository from the target's secret. It reveals neither the secret nor

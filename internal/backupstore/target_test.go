@@ -45,17 +45,6 @@ func TestPasswordIsStable(t *testing.T) {
 	}
 }
 
-func FuzzReadS3Credentials(f *testing.F) {
-	f.Add("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b/c=\n")
-	f.Add("[default]\r\naws_access_key_id = a\r\nexport AWS_SECRET_ACCESS_KEY=\"b\"\r\n")
-	f.Fuzz(func(t *testing.T, text string) {
-		accessKey, secretKey, err := ReadS3Credentials(strings.NewReader(text))
-		if (err == nil) != (accessKey != "" && secretKey != "") || !strings.Contains(text, accessKey) || !strings.Contains(text, secretKey) {
-			t.Errorf("keys = %q, %q, %v; want two parts of the input, or an error", accessKey, secretKey, err)
-		}
-	})
-}
-
 func FuzzReadIndexes(f *testing.F) {
 	f.Add("eyJpZCI6ImEiLCJwYXJ0cyI6W3sic25hcHNob3QiOiJmZiJ9XX0", "ff01")
 	f.Add("eyJpZCI6ImEiLCJwYXJ0cyI6W3sic25hcHNob3QiOiJmZiJ9XX0", "ee01")

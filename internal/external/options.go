@@ -157,9 +157,9 @@ func (o Options) s3() (c schema.Credential, err error) {
 	if err != nil {
 		return c, err
 	}
-	c = schema.Credential{URL: u.String(), User: lookUpVariable(text, "AWS_ACCESS_KEY_ID"), Password: lookUpVariable(text, "AWS_SECRET_ACCESS_KEY")}
-	if c.User == "" || c.Password == "" {
-		return c, fmt.Errorf("%s must have the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…", o.S3CredentialsFile)
+	c.URL = u.String()
+	if c.User, c.Password, err = ParseS3Credentials(text); err != nil {
+		return c, fmt.Errorf("%s: %w", o.S3CredentialsFile, err)
 	}
 	if o.S3CA != schema.SystemCA { // the registry trusts the public CAs anyway
 		c.CA, err = readCA(o.S3CA)
@@ -167,7 +167,15 @@ func (o Options) s3() (c schema.Credential, err error) {
 	return c, err
 }
 
-// lookUpVariable returns the first value of name in an environment file or an AWS credentials file.
+// ParseS3Credentials returns the first access key and secret key in an environment file or an AWS credentials file.
+func ParseS3Credentials(text string) (accessKey, secretKey string, err error) {
+	accessKey, secretKey = lookUpVariable(text, "AWS_ACCESS_KEY_ID"), lookUpVariable(text, "AWS_SECRET_ACCESS_KEY")
+	if accessKey == "" || secretKey == "" {
+		return "", "", errors.New("the file must have the lines AWS_ACCESS_KEY_ID=KEY and AWS_SECRET_ACCESS_KEY=SECRET")
+	}
+	return accessKey, secretKey, nil
+}
+
 func lookUpVariable(text, name string) string {
 	for line := range strings.Lines(text) {
 		key, value, _ := strings.Cut(strings.TrimPrefix(line, "export "), "=")

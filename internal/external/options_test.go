@@ -96,3 +96,21 @@ func FuzzParseURL(f *testing.F) {
 		}
 	})
 }
+
+func TestParseS3CredentialsUsesTheFirstProfile(t *testing.T) {
+	const text = "[default]\r\naws_access_key_id = a\r\naws_secret_access_key = b\r\n[other]\r\naws_access_key_id = c\r\naws_secret_access_key = d\r\n"
+	if accessKey, secretKey, err := ParseS3Credentials(text); accessKey != "a" || secretKey != "b" || err != nil {
+		t.Errorf("keys = %q, %q, %v; want a and b", accessKey, secretKey, err)
+	}
+}
+
+func FuzzParseS3Credentials(f *testing.F) {
+	f.Add("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b/c=\n")
+	f.Add("[default]\r\naws_access_key_id = a\r\nexport AWS_SECRET_ACCESS_KEY=\"b\"\r\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		accessKey, secretKey, err := ParseS3Credentials(text)
+		if (err == nil) != (accessKey != "" && secretKey != "") || !strings.Contains(text, accessKey) || !strings.Contains(text, secretKey) {
+			t.Errorf("keys = %q, %q, %v; want two parts of the input, or an error", accessKey, secretKey, err)
+		}
+	})
+}
