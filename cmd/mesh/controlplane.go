@@ -114,9 +114,6 @@ func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, 
 	if err != nil {
 		return err
 	}
-	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), true); err != nil {
-		return err
-	}
 	plan.Nodes = slices.DeleteFunc(plan.Nodes, func(node api.NodePlan) bool {
 		state := states[node.Node]
 		unreachable := state == api.NodeSilent || state == api.NodeNeverHeard
@@ -125,27 +122,12 @@ func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, 
 		}
 		return unreachable
 	})
-	if len(plan.Nodes) == 0 {
-		return a.printResult(api.PushOut{Nodes: []api.NodePush{}}, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
-	}
 	for i := range plan.Nodes { // these modules have no data to leave behind, and are restarted when they need to be
 		plan.Nodes[i].Warnings = slices.DeleteFunc(plan.Nodes[i].Warnings, func(w api.PlanWarning) bool {
 			return slices.Contains([]string{"controller", "catalogue", "builder", "registry"}, w.Module)
 		})
 	}
-	size, err := waves.resolveWaveSize(len(plan.Nodes))
-	if err != nil {
-		return err
-	}
-	printPlan := a.printPlan
-	if a.yes {
-		printPlan = a.printPlanSummary
-	}
-	if err := a.confirmPlan(ctx, func() { printPlan(plan) }, "push this?"); err != nil {
-		return err
-	}
-	plan.Nodes = slices.Concat(splitNewProviders(plan.Nodes))
-	return a.pushWaves(ctx, client, plan, size, false)
+	return a.confirmAndPush(ctx, client, plan, true, waves)
 }
 
 func nodeStates(ctx context.Context, client *apiclient.Client) (map[string]string, error) {

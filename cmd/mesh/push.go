@@ -70,17 +70,23 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	if err != nil {
 		return err
 	}
+	return a.confirmAndPush(ctx, client, plan, in.Behind, waves)
+}
+
+// confirmAndPush prints a plan, asks for confirmation and pushes it. allBehind means that the user did not name
+// the nodes, so those that cannot be pushed are skipped.
+func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan api.PlanOut, allBehind bool, waves waveOptions) (err error) {
 	nothing := api.PushOut{Nodes: []api.NodePush{}}
 	if len(plan.Nodes) == 0 {
 		return a.printResult(nothing, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
 	}
-	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), in.Behind); err != nil {
+	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), allBehind); err != nil {
 		return err
 	}
 	if len(plan.Nodes) == 0 {
 		return a.printResult(nothing, func() { fmt.Fprintln(a.stdout, "nothing else is behind") })
 	}
-	if in.Behind {
+	if allBehind {
 		behind, held := splitHeldBackNodes(plan)
 		if len(behind.Nodes) == 0 {
 			return errors.Join(a.printResult(held, func() { a.printPlanSummary(held) }), silentExit(exitBlocked))
