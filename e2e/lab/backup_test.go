@@ -80,13 +80,7 @@ func (f fleet) setBackupTarget() string {
 // deployLedger deploys ledger and a database server on m3, and removes both after the test.
 func (f fleet) deployLedger() {
 	f.Helper()
-	work, url := f.TempDir(), "http://"+f.git.Address+"/ledger.git"
-	f.must(os.CopyFS(work, os.DirFS("testdata/ledger")))
-	f.runGit(work, "init", "-q")
-	f.runGit(work, "add", "--all")
-	f.runGit(work, "commit", "-q", "-m", "Add ledger")
-	f.runGit(work, "push", "-q", "--force", url, "HEAD:main")
-	f.runMesh("repo", "add", url)
+	f.addRepository("ledger", nil)
 	f.runMesh("build", "ledger")
 	f.Cleanup(f.removeLedger)
 	f.runMesh("database", "use", "ledger", "--provider", "postgres@m3", "--empty")

@@ -155,9 +155,17 @@ func (f fleet) waitAllApplied() {
 // commit. The overrides map replaces the contents of individual files, by path.
 func (f fleet) commitModules(overrides map[string]string) {
 	f.Helper()
-	work, url := f.TempDir(), "http://"+f.git.Address+"/fleet.git"
+	commit := f.addRepository("fleet", overrides)
+	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.operator, "mesh", "trace", commit); return err == nil })
+}
+
+// addRepository pushes a directory of testdata, with the overrides, to the lab's Git server as the repository of the
+// same name. It adds that repository to the mesh, and returns the commit.
+func (f fleet) addRepository(dir string, overrides map[string]string) string {
+	f.Helper()
+	work, url := f.TempDir(), "http://"+f.git.Address+"/"+dir+".git"
 	git := func(args ...string) string { return f.runGit(work, args...) }
-	f.must(os.CopyFS(work, os.DirFS("testdata/fleet")))
+	f.must(os.CopyFS(work, os.DirFS("testdata/"+dir)))
 	for name, text := range overrides {
 		f.must(os.WriteFile(filepath.Join(work, name), []byte(text), 0o644))
 	}
@@ -165,9 +173,8 @@ func (f fleet) commitModules(overrides map[string]string) {
 	git("add", "--all")
 	git("commit", "-q", "-m", "Modules for "+f.Name())
 	git("push", "-q", "--force", url, "HEAD:main")
-	commit := git("rev-parse", "HEAD")
 	f.runMesh("repo", "add", url)
-	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.operator, "mesh", "trace", commit); return err == nil })
+	return git("rev-parse", "HEAD")
 }
 
 // runGit runs git in a working directory outside the lab.

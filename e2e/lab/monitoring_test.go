@@ -52,14 +52,7 @@ func TestPrometheusScrapesMesh(t *testing.T) {
 // deployMetered runs testdata/metered on m2 until the test ends, behind an ingress that serves metrics.
 func (f fleet) deployMetered() {
 	f.Helper()
-	work, url := f.TempDir(), "http://"+f.git.Address+"/metered.git"
-	f.must(os.CopyFS(work, os.DirFS("testdata/metered")))
-	f.runGit(work, "init", "-q")
-	f.runGit(work, "add", "--all")
-	f.runGit(work, "commit", "-q", "-m", "Add the module")
-	f.runGit(work, "push", "-q", "--force", url, "HEAD:main")
-	f.runMesh("repo", "add", url)
-	commit := f.runGit(work, "rev-parse", "HEAD")
+	commit := f.addRepository("metered", nil)
 	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.m1, "mesh", "trace", commit); return err == nil })
 	f.runMesh("build", "ingress", "metered")
 	f.runMesh("assign", "ingress", "--node", "m2", "--set", "metrics-address=:9180")
