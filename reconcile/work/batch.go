@@ -17,8 +17,9 @@ const maxSharedKeys = 128
 // Batch is the set of keys that one poll of the queue returned. Their runs are independent, but can share
 // a read through [ReadShared].
 type Batch struct {
-	pool *store.Pool
-	kind string
+	pool   *store.Pool
+	kind   string
+	shards map[string]int // by key
 
 	mu          sync.Mutex
 	waiting     []string // keys that have not called ReadShared, in the order in which they run
@@ -45,7 +46,10 @@ func ReadShared[T any](ctx context.Context, b *Batch, key string, load func(keys
 // read returns the shared value, or false if the caller must load key alone.
 func (b *Batch) read(ctx context.Context, key string, load func([]string) (any, error)) (any, bool) {
 	var current int64
-	err := b.pool.QueryRow(ctx, `SELECT generation FROM mesh.work WHERE kind = $1 AND key = $2`, b.kind, key).Scan(&current)
+	err := queryIndexed(ctx, b.pool, func(rows pgx.Rows) (err error) {
+		current, err = pgx.CollectOneRow(rows, pgx.RowTo[int64])
+		return err
+	}, `SELECT generation FROM mesh.work WHERE kind = $1 AND key = $2 AND shard = $3`, b.kind, key, b.shards[key])
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waiting = slices.DeleteFunc(b.waiting, func(other string) bool { return other == key })
@@ -74,18 +78,25 @@ func (b *Batch) read(ctx context.Context, key string, load func([]string) (any, 
 
 // readGenerations returns, for each key, a number that grows whenever the key is enqueued while it is running.
 func (b *Batch) readGenerations(ctx context.Context, keys []string) (map[string]int64, error) {
-	rows, err := b.pool.Query(ctx, `SELECT key, generation FROM mesh.work WHERE kind = $1 AND key = ANY($2)`, b.kind, keys)
+	shards := make([]int, len(keys))
+	for i, key := range keys {
+		shards[i] = b.shards[key]
+	}
+	generations := make(map[string]int64, len(keys))
+	err := queryIndexed(ctx, b.pool, func(rows pgx.Rows) error {
+		var key string
+		var generation int64
+		_, err := pgx.ForEachRow(rows, []any{&key, &generation}, func() error {
+			generations[key] = generation
+			return nil
+		})
+		return err
+	}, `SELECT key, generation FROM unnest($2::text[], $3::smallint[]) AS c (key, shard) JOIN mesh.work USING (key, shard) WHERE kind = $1`,
+		b.kind, keys, shards)
 	if err != nil {
 		return nil, fmt.Errorf("read the queue rows of reconciler %s: %w", b.kind, err)
 	}
-	generations := make(map[string]int64, len(keys))
-	var key string
-	var generation int64
-	_, err = pgx.ForEachRow(rows, []any{&key, &generation}, func() error {
-		generations[key] = generation
-		return nil
-	})
-	return generations, err
+	return generations, nil
 }
 
 // groupIntoBatch makes the items share a [Batch], unless there is only one.
@@ -93,8 +104,9 @@ func groupIntoBatch(pool *store.Pool, kind string, items []queueItem) {
 	if len(items) < 2 {
 		return
 	}
-	batch := &Batch{pool: pool, kind: kind, waiting: make([]string, len(items))}
+	batch := &Batch{pool: pool, kind: kind, shards: make(map[string]int, len(items)), waiting: make([]string, len(items))}
 	for i := range items {
 		batch.waiting[i], items[i].batch = items[i].key, batch
+		batch.shards[items[i].key] = items[i].shard
 	}
 }

@@ -104,20 +104,20 @@ func (r *Runner) deleteFinishedItems(ctx context.Context, l *reconcilerState, do
 	ctx, cancel := r.contextForRecordingOutcome(ctx)
 	defer cancel()
 	n := len(done)
-	leases, keys := make([]string, n), make([]string, n)
+	leases, keys, shards := make([]string, n), make([]string, n), make([]int, n)
 	epochs, generations, due := make([]int64, n), make([]int64, n), make([]time.Time, n)
 	for i, c := range done {
-		leases[i], epochs[i], keys[i], generations[i], due[i] = c.lease, c.held.epoch, c.key, c.generation, c.due
+		leases[i], epochs[i], keys[i], generations[i], due[i], shards[i] = c.lease, c.held.epoch, c.key, c.generation, c.due, c.shard
 	}
-	rows, err := r.config.Store.Query(ctx, ackBatchSQL, l.Name, leases, epochs, keys, generations, due)
 	deleted := map[string]bool{}
-	if err == nil {
+	err := queryIndexed(ctx, r.config.Store, func(rows pgx.Rows) error {
 		var key string
-		_, err = pgx.ForEachRow(rows, []any{&key}, func() error {
+		_, err := pgx.ForEachRow(rows, []any{&key}, func() error {
 			deleted[key] = true
 			return nil
 		})
-	}
+		return err
+	}, ackBatchSQL, l.Name, leases, epochs, keys, generations, due, shards)
 	if err != nil {
 		r.config.Log.Warn("failed to record reconciler outcome", "reconciler", l.Name, "keys", n, "error", err)
 		for _, c := range done {
@@ -161,10 +161,11 @@ func (r *Runner) recordOutcome(ctx context.Context, l *reconcilerState, c queueI
 	lease, epoch := c.lease, c.held.epoch
 	var batch pgx.Batch
 	batch.Queue(fenceSQL, r.leases.leaseCheckQueryArgs(lease, epoch)...)
+	batch.Queue(useIndexesSQL)
 	if outcome == Done && !periodic {
-		batch.Queue(finishDeleteSQL, l.Name, c.key, c.generation, c.due, lease, epoch)
+		batch.Queue(finishDeleteSQL, l.Name, c.key, c.generation, c.due, lease, epoch, c.shard)
 	}
-	batch.Queue(finishMoveSQL, l.Name, c.key, c.generation, delay, attempts, message, lease, epoch)
+	batch.Queue(finishMoveSQL, l.Name, c.key, c.generation, delay, attempts, message, lease, epoch, c.shard)
 	results := r.config.Store.SendBatch(ctx, &batch)
 	err := scanLeaseCheckResult(results.QueryRow(), lease, epoch)
 	if err = errors.Join(err, results.Close()); err != nil {

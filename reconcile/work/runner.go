@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/internal/store"
 )
 
@@ -274,22 +276,18 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState) ([]queueI
 	for i, shard := range shards {
 		rows[i] = max(8, r.pollBatchSize()/len(shards)) + busyOf[shard]
 	}
-	found, err := r.config.Store.Query(ctx, dueSQL, l.Name, shards, rows, r.pollBatchSize()+len(busy))
-	if err != nil {
-		return nil, err
-	}
-	defer found.Close()
 	var items []queueItem
-	for found.Next() {
+	read := func(found pgx.Rows) error {
 		var c queueItem
-		if err := found.Scan(&c.key, &c.shard, &c.generation, &c.due, &c.attempts); err != nil {
-			return nil, err
-		}
-		c.lease = l.leaseName(r.config.Role, c.shard)
-		c.held = held[c.lease]
-		items = append(items, c)
+		_, err := pgx.ForEachRow(found, []any{&c.key, &c.shard, &c.generation, &c.due, &c.attempts}, func() error {
+			c.lease = l.leaseName(r.config.Role, c.shard)
+			c.held = held[c.lease]
+			items = append(items, c)
+			return nil
+		})
+		return err
 	}
-	if err := found.Err(); err != nil {
+	if err := queryIndexed(ctx, r.config.Store, read, dueSQL, l.Name, shards, rows, r.pollBatchSize()+len(busy)); err != nil {
 		return nil, err
 	}
 	items = l.markRunning(items, busy)
