@@ -24,7 +24,7 @@ const (
 	watchPollInterval = 500 * time.Millisecond // database poll interval, to notice reports that another controller stored
 	// watchPauseFactor is the pause between two reads, as a multiple of the first one's duration. Without it,
 	// watching a large push would keep a processor busy, because every report wakes the watcher.
-	watchPauseFactor = 5
+	watchPauseFactor = 10
 )
 
 // notifyWatchers wakes all pending watchPushes calls.
@@ -104,7 +104,7 @@ SELECT n.name, `+inventory.ClonesColumn()+`, nullif(s.blocked, '[]'), coalesce(s
   coalesce(r.epoch, 0), coalesce(r.seen, 0), coalesce(r.applied, 0), coalesce(r.applied_hash, ''), coalesce(r.outcome, ''), coalesce(r.cause, ''),
   CASE WHEN r.outcome <> 'applied' THEN coalesce((r.body->>'refused')::bigint, 0) ELSE 0 END
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
-WHERE n.name = ANY($1) ORDER BY n.name`, names)
+WHERE n.name IN (SELECT unnest($1::text[])) ORDER BY n.name`, names)
 	if err != nil {
 		return nil, fmt.Errorf("read the progress of pushes: %w", err)
 	}
