@@ -20,22 +20,23 @@ import (
 
 // composeNode implements the node.compose reconciler, which computes and stores a node's declaration.
 func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node string) (string, error) {
-	sections, err := collectExtensionSections(ctx, run.Context, node)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return extension.Done, nil // the node has been removed
-	}
-	if err != nil {
-		return "", err
-	}
 	// Reading the mesh costs more than composing a node, so the nodes that are due together share one read.
-	snapshot, err := work.ReadShared(ctx, run.Batch, node, func(nodes []string) (inventory.Snapshot, error) {
-		return inventory.ReadSnapshot(ctx, run.Store, nodes)
+	inputs, err := work.ReadShared(ctx, run.Batch, node, func(nodes []string) (composeInputs, error) {
+		return readComposeInputs(ctx, run.Store, nodes)
 	})
 	if err != nil {
 		return "", err
 	}
+	labels, exists := inputs.labels[node]
+	if !exists {
+		return extension.Done, nil // the node has been removed
+	}
+	sections, err := run.Sections(ctx, extension.Node{Name: node, Labels: labels})
+	if err != nil {
+		return "", err
+	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		stale, err := composeFromSnapshot(ctx, tx, d.config.Secrets, run.Devices, sections, snapshot, node)
+		stale, err := composeFromInputs(ctx, tx, d.config.Secrets, run.Devices, sections, inputs, node)
 		if err != nil {
 			if errors.Is(err, secrets.ErrNoNode) {
 				return nil
@@ -61,20 +62,20 @@ func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, secti
 func composeAndStoreDeclaration(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
 ) ([]string, error) {
-	snapshot, err := inventory.ReadSnapshot(ctx, tx, []string{node})
+	inputs, err := readComposeInputs(ctx, tx, []string{node})
 	if err != nil {
 		return nil, err
 	}
-	return composeFromSnapshot(ctx, tx, secretStore, devices, sections, snapshot, node)
+	return composeFromInputs(ctx, tx, secretStore, devices, sections, inputs, node)
 }
 
-// composeFromSnapshot is composeAndStoreDeclaration for a caller that has already read the mesh.
-func composeFromSnapshot(
+// composeFromInputs is composeAndStoreDeclaration for a caller that has already read the mesh.
+func composeFromInputs(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices,
-	sections extension.Section, snapshot inventory.Snapshot, node string,
+	sections extension.Section, inputs composeInputs, node string,
 ) (stale []string, err error) {
-	mesh, assignments := snapshot.Mesh, snapshot.Assignments[node]
-	if snapshot.LacksDependencies(node) {
+	mesh, assignments := inputs.Mesh, inputs.Assignments[node]
+	if inputs.LacksDependencies(node) {
 		if mesh, stale, err = assignDependencies(ctx, tx, secretStore, node); err != nil {
 			return nil, err
 		}
@@ -82,7 +83,7 @@ func composeFromSnapshot(
 			return nil, err
 		}
 	}
-	out, outdated, err := composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, node)
+	out, outdated, err := composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, inputs.foundations[node], node)
 	if err != nil {
 		return nil, err
 	}
@@ -93,13 +94,9 @@ func composeFromSnapshot(
 // nodes that the new secrets affect. The modules in asPushed do not get pending changes to their shared secrets.
 func composeDeclaration(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices,
-	sections extension.Section, mesh compose.Mesh, node string, asPushed ...string,
+	sections extension.Section, mesh compose.Mesh, foundation []schema.Resource, node string, asPushed ...string,
 ) (out compose.Output, stale []string, err error) {
 	ensured, err := secretStore.EnsureAsPushed(ctx, tx, mesh, node, asPushed)
-	if err != nil {
-		return out, nil, err
-	}
-	foundation, err := inventory.Foundation(ctx, tx, node)
 	if err != nil {
 		return out, nil, err
 	}

@@ -75,8 +75,12 @@ func (d *Delivery) ComposeDraft(
 			assignments[i].Pinned, assignments[i].Settings, assignments[i].Bindings = &manifest, version.Settings, version.Bindings
 		}
 	}
+	foundation, err := inventory.Foundation(ctx, tx, node)
+	if err != nil {
+		return draft, err
+	}
 	pinned := slices.Collect(maps.Keys(versions))
-	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), node, pinned...)
+	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), foundation, node, pinned...)
 	draft.Declaration, draft.Resolution, draft.Blocked = out.Declaration, out.Resolution, out.Blocked
 	draft.Stale = slices.Concat(affected, stale)
 	return draft, err

@@ -131,19 +131,27 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 
 // Foundation returns the resources that the installer created on a node.
 func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource, error) {
-	rows, err := q.Query(ctx, `SELECT document FROM mesh.foundation_resources WHERE node = $1 ORDER BY id`, node)
+	byNode, err := Foundations(ctx, q)
+	return append([]schema.Resource{}, byNode[node]...), err
+}
+
+// Foundations is like [Foundation] for all nodes. Only the first machine has such resources.
+func Foundations(ctx context.Context, q Queryer) (map[string][]schema.Resource, error) {
+	rows, err := q.Query(ctx, `SELECT node, document FROM mesh.foundation_resources ORDER BY id`)
 	if err != nil {
-		return nil, fmt.Errorf("read the resources that the installer created on node %s: %w", node, err)
+		return nil, fmt.Errorf("read the resources that the installer created: %w", err)
 	}
-	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (schema.Resource, error) {
-		var resource schema.Resource
-		err := row.Scan(&resource)
-		return resource, err
+	byNode := map[string][]schema.Resource{}
+	var node string
+	var resource schema.Resource
+	_, err = pgx.ForEachRow(rows, []any{&node, &resource}, func() error {
+		byNode[node], resource = append(byNode[node], resource), schema.Resource{}
+		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read foundation resources (database, broker, registry) for node %s: %w", node, err)
+		return nil, fmt.Errorf("read the resources that the installer created: %w", err)
 	}
-	return out, nil
+	return byNode, nil
 }
 
 // PutFoundation replaces the stored definitions of the resources that run Mesh's own database, broker and
