@@ -1,7 +1,7 @@
 -- $1 kind; per key, as claimed: $2 lease, $3 epoch, $4 key, $5 generation, $6 due, $7 shard
 -- Deletes finished keys whose lease is still at the same epoch. Fencing and deleting in one statement
 -- means that a paused client holds no locks. Rows locked by a concurrent enqueue are skipped, so that they
--- do not delay the batch. The subquery makes the planner look up each key, however small it believes the table to be.
+-- do not delay the batch. The subquery makes the planner look up each key, even if the statistics show an empty table.
 WITH done AS MATERIALIZED (
   SELECT w.ctid
   FROM unnest($2::text[], $3::bigint[], $4::text[], $5::bigint[], $6::timestamptz[], $7::smallint[])
