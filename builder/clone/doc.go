@@ -12,7 +12,7 @@
 // read, and also counts against the size limit.
 //
 // [Request.Policy] checks each connection for a submodule or an object, unless it is to the top-level
-// repository's server.
+// repository's server or to one that its URL redirected to.
 //
 // Local directories are allowed only for a builder run from the command line. Otherwise a job could read any
 // repository that the builder's process can access.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mesh-control/mesh/builder/fault"
@@ -48,6 +49,7 @@ type Clone struct {
 	fetched    int64 // total bytes, including submodules and Git LFS objects
 	top        *repository
 	submodules map[string]*repository // fetched submodules, by path
+	topServers sync.Map               // the host:port pairs that the fetch of top dialled
 }
 
 // Get fetches the commit that the ref currently points to. Submodules are fetched on demand using ctx.
@@ -64,7 +66,7 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 			"repository %s is a local path, but this builder cannot access its node's files", from)
 	}
 	c := &Clone{ctx: ctx, request: req, submodules: map[string]*repository{}}
-	commit, err := c.fetchWithinLimit(func(client *git.Client) (*git.Commit, error) {
+	commit, err := c.fetchWithinLimit(c.recordTopServer, func(client *git.Client) (*git.Commit, error) {
 		return client.Fetch(ctx, from, req.Ref, req.Credential)
 	})
 	if err != nil {
@@ -83,10 +85,10 @@ const memoryLimit = 96 << 20
 
 // fetchWithinLimit calls fetch with a git client whose download size is limited. All fetches for this clone
 // share one budget of [Request.Limit] bytes.
-func (c *Clone) fetchWithinLimit(fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
+func (c *Clone) fetchWithinLimit(check connectionCheck, fetch func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
 		Dir: c.request.Directory, SkipCleanup: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,
-		OnReceive: func(n int) { c.fetched += int64(n) }, CheckConnection: c.checkConnection,
+		OnReceive: func(n int) { c.fetched += int64(n) }, CheckConnection: check,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create git client: %w", err)

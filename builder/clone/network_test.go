@@ -1,9 +1,12 @@
 package clone_test
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -90,5 +93,46 @@ func TestPolicyDoesNotApplyToTheRepositorysOwnServer(t *testing.T) {
 	c := mustClone(t, clone.Request{Repository: s.url, Credential: lfsCredential, Policy: defaultPolicy})
 	if got := unpack(t, mustPackDir(t, c, "site")); got["a"].content != "large" || got["lib/file"].content != "of the submodule" {
 		t.Errorf("files = %v, want the Git LFS object and the submodule", got)
+	}
+}
+
+func TestPolicyDoesNotApplyToTheServerThatTheRepositoryRedirectsTo(t *testing.T) {
+	t.Parallel()
+	lib := testenv.Git(t)
+	lib.Write("file", "of the submodule")
+	commit := lib.Commit("lib")
+	s := newLFSServer(t)
+	addSiblingRepo(t, s.Repo, lib, "lib.git")
+	s.Write(".gitmodules", formatGitmodules(map[string]string{"site/lib": "../lib.git"}))
+	commitGitlinks(s.Repo, map[string]string{"site/lib": commit})
+	host, path, _ := strings.Cut(strings.TrimPrefix(s.URL(), "http://"), "/")
+	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, "http://"+host+r.URL.RequestURI(), http.StatusFound)
+	}))
+	defer old.Close()
+	c := mustClone(t, clone.Request{Repository: old.URL + "/" + path, Policy: defaultPolicy})
+	if got := unpack(t, mustPackDir(t, c, "site")); got["lib/file"].content != "of the submodule" {
+		t.Errorf("files = %v, want the submodule", got)
+	}
+}
+
+type failingPolicy struct{}
+
+func (failingPolicy) CheckAddress(context.Context, netip.AddrPort) error { return os.ErrPermission }
+
+func TestPolicyFailureIsNotARefusal(t *testing.T) {
+	t.Parallel()
+	other := httptest.NewServer(http.NotFoundHandler())
+	defer other.Close()
+	s := newLFSServer(t)
+	s.Write(".lfsconfig", "[lfs]\nurl = "+other.URL+"/x\n")
+	s.writeLFS("large/a", "content")
+	s.Write(".gitmodules", formatGitmodules(map[string]string{"site/lib": other.URL + "/x.git"}))
+	commitGitlinks(s.Repo, map[string]string{"site/lib": strings.Repeat("1", 40)})
+	c := mustClone(t, clone.Request{Repository: s.url, Credential: lfsCredential, Policy: failingPolicy{}})
+	for _, dir := range []string{"site", "large"} {
+		if _, err := c.Entries(dir); reasonCode(err) != clone.ReasonUnreachable || !strings.Contains(err.Error(), os.ErrPermission.Error()) {
+			t.Errorf("%s: error = %v (%s), want %s with the cause", dir, err, reasonCode(err), clone.ReasonUnreachable)
+		}
 	}
 }

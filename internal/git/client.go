@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
@@ -44,6 +42,7 @@ type Config struct {
 	OnReceive func(bytes int)
 	// CheckConnection, if not nil, can refuse a connection before it is opened, also one for a redirect or a Git LFS
 	// link. server is the host:port of the URL or of the proxy, and to is an address that it resolves to.
+	// A refusal is an [*Error] with the reason [Invalid]; any other error means that the check itself failed.
 	CheckConnection func(ctx context.Context, server string, to netip.AddrPort) error
 }
 
@@ -87,23 +86,6 @@ func New(config Config) (*Client, error) {
 			ForceAttemptHTTP2:     true,
 		}},
 	}, nil
-}
-
-const dialTimeout = 15 * time.Second
-
-// dial opens every connection of a client. It checks the resolved address, so a DNS name cannot hide the destination.
-func (c Config) dial(ctx context.Context, network, server string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: dialTimeout}
-	if c.CheckConnection != nil {
-		dialer.ControlContext = func(ctx context.Context, _, address string, _ syscall.RawConn) error {
-			to, err := netip.ParseAddrPort(address)
-			if err != nil {
-				return err
-			}
-			return c.CheckConnection(ctx, server, to)
-		}
-	}
-	return dialer.DialContext(ctx, network, server)
 }
 
 // removeStalePacks removes the packs left by a crashed process.

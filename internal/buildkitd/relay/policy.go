@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,14 +27,32 @@ type Policy struct {
 // privateNetwork is the default range of the mesh's WireGuard addresses. Policy.Deny lists any other range.
 var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 
-// CheckAddress returns an error unless a build step could connect to the address and send any request. It is for
-// connections that do not pass through a [Relay].
+// metadataNetworks contain the IPv6 metadata services of AWS and Google Cloud, which are not link-local.
+var metadataNetworks = []netip.Prefix{netip.MustParsePrefix("fd00:ec2::/32"), netip.MustParsePrefix("fd20:ce::254/128")}
+
+// nat64Network contains IPv4 addresses, in the last four bytes, for machines that have only IPv6.
+var nat64Network = netip.MustParsePrefix("64:ff9b::/96")
+
+// refusalError reports that the rules forbid a destination. Any other error means that the check itself failed.
+type refusalError string
+
+func (e refusalError) Error() string { return string(e) }
+
+// AddressRefused identifies the error to callers that do not import this package.
+func (refusalError) AddressRefused() {}
+
+// CheckAddress returns an error unless a build may connect to the address and send any request. It is for
+// connections that do not pass through a [Relay]. Only a refusal by the rules has the method AddressRefused.
 func (p Policy) CheckAddress(ctx context.Context, to netip.AddrPort) error {
-	paths, err := p.checkDestination(ctx, netip.AddrPortFrom(to.Addr().Unmap(), to.Port()))
-	if len(paths) > 0 {
-		return errors.New("destination is allowed only as a Go module proxy")
+	to = netip.AddrPortFrom(to.Addr().Unmap().WithZone(""), to.Port()) // no prefix contains an address with a zone
+	paths, err := p.checkDestination(ctx, to)
+	if len(paths) == 0 {
+		return err
 	}
-	return err
+	if err = p.rejectRestrictedDestination(ctx, to); err != nil {
+		return fmt.Errorf("%w; only its Go module proxy is allowed", err)
+	}
+	return nil
 }
 
 // checkDestination returns an error if builds may not connect to the address. If allowedURLPaths is not
@@ -43,8 +62,11 @@ func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowe
 	if refusal == nil {
 		return nil, nil
 	}
+	var lookupErr error
 	for _, rule := range p.Allow {
-		if allowed, _ := rule.matches(ctx, p.resolver, to); !allowed { // skip a rule whose DNS lookup fails
+		allowed, err := rule.matches(ctx, p.resolver, to)
+		if !allowed {
+			lookupErr = cmp.Or(lookupErr, err)
 			continue
 		}
 		if rule.path == "" {
@@ -52,23 +74,35 @@ func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowe
 		}
 		allowedURLPaths, refusal = append(allowedURLPaths, rule.path), nil
 	}
+	if refusal != nil && lookupErr != nil { // the name might have allowed the destination, so do not wrap the refusal
+		return nil, fmt.Errorf("%s, and the allow list cannot be checked: %w", refusal.Error(), lookupErr)
+	}
 	return allowedURLPaths, refusal
 }
 
 func (p Policy) rejectRestrictedDestination(ctx context.Context, to netip.AddrPort) error {
-	if !to.Addr().IsGlobalUnicast() {
-		return errors.New("destination is a loopback, link-local or multicast address")
-	}
-	if to.Addr().Is6() { // steps have no IPv6, so the deny list need not have a machine's IPv6 addresses
-		return errors.New("destination is an IPv6 address")
-	}
-	if privateNetwork.Contains(to.Addr()) {
-		return errors.New("destination is in the mesh's private network")
-	}
-	if err := p.checkDenyList(ctx, to); err != nil {
+	if err := p.rejectListedDestination(ctx, to); err != nil {
 		return err
 	}
 	return rejectLocalDestination(to.Addr())
+}
+
+// rejectListedDestination applies the restrictions that do not depend on this machine's routes.
+func (p Policy) rejectListedDestination(ctx context.Context, to netip.AddrPort) error {
+	switch address := to.Addr(); {
+	case !address.IsGlobalUnicast():
+		return refusalError("destination is a loopback, link-local or multicast address")
+	case privateNetwork.Contains(address):
+		return refusalError("destination is in the mesh's private network")
+	case slices.ContainsFunc(metadataNetworks, func(n netip.Prefix) bool { return n.Contains(address) }):
+		return refusalError("destination is a cloud metadata service")
+	case nat64Network.Contains(address):
+		translated := netip.AddrFrom4([4]byte(address.AsSlice()[12:]))
+		if err := p.rejectListedDestination(ctx, netip.AddrPortFrom(translated, to.Port())); err != nil {
+			return err
+		}
+	}
+	return p.checkDenyList(ctx, to)
 }
 
 // checkDenyList returns an error if the destination is on the deny list. It also fails if the list cannot be
@@ -87,7 +121,7 @@ func (p Policy) checkDenyList(ctx context.Context, to netip.AddrPort) error {
 			return fmt.Errorf("check destination against the deny list: %w", err)
 		}
 		if denied {
-			return errors.New("destination is a node of the mesh or on the deny list")
+			return refusalError("destination is a node of the mesh or on the deny list")
 		}
 	}
 	return nil
@@ -114,7 +148,7 @@ func rejectLocalDestination(address netip.Addr) error {
 	}
 	for _, route := range routes {
 		if route.Type != unix.RTN_UNICAST {
-			return errors.New("destination is an address of the builder's machine")
+			return refusalError("destination is an address of the builder's machine")
 		}
 		if route.Gw != nil {
 			continue
@@ -124,7 +158,7 @@ func rejectLocalDestination(address netip.Addr) error {
 			return fmt.Errorf("check whether the route to the destination uses a container bridge: %w", err)
 		}
 		if internal {
-			return errors.New("destination is a container on the builder's machine")
+			return refusalError("destination is a container on the builder's machine")
 		}
 	}
 	return nil

@@ -64,16 +64,48 @@ func TestPolicyClassifiesDestinations(t *testing.T) {
 
 func TestCheckAddressRefusesWhatStepsCannotReach(t *testing.T) {
 	t.Parallel()
-	policy, err := Settings{Allow: "[2001:db8::2]:443, 192.0.2.2", Deny: "192.0.2.0/24", GoProxy: "http://192.0.2.3/go-proxy"}.Policy()
+	policy, err := Settings{Allow: "[2001:db8::2]:443, 192.0.2.2", Deny: "192.0.2.0/24, 2001:db8::/64", GoProxy: "http://192.0.2.3/go-proxy"}.Policy()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for to, want := range map[string]string{
-		"192.0.2.1:443": "deny list", "[::ffff:192.0.2.1]:443": "deny list", "192.0.2.2:443": "<nil>", "192.0.2.3:80": "Go module proxy",
-		"[2001:db8::1]:443": "IPv6", "[2001:db8::2]:443": "<nil>",
+		"192.0.2.1:443": "deny list", "[::ffff:192.0.2.1]:443": "deny list", "192.0.2.2:443": "<nil>",
+		"192.0.2.3:80":      "deny list; only its Go module proxy",
+		"[2001:db8::1]:443": "deny list", "[2001:db8::1%eth0]:443": "deny list", "[64:ff9b::192.0.2.1]:443": "deny list",
+		"[::1]:443": "loopback", "[fe80::1]:443": "link-local", "[2001:db8::2]:443": "<nil>",
 	} {
 		if got := fmt.Sprint(policy.CheckAddress(t.Context(), netip.MustParseAddrPort(to))); !strings.Contains(got, want) {
 			t.Errorf("CheckAddress(%s) = %s, want %q", to, got, want)
+		}
+	}
+}
+
+func TestUnlistedIPv6AddressIsNotRejected(t *testing.T) {
+	t.Parallel()
+	for _, to := range []string{"[2001:db8::1]:443", "[64:ff9b::198.51.100.7]:443"} {
+		if err := (Policy{}).rejectListedDestination(t.Context(), netip.MustParseAddrPort(to)); err != nil {
+			t.Errorf("rejectListedDestination(%s) = %v, want nil", to, err)
+		}
+	}
+}
+
+func TestCheckAddressDistinguishesRefusalsFromFailures(t *testing.T) {
+	t.Parallel()
+	noDNS := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, os.ErrDeadlineExceeded }}
+	denyAll := func() ([]Rule, error) { return ParseRules("0.0.0.0/0") }
+	for name, c := range map[string]struct {
+		policy  Policy
+		refused bool
+	}{
+		"denied":                  {Policy{Deny: denyAll}, true},
+		"Go proxy":                {Policy{Deny: denyAll, Allow: GoProxyRules("http://192.0.2.1/go-proxy")}, true},
+		"unreadable deny list":    {Policy{Deny: func() ([]Rule, error) { return nil, os.ErrPermission }}, false},
+		"unresolved denied name":  {Policy{Deny: func() ([]Rule, error) { return ParseRules("node.test") }, resolver: noDNS}, false},
+		"unresolved allowed name": {Policy{Deny: denyAll, Allow: []Rule{{name: "git.test"}}, resolver: noDNS}, false},
+	} {
+		err := c.policy.CheckAddress(t.Context(), netip.MustParseAddrPort("192.0.2.1:80"))
+		if _, refused := errors.AsType[refusalError](err); err == nil || refused != c.refused {
+			t.Errorf("%s: error = %v, refusal = %t, want an error with refusal = %t", name, err, refused, c.refused)
 		}
 	}
 }
