@@ -32,13 +32,27 @@ func TestSubmodulesFollowTheNetworkRules(t *testing.T) {
 		return run(t.Context(), args, &out, &out, nil), out.String()
 	}
 
-	if code, out := build(); code != exitFailed || !strings.Contains(out, "network-allow") || requests.Load() != 0 {
+	if code, out := build("--network-deny", "192.0.2.0/24"); code != exitFailed || !strings.Contains(out, "network-allow") || requests.Load() != 0 {
 		t.Errorf("exit code %d after %d requests to a loopback submodule, want %d, no request and the remedy\n%s", code, requests.Load(), exitFailed, out)
 	}
-	if code, out := build("--network-allow", libURL); code != exitOK {
+	if code, out := build("--network-deny", "192.0.2.0/24", "--network-allow", libURL); code != exitOK {
 		t.Errorf("exit code with --network-allow = %d, want %d\n%s", code, exitOK, out)
+	}
+	if code, out := build(); code != exitOK {
+		t.Errorf("exit code without --network-deny = %d, want %d\n%s", code, exitOK, out)
 	}
 	if code, out := build("--network-deny", "10.0.0.0/33"); code != exitUsage {
 		t.Errorf("exit code with an invalid --network-deny = %d, want %d\n%s", code, exitUsage, out)
+	}
+}
+
+func TestServiceHasASourcePolicyWithoutNetworkDeny(t *testing.T) {
+	t.Parallel()
+	b, err := (&options{work: t.TempDir(), toolchain: "container"}).newBuilder(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if b.SourcePolicy == nil {
+		t.Error("SourcePolicy = nil, want the default rules")
 	}
 }

@@ -77,7 +77,8 @@ func (o *options) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.networkAllow, "network-allow", "",
 		"comma-separated networks, hosts and host:port pairs from which submodules and Git LFS objects may always be fetched")
 	f.StringVar(&o.networkDeny, "network-deny", "",
-		"comma-separated networks and hosts to block for submodules and Git LFS objects, in addition to this machine and the mesh's nodes")
+		"comma-separated networks and hosts to block for submodules and Git LFS objects, in addition to this machine and the mesh's nodes; "+
+			"without it, the build command blocks none")
 	f.StringVar(&o.httpProxy, "http-proxy", "", "URL of a proxy for HTTP and HTTPS, used by the builder and by build steps")
 	f.StringVar(&o.noProxy, "no-proxy", "", "comma-separated hosts that bypass the proxy")
 	f.StringVar(&o.goPrivate, "go-private", "", "value of GOPRIVATE for downloading Go dependencies")
@@ -103,8 +104,12 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 	if err := o.setProxyEnvironment(); err != nil {
 		return nil, err
 	}
-	if b.SourcePolicy, err = o.sourcePolicy(); err != nil {
+	policy, err := o.sourcePolicy()
+	if err != nil {
 		return nil, &usageError{err}
+	}
+	if !o.manual || o.networkDeny != "" { // a manual build fetches with its user's own access, as git would
+		b.SourcePolicy = policy
 	}
 	if o.storeCredential != "" {
 		config, err := o.loadRegistryConfig(log)
