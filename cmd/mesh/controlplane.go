@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -104,7 +105,8 @@ func (a *app) changeControlPlane(cmd *cobra.Command, change api.Call[api.Control
 	})
 }
 
-// pushReachableNodes is like `mesh push --behind`, but does not fail because a node is down.
+// pushReachableNodes is like `mesh push --behind`, but does not fail because a node is down, and exits with
+// exitBlocked only if a module of the control plane is held back.
 func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, waves waveOptions) error {
 	states, err := nodeStates(ctx, client)
 	if err != nil {
@@ -124,10 +126,22 @@ func (a *app) pushReachableNodes(ctx context.Context, client *apiclient.Client, 
 	})
 	for i := range plan.Nodes { // these modules have no data to leave behind, and are restarted when they need to be
 		plan.Nodes[i].Warnings = slices.DeleteFunc(plan.Nodes[i].Warnings, func(w api.PlanWarning) bool {
-			return slices.Contains([]string{"controller", "catalogue", "builder", "registry"}, w.Module)
+			return isControlPlaneModule(w.Module)
 		})
 	}
-	return a.confirmAndPush(ctx, client, plan, true, waves)
+	if err := a.confirmAndPush(ctx, client, plan, true, waves); err != nil && !errors.Is(err, errAllHeldBack) {
+		return err
+	}
+	for _, node := range plan.Nodes {
+		if slices.ContainsFunc(node.Blocked, func(b api.Blocked) bool { return isControlPlaneModule(b.Module) }) {
+			return silentExit(exitBlocked)
+		}
+	}
+	return nil
+}
+
+func isControlPlaneModule(module string) bool {
+	return slices.Contains([]string{"controller", "catalogue", "builder", "registry"}, module)
 }
 
 func nodeStates(ctx context.Context, client *apiclient.Client) (map[string]string, error) {

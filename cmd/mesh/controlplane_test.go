@@ -26,3 +26,26 @@ func TestControlPlaneAddSkipsUnreachableAndHeldBackNodes(t *testing.T) {
 		}))
 	o.run("control-plane", "add", "n2", "-y").wantExit(exitDone).wantStderr("down is skipped", "shop is held back from held: it has no database")
 }
+
+func TestControlPlaneAddIsBlockedOnlyByItsOwnModules(t *testing.T) {
+	t.Parallel()
+	held := func(module string) api.NodePlan {
+		return api.NodePlan{Node: "n2", Blocked: []api.Blocked{{Module: module, Message: "it has no database"}}}
+	}
+	for name, c := range map[string]struct {
+		nodes []api.NodePlan
+		want  int
+	}{
+		"member":                  {[]api.NodePlan{held("controller")}, exitBlocked},
+		"member and another node": {[]api.NodePlan{held("controller"), {Node: "n3", Behind: true}}, exitBlocked},
+		"application":             {[]api.NodePlan{held("shop")}, exitDone},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			o := scriptedController(t, respond(api.ControlPlaneAdd, api.ControlPlane{}), respond(api.NodeList, api.NodeListOut{}),
+				respond(api.DeliveryPlan, api.PlanOut{Nodes: c.nodes}),
+				respond(api.DeliveryPush, api.PushOut{Nodes: []api.NodePush{{Node: "n3", State: api.NodeApplied}}}))
+			o.run("control-plane", "add", "n2", "-y").wantExit(c.want)
+		})
+	}
+}

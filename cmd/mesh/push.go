@@ -73,6 +73,9 @@ func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.
 	return a.confirmAndPush(ctx, client, plan, in.Behind, waves)
 }
 
+// errAllHeldBack means that nothing was pushed, because every pending change is held back.
+var errAllHeldBack = silentExit(exitBlocked)
+
 // confirmAndPush prints a plan, asks for confirmation and pushes it. allBehind means that the user did not name
 // the nodes, so those that cannot be pushed are skipped.
 func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan api.PlanOut, allBehind bool, waves waveOptions) (err error) {
@@ -89,7 +92,7 @@ func (a *app) confirmAndPush(ctx context.Context, client *apiclient.Client, plan
 	if allBehind {
 		behind, held := splitHeldBackNodes(plan)
 		if len(behind.Nodes) == 0 {
-			return errors.Join(a.printResult(held, func() { a.printPlanSummary(held) }), silentExit(exitBlocked))
+			return cmp.Or(a.printResult(held, func() { a.printPlanSummary(held) }), errAllHeldBack)
 		}
 		for _, node := range held.Nodes {
 			for _, b := range node.Blocked {
