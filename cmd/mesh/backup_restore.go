@@ -20,6 +20,9 @@ func addDestinationFlags(command *cobra.Command, in *api.MoveIn) {
 	flags.BoolVar(&in.DryRun, "dry-run", false, "print the steps, and change nothing")
 }
 
+const laterStepHelp = "Exit code 4 means that the data is in place but a later step failed. Follow the printed remedy, and\n" +
+	"do not repeat the command."
+
 func (a *app) backupRestoreCommand() *cobra.Command {
 	var in api.RestoreIn
 	command := &cobra.Command{
@@ -27,7 +30,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Short: "Replace a module's data with a backup, on the same node or another",
 		Long: "Replace a module's volumes, directories and database with a backup, by default the newest. The module\n" +
 			"is stopped meanwhile. Its present data is deleted only after it has started again with the backup.\n" +
-			"With --to, a database whose server is unreachable moves to that node too.\n\n" +
+			"With --to, a database whose server is unreachable moves to that node too.\n\n" + laterStepHelp + "\n\n" +
 			"To restore the mesh itself, use 'mesh backup fetch' and 'mesh-genesis restore'.",
 		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3",
 		Args:    cobra.RangeArgs(1, 2),
@@ -74,7 +77,7 @@ func (a *app) moveCommand() *cobra.Command {
 		Short: "Move a module to another node together with its data",
 		Long: "Stop a module, back it up, restore it on another node and start it there. --to moves the module with\n" +
 			"its volumes and directories, and --provider moves its database. The data travels through the backup\n" +
-			"target. The original stays on the old node, and the module returns there if the move fails.",
+			"target. The original stays on the old node, and the module returns there if the move fails.\n\n" + laterStepHelp,
 		Example: "  mesh move wiki --to n3\n  mesh move shop --provider postgres@n3",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
