@@ -44,7 +44,7 @@ func (o *options) startWithSystemd(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(cmd.Context(), serviceStartTimeout)
 	defer cancel()
 	if err := service.Start(ctx); err != nil {
 		return err
@@ -56,6 +56,10 @@ func (o *options) startWithSystemd(cmd *cobra.Command) error {
 	fmt.Fprintf(cmd.OutOrStdout(), "host is running with PID %d and will start at boot; log: journalctl -u %s\n", host.Running(layout), unit)
 	return nil
 }
+
+// serviceStartTimeout is how long systemd has to reload its units and start the host. A reload alone can take more
+// than ten seconds on a slow machine.
+const serviceStartTimeout = 90 * time.Second
 
 // stopTimeout is how long a host has to shut down before it is killed.
 const stopTimeout = 30 * time.Second
