@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -34,7 +35,9 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
 		return err
 	}
-	if s.Action == command.BackupExpire.Name {
+	if s.KeepAll {
+		in.Keep = api.BackupRetention{Last: math.MaxInt32}
+	} else if s.Action == command.BackupExpire.Name {
 		current, err := readSettings(ctx, tx)
 		if err != nil {
 			return err

@@ -50,6 +50,7 @@ type mesh struct {
 	missing    string                      // the name of the part that does not exist
 	down       string                      // the node that neither reports nor responds
 	access     command.BackupAccess        // of the last command
+	keep       api.BackupRetention         // of the last expiry
 }
 
 func newMesh(t *testing.T) *mesh {
@@ -233,6 +234,9 @@ func (m *mesh) runCommand(kind string, in command.BackupIn) (out command.BackupO
 	}
 	if kind == command.BackupRecord.Name {
 		m.stored[in.Module] = slices.Insert(m.stored[in.Module], 0, api.DataBackup{ID: in.Run, Time: in.Time, Parts: out.Parts})
+	}
+	if kind == command.BackupExpire.Name {
+		m.keep = in.Keep
 	}
 	out.Backups = m.stored[in.Module]
 	return out

@@ -39,10 +39,10 @@ func inPlace(parts []api.BackupPart) []transfer {
 }
 
 // backupSteps returns the steps that write a backup, and the step that applies the retention. That one also cleans up
-// after a failure, which frees the space of a full target.
-func backupSteps(parts []api.BackupPart) (steps []step, expire step) {
+// after a failure, which frees the space of a full target. With keepAll, it only cleans up.
+func backupSteps(parts []api.BackupPart, keepAll bool) (steps []step, expire step) {
 	steps = stepPerNode(command.BackupSave, inPlace(parts))
-	expire = step{Action: command.BackupExpire.Name, Node: parts[0].Node, Optional: true}
+	expire = step{Action: command.BackupExpire.Name, Node: parts[0].Node, KeepAll: keepAll, Optional: true}
 	steps[0].Undo = []step{expire}
 	return append(steps, step{Action: command.BackupRecord.Name, Node: parts[0].Node}), expire
 }
@@ -52,7 +52,7 @@ func (p *planner) planBackup(ctx context.Context, module string) ([]step, error)
 	if err != nil {
 		return nil, err
 	}
-	steps, expire := backupSteps(parts)
+	steps, expire := backupSteps(parts, false)
 	return append(steps, expire), nil
 }
 
@@ -214,7 +214,7 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 	case c.backup == nil:
 		steps = slices.Concat(p.relocationStep(c.move, modules, releaseStep(actionStart, running)...), stage, swap)
 	default:
-		save, expire := backupSteps(c.backup)
+		save, expire := backupSteps(c.backup, true) // a backup taken as a precaution must outlast the move
 		steps = slices.Concat(precopySteps(c), stop, save, p.relocationStep(c.move, modules), stage, swap)
 		commit = append(commit, expire)
 	}

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -54,7 +55,7 @@ func TestFailureAfterTheStartNamesTheStepAndTheRemedy(t *testing.T) {
 		"the data is restored, but a later step failed: start worker: it is broken; run mesh start worker")
 	m.broken = "n2 backup.expire"
 	wantMessage(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n3"}),
-		"the data is moved, but a later step failed: delete expired and incomplete backups on n2: it is broken; run mesh backup run shop")
+		"the data is moved, but a later step failed: delete incomplete backups on n2: it is broken; run mesh backup run shop")
 }
 
 func TestFailedRevertSkipsOnlyTheStart(t *testing.T) {
@@ -106,4 +107,19 @@ func TestMoveReturnsToTheOldNodeAfterAFailure(t *testing.T) {
 	m.wantLayout(original)
 	m.wantRun(do(m, api.BackupMove, in), "", untilStart+"start worker, n3 restore.commit, n2 backup.expire")
 	m.wantLayout("postgres@n2 postgres@n3 shop@n3 worker@n3 database@n3")
+}
+
+func TestMoveExpiresNoBackups(t *testing.T) {
+	m := newMesh(t)
+	for _, broken := range []string{"start shop", ""} {
+		if m.backUp(); m.keep != defaultPolicy.Keep {
+			t.Errorf("retention of a backup = %+v, want %+v", m.keep, defaultPolicy.Keep)
+		}
+		m.broken = broken
+		run := m.finish(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n3"}))
+		if want := (api.BackupRetention{Last: math.MaxInt32}); m.keep != want {
+			t.Errorf("retention of a move that has %s = %+v, want %+v", run.State, m.keep, want)
+		}
+		m.log = nil
+	}
 }

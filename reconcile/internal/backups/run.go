@@ -45,6 +45,8 @@ type step struct {
 	Move    relocation       `json:"move,omitzero"`
 	// Precopy marks a save whose only purpose is to shorten the next one.
 	Precopy bool `json:"precopy,omitempty"`
+	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
+	KeepAll bool `json:"keepAll,omitempty"`
 	// Optional is set if the run continues when the step fails.
 	Optional bool `json:"optional,omitempty"`
 	// Undo holds the steps to run if this one has started and the run fails.
@@ -74,6 +76,9 @@ func (s step) String() string {
 	case command.BackupRecord.Name:
 		return "record the backup" + on
 	case command.BackupExpire.Name:
+		if s.KeepAll {
+			return "delete incomplete backups" + on
+		}
 		return "delete expired and incomplete backups" + on
 	case command.BackupScan.Name:
 		return "list the backups" + on
