@@ -277,6 +277,7 @@ func (a *app) backupListCommand() *cobra.Command {
 					rows = append(rows, []string{b.ID, b.Written.UTC().Format(time.RFC3339), b.By, formatBytes(b.Bytes)})
 				}
 				printTable(a.stdout, "no backups", []string{"BACKUP", "WRITTEN", "BY", "SIZE"}, rows)
+				fmt.Fprintln(a.stderr, "this lists only the mesh's own backup files; for the backups at the target, run mesh backup ls MODULE or mesh backup ls _mesh")
 			})
 		},
 	}

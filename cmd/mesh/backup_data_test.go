@@ -85,3 +85,16 @@ func TestRestoreAndMoveExit4IfALaterStepFails(t *testing.T) {
 	o.run("backup", "restore", "shop", "-y", "-o", "json").wantExit(exitPartly).wantStdout(message)
 	o.run("move", "shop", "--to", "n3", "-y").wantExit(exitPartly).wantStderr(message)
 }
+
+func TestMoveReportsThatTheOriginalIsKept(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.BackupMove, api.BackupRun{Module: "shop", Kind: api.RunMove, State: api.RunSucceeded}))
+	o.run("move", "shop", "--provider", "postgres@n3", "-y").wantExit(exitDone).
+		wantStdout("move of shop succeeded").wantStderr("the original data is kept on the old node")
+}
+
+func TestBackupListPointsToTheBackupsOfModules(t *testing.T) {
+	t.Parallel()
+	o := scriptedController(t, respond(api.BackupShow, api.Backups{}))
+	o.run("backup", "ls").wantExit(exitDone).wantStderr("mesh backup ls MODULE")
+}

@@ -126,5 +126,10 @@ func (a *app) confirmAndChangeData(
 	if err != nil {
 		return errors.Join(a.printResult(run, func() {}), err)
 	}
-	return a.printResult(run, func() { fmt.Fprintln(a.stdout, describeBackupRun(run)) })
+	return a.printResult(run, func() {
+		fmt.Fprintln(a.stdout, describeBackupRun(run))
+		if run.Kind == api.RunMove {
+			fmt.Fprintln(a.stderr, "the original data is kept on the old node; to delete it, see docs/operations/application-backups.md#delete-the-original")
+		}
+	})
 }

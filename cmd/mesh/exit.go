@@ -78,7 +78,7 @@ func (a *app) reportError(ctx context.Context, err error) int {
 		return exitInterrupted
 	}
 	if errors.Is(err, apiclient.ErrUnreachable) { // checked first, because a dial timeout also matches DeadlineExceeded
-		a.printError(err.Error(), "is the controller running? check with mesh-host status on its node")
+		a.printError(err.Error(), "is the controller running? check with mesh-genesis status --dir DIR on the first node, or mesh-host status on another")
 		return exitUnreachable
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
