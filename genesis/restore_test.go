@@ -230,7 +230,7 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 func (s *shell) runScheduledBackups(setupScript string) {
 	s.t.Helper()
 	replacer := strings.NewReplacer(s.docPaths.Replace("/srv/mesh/operator.json"), "$MESH_CONTEXT",
-		"/mnt/backups", ".", "/usr/local/bin/", "", `\%`, "%", "$$", "$", "%%", "%")
+		"/mnt/backups", ".", "/usr/bin/", "", `\%`, "%", "$$", "$", "%%", "%")
 	_, cron, _ := strings.Cut(s.commandFromDocs(backupPage, "17 3 * * *"), " root ")
 	s.run(setupScript + replacer.Replace(cron))
 	_, unit, _ := strings.Cut(s.commandFromDocs(backupPage, "[Service]"), "ExecStart=")
