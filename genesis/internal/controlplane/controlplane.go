@@ -16,6 +16,9 @@ import (
 // Timeout limits each wait for the controller.
 const Timeout = 2 * time.Minute
 
+// pushTimeout limits the wait for nodes to apply a push. Pulling the builder's images takes minutes on a slow machine.
+const pushTimeout = 15 * time.Minute
+
 // AwaitCatalogue waits until the catalogue has read Mesh's source repository. It returns a summary with the
 // commit and the number of modules found.
 func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL string) (string, error) {
@@ -73,10 +76,10 @@ func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) er
 			return err
 		}
 	}
-	return pushPlan(ctx, client, plan, retry, Timeout)
+	return pushPlan(ctx, client, plan, retry)
 }
 
-func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, retry bool, timeout time.Duration) error {
+func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, retry bool) error {
 	if len(plan.Nodes) == 0 {
 		return nil
 	}
@@ -92,8 +95,16 @@ func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, r
 	for _, node := range pushed.Nodes {
 		generations[node.Node] = node.Generation
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	waitCtx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
+	err = awaitApplied(waitCtx, client, generations)
+	if err != nil && waitCtx.Err() != nil && ctx.Err() == nil {
+		return fmt.Errorf("the push was not applied within %s; see mesh status, then run this command again: %w", pushTimeout, err)
+	}
+	return err
+}
+
+func awaitApplied(ctx context.Context, client *apiclient.Client, generations map[string]int64) error {
 	for {
 		waiting := false
 		watched, err := api.DeliveryWatch.Do(ctx, client, api.DeliveryWatchIn{Generations: generations})

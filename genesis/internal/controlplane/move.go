@@ -16,9 +16,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// fleetTimeout limits the wait for all nodes to apply a push.
-const fleetTimeout = 15 * time.Minute
-
 // PushBehind pushes every node that has pending changes, and waits until they are applied.
 func PushBehind(ctx context.Context, client *apiclient.Client) error {
 	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Behind: true})
@@ -26,7 +23,7 @@ func PushBehind(ctx context.Context, client *apiclient.Client) error {
 		return err
 	}
 	plan.Nodes = slices.DeleteFunc(plan.Nodes, func(node api.NodePlan) bool { return !node.Behind })
-	return pushPlan(ctx, client, plan, false, fleetTimeout)
+	return pushPlan(ctx, client, plan, false)
 }
 
 // SetBroker tells all hosts and builders which broker to use.
