@@ -171,14 +171,18 @@ func TestWorkerReceivesJobsOnlyFromBroker(t *testing.T) {
 	mesh.Order(schema.Job{ID: "second", Repository: url, Path: "m"})
 	waiting := func() bool {
 		state, err := mesh.Controller.Inspect(t.Context(), bus.Builds)
-		return err == nil && state.Ready == 1 && state.Consumers == 0
+		return err == nil && state.Ready >= 1 && state.Consumers == 0
 	}
 	testenv.Eventually(t, buildertest.Patience, "the build waits in the queue", waiting)
 	if len(started) != 0 {
 		t.Error("a build started while the broker was unreachable")
 	}
 	relay.Restore()
-	if second := mesh.Next(); second.ID != "second" {
+	second := mesh.Next()
+	if second.ID == "first" { // the cut came before the first job's acknowledgement
+		second = mesh.Next()
+	}
+	if second.ID != "second" {
 		t.Errorf("result ID after reconnecting = %s, want second", second.ID)
 	}
 	mesh.Settled()

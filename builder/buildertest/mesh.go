@@ -149,7 +149,8 @@ func (m *Mesh) Next() schema.Result {
 	}
 }
 
-// Settled waits until the queue of builds is empty and every job acknowledged.
+// Settled waits until the broker's statistics show an empty queue of builds. They lag by seconds, so the last job
+// may still be unacknowledged, and is redelivered if the builder then loses its connection.
 func (m *Mesh) Settled() {
 	m.t.Helper()
 	deadline := time.After(Patience)

@@ -151,19 +151,24 @@ func eventually(t *testing.T, p *builderProcess, name string, done func() bool) 
 	testenv.Eventually(t, buildertest.Patience, name, done, p.log.String)
 }
 
-// mustBuild requests a build and waits until it has succeeded and the builder has acknowledged the job. The
-// test can then drop the broker connection without causing a redelivery.
+// mustBuild requests a build and waits until it has succeeded. It skips the results of other builds, which the
+// builder repeats if it lost the connection before it had acknowledged their jobs.
 func (l *builderFixture) mustBuild(t *testing.T, id string, p *builderProcess) {
 	t.Helper()
 	l.Order(schema.Job{ID: id, Repository: l.repo.URL(), Path: "m"})
-	select {
-	case result := <-l.Results:
-		if result.ID != id || result.Outcome != schema.OutcomeBuilt {
-			t.Fatalf("result = %s %s: %+v, want the requested build to succeed\n%s", result.ID, result.Outcome, result.Error, p.log)
+	for deadline := timeout(); ; {
+		select {
+		case result := <-l.Results:
+			if result.ID != id {
+				continue
+			}
+			if result.Outcome != schema.OutcomeBuilt {
+				t.Fatalf("build %s: outcome = %s (%+v), want built\n%s", id, result.Outcome, result.Error, p.log)
+			}
+			return
+		case <-deadline:
+			t.Fatalf("no result for build %s\n%s", id, p.log)
 		}
-		l.Settled()
-	case <-timeout():
-		t.Fatalf("no result\n%s", p.log)
 	}
 }
 
