@@ -95,7 +95,7 @@ func TestEventWebhookAndRolloutCommands(t *testing.T) {
 	m.run("push", "--behind", "--soak", "1m").wantExit(exitUsage).wantStderr("--soak requires --detach")
 	m.run("push", "--behind", "--wave", "1", "--detach", "-y").wantExit(exitDone).wantStdout("is running: 0 of 1 nodes in 1 wave")
 	m.waitForOutput("rollout ls", "done", "1 of 1")
-	m.run("events", "--type", "rollout.*").wantExit(exitDone).wantStdout("rollout.started", "rollout.done")
+	m.waitForOutput("events --type rollout.*", "rollout.started", "rollout.done")
 	m.waitForOutput("webhook ls", "connection refused")
 	m.run("node", "drift").wantExit(exitDone).wantStdout("every node matches its declaration")
 	m.run("node", "prune", "--all").wantExit(exitUsage).wantStderr("--reason")

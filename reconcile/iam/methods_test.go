@@ -118,7 +118,6 @@ func TestNoMethodExceedsARole(t *testing.T) {
 	reconciletest.Do(m, api.OperatorAdd, api.OperatorAddIn{Name: "viewer", Grants: []api.Grant{{Role: "viewer"}}})
 	reconciletest.Do(m, api.OperatorAdd, api.OperatorAddIn{Name: "limited", Grants: []api.Grant{{Role: "admin", Scope: "module/" + ownModule}}})
 	reconciletest.Do(m, api.RouteShare, api.SharedHost{Host: "shared.example.org", Modules: []string{ownModule, provider}})
-	reconciletest.Until(t, "events can be read", func() bool { return len(reconciletest.Do(m, api.EventList, api.EventListIn{}).Events) > 0 })
 	reconciletest.Do(m, api.CertificateCA, api.None{}) // the first read creates it
 	m.DropQueuedWork()
 	m.Host.Leave() // long polls return at once

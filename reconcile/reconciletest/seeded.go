@@ -46,6 +46,11 @@ func Seeded(t testing.TB, nodes, modules int, options ...func(*reconcile.Config)
 	newSeed(t, nodes, modules).load(m)
 	m.DropQueuedWork()
 	m.repeatReports()
+	// An event becomes readable only after all older transactions on the server have ended, including those of other tests.
+	Until(t, "the seeded events can be read", func() (readable bool) {
+		err := m.Pool.QueryRow(t.Context(), `SELECT NOT EXISTS (SELECT FROM mesh.outbox WHERE xid >= pg_snapshot_xmin(pg_current_snapshot()))`).Scan(&readable)
+		return err == nil && readable
+	})
 	return m
 }
 

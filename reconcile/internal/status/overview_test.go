@@ -185,7 +185,6 @@ func TestHistoriesArePagedWithoutGaps(t *testing.T) {
 	t.Parallel()
 	m := reconciletest.Seeded(t, 3, 4)
 	name := reconciletest.SeededModule(reconciletest.SeededLive)
-	reconciletest.Until(t, "all events can be read", func() bool { return len(reconciletest.Do(m, api.EventList, api.EventListIn{Module: name}).Events) == 6 })
 	// Each function returns the next two entries of the module's history, and whether there are more.
 	var older string
 	var before int64
@@ -232,7 +231,6 @@ func keys[T any](items []T, key func(T) any) (all []string) {
 func TestQueryCountDoesNotGrowWithTheMesh(t *testing.T) {
 	t.Parallel()
 	small, large := reconciletest.Seeded(t, 10, reconciletest.SeededStates), reconciletest.Seeded(t, 30, 3*reconciletest.SeededStates)
-	reconciletest.Until(t, "events can be read", func() bool { return len(reconciletest.Do(large, api.EventList, api.EventListIn{}).Events) > 0 })
 	for _, r := range reads {
 		count := func(m *reconciletest.Mesh) int {
 			r.send(t.Context(), t, m) // fills the manifest cache
