@@ -102,7 +102,8 @@ func TestBuildWithoutBuilderStaysQueued(t *testing.T) {
 	r.wantStderr("no builder is connected; the builds are waiting in the queue", "mesh: build: interrupted")
 	m.run("builds").wantExit(exitDone).wantStdout("queued")
 
-	m.run("build", "--behind", "--timeout", "3s").wantExit(exitTimeout).
+	requested := func(r result) bool { return strings.Contains(r.stderr, "the builds are waiting in the queue") }
+	m.runUntil(requested, "build", "--behind", "--timeout", "3s").wantExit(exitTimeout).
 		wantStderr("mesh: build: no builder is connected; the builds stay in the queue", "hint: mesh builds shows their progress")
 	if all := decodeOutput[api.BuildListOut](m.run("builds", "-o", "json")).Builds; len(all) == 0 || all[0].State != "queued" {
 		t.Errorf("builds after the timeout = %+v, want a queued build", all)

@@ -29,12 +29,9 @@ func TestBuildsAreFollowedAndCancelled(t *testing.T) {
 		return reconciletest.Do(m.Mesh, api.BuildShow, api.BuildShowIn{ID: id}).Build.State == "running"
 	})
 	m.run("builds").wantExit(exitDone).wantStdout("running")
-	var followed result
-	var following sync.WaitGroup
-	following.Go(func() { followed = m.run("builds", "logs", "-f", id[:12]) })
+	following := m.start(t, "cloning a very large history", "builds", "logs", "-f", id[:12])
 	m.run("builds", "cancel", id[:12]).wantExit(exitDone).wantStdout("build " + id[:12] + " of web: cancelled")
-	following.Wait()
-	followed.wantExit(exitFailed).wantStdout("cloning a very large history\n").wantStderr("build " + id[:12] + ": cancelled")
+	following.wait().wantExit(exitFailed).wantStdout("cloning a very large history\n").wantStderr("build " + id[:12] + ": cancelled")
 	building.Wait()
 	buildResult.wantExit(exitFailed).wantStdout("cancelled web            Cancelled: cancelled by anna").wantStderr("cloning a very large history")
 	m.run("builds", "logs", "-f", id).wantExit(exitDone)
@@ -77,19 +74,17 @@ func TestBuildsCommandsAcceptModuleName(t *testing.T) {
 	m.run("builds", "show", "cafe").wantExit(exitDone).wantStdout("state     built")
 	m.run("builds", "cancel", "cafe").wantExit(exitFailed).wantStderr("has already ended: built")
 
-	var building, following sync.WaitGroup
+	var building sync.WaitGroup
 	building.Go(func() { m.run("build", "cafe") })
 	id := <-started
 	reconciletest.Until(t, "the build is running", func() bool {
 		return reconciletest.Do(m.Mesh, api.BuildShow, api.BuildShowIn{ID: id}).Build.State == "running"
 	})
 	m.run("builds", "logs", "cafe").wantExit(exitDone).wantStderr("build " + id[:12] + " is running; use -f to follow its log")
-	var followed result
-	following.Go(func() { followed = m.run("builds", "logs", "-f", "cafe") })
+	following := m.start(t, "said by the third", "builds", "logs", "-f", "cafe")
 	m.run("builds", "cancel", "cafe").wantExit(exitDone).wantStdout("build " + id[:12] + " of cafe: cancelled")
-	following.Wait()
 	building.Wait()
-	followed.wantExit(exitFailed).wantStderr("build " + id[:12] + ": cancelled")
+	following.wait().wantExit(exitFailed).wantStderr("build " + id[:12] + ": cancelled")
 }
 
 func TestBuildVerifyReportsDifferences(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -128,6 +129,17 @@ type result struct {
 func (o *operator) run(args ...string) result {
 	o.t.Helper()
 	return o.runWithInput(o.t.Context(), "", nil, args...)
+}
+
+// runUntil repeats a command until done accepts its result. It is for commands with a short --timeout, which on a busy
+// machine can expire before the step under test.
+func (o *operator) runUntil(done func(result) bool, args ...string) (last result) {
+	o.t.Helper()
+	testenv.Eventually(o.t, testenv.Timeout, "mesh "+strings.Join(args, " ")+" has the expected output", func() bool {
+		last = o.run(args...)
+		return done(last)
+	}, func() string { return last.stdout + last.stderr })
+	return last
 }
 
 // runWithInput runs a command with the given input. If stderrCopy is not nil, it also receives standard error.

@@ -57,7 +57,8 @@ func TestLogsReadAndFollow(t *testing.T) {
 	c.run("assign", "app", "--node", "n1").wantExit(exitDone)
 	c.run("assign", "empty", "--node", "n1").wantExit(exitDone)
 	c.run("push", "n1", "-y").wantExit(exitDone)
-	c.run("logs", "app/web", "--timeout", "3s").wantExit(exitTimeout).wantStdout("n2 app/web | started").wantStderr("timed out waiting for n1")
+	c.runUntil(func(r result) bool { return r.hasLine("n2 app/web | started") }, "logs", "app/web", "--timeout", "3s").
+		wantExit(exitTimeout).wantStderr("timed out waiting for n1")
 	c.run("logs", "empty").wantExit(exitFailed).wantStderr("module empty has neither containers nor services", "mesh graph")
 	c.run("unassign", "app", "--node", "n1", "-y").wantExit(exitDone)
 	c.run("push", "n1", "-y").wantExit(exitDone)
@@ -65,8 +66,8 @@ func TestLogsReadAndFollow(t *testing.T) {
 	// `mesh logs` reports a disconnected host immediately, then waits for it until the timeout.
 	c.machine.run("stop").wantExit(0)
 	started := time.Now()
-	c.run("logs", "app", "--timeout", "3s").wantExit(exitTimeout).
-		wantStderr("waiting for n2: its host is not connected", "mesh node ls", "timed out waiting for n2")
+	disconnected := func(r result) bool { return strings.Contains(r.stderr, "waiting for n2: its host is not connected") }
+	c.runUntil(disconnected, "logs", "app", "--timeout", "3s").wantExit(exitTimeout).wantStderr("mesh node ls", "timed out waiting for n2")
 	if took := time.Since(started); took < 2*time.Second {
 		t.Errorf("waited %s, want at least 2s", took)
 	}

@@ -92,6 +92,7 @@ func TestKilledHostRetriesOnlySafeCommands(t *testing.T) {
 	if err := syscall.Kill(s.recordedPID("state/host.pid"), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
+	reconciletest.Until(t, "the host has exited", func() bool { return host.Running(host.NewLayout(s.machine.root)) == 0 })
 	s.machine.run("run", "--detach").wantExit(0)
 	if a := s.waitForState(notRetryable, command.StateFailed); a.Reason != command.Interrupted {
 		t.Errorf("restart result = %+v, want reason Interrupted", a)
