@@ -34,6 +34,15 @@ func TestModuleWithOnlyRequirementsBuilds(t *testing.T) {
 	}
 }
 
+// waitForBuilders waits until the given number of builders consume the build queue.
+func waitForBuilders(t *testing.T, mesh *buildertest.Mesh, want int) {
+	t.Helper()
+	waitFor(t, "the builders to subscribe", func() bool {
+		state, err := mesh.Controller.Inspect(t.Context(), bus.Builds)
+		return err == nil && state.Consumers == want
+	})
+}
+
 // Any idle builder takes the next job, and each job runs once.
 func TestBuildersShareOneQueue(t *testing.T) {
 	const builders, requests = 3, 20
@@ -58,6 +67,7 @@ func TestBuildersShareOneQueue(t *testing.T) {
 		}
 		startWorker(t, r, mesh.Dial(mesh.BuilderURL(name)))
 	}
+	waitForBuilders(t, mesh, builders)
 	for i := range requests {
 		mesh.Order(schema.Job{ID: fmt.Sprintf("job-%d", i), Repository: repo.URL(), Path: fmt.Sprintf("m%d", i)})
 	}

@@ -37,6 +37,9 @@ func TestRedeliveredJobIsBuiltAndPublishedOnce(t *testing.T) {
 	}
 	log := slog.New(&logHook{message: "job redelivered; continuing its build", onMatch: sync.OnceFunc(func() { close(proceed) })})
 	runWorker(t, &builder.Worker{Builder: r.Builder, Bus: mesh.Dial(mesh.BuilderURL("one")), Log: log})
+	// Only the first delivery may time out. Further timeouts would repeat the result or exceed the delivery limit.
+	waitForBuilders(t, mesh, 1)
+	broker.Control(t, "eval", "application:set_env(rabbit, consumer_timeout, 1800000).")
 	mesh.Order(schema.Job{ID: "slow", Repository: repo.URL()})
 	result := mesh.Next()
 	if result.ID != "slow" || result.Outcome != schema.OutcomeBuilt {

@@ -199,7 +199,9 @@ func TestBuildIsRetriedAfterKillInEachPhase(t *testing.T) {
 		if left, err := os.ReadDir(filepath.Join(work, "builds")); err != nil || len(left) > 0 {
 			t.Errorf("killed in %s: build directories after the retry = %v, %v, want none", phase, left, err)
 		}
-		second.kill()
+		// The builder acknowledges the job after it has sent the result. Killing it now could cause a redelivery.
+		eventually(t, second, "the broker confirms the result", func() bool { return strings.Contains(second.log.String(), "build finished") })
+		second.stop()
 	}
 	select {
 	case more := <-l.Results:
