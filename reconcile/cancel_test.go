@@ -68,7 +68,16 @@ func TestCancelRunningBuild(t *testing.T) {
 
 func TestCancelQueuedBuild(t *testing.T) {
 	m := newMesh(t)
+	// The sweep removes the binding if the build queue looks empty, and the broker's statistics lag.
+	waitUntil(t, "the sweep is postponed", func() bool {
+		updated, err := m.Pool.Exec(t.Context(), `UPDATE mesh.work SET due = due + interval '1 hour' WHERE kind = 'build.sweep' AND due > mesh.mesh_now()`)
+		return err == nil && updated.RowsAffected() == 1
+	})
 	build := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
+	waitUntil(t, "the job is published", func() (published bool) {
+		err := m.Pool.QueryRow(t.Context(), `SELECT published_at IS NOT NULL FROM mesh.builds WHERE id = $1`, build.ID).Scan(&published)
+		return err == nil && published
+	})
 	if got := mustCall(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID}); got.State != "cancelled" || got.Ended.IsZero() {
 		t.Errorf("build = %+v, want it cancelled and ended", got)
 	}

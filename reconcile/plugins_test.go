@@ -274,9 +274,14 @@ func TestBuiltInReconcilerIntervals(t *testing.T) {
 		"tenancy": 30 * time.Second, "quorum.batches": time.Minute, "audit.checkpoint": time.Hour,
 	} {
 		waitUntil(t, kind+" has run", func() bool {
+			var key string
 			var wait time.Duration
-			err := m.Pool.QueryRow(t.Context(), `SELECT due - mesh.mesh_now() FROM mesh.work WHERE kind = $1`, kind).Scan(&wait)
-			return err == nil && wait > want*9/10-3*time.Second && wait <= want
+			err := m.Pool.QueryRow(t.Context(), `SELECT key, due - mesh.mesh_now() FROM mesh.work WHERE kind = $1`, kind).Scan(&key, &wait)
+			shortest := want*9/10 - 3*time.Second
+			if err == nil && wait > 0 && wait <= shortest { // the last run is too long ago to show the interval
+				m.triggerReconciler(kind, key)
+			}
+			return err == nil && wait > shortest && wait <= want
 		})
 	}
 	var hasQuorum, hasSecrets bool

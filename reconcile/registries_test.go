@@ -228,8 +228,7 @@ func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
 	// Start switching to the new registry before it is running. The copy must wait for that registry, and
 	// must resume after a controller restart.
 	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	waitUntil(t, "the move waits", func() bool { return m.registryStatus("registry@n1").Copy.State == api.CopyWaiting })
-	if why := m.registryStatus("registry@n1").Copy.Message; !strings.Contains(why, "registry@n1 is unavailable") {
+	if why := m.waitForRegistryCopyFailure("registry@n1").Copy.Message; !strings.Contains(why, "registry@n1 is unavailable") {
 		t.Errorf("copy message = %q, want it to name the unavailable target", why)
 	}
 	m.Stop()

@@ -69,8 +69,12 @@ func (m *registryMesh) resetToInitialRegistry(other *faultyRegistry) {
 // target's status.
 func (m *registryMesh) waitForRegistryCopyFailure(name string) api.Registry {
 	m.t.Helper()
-	waitUntil(m.t, "the copy to "+name+" waits", func() bool { return m.registryStatus(name).Copy.State == api.CopyWaiting })
-	return m.registryStatus(name)
+	var status api.Registry // not read again, because the retry clears the message
+	waitUntil(m.t, "the copy to "+name+" waits", func() bool {
+		status = m.registryStatus(name)
+		return status.Copy.State == api.CopyWaiting
+	})
+	return status
 }
 
 // expectPullable checks that the modules and their images can be downloaded completely.

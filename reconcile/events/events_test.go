@@ -275,7 +275,12 @@ func TestEventsAreListedAndFollowed(t *testing.T) {
 	}
 	waited := make(chan api.EventListOut, 1)
 	go func() {
-		out, err := api.EventList.Do(t.Context(), m, api.EventListIn{Cursor: first.Cursor, Wait: 10})
+		in, started := api.EventListIn{Cursor: first.Cursor, Wait: 10}, time.Now()
+		out, err := api.EventList.Do(t.Context(), m, in)
+		// A transaction of another test can hide the event for longer than one poll waits.
+		for err == nil && len(out.Events) == 0 && time.Since(started) >= 10*time.Second && time.Since(started) < testenv.Timeout {
+			out, err = api.EventList.Do(t.Context(), m, in)
+		}
 		if err != nil {
 			t.Error(err)
 		}

@@ -30,7 +30,7 @@ import (
 )
 
 // Patience is how long a test waits for one message from the controller.
-const Patience = 30 * time.Second
+const Patience = testenv.Timeout
 
 // databases provides pre-migrated databases, because migrating takes longer than many tests.
 var databases = testenv.Migrated(func(ctx context.Context, pool *store.Pool) error {

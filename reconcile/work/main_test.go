@@ -56,11 +56,13 @@ type fixture struct {
 	t     testing.TB
 	queue *Queue
 	log   *testenv.Buffer
+
+	checkedAt time.Time // of the last requireDueIn call, or the fixture's creation
 }
 
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	return &fixture{Pool: openPool(t, template.Database(t)), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}}
+	return &fixture{Pool: openPool(t, template.Database(t)), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}, checkedAt: time.Now()}
 }
 
 // newRunner returns a runner that is not started; the test runs work by calling [Runner.Tick].
@@ -179,8 +181,10 @@ func (b *fixture) requireDueIn(kind, key string, wantDelay time.Duration) {
 	if !ok {
 		b.t.Fatalf("%s %s is not queued, want due in %s", kind, key, wantDelay)
 	}
-	// Allow for the time that has passed since the row was written.
-	if r.dueIn > wantDelay || r.dueIn < wantDelay-900*time.Millisecond {
+	// Allow for the time that has passed since the row was written, which was after the previous check.
+	tolerance := max(900*time.Millisecond, time.Since(b.checkedAt))
+	b.checkedAt = time.Now()
+	if r.dueIn > wantDelay || r.dueIn < wantDelay-tolerance {
 		b.t.Fatalf("%s %s is due in %s, want %s", kind, key, r.dueIn, wantDelay)
 	}
 }

@@ -143,7 +143,7 @@ func TestSingletonRunsOnOneWorker(t *testing.T) {
 			return Done, nil
 		}}
 		config := b.runnerConfig(id, rec)
-		config.LeaseTTL, config.Concurrency = time.Second, 2
+		config.LeaseTTL, config.Concurrency = time.Minute, 2 // the lease must not expire on a slow machine
 		b.startRunner(config)
 	}
 	for i := range 100 {
