@@ -55,6 +55,7 @@ func (w Watch) Guard(ctx context.Context) error {
 				w.Log.Error("failed to start the host", "error", err)
 			}
 			lastAlive = time.Now()
+			continue // the new process may have changed the record, so read it again
 		}
 		if trial != nil && time.Now().After(deadline) {
 			if err := w.abortTimedOutUpgrade(r); err != nil {
