@@ -331,20 +331,25 @@ func TestProvisionerResyncsPeriodically(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.waitUntilUserCanRunSQL("quiet", "x", "SELECT 1")
+	// waitForResync returns a time before the resync, so that a late poll cannot shorten the measured interval.
 	waitForResync := func() time.Time {
+		earliest := time.Now()
 		before := countSessions()
 		p.eventually("the provisioner connects again", func() error {
-			if countSessions() == before {
+			if polled := time.Now(); countSessions() == before {
+				earliest = polled
 				return fmt.Errorf("no new session")
 			}
 			return nil
 		})
-		return time.Now()
+		return earliest
 	}
 	// The provisioner resyncs once every 30 reconcile intervals. The interval here is 100 ms, so expect about
 	// 3 s.
-	if first, second := waitForResync(), waitForResync(); second.Sub(first) < 2*time.Second {
-		t.Errorf("time between resyncs = %s, want 3s", second.Sub(first))
+	first := waitForResync()
+	waitForResync()
+	if elapsed := time.Since(first); elapsed < 2*time.Second {
+		t.Errorf("time between resyncs = %s, want 3s", elapsed)
 	}
 }
 

@@ -333,6 +333,10 @@ func TestConsumeRequeuesWithExponentialBackoff(t *testing.T) {
 	t.Parallel()
 	m := meshOnExclusiveBroker(t)
 	dead := startConsumer(t, m.controller, bus.BuildsDead)
+	// Queue both messages first, so that a slow publish cannot outlast the backoff.
+	for _, id := range []string{"fails", "works"} {
+		must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, Body: []byte("{}")}))
+	}
 	type arrival struct {
 		id string
 		at time.Time
@@ -349,9 +353,6 @@ func TestConsumeRequeuesWithExponentialBackoff(t *testing.T) {
 			return nil
 		})
 	}()
-	for _, id := range []string{"fails", "works"} {
-		must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, Body: []byte("{}")}))
-	}
 	mustReceive(t, dead)
 	cancel()
 	must(t, <-done)

@@ -144,11 +144,15 @@ func TestLogsReassemblesLongLine(t *testing.T) {
 		n := newNodeOn(t, address)
 		n.mustApply(n.appContainer("m/c", "wide", "100000"))
 		var lines []string
-		check(t, n.engine.Logs(t.Context(), engine.Name(n.name, "m/c"), time.Time{}, 0, func(at time.Time, line string) {
-			if lines = append(lines, line); at.IsZero() {
-				t.Error("log line has no timestamp")
-			}
-		}))
+		eventually(t, "the engine has stored the output", func() bool {
+			lines = nil
+			check(t, n.engine.Logs(t.Context(), engine.Name(n.name, "m/c"), time.Time{}, 0, func(at time.Time, line string) {
+				if lines = append(lines, line); at.IsZero() {
+					t.Error("log line has no timestamp")
+				}
+			}))
+			return strings.Count(strings.Join(lines, ""), "x") >= 100000
+		})
 		if len(lines) != 2 || lines[0] != "started [wide 100000]" || lines[1] != strings.Repeat("x", 100000) {
 			last := lines[len(lines)-1]
 			t.Errorf("got %d lines, the last with %d bytes, %d of them unexpected; want 2, 100000, 0",

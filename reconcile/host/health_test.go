@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -51,8 +52,11 @@ func TestTCPProbeFailsIfContainerClosesConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			check := schema.Health{TCP: startTCPServer(t, c.serve)}
-			if err := newProber(nil).runCheck(t.Context(), &healthCheck{Health: check}, "a-container"); (err == nil) != c.healthy {
-				t.Errorf("container probe = %v, want healthy = %t", err, c.healthy)
+			probe := func() error { return newProber(nil).runCheck(t.Context(), &healthCheck{Health: check}, "a-container") }
+			if !c.healthy { // a single probe passes if the server takes longer than proxyCloseWait to close the connection
+				testenv.Eventually(t, testenv.Timeout, "the container probe fails", func() bool { return probe() != nil })
+			} else if err := probe(); err != nil {
+				t.Errorf("container probe = %v, want nil", err)
 			}
 			if err := newProber(nil).runCheck(t.Context(), &healthCheck{Health: check}, ""); err != nil {
 				t.Errorf("service probe = %v, want nil", err)

@@ -59,7 +59,7 @@ func TestRevertDuringUpdateLeavesNoDuplicates(t *testing.T) {
 		return encodeJSON(t, n.nextDeclaration(
 			schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"stubborn"}, Env: map[string]string{"V": v}, StopTimeout: 1},
 			schema.Resource{ID: "m/s", Type: schema.TypeService, Exec: "/bin/sh",
-				Args: []string{"-c", "trap '' TERM; while :; do sleep 1; done", n.name, v}, StopTimeout: 1},
+				Args: []string{"-c", "trap '' TERM; while :; do sleep 3600; done", n.name, v}, StopTimeout: 1},
 		))
 	}
 	first, update, revert := version("a"), version("b"), version("a")

@@ -139,8 +139,10 @@ func TestSecretFileIsNeverExposed(t *testing.T) {
 			}
 		}
 	}()
-	for i := range 20 {
-		file.Sealed = n.sealSecret("m", "broker", fmt.Sprint(plain, i))
+	var last string
+	for i := 0; i < 20 || samples.Load() < 100 && i < 2000; i++ { // continues if the sampler has had too little CPU time
+		last = fmt.Sprint(plain, i)
+		file.Sealed = n.sealSecret("m", "broker", last)
 		n.mustApply(file)
 	}
 	close(stop)
@@ -149,7 +151,7 @@ func TestSecretFileIsNeverExposed(t *testing.T) {
 		t.Errorf("samples = %d, permissive mode seen = %o; want at least 100 and none", samples.Load(), wide.Load())
 	}
 	n.mustApply(file, server)
-	if got := n.readFile(path); got != plain+"19" {
+	if got := n.readFile(path); got != last {
 		t.Errorf("file = %q, want the last secret", got)
 	}
 	if info, err := os.Stat(n.localPath(path)); err != nil || info.Mode().Perm() != 0o400 {
@@ -204,7 +206,7 @@ func TestFilesAreReplacedAtomically(t *testing.T) {
 			}
 		}
 	}()
-	for i := 1; i <= 30; i++ {
+	for i := 1; i <= 30 || reads.Load() < 30; i++ { // continues if the reader has had too little CPU time
 		before := inode()
 		file.Content = stringPtr(content(i))
 		n.mustApply(file)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -89,8 +90,10 @@ func TestHostRestartsServiceThatDiedDuringDowntime(t *testing.T) {
 	var pid int
 	_, err := fmt.Sscan(findProcessID(t, n.root+"/srv/tree/app"), &pid)
 	check(t, err)
+	process, err := services.Identify(pid)
+	check(t, err)
 	check(t, syscall.Kill(pid, syscall.SIGKILL))
-	eventually(t, "the service has exited", func() bool { return strings.Contains(httpGet(t, n.service), "refused") })
+	eventually(t, "the service has exited", func() bool { return !process.Alive() && strings.Contains(httpGet(t, n.service), "refused") })
 	n.openHost()
 	n.converge()
 	if got := httpGet(t, n.service); got != "1" {
@@ -133,7 +136,10 @@ func TestPassDoesNotRestartRecoveredService(t *testing.T) {
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	check(t, err)
 	check(t, syscall.Kill(pid, syscall.SIGKILL))
-	eventually(t, "the host notices the exit", func() bool { return n.resourceStatus("m/second").Phase != host.PhaseRunning })
+	eventually(t, "the host notices the exit", func() bool {
+		r := n.resourceStatus("m/second")
+		return r.Phase != host.PhaseRunning || r.Restarts > 0 // the service is down only briefly, so a poll can miss that
+	})
 	n.mustApply(declared("0.0")...)
 	if text, err = os.ReadFile(starts); err != nil || strings.Count(string(text), "\n") != 2 {
 		t.Errorf("started pids = %q, %v; want two", text, err)

@@ -124,6 +124,7 @@ func TestRunOnceGatesDependantsAndIsNotRepeated(t *testing.T) {
 		}
 		logged := func(when, want string) {
 			t.Helper()
+			eventually(t, "the log "+when+" is written", func() bool { return len(n.readFile("/var/lib/mesh/m/log")) >= len(want) })
 			assertEqual(t, "log "+when, n.readFile("/var/lib/mesh/m/log"), want)
 			check(t, os.Truncate(n.localPath("/var/lib/mesh/m/log"), 0))
 		}
@@ -175,7 +176,7 @@ func TestOtherModulesAreRepairedWhileARunOnceContainerHangs(t *testing.T) {
 	eventually(t, "the other module's file is created", removeFile)
 	eventually(t, "the removed file is recreated", removeFile)
 	assertEqual(t, "outcome during the run", n.host.Report(t.Context()).Outcome, "")
-	check(t, os.WriteFile(n.localPath("/var/lib/mesh/m/go"), nil, 0o644))
+	eventually(t, "the container's directory accepts the file", func() bool { return os.WriteFile(n.localPath("/var/lib/mesh/m/go"), nil, 0o644) == nil })
 	assertEqual(t, "outcome", <-outcome, host.OutcomeApplied)
 	assertEqual(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
 }

@@ -1,10 +1,13 @@
 package services
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"syscall"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/testenv"
 )
 
 // A host must not adopt a service process from another PID namespace, even if the process is labelled with
@@ -26,6 +29,11 @@ func TestFindLabelledProcessesSkipsOtherPIDNamespaces(t *testing.T) {
 		t.Cleanup(func() {
 			_ = command.Process.Kill()
 			_ = command.Wait()
+		})
+		// Start returns during the exec, while /proc still shows an empty environment.
+		testenv.Eventually(t, testenv.Timeout, id+" shows its label", func() bool {
+			environment, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", command.Process.Pid))
+			return string(environment) == command.Env[0]+"\x00"
 		})
 	}
 	start("web/ours", 0)
