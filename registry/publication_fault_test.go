@@ -5,10 +5,11 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/testenv"
@@ -266,31 +267,34 @@ func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 // A transfer may take longer than the idle timeout as long as it makes progress.
 func TestSlowTransferDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
-	store := registrytest.Start(t)
-	f := registrytest.NewFront(t, store)
-	text := "slowly, piece by piece, for longer than nothing may move"
-	if err := pushTextBlob(t, store.Client(t), "modules/web", text); err != nil {
-		t.Fatal(err)
-	}
-	const idle = 200 * time.Millisecond
-	f.Spoil = func(_ int, w http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		w.Header().Set("Content-Length", strconv.Itoa(len(text)))
-		for _, piece := range []byte(text) {
-			_, _ = w.Write([]byte{piece})
-			_ = http.NewResponseController(w).Flush()
-			time.Sleep(idle / 20) // simulate a slow link
+	synctest.Test(t, func(t *testing.T) {
+		const idle, text = time.Minute, "slowly, piece by piece, for longer than nothing may move"
+		request := must(http.NewRequestWithContext(t.Context(), http.MethodGet, "https://registry.test/", nil))
+		response := must(registry.IdleTimeout(slowLink{text, idle / 2}, idle).RoundTrip(request))
+		defer response.Body.Close()
+		if got, err := io.ReadAll(response.Body); err != nil || string(got) != text {
+			t.Errorf("body = %q, %v, want %q", got, err, text)
+		}
+	})
+}
+
+// slowLink is a transport that responds with text, and pauses before each byte.
+type slowLink struct {
+	text  string
+	pause time.Duration
+}
+
+func (l slowLink) RoundTrip(r *http.Request) (*http.Response, error) {
+	text := strings.NewReader(l.text)
+	read := func(p []byte) (int, error) {
+		select {
+		case <-r.Context().Done():
+			return 0, r.Context().Err()
+		case <-time.After(l.pause):
+			return text.Read(p[:1])
 		}
 	}
-	config := f.Reach()
-	config.Idle = idle
-	body, _, err := registrytest.Client(t, config).Blob(t.Context(), "modules/web", digestOf(text))
-	if err == nil {
-		defer body.Close()
-		_, err = io.ReadAll(body)
-	}
-	if err != nil {
-		t.Error(err)
-	}
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(readerFunc(read))}, nil
 }
 
 // This uses only the embedded registry: Distribution 2.8 cannot cancel a session once data has arrived.
