@@ -255,21 +255,28 @@ func TestIdlePollsWriteNothing(t *testing.T) {
 	r := startCatalogue(t, withPollInterval(time.Second))
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), hash)
-	versions := func() (v string) {
-		err := r.pool.QueryRow(t.Context(), `SELECT (SELECT xmin::text FROM catalogue.repositories) || ' ' ||
-(SELECT xmin::text FROM catalogue.sources) || ' ' || (SELECT count(*) FROM catalogue.changes)`).Scan(&v)
+	versions := func() (repository, others string, checked time.Time) {
+		err := r.pool.QueryRow(t.Context(), `SELECT xmin::text,
+(SELECT xmin::text FROM catalogue.sources) || ' ' || (SELECT count(*) FROM catalogue.changes), last_checked
+FROM catalogue.repositories`).Scan(&repository, &others, &checked)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return v
+		return repository, others, checked
 	}
-	before, polls := versions(), r.counterValue("mesh_git_ls_remote_total")
+	repositoryBefore, othersBefore, checkedBefore := versions()
+	polls := r.counterValue("mesh_git_ls_remote_total")
 	r.eventually("three more polls", func() (bool, string) {
 		n := r.counterValue("mesh_git_ls_remote_total") - polls
 		return n >= 3, fmt.Sprint(n)
 	})
-	if after := versions(); before != after {
-		t.Errorf("row versions changed from %s to %s", before, after)
+	repository, others, checked := versions()
+	if others != othersBefore {
+		t.Errorf("source version and event count changed from %s to %s", othersBefore, others)
+	}
+	// The catalogue updates last_checked after ten poll intervals, which can pass on a busy machine.
+	if elapsed := checked.Sub(checkedBefore); repository != repositoryBefore && elapsed < 10*time.Second {
+		t.Errorf("the repository's row was rewritten, and last_checked advanced by only %s", elapsed)
 	}
 }
 

@@ -290,17 +290,23 @@ func TestStandbyTakesOverFromFailedLeader(t *testing.T) {
 	if b.counterValue("mesh_git_fetch_total") == 1 {
 		leader, standby = b, a
 	}
+	// If the standby is not yet queued for the lock, the old leader can reconnect and acquire it again.
+	leader.eventually("the standby waits for the leader lock", func() (bool, string) {
+		var n int
+		err := leader.pool.QueryRow(t.Context(), `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
+AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`).Scan(&n)
+		return err == nil && n == 1, fmt.Sprint(n, err)
+	})
 	leader.execSQL(`SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted
 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`)
+	leader.eventually("the standby leads", func() (bool, string) { return standby.service.Leading(), "not leading" })
 	repo.Write("modules/m0/file", "two")
 	second := repo.Commit("second")
 	leader.eventually("a new leader records the commit", func() (bool, string) {
 		leader.requestRefresh(repo.URL())
 		return leader.loadRepository(repo.URL()).Commit == second, "not recorded"
 	})
-	if n := standby.counterValue("mesh_git_ls_remote_total"); n == 0 {
-		t.Error("the standby did not take over")
-	}
+	leader.eventually("the standby polls", func() (bool, string) { return standby.counterValue("mesh_git_ls_remote_total") > 0, "no poll" })
 }
 
 // After PostgreSQL restarts, the catalogue reconnects and records the commits made during the outage.
