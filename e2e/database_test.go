@@ -251,6 +251,7 @@ func TestRemoteConsumersAreGrantedAndRevoked(t *testing.T) {
 	l.deployConsumer("shop", "e3")
 	waitCanExec("shop", "INSERT INTO kept SELECT n + 1 FROM kept")
 	l.deployConsumer("shop", node)
+	l.waitFor("a second node's login works", func() bool { _, err := l.execAsModule(nodePath("/"), "shop", "SELECT 1"); return err == nil })
 	if _, err := l.execAsModule(nodePath("/"), "shop", "ALTER TABLE kept ADD note text"); err != nil {
 		t.Errorf("alter a table through a second node's login: %v", err)
 	}

@@ -222,12 +222,22 @@ type container struct {
 // listContainers returns a module's containers, including stopped ones.
 func (l testMesh) listContainers(module string) []container {
 	l.t.Helper()
-	ids := strings.Fields(l.mustRun("docker", "ps", "-aq", "--no-trunc", "--filter", "label=mesh.node="+node, "--filter", "label=mesh.module="+module))
-	if len(ids) == 0 {
-		return nil
-	}
+	inspected := "[]"
+	l.waitFor("the containers of "+module+" can be inspected", func() bool {
+		ids := strings.Fields(l.mustRun("docker", "ps", "-aq", "--no-trunc", "--filter", "label=mesh.node="+node, "--filter", "label=mesh.module="+module))
+		if len(ids) == 0 {
+			return true
+		}
+		out, err := l.tryRun("docker", append([]string{"inspect"}, ids...)...)
+		if err != nil { // the host may have replaced a container since it was listed
+			l.t.Log(err)
+			return false
+		}
+		inspected = out
+		return true
+	})
 	var found []container
-	if err := json.Unmarshal([]byte(l.mustRun("docker", append([]string{"inspect"}, ids...)...)), &found); err != nil {
+	if err := json.Unmarshal([]byte(inspected), &found); err != nil {
 		l.t.Fatal(err)
 	}
 	return found

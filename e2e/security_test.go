@@ -221,9 +221,11 @@ func TestBuilderUsesItsOwnBrokerAccount(t *testing.T) {
 			Connected bool
 		}
 	}
-	if err := json.Unmarshal([]byte(l.mustRun("mesh", "builder", "ls", "-o", "json")), &builders); err != nil {
-		t.Fatal(err)
-	}
+	// An earlier test may have restarted the builder, and the broker lists a new connection after a delay.
+	l.waitFor("a builder is connected", func() bool {
+		l.runMeshJSON(&builders, "builder", "ls")
+		return len(builders.Builders) > 0 && builders.Builders[0].Connected
+	})
 	if len(builders.Builders) != 1 || builders.Builders[0].Account != "builder."+node || !builders.Builders[0].Connected {
 		t.Errorf("builders = %+v, want only this node's, connected", builders)
 	}

@@ -25,9 +25,7 @@ func TestAirGappedInstallNeedsOnlyAnEngine(t *testing.T) {
 			t.Errorf("%s succeeded, want the program hidden: %s", command, out)
 		}
 	}
-	if status := m.runMesh("status"); !strings.Contains(status, "  connected  ") {
-		t.Errorf("status shows no connected builder:\n%s", status)
-	}
+	m.waitFor("status shows a connected builder", func() bool { return strings.Contains(m.runMesh("status"), "  connected  ") })
 }
 
 func (m machine) countInstallerBuilds(module string) int {

@@ -23,6 +23,12 @@ func (f fleet) httpGet(server, client *lab.Machine, port int) string {
 	return out
 }
 
+// mustGet is like httpGet for a server that must respond. Its timeout allows for slow machines.
+func (f fleet) mustGet(server, client *lab.Machine, port int) string {
+	f.Helper()
+	return f.mustRun(client, "curl", "-fsS", "--max-time", "60", fmt.Sprintf("http://%s:%d/", server.Name, port))
+}
+
 // containerIDs returns the IDs of a module's containers, including stopped ones.
 func (f fleet) containerIDs(m *lab.Machine, module string) []string {
 	f.Helper()
@@ -124,7 +130,7 @@ func TestControlPlanePartition(t *testing.T) {
 	if err == nil || !strings.Contains(out, "silent") {
 		t.Errorf("push to an unreachable node: err = %v, want a failure that reports it as silent\n%s", err, out)
 	}
-	if got := f.httpGet(f.m3, f.m2, 8095); got != "before" {
+	if got := f.mustGet(f.m3, f.m2, 8095); got != "before" {
 		t.Errorf("page during the partition = %q, want before", got)
 	}
 
@@ -134,7 +140,7 @@ func TestControlPlanePartition(t *testing.T) {
 	if after := f.listBuilds("beat"); len(after) != len(builds) || after[0].ID != builds[0].ID || after[0].State != "built" {
 		t.Errorf("latest build = %+v, want the same build completed; got %d builds, want %d", after[0], len(after), len(builds))
 	}
-	if got := f.httpGet(f.m3, f.m2, 8095); got != "after" {
+	if got := f.mustGet(f.m3, f.m2, 8095); got != "after" {
 		t.Errorf("page after the partition = %q, want after", got)
 	}
 	if after := f.containerIDs(f.m3, "page"); fmt.Sprint(after) != fmt.Sprint(running) {
@@ -159,7 +165,7 @@ func TestNodePartitionDuringPush(t *testing.T) {
 	f.must(f.m3.Cut(t.Context()))
 	f.reconnectOnCleanup(f.m3)
 	f.waitFor("the host finishes applying while disconnected", func() bool { return !applying() })
-	if got := f.httpGet(f.m3, f.m3, 8096); got != round {
+	if got := f.mustGet(f.m3, f.m3, 8096); got != round {
 		t.Errorf("page while disconnected = %q, want %q", got, round)
 	}
 	containers := f.containerIDs(f.m3, "slow")
@@ -190,14 +196,14 @@ func TestPushCompletesAfterBrokerFreeze(t *testing.T) {
 	if n := f.getNode("m3"); n.State != api.NodePushed {
 		t.Errorf("state = %s, want pushed", n.State)
 	}
-	if got := f.httpGet(f.m3, f.m2, 8095); got != "before" {
+	if got := f.mustGet(f.m3, f.m2, 8095); got != "before" {
 		t.Errorf("page during the freeze = %q, want before", got)
 	}
 
 	f.must(f.m1.Signal(t.Context(), "CONT", lab.Broker))
 	f.awaitCommand("the push", push)
 	f.waitAllApplied()
-	if got := f.httpGet(f.m3, f.m2, 8095); got != "pushed during freeze" {
+	if got := f.mustGet(f.m3, f.m2, 8095); got != "pushed during freeze" {
 		t.Errorf("page after the freeze = %q, want the pushed text", got)
 	}
 }
@@ -213,7 +219,7 @@ func TestClockSkewIsToleratedAndReported(t *testing.T) {
 		f.must(f.m3.SetClock(shared.clockOffset + offset))
 		text := "off by " + offset.String()
 		f.deployModule(f.m3, "page", "text="+text)
-		if got := f.httpGet(f.m3, f.m2, 8095); got != text {
+		if got := f.mustGet(f.m3, f.m2, 8095); got != text {
 			t.Errorf("clock %s: page = %q, want the pushed text", text, got)
 		}
 		for _, command := range []string{"status", "doctor"} {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -43,8 +44,8 @@ func TestNodesRecoverFromPowerCut(t *testing.T) {
 			return false
 		}
 		f.runMesh("restart", "asker", "--node", "m3", "-y")
-		output := f.runMesh("logs", "asker")
-		return strings.Contains(output, "started 2 times") || strings.Contains(output, "started 3 times")
+		// Each attempt adds a start, even if the logs are read before asker prints the count.
+		return regexp.MustCompile(`started ([2-9]|\d\d+) times`).MatchString(f.runMesh("logs", "asker"))
 	})
 }
 
