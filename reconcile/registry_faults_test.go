@@ -395,11 +395,19 @@ func TestRetentionDuringMovePreservesNeededContent(t *testing.T) {
 	old, web := m.publishModuleVersion("web", "1"), m.publishModuleVersion("web", "2")
 	other := m.addFaultyRegistry("n1", registrytest.Start(t))
 	retain := func() api.Retention {
-		plan := mustCall(m.mesh, api.RegistryPlan, api.RegistryPlanIn{Keep: 1})
-		if plan.State != api.RetentionPlanned {
-			return plan
+		var run api.Retention // both calls are long polls, which can return before the work is finished
+		waitUntil(t, "retention is planned", func() bool {
+			run = mustCall(m.mesh, api.RegistryPlan, api.RegistryPlanIn{ID: run.ID, Keep: 1})
+			return run.State != api.RetentionLooking
+		})
+		if run.State != api.RetentionPlanned {
+			return run
 		}
-		return mustCall(m.mesh, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
+		waitUntil(t, "retention ends", func() bool {
+			run = mustCall(m.mesh, api.RegistryRetain, api.RegistryRetainIn{ID: run.ID})
+			return run.State == api.RetentionDone || run.State == api.RetentionFailed
+		})
+		return run
 	}
 	reached, proceed := make(chan struct{}), make(chan struct{})
 	other.injectFault(func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {

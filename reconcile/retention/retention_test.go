@@ -249,7 +249,12 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_d
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
-				_, _ = api.RegistryRetain.Do(ctx, reconciletest.Operator{Host: l.host}, api.RegistryRetainIn{ID: plan.ID})
+				for ctx.Err() == nil { // the long poll can return before the run has ended
+					out, err := api.RegistryRetain.Do(ctx, reconciletest.Operator{Host: l.host}, api.RegistryRetainIn{ID: plan.ID})
+					if err != nil || out.State == api.RetentionDone || out.State == api.RetentionFailed {
+						return
+					}
+				}
 			}()
 			select {
 			case <-reached:
