@@ -46,12 +46,22 @@ func Seeded(t testing.TB, nodes, modules int, options ...func(*reconcile.Config)
 	newSeed(t, nodes, modules).load(m)
 	m.DropQueuedWork()
 	m.repeatReports()
-	// An event becomes readable only after all older transactions on the server have ended, including those of other tests.
-	Until(t, "the seeded events can be read", func() (readable bool) {
-		err := m.Pool.QueryRow(t.Context(), `SELECT NOT EXISTS (SELECT FROM mesh.outbox WHERE xid >= pg_snapshot_xmin(pg_current_snapshot()))`).Scan(&readable)
+	m.awaitReadableEvents()
+	return m
+}
+
+// awaitReadableEvents waits until the events so far can be read. That requires all older transactions on the server
+// to have ended, including those of other tests.
+func (m *Mesh) awaitReadableEvents() {
+	m.T.Helper()
+	var now string
+	if err := m.Pool.QueryRow(m.T.Context(), `SELECT pg_current_xact_id()::text`).Scan(&now); err != nil {
+		m.T.Fatal(err)
+	}
+	Until(m.T, "the events can be read", func() (readable bool) {
+		err := m.Pool.QueryRow(m.T.Context(), `SELECT $1::text::xid8 < pg_snapshot_xmin(pg_current_snapshot())`, now).Scan(&readable)
 		return err == nil && readable
 	})
-	return m
 }
 
 // SeededNode returns the name of the i-th node of a [Seeded] mesh, counting from 0.
