@@ -314,13 +314,19 @@ func translateAMQPError(err error) error {
 	if !errors.As(err, &amqpErr) {
 		return err
 	}
-	switch amqpErr.Code {
-	case amqp.AccessRefused:
+	switch {
+	case amqpErr.Code == amqp.AccessRefused:
 		return fmt.Errorf("%w: %s", ErrRefused, amqpErr.Reason)
-	case amqp.NotFound:
+	case isMissing(amqpErr):
 		return fmt.Errorf("%w: %s", ErrNotFound, amqpErr.Reason)
 	}
 	return err
+}
+
+// isMissing reports whether err says that a queue or exchange does not exist. RabbitMQ uses the same code for
+// a queue that is unavailable for a moment, for example while another channel is declaring it.
+func isMissing(err *amqp.Error) bool {
+	return err.Code == amqp.NotFound && strings.HasPrefix(err.Reason, "NOT_FOUND - no ")
 }
 
 // isPermanent reports whether the request itself caused err, so that retrying on a new connection would not
@@ -329,8 +335,10 @@ func isPermanent(err error) bool {
 	var amqpErr *amqp.Error
 	if errors.As(err, &amqpErr) {
 		switch amqpErr.Code {
-		case amqp.AccessRefused, amqp.NotFound, amqp.ResourceLocked, amqp.PreconditionFailed, amqp.ContentTooLarge:
+		case amqp.AccessRefused, amqp.ResourceLocked, amqp.PreconditionFailed, amqp.ContentTooLarge:
 			return true
+		case amqp.NotFound:
+			return isMissing(amqpErr)
 		}
 	}
 	return errors.Is(err, ErrUnrouted) || errors.Is(err, ErrNacked)

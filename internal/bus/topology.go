@@ -2,11 +2,14 @@ package bus
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // Names of the two RabbitMQ exchanges that Mesh uses. Both are topic exchanges.
@@ -134,6 +137,29 @@ func Declare(ctx context.Context, c *Conn, t Topology) error {
 	c.untrackTopology(t)
 	c.topologies = append(c.topologies, t)
 	return nil
+}
+
+// DeclareWithRetry declares each topology in order, and retries after any error. It is for background work
+// that cannot start without its queues. It returns false if ctx is done or c is closed first.
+func DeclareWithRetry(ctx context.Context, c *Conn, topologies ...Topology) bool {
+	throttle := logThrottle{}
+	for _, t := range topologies {
+		for attempt := 0; ; attempt++ {
+			err := Declare(ctx, c, t)
+			if err == nil {
+				break
+			}
+			if ctx.Err() != nil || errors.Is(err, ErrClosed) {
+				return false
+			}
+			delay := backoff.Exponential(firstBackoff, c.config.MaxBackoff, attempt)
+			if throttle.shouldLog(err, time.Now()) {
+				c.log.Warn("failed to declare queues", "error", err, "retry", delay)
+			}
+			backoff.Sleep(ctx, delay)
+		}
+	}
+	return true
 }
 
 // DeclareNode declares a node's queues. It first declares the shared exchanges and queues, in case the broker

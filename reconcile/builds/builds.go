@@ -192,10 +192,8 @@ func (b *Builds) startBuildQueueConsumers(_ context.Context, c *extension.Contex
 	reply := bus.ReplyTopology(b.config.Client)
 	reply.Queues[0].Bindings = append(reply.Queues[0].Bindings, bus.Binding{Exchange: bus.Answers, Key: bus.KeyBuildProgress("*")})
 	b.running.Go(func() {
-		for _, topology := range []bus.Topology{bus.MeshTopology(), reply} {
-			if err := bus.Declare(ctx, b.config.Bus, topology); err != nil && ctx.Err() == nil {
-				b.config.Log.Error("failed to declare build queues", "error", err)
-			}
+		if !bus.DeclareWithRetry(ctx, b.config.Bus, bus.MeshTopology(), reply) {
+			return
 		}
 		for queue, handle := range map[string]func(context.Context, bus.Delivery) error{
 			bus.BuildResults:                b.handleBuildResultMessage,

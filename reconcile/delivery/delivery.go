@@ -128,18 +128,17 @@ func (d *Delivery) startCreatingNodeQueues(_ context.Context, c *extension.Conte
 	ctx, cancel := context.WithCancel(context.Background())
 	d.stop = cancel
 	d.running.Go(func() {
-		err := bus.Declare(ctx, d.config.Bus, bus.MeshTopology())
-		var names []string
-		if err == nil {
-			names, err = inventory.NodeNames(ctx, c.Store)
+		if !bus.DeclareWithRetry(ctx, d.config.Bus, bus.MeshTopology()) {
+			return
+		}
+		names, err := inventory.NodeNames(ctx, c.Store)
+		if err != nil && ctx.Err() == nil { // a push or a command also creates a node's missing queues
+			d.config.Log.Error("failed to declare node queues", "error", err)
 		}
 		for _, name := range names {
-			if err == nil {
-				err = bus.Declare(ctx, d.config.Bus, bus.NodeTopology(name))
+			if !bus.DeclareWithRetry(ctx, d.config.Bus, bus.NodeTopology(name)) {
+				return
 			}
-		}
-		if err != nil && ctx.Err() == nil {
-			d.config.Log.Error("failed to declare node queues", "error", err)
 		}
 	})
 	return nil

@@ -184,11 +184,10 @@ func (i *Inventory) startReportConsumer(_ context.Context, c *extension.Context)
 	ctx, cancel := context.WithCancel(context.Background())
 	i.stop = cancel
 	i.running.Go(func() {
-		err := bus.Declare(ctx, i.config.Bus, bus.MeshTopology())
-		if err == nil {
-			err = i.config.Bus.Consume(ctx, bus.Reports, 16, i.handleHostMessage)
+		if !bus.DeclareWithRetry(ctx, i.config.Bus, bus.MeshTopology()) {
+			return
 		}
-		if err != nil && ctx.Err() == nil {
+		if err := i.config.Bus.Consume(ctx, bus.Reports, 16, i.handleHostMessage); err != nil && ctx.Err() == nil {
 			i.config.Log.Error("failed to consume node reports", "error", err)
 		}
 	})
