@@ -68,11 +68,6 @@ func TestCancelRunningBuild(t *testing.T) {
 
 func TestCancelQueuedBuild(t *testing.T) {
 	m := newMesh(t)
-	// The sweep removes the binding if the build queue looks empty, and the broker's statistics lag.
-	waitUntil(t, "the sweep is postponed", func() bool {
-		updated, err := m.Pool.Exec(t.Context(), `UPDATE mesh.work SET due = due + interval '1 hour' WHERE kind = 'build.sweep' AND due > mesh.mesh_now()`)
-		return err == nil && updated.RowsAffected() == 1
-	})
 	build := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
 	waitUntil(t, "the job is published", func() (published bool) {
 		err := m.Pool.QueryRow(t.Context(), `SELECT published_at IS NOT NULL FROM mesh.builds WHERE id = $1`, build.ID).Scan(&published)
@@ -90,6 +85,41 @@ func TestCancelQueuedBuild(t *testing.T) {
 		t.Error("the cancelled build started")
 	}
 	waitUntil(t, "the cancellation binding is removed", func() bool { return m.countCancelBindings() == 0 })
+}
+
+// The broker's message counts lag, so an empty queue says nothing about a job that was just cancelled.
+func TestSweepKeepsRecentCancellation(t *testing.T) {
+	m := newMesh(t)
+	received := make(chan struct{}, 10)
+	m.Builder("n1", func(reconciletest.Work) *schema.Result { // empties the queue without starting the builds
+		received <- struct{}{}
+		return nil
+	})
+	cancelAt := func(path, offset string) string {
+		id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: path}).Builds[0].ID
+		<-received
+		mustCall(m, api.BuildCancel, api.BuildCancelIn{ID: id})
+		if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.builds SET cancelled_at = cancelled_at + $2::interval WHERE id = $1`, id, offset); err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+	acknowledged := func(id string) (yes bool) {
+		if err := m.Pool.QueryRow(t.Context(), `SELECT answered_at IS NOT NULL FROM mesh.builds WHERE id = $1`, id).Scan(&yes); err != nil {
+			t.Fatal(err)
+		}
+		return yes
+	}
+	recent := cancelAt("a", "1 hour") // stays recent on a slow machine
+	waitUntil(t, "the cancellation binding exists", func() bool { return m.countCancelBindings() == 1 })
+	old := cancelAt("b", "-1 hour")
+	waitUntil(t, "the sweep ends the old cancellation", func() bool {
+		m.triggerReconciler("build.sweep", "sweep")
+		return acknowledged(old)
+	})
+	if acknowledged(recent) {
+		t.Error("the sweep also ended the recent cancellation")
+	}
 }
 
 func TestCancelTimesOutWithoutBuilder(t *testing.T) {

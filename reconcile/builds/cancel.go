@@ -184,9 +184,12 @@ WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, cancelTimeout)
 	})
 }
 
+// markCancellationAcknowledged lets a cancelled build's binding be removed. It skips a recent cancellation,
+// because the queue may look empty while it still holds the job.
 func markCancellationAcknowledged(ctx context.Context, tx pgx.Tx, id string) error {
 	_, err := tx.Exec(ctx, `
-UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND outcome <> '' AND answered_at IS NULL`, id)
+UPDATE mesh.builds SET answered_at = mesh.mesh_now()
+WHERE id = $1 AND outcome <> '' AND answered_at IS NULL AND cancelled_at < mesh.mesh_now() - $2::interval`, id, republishAfter)
 	if err != nil {
 		return fmt.Errorf("finish cancellation of build %s: %w", id, err)
 	}
