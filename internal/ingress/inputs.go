@@ -29,7 +29,7 @@ type inputs struct {
 	log      *slog.Logger
 	timeouts timeouts
 	current  atomic.Pointer[snapshot]
-	modified map[string]time.Time // by file name; used only by reloadChanged
+	attempts map[string]loadAttempt // by file name; used only by reloadChanged
 
 	mu         sync.Mutex
 	meshRoutes []control.MeshRoute
@@ -37,8 +37,14 @@ type inputs struct {
 	retired    []*backend
 }
 
+// loadAttempt is the latest attempt to load a file.
+type loadAttempt struct {
+	modified time.Time
+	failed   bool
+}
+
 func newInputs(config Config) *inputs {
-	in := &inputs{files: control.Client{Dir: config.Dir}, log: config.Log, timeouts: config.timeouts, modified: map[string]time.Time{}}
+	in := &inputs{files: control.Client{Dir: config.Dir}, log: config.Log, timeouts: config.timeouts, attempts: map[string]loadAttempt{}}
 	in.current.Store(&snapshot{peers: &peers{}, superseded: make(chan struct{})})
 	return in
 }
@@ -120,14 +126,20 @@ func (in *inputs) poll(ctx context.Context) {
 	}
 }
 
+// reloadChanged loads the files that have changed or failed to load. It logs one failure for each version of a file.
 func (in *inputs) reloadChanged() {
 	for name, reload := range map[string]func() error{control.TableFile: in.reloadTable, control.BackendsFile: in.reloadBackends} {
 		info, err := os.Stat(filepath.Join(in.files.Dir, name))
-		if err != nil || info.ModTime().Equal(in.modified[name]) {
+		if err != nil {
 			continue
 		}
-		in.modified[name] = info.ModTime()
-		if err := reload(); err != nil {
+		changed := !info.ModTime().Equal(in.attempts[name].modified)
+		if !changed && !in.attempts[name].failed {
+			continue
+		}
+		err = reload()
+		in.attempts[name] = loadAttempt{modified: info.ModTime(), failed: err != nil}
+		if err != nil && changed {
 			in.log.Error("failed to load an input file", "file", name, "error", err)
 		}
 	}
