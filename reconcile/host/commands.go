@@ -5,7 +5,9 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"slices"
+	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/commands"
@@ -28,7 +30,7 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	collect := func(ctx context.Context, _ command.Order) (any, error) {
 		return h.collectSupportBundle(ctx, machine, runner.Journal)
 	}
-	runner, err := commands.Open(commands.Config{
+	runner = openCommandRunner(ctx, commands.Config{
 		Dir: h.layout.statePath("commands"), Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey),
 		Epoch: func() int64 { return h.snapshotState().Epoch },
 		Handlers: append(slices.Concat(machine.Handlers(), h.backupHandlers(machine)),
@@ -50,15 +52,14 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			return h.publishSigned(ctx, conn, command.Topic, answer.ID, answer)
 		},
 	})
-	if err != nil {
-		h.log.Error("failed to start the command runner; commands are disabled", "error", err)
+	if runner == nil {
 		return
 	}
 	defer runner.Wait()
 	runner.Resume(ctx)
 	// Run the command under ctx instead of the broker message's context, so that it continues if the broker
 	// connection is lost.
-	err = conn.Consume(ctx, bus.CommandQueue(h.cfg.Node), 1, func(_ context.Context, d bus.Delivery) error {
+	err := conn.Consume(ctx, bus.CommandQueue(h.cfg.Node), 1, func(_ context.Context, d bus.Delivery) error {
 		if err := runner.Take(ctx, d.CorrelationID, d.Body); err != nil {
 			return bus.Requeue(err)
 		}
@@ -66,6 +67,22 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	})
 	if err != nil && ctx.Err() == nil {
 		h.log.Error("stopped consuming commands", "error", err)
+	}
+}
+
+// openCommandRunner retries until the runner's journal opens, which a full disk can prevent. It returns nil if
+// ctx is done first.
+func openCommandRunner(ctx context.Context, config commands.Config) *commands.Runner {
+	for attempt := 0; ; attempt++ {
+		runner, err := commands.Open(config)
+		if err == nil {
+			return runner
+		}
+		delay := backoff.Exponential(time.Second, time.Minute, attempt)
+		config.Log.Error("failed to start the command runner", "error", err, "retry", delay)
+		if !backoff.Sleep(ctx, delay) {
+			return nil
+		}
 	}
 }
 
