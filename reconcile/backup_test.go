@@ -48,12 +48,23 @@ func (m *mesh) enableBackups() archive.Key {
 
 func (m *mesh) writeBackup() []byte {
 	m.t.Helper()
+	return m.streamBackup(m.requestBackup())
+}
+
+// requestBackup calls the backup method. The snapshot of the database is taken only when the result is streamed.
+func (m *mesh) requestBackup() api.File {
+	m.t.Helper()
 	out, err := m.Host.Invoke(m.t.Context(), extension.Caller{Name: "anna", Actions: []string{"mesh:*:*"}}, "backups/write", []byte("{}"))
 	if err != nil {
 		m.t.Fatal(err)
 	}
+	return out.(api.File)
+}
+
+func (m *mesh) streamBackup(write api.File) []byte {
+	m.t.Helper()
 	var file bytes.Buffer
-	if err := out.(api.File)(m.t.Context(), &file); err != nil {
+	if err := write(m.t.Context(), &file); err != nil {
 		m.t.Fatal(err)
 	}
 	return file.Bytes()
@@ -119,7 +130,12 @@ func TestBackupContainsEveryRow(t *testing.T) {
 	m.assign("web", "n1")
 	m.planAndPush("n1")
 	n1.reportApplied(n1.nextDeclaration())
-	file := m.writeBackup()
+	requested := m.requestBackup()
+	// Stop the reconcilers, so that no row changes after the snapshot. The database connections stay open.
+	if err := m.Host.Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	file := m.streamBackup(requested)
 	m.Stop()
 	source, err := store.Open(t.Context(), m.Config.Database)
 	if err != nil {
