@@ -213,11 +213,22 @@ func TestVerifyRejectsImageID(t *testing.T) {
 			return err == nil
 		})
 	}()
-	tag, err := m.connectDatabase().Exec(t.Context(), `UPDATE mesh.reports SET body = replace(body::text, $1, $2)::jsonb WHERE node = 'n1'`, digest, config)
-	if err != nil || tag.RowsAffected() != 1 {
-		t.Fatalf("modify the stored report: %v, %v", tag, err)
-	}
-	out, err := m.runGenesis("verify")
+	database := m.connectDatabase()
+	var out string
+	// A report that was sent before the pause can still arrive, and overwrite the change.
+	m.waitFor("the modified report is still stored after verify", func() (unchanged bool) {
+		var received time.Time
+		if err := database.QueryRow(t.Context(), `
+UPDATE mesh.reports SET body = replace(body::text, $1, $2)::jsonb WHERE node = 'n1'
+RETURNING received_at`, digest, config).Scan(&received); err != nil {
+			t.Fatalf("modify the stored report: %v", err)
+		}
+		out, err = m.runGenesis("verify")
+		if err := database.QueryRow(t.Context(), `SELECT received_at = $1 FROM mesh.reports WHERE node = 'n1'`, received).Scan(&unchanged); err != nil {
+			t.Fatal(err)
+		}
+		return unchanged
+	})
 	if err == nil || !strings.Contains(out, "controller runs image \""+config) {
 		t.Errorf("verify: err = %v, want a failure that names the image ID\n%s", err, out)
 	}

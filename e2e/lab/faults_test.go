@@ -164,6 +164,7 @@ func TestNodePartitionDuringPush(t *testing.T) {
 	})
 	f.must(f.m3.Cut(t.Context()))
 	f.reconnectOnCleanup(f.m3)
+	f.mustRun(f.m3, "sh", "-c", "docker exec $(docker ps -q --filter label=mesh.module=slow) touch /ready")
 	f.waitFor("the host finishes applying while disconnected", func() bool { return !applying() })
 	if got := f.mustGet(f.m3, f.m3, 8096); got != round {
 		t.Errorf("page while disconnected = %q, want %q", got, round)
@@ -179,6 +180,7 @@ func TestNodePartitionDuringPush(t *testing.T) {
 	if after := f.containerIDs(f.m3, "slow"); len(after) != 1 || fmt.Sprint(after) != fmt.Sprint(containers) {
 		t.Errorf("containers changed from %v to %v, want the same single container", containers, after)
 	}
+	f.unassignEverywhere("slow") // if a later test recreated the container, it would never become healthy
 }
 
 func TestPushCompletesAfterBrokerFreeze(t *testing.T) {
