@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -13,9 +14,11 @@ func TestPushToUnreachableHostExits4(t *testing.T) {
 	m.Hold(builtResult("web", "1", nil))
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
 	m.run("plan", "n1").wantExit(exitDone) // wait here until n1's declaration is computed, so that the push does not have to
-	m.run("push", "--behind", "-y", "--timeout", "3s").wantExit(exitPartly).
+	// The timeout can expire before the push is confirmed. A repeated push waits for the same generation.
+	waited := func(r result) bool { return strings.Contains(r.stderr, "timed out waiting for n1") }
+	m.runUntil(waited, "push", "n1", "-y", "--timeout", "3s").wantExit(exitPartly).
 		wantStdout("n1    1           pushed").
-		wantStderr("n1: generation 1 pushed", "mesh: push: timed out waiting for n1; ", "hint: mesh node ls")
+		wantStderr("n1: generation 1 ", "mesh: push: timed out waiting for n1; ", "hint: mesh node ls")
 	if state := m.Node("n1"); state.Pushed != 1 || state.Applied != 0 {
 		t.Errorf("node = %+v, want generation 1 pushed but not applied", state)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,10 +21,26 @@ import (
 )
 
 // upgradeFixture is a mesh whose node n2 runs a real host from a replaceable binary. Its service app/daemon
-// ignores SIGTERM.
+// ignores SIGTERM and prints nothing until the test calls releaseDaemon.
 type upgradeFixture struct {
 	*joinableMesh
 	machine *hostMachine
+}
+
+// daemonScript is a format for the script of app/daemon. Its argument is the file that releases the daemon.
+const daemonScript = `released() { [ -e '%s' ] && echo released; }
+released && exec sleep 3600
+trap "" TERM
+until released; do sleep 0.2; done`
+
+func (s upgradeFixture) releaseFile() string { return s.program + ".release" }
+
+// releaseDaemon makes app/daemon print a line and exit. Later runs of it stop on SIGTERM.
+func (s upgradeFixture) releaseDaemon() {
+	s.t.Helper()
+	if err := os.WriteFile(s.releaseFile(), nil, 0o600); err != nil {
+		s.t.Error(err)
+	}
 }
 
 func newUpgradeFixture(t *testing.T) upgradeFixture {
@@ -35,10 +52,11 @@ func newUpgradeFixture(t *testing.T) upgradeFixture {
 	}
 	s.program, s.machine = program, s.newHostMachine()
 	t.Cleanup(func() { s.machine.run("stop", "--services").wantExit(0) })
+	t.Cleanup(s.releaseDaemon)
 	s.machine.run(s.newJoinArgs("n2")...).wantExit(0)
 	s.Hold(builtResult("app", "1", func(m *schema.Manifest) {
 		m.Resources = []schema.Resource{{
-			ID: "daemon", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", `trap "" TERM; while :; do sleep 1; done`}, StopTimeout: 5,
+			ID: "daemon", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", fmt.Sprintf(daemonScript, s.releaseFile())}, StopTimeout: 60,
 		}}
 	}))
 	s.run("assign", "app", "--node", "n2").wantExit(exitDone)
@@ -85,7 +103,7 @@ const daemonRecord = "state/services/app.daemon.json"
 
 func TestKilledHostRetriesOnlySafeCommands(t *testing.T) {
 	s := newUpgradeFixture(t)
-	retryable := s.enqueueCommand(command.Logs, command.LogsIn{Resources: []string{"app/daemon"}, Wait: 8}) // blocks, because the log is empty
+	retryable := s.enqueueCommand(command.Logs, command.LogsIn{Resources: []string{"app/daemon"}, Wait: 50}) // blocks, because the log is empty
 	notRetryable := s.enqueueCommand(command.Restart, command.RestartIn{Resources: []string{"app/daemon"}})
 	s.waitForState(retryable, command.StateAccepted)
 	s.waitForState(notRetryable, command.StateAccepted)
@@ -93,6 +111,7 @@ func TestKilledHostRetriesOnlySafeCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	reconciletest.Until(t, "the host has exited", func() bool { return host.Running(host.NewLayout(s.machine.root)) == 0 })
+	s.releaseDaemon()
 	s.machine.run("run", "--detach").wantExit(0)
 	if a := s.waitForState(notRetryable, command.StateFailed); a.Reason != command.Interrupted {
 		t.Errorf("restart result = %+v, want reason Interrupted", a)
