@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -59,6 +60,25 @@ func (n *node) interruptJob(in command.StartJobIn, point host.Point) {
 	n.restartHost()
 }
 
+// delayTimeoutUntilOutput keeps the host from enforcing the timeout of the next run until its log has size bytes.
+func (n *node) delayTimeoutUntilOutput(in command.StartJobIn, size int) {
+	wait := sync.OnceFunc(func() {
+		testenv.Poll(testenv.Timeout, func() bool {
+			logged := 0
+			err := n.engine.Logs(n.t.Context(), engine.RunName(n.name, in.Job.ID, in.Run), time.Time{}, 0, func(_ time.Time, line string) {
+				logged += len(line)
+			})
+			return err != nil || logged >= size
+		})
+	})
+	n.config.Fault = func(p host.Point) {
+		if p == "job-started" {
+			wait()
+		}
+	}
+	n.restartHost()
+}
+
 func TestJobSeesItsOwnReleaseOfFilesAndSecrets(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"User": "web"})
@@ -98,6 +118,7 @@ func TestJobOutcomes(t *testing.T) {
 
 		slow := n.newJobRun("slow", "wide", "300000") // exits with 0 when it is stopped
 		slow.Job.Timeout = 2
+		n.delayTimeoutUntilOutput(slow, 300000)
 		status := n.runJob(slow, api.JobTimedOut)
 		assertEqual(t, "log size", len(status.Log), command.MaxJobLog)
 		assertEqual(t, "output size", int(status.Dropped)+len(status.Log), len("started [wide 300000]\n")+300001)
