@@ -110,27 +110,44 @@ func TestCertificateSelection(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	n := startMesh(t, 1, func(c *Config) {
-		c.timeouts.header, c.timeouts.stall, c.timeouts.response = time.Second, 300*time.Millisecond, 1500*time.Millisecond
-	})[0]
-	n.deploy(func(_ http.ResponseWriter, r *http.Request) {
-		readAll(r.Body)
-		<-r.Context().Done()
-	})
-	silent, unrouted := n.dial(false), n.dial(false)
+	// Each node shortens only the timeouts that its requests should reach. On a busy machine, others could expire first.
+	start := func(options ...func(*Config)) *node {
+		n := startMesh(t, 1, options...)[0]
+		n.deploy(func(_ http.ResponseWriter, r *http.Request) {
+			readAll(r.Body)
+			<-r.Context().Done()
+		})
+		return n
+	}
+	standard := start()
+	shortStall := start(func(c *Config) { c.timeouts.stall = 300 * time.Millisecond })
+	shortHeader := start(func(c *Config) { c.timeouts.header, c.timeouts.response = time.Second, 1500*time.Millisecond })
+
+	silent, unrouted := shortHeader.dial(false), shortStall.dial(false)
 	expect(t, "unused body", send(unrouted, "POST /", "other.test", "Content-Length: 10")[:3], "404")
-	for header, want := range map[string]string{
-		"Cookie: " + strings.Repeat("x", maxHeaderBytes+8192): "431",
-		"Content-Length: 10":                           "408",
-		"Content-Length: 100000":                       "408",
-		"Transfer-Encoding: chunked\r\n\r\nnot a size": "400",
+	for _, c := range []struct {
+		node         *node
+		header, want string
+	}{
+		{standard, "Cookie: " + strings.Repeat("x", maxHeaderBytes+8192), "431"},
+		{shortStall, "Content-Length: 10", "408"},
+		{shortStall, "Content-Length: 100000", "408"},
+		{standard, "Transfer-Encoding: chunked\r\n\r\nnot a size", "400"},
 	} {
-		expect(t, fmt.Sprintf("status with %.30q", header), send(n.dial(true), "POST /", shop, header)[:3], want)
+		expect(t, fmt.Sprintf("status with %.30q", c.header), send(c.node.dial(true), "POST /", shop, c.header)[:3], c.want)
 	}
 	body, _ := io.Pipe()
-	expect(t, "stalled HTTP/2 upload", summary(n.client(true).RoundTrip(must(http.NewRequest(http.MethodPost, shopURL, body))))[:3], "408")
+	expect(t, "stalled HTTP/2 upload", summary(shortStall.client(true).RoundTrip(must(http.NewRequest(http.MethodPost, shopURL, body))))[:3], "408")
+
+	// The header timeout also limits the TLS handshake, so opening the connection can take several attempts.
+	client := shortHeader.client(true)
+	eventually(t, "an HTTP/2 connection", func() bool {
+		request := must(http.NewRequest(http.MethodGet, shopURL, nil))
+		request.Host = "other.test"
+		return strings.HasPrefix(summary(client.RoundTrip(request)), "404")
+	})
 	// This also shows that the header timeout does not end an HTTP/2 connection.
-	expect(t, "slow application", post(n.client(true), "x"), "504 The application did not respond in time.")
+	expect(t, "slow application", post(client, "x"), "504 The application did not respond in time.")
 	for _, conn := range []io.Reader{silent, unrouted} {
 		_, err := io.ReadAll(conn)
 		check(t, err)
