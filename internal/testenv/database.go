@@ -25,6 +25,20 @@ func Database(t testing.TB) string {
 	return createDatabase(t, "template0")
 }
 
+// AwaitReadableEvents waits until the events and audit records that have been committed can be read. That requires
+// all older transactions on the server to have ended, including those of other tests.
+func AwaitReadableEvents(t testing.TB, pool *store.Pool) {
+	t.Helper()
+	var now string
+	if err := pool.QueryRow(t.Context(), `SELECT pg_current_xact_id()::text`).Scan(&now); err != nil {
+		t.Fatal(err)
+	}
+	Eventually(t, Timeout, "the events can be read", func() (readable bool) {
+		err := pool.QueryRow(t.Context(), `SELECT $1::text::xid8 < pg_snapshot_xmin(pg_current_snapshot())`, now).Scan(&readable)
+		return err == nil && readable
+	})
+}
+
 // Template is a database that is prepared once per test binary and copied for each test. Store it in a
 // package-level variable.
 type Template struct {

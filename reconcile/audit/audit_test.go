@@ -46,12 +46,7 @@ func (l *auditFixture) createRoles(n int) {
 			l.t.Fatal(err)
 		}
 	}
-	// A checkpoint includes a record only after all older transactions on the server have ended, including those of other tests.
-	testenv.Eventually(l.t, testenv.Timeout, "the records can be read", func() (readable bool) {
-		err := l.Store.QueryRow(l.t.Context(), `
-SELECT NOT EXISTS (SELECT FROM mesh.audit_records WHERE xid >= pg_snapshot_xmin(pg_current_snapshot()))`).Scan(&readable)
-		return err == nil && readable
-	})
+	testenv.AwaitReadableEvents(l.t, l.Store) // a checkpoint includes only readable records
 }
 
 func (l *auditFixture) execSQL(sql string, args ...any) {

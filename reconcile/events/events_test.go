@@ -59,7 +59,6 @@ func newMesh(t *testing.T, config events.Config, parts ...extension.Part) *mesh 
 // publishEvents publishes one event per subject and waits until readers can see them.
 func (m *mesh) publishEvents(kind string, subjects ...string) {
 	m.t.Helper()
-	var xid string
 	err := m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
 		for i, subject := range subjects {
 			if err := m.Context().Events.Publish(m.t.Context(), tx, extension.Event{
@@ -68,19 +67,12 @@ func (m *mesh) publishEvents(kind string, subjects ...string) {
 				return err
 			}
 		}
-		return tx.QueryRow(m.t.Context(), `SELECT pg_current_xact_id()::text`).Scan(&xid)
+		return nil
 	})
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	// An event becomes readable only after all older transactions on the PostgreSQL server have ended,
-	// including those of other tests.
-	testenv.Eventually(m.t, testenv.Timeout, "the events are visible", func() (visible bool) {
-		err := m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
-			return tx.QueryRow(m.t.Context(), `SELECT $1::text::xid8 < pg_snapshot_xmin(pg_current_snapshot())`, xid).Scan(&visible)
-		})
-		return err == nil && visible
-	})
+	testenv.AwaitReadableEvents(m.t, m.Store)
 }
 
 func mustCall[In, Out any](m *mesh, call api.Call[In, Out], in In) Out {

@@ -46,22 +46,8 @@ func Seeded(t testing.TB, nodes, modules int, options ...func(*reconcile.Config)
 	newSeed(t, nodes, modules).load(m)
 	m.DropQueuedWork()
 	m.repeatReports()
-	m.awaitReadableEvents()
+	testenv.AwaitReadableEvents(t, m.Pool)
 	return m
-}
-
-// awaitReadableEvents waits until the events so far can be read. That requires all older transactions on the server
-// to have ended, including those of other tests.
-func (m *Mesh) awaitReadableEvents() {
-	m.T.Helper()
-	var now string
-	if err := m.Pool.QueryRow(m.T.Context(), `SELECT pg_current_xact_id()::text`).Scan(&now); err != nil {
-		m.T.Fatal(err)
-	}
-	Until(m.T, "the events can be read", func() (readable bool) {
-		err := m.Pool.QueryRow(m.T.Context(), `SELECT $1::text::xid8 < pg_snapshot_xmin(pg_current_snapshot())`, now).Scan(&readable)
-		return err == nil && readable
-	})
 }
 
 // SeededNode returns the name of the i-th node of a [Seeded] mesh, counting from 0.
