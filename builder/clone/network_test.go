@@ -80,16 +80,22 @@ func TestPolicyRefusesServersThatTheContentNames(t *testing.T) {
 	}
 }
 
-func TestPolicyDoesNotApplyToTheRepositorysOwnServer(t *testing.T) {
-	t.Parallel()
+// commitSiblingSubmodule commits the submodule site/lib, whose repository is on the same server.
+func commitSiblingSubmodule(t *testing.T, s *lfsServer) {
+	t.Helper()
 	lib := testenv.Git(t)
 	lib.Write("file", "of the submodule")
 	commit := lib.Commit("lib")
-	s := newLFSServer(t)
 	addSiblingRepo(t, s.Repo, lib, "lib.git")
-	s.writeLFS("site/a", "large")
 	s.Write(".gitmodules", formatGitmodules(map[string]string{"site/lib": "../lib.git"}))
 	commitGitlinks(s.Repo, map[string]string{"site/lib": commit})
+}
+
+func TestPolicyDoesNotApplyToTheRepositorysOwnServer(t *testing.T) {
+	t.Parallel()
+	s := newLFSServer(t)
+	s.writeLFS("site/a", "large")
+	commitSiblingSubmodule(t, s)
 	c := mustClone(t, clone.Request{Repository: s.url, Credential: lfsCredential, Policy: defaultPolicy})
 	if got := unpack(t, mustPackDir(t, c, "site")); got["a"].content != "large" || got["lib/file"].content != "of the submodule" {
 		t.Errorf("files = %v, want the Git LFS object and the submodule", got)
@@ -98,13 +104,8 @@ func TestPolicyDoesNotApplyToTheRepositorysOwnServer(t *testing.T) {
 
 func TestPolicyDoesNotApplyToTheServerThatTheRepositoryRedirectsTo(t *testing.T) {
 	t.Parallel()
-	lib := testenv.Git(t)
-	lib.Write("file", "of the submodule")
-	commit := lib.Commit("lib")
 	s := newLFSServer(t)
-	addSiblingRepo(t, s.Repo, lib, "lib.git")
-	s.Write(".gitmodules", formatGitmodules(map[string]string{"site/lib": "../lib.git"}))
-	commitGitlinks(s.Repo, map[string]string{"site/lib": commit})
+	commitSiblingSubmodule(t, s)
 	host, path, _ := strings.Cut(strings.TrimPrefix(s.URL(), "http://"), "/")
 	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "http://"+host+r.URL.RequestURI(), http.StatusFound)
