@@ -153,7 +153,7 @@ func TestBackupContainsEveryRow(t *testing.T) {
 	}
 	original, reloaded := tableChecksums(t, source), tableChecksums(t, restored)
 	for name, text := range original {
-		// Skip the work queue and lease tables, which keep changing after the backup.
+		// Skip the work queue and lease tables, which change when the controller stops.
 		if reloaded[name] != text && !slices.Contains([]string{"mesh.work", "mesh.workers", "mesh.lease_expiry", "mesh.leases"}, name) {
 			t.Errorf("restored %s = %s, want %s", name, reloaded[name], text)
 		}

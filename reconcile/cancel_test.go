@@ -87,7 +87,7 @@ func TestCancelQueuedBuild(t *testing.T) {
 	waitUntil(t, "the cancellation binding is removed", func() bool { return m.countCancelBindings() == 0 })
 }
 
-// The broker's message counts lag, so an empty queue says nothing about a job that was just cancelled.
+// The broker's message counts lag, so a queue that looks empty may still contain a job that was just cancelled.
 func TestSweepKeepsRecentCancellation(t *testing.T) {
 	m := newMesh(t)
 	received := make(chan struct{}, 10)

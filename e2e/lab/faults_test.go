@@ -153,6 +153,7 @@ func TestNodePartitionDuringPush(t *testing.T) {
 	f := sharedFleet(t)
 	round := fmt.Sprint(time.Now().Unix())
 	f.runMesh("assign", "slow", "--node", "m3", "--set", "round="+round)
+	defer f.unassignEverywhere("slow") // if a later test recreated the container, it would never become healthy
 	push := f.startMeshCommand("push", "m3", "-y")
 	applying := func() bool {
 		var report schema.Report
@@ -180,7 +181,6 @@ func TestNodePartitionDuringPush(t *testing.T) {
 	if after := f.containerIDs(f.m3, "slow"); len(after) != 1 || fmt.Sprint(after) != fmt.Sprint(containers) {
 		t.Errorf("containers changed from %v to %v, want the same single container", containers, after)
 	}
-	f.unassignEverywhere("slow") // if a later test recreated the container, it would never become healthy
 }
 
 func TestPushCompletesAfterBrokerFreeze(t *testing.T) {

@@ -323,7 +323,7 @@ func translateAMQPError(err error) error {
 	return err
 }
 
-// isMissing reports whether err says that a queue or exchange does not exist. RabbitMQ uses the same code for
+// isMissing reports whether err means that a queue or exchange does not exist. RabbitMQ uses the same code for
 // a queue that is unavailable for a moment, for example while another channel is declaring it.
 func isMissing(err *amqp.Error) bool {
 	return err.Code == amqp.NotFound && strings.HasPrefix(err.Reason, "NOT_FOUND - no ")

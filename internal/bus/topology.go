@@ -154,7 +154,7 @@ func DeclareWithRetry(ctx context.Context, c *Conn, topologies ...Topology) bool
 			}
 			delay := backoff.Exponential(firstBackoff, c.config.MaxBackoff, attempt)
 			if throttle.shouldLog(err, time.Now()) {
-				c.log.Warn("failed to declare queues", "error", err, "retry", delay)
+				c.log.Error("failed to declare queues", "error", err, "retry", delay)
 			}
 			backoff.Sleep(ctx, delay)
 		}

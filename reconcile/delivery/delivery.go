@@ -133,7 +133,7 @@ func (d *Delivery) startCreatingNodeQueues(_ context.Context, c *extension.Conte
 		}
 		names, err := inventory.NodeNames(ctx, c.Store)
 		if err != nil && ctx.Err() == nil { // a push or a command also creates a node's missing queues
-			d.config.Log.Error("failed to declare node queues", "error", err)
+			d.config.Log.Error("failed to list nodes to declare their queues", "error", err)
 		}
 		for _, name := range names {
 			if !bus.DeclareWithRetry(ctx, d.config.Bus, bus.NodeTopology(name)) {
