@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/builder/lines"
+	"github.com/mesh-control/mesh/internal/enginelist"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -207,22 +208,17 @@ func (e *Engine) removeDanglingImages(ctx context.Context) (int, error) {
 	return len(images), nil
 }
 
-// listImages lists images. It retries when Podman fails because an image was removed concurrently.
 func (e *Engine) listImages(ctx context.Context, filters client.Filters) ([]image.Summary, error) {
-	for {
-		found, err := e.api.ImageList(ctx, client.ImageListOptions{Filters: filters})
-		if err == nil {
-			return found.Items, nil
-		}
-		if !strings.Contains(err.Error(), "image not known") || !waitForRetry(ctx) {
-			return nil, fmt.Errorf("list images: %w", err)
-		}
+	found, err := enginelist.Call(ctx, e.api.ImageList, client.ImageListOptions{Filters: filters})
+	if err != nil {
+		return nil, fmt.Errorf("list images: %w", err)
 	}
+	return found.Items, nil
 }
 
 // removeContainers removes this builder's containers and returns how many it found.
 func (e *Engine) removeContainers(ctx context.Context) (int, error) {
-	containers, err := e.api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: e.ownerLabelFilter()})
+	containers, err := enginelist.Call(ctx, e.api.ContainerList, client.ContainerListOptions{All: true, Filters: e.ownerLabelFilter()})
 	if err != nil {
 		return 0, fmt.Errorf("list containers: %w", err)
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/internal/enginelist"
 )
 
 // Logs calls onLine for each line of a container's log, in order, with the engine's timestamp. The since and
@@ -116,7 +118,7 @@ func (e *Engine) About(ctx context.Context, labels map[string]string) (string, e
 	if err != nil {
 		return "", wrapEngineError("get", "engine version", err)
 	}
-	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{All: true})
+	found, err := enginelist.Call(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true})
 	if err != nil {
 		return "", wrapEngineError("list", "containers", err)
 	}

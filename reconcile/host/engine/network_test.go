@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/client"
 
+	"github.com/mesh-control/mesh/internal/enginelist"
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
@@ -37,7 +38,7 @@ func TestEnsureNetworkRemovesDuplicates(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	found, err := e.cli.NetworkList(t.Context(), client.NetworkListOptions{Filters: labelFilters(labels)})
+	found, err := enginelist.Call(t.Context(), e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(labels)})
 	if err != nil || len(found.Items) != 1 {
 		t.Errorf("networks = %d, %v; want 1", len(found.Items), err)
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/internal/enginelist"
 )
 
 // Volume describes a Docker or Podman volume.
@@ -20,7 +22,7 @@ func (v Volume) Carries(labels map[string]string) bool { return matchesLabels(v.
 
 // Volumes returns all of the engine's volumes, including those that Mesh did not create.
 func (e *Engine) Volumes(ctx context.Context) ([]Volume, error) {
-	found, err := e.cli.VolumeList(ctx, client.VolumeListOptions{})
+	found, err := enginelist.Call(ctx, e.cli.VolumeList, client.VolumeListOptions{})
 	if err != nil {
 		return nil, wrapEngineError("list", "volumes", err)
 	}
