@@ -83,7 +83,7 @@ func (n *fakeHost) nextDeclaration() schema.Declaration {
 	select {
 	case d := <-n.received:
 		return d
-	case <-time.After(reconciletest.Patience):
+	case <-time.After(testenv.Timeout):
 		n.m.t.Fatalf("timed out waiting for a declaration for %s", n.Name)
 	}
 	return schema.Declaration{}

@@ -20,7 +20,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -282,7 +281,7 @@ func (c *meshMutator) transact(fn func(pgx.Tx) error) error {
 }
 
 func callAPIAndDescribeCall[In, Out any](c *meshMutator, call api.Call[In, Out], in In) (string, Out, error) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), reconciletest.Patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testenv.Timeout)
 	defer cancel()
 	text, _ := json.Marshal(in)
 	out, err := call.Do(ctx, c, in)

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/audit"
@@ -345,7 +346,7 @@ func TestBatchPruneRequiresApproval(t *testing.T) {
 	}
 	select {
 	case <-delivered:
-	case <-time.After(reconciletest.Patience):
+	case <-time.After(testenv.Timeout):
 		t.Errorf("no command delivered after approval; states = %s", states())
 	}
 }

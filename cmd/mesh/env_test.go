@@ -39,7 +39,7 @@ func (f *environmentFixture) commitShop(branch, version, fields string) {
 
 func (f *environmentFixture) await(description string, condition func() bool) {
 	f.t.Helper()
-	testenv.Eventually(f.t, 4*reconciletest.Patience, description, condition, func() string {
+	testenv.Eventually(f.t, 4*testenv.Timeout, description, condition, func() string {
 		return f.run("env", "ls").stdout + f.run("builds").stdout + f.run("status").stdout + f.run("doctor").stdout
 	})
 }
@@ -179,7 +179,7 @@ func TestExistingPreviewIsDeployedOnceProductionIsAssigned(t *testing.T) {
 	p.run("env", "allow", "previews", "host-paths").wantExit(exitDone)
 	p.run("repo", "auto", url, "deploy").wantExit(exitDone)
 	awaitRow := func(description, query string) {
-		testenv.Eventually(t, reconciletest.Patience, description, func() bool {
+		testenv.Eventually(t, testenv.Timeout, description, func() bool {
 			found, err := p.Pool.Exec(t.Context(), query, "site-preview-a")
 			return err == nil && found.RowsAffected() > 0
 		}, func() string { return p.run("builds").stdout + p.run("doctor").stdout })

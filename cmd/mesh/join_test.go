@@ -309,7 +309,7 @@ func TestJoinResumesAfterKill(t *testing.T) {
 	}
 	select {
 	case <-killed:
-	case <-time.After(reconciletest.Patience):
+	case <-time.After(testenv.Timeout):
 		t.Fatal("timed out waiting for the join request")
 	}
 	j.onJoinResponse.Store(nil)

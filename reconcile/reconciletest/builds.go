@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/recipe"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -134,7 +135,7 @@ func (w Work) Say(phase schema.Phase, line string) {
 // message with the build's cancellation routing key. The broker has a route for that key only if the build
 // was cancelled.
 func (w Work) Cancelled() bool {
-	ctx, cancel := context.WithTimeout(w.builder.m.T.Context(), Patience)
+	ctx, cancel := context.WithTimeout(w.builder.m.T.Context(), testenv.Timeout)
 	defer cancel()
 	return w.builder.conn.Publish(ctx, bus.Message{
 		Exchange: bus.Answers, Key: bus.KeyBuildCancelled(w.ID), CorrelationID: w.ID, Body: []byte(`{}`),

@@ -214,7 +214,7 @@ func shorten(id string) string {
 func (l *lab) runUntil(id int64, step int) api.Release {
 	l.T.Helper()
 	var r api.Release
-	for deadline := time.Now().Add(reconciletest.Patience); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testenv.Timeout); time.Now().Before(deadline); {
 		r = reconciletest.Do(l.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: id, After: r.Revision})
 		if r.Done() || step >= 0 && step < len(r.Steps) && r.Steps[step].State != api.StepPending {
 			return r

@@ -89,7 +89,7 @@ func (m *mesh) deploy(module string, nodes ...string) api.Release {
 
 func (m *mesh) finish(r api.Release) api.Release {
 	m.T.Helper()
-	testenv.Eventually(m.T, reconciletest.Patience, "the release finishes", func() bool {
+	testenv.Eventually(m.T, testenv.Timeout, "the release finishes", func() bool {
 		r = reconciletest.Do(m.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: r.ID, After: r.Revision})
 		return r.Done()
 	}, func() string { return fmt.Sprintf("%+v", r) })
@@ -101,7 +101,7 @@ func (m *mesh) finish(r api.Release) api.Release {
 
 func (m *mesh) await(description string, condition func() bool) {
 	m.T.Helper()
-	testenv.Eventually(m.T, reconciletest.Patience, description, condition, func() string {
+	testenv.Eventually(m.T, testenv.Timeout, description, condition, func() string {
 		return fmt.Sprintf("%+v", reconciletest.Do(m.Mesh, api.CertificateList, api.None{}))
 	})
 }
@@ -245,7 +245,7 @@ func (n *node) runs(module string) bool {
 func (n *node) get(host string, root *x509.Certificate) (*x509.Certificate, error) {
 	roots := x509.NewCertPool()
 	roots.AddCert(root)
-	client := http.Client{Timeout: reconciletest.Patience, Transport: &http.Transport{
+	client := http.Client{Timeout: testenv.Timeout, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots},
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", n.https) },
 	}}
