@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/builder/lines"
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/enginelist"
 	"github.com/mesh-control/mesh/registry"
 )
@@ -159,16 +160,6 @@ func (e *Engine) ownerLabelFilter() client.Filters {
 // retryInterval is the delay before retrying a container engine request that removes or lists objects.
 const retryInterval = 50 * time.Millisecond
 
-// waitForRetry sleeps for retryInterval. It returns false if ctx is cancelled first.
-func waitForRetry(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(retryInterval):
-		return true
-	}
-}
-
 // Clear removes this builder's containers and untagged intermediate images, repeating until none remain.
 //
 // A cancelled engine request can still create a container or image after Clear returns. The next call to
@@ -186,7 +177,7 @@ func (e *Engine) Clear(ctx context.Context) error {
 		if containers+images == 0 {
 			return nil
 		}
-		if !waitForRetry(ctx) {
+		if !backoff.Sleep(ctx, retryInterval) {
 			return fmt.Errorf("clean up image build: %d containers and %d images remain: %w", containers, images, ctx.Err())
 		}
 	}
@@ -236,7 +227,7 @@ func (e *Engine) removeContainers(ctx context.Context) (int, error) {
 func (e *Engine) Remove(ctx context.Context, image string) error {
 	for {
 		err := e.removeImage(ctx, image)
-		if !errdefs.IsConflict(err) || !waitForRetry(ctx) {
+		if !errdefs.IsConflict(err) || !backoff.Sleep(ctx, retryInterval) {
 			return err
 		}
 	}
