@@ -171,10 +171,10 @@ func TestSoakHostConvergesAfterRandomKills(t *testing.T) {
 		for range testenv.Scale(3, 5) {
 			kill := n.startHostProcess(log)
 			for range 1 + random.IntN(3) {
-				time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond)
+				time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond) // inject the event at a random point of a pass
 				events[random.IntN(len(events))]()
 			}
-			time.Sleep(time.Duration(random.IntN(1500)) * time.Millisecond)
+			time.Sleep(time.Duration(random.IntN(1500)) * time.Millisecond) // kill the host at a random point
 			kill()
 		}
 		kill, v := n.startHostProcess(log), random.IntN(3)
@@ -183,7 +183,7 @@ func TestSoakHostConvergesAfterRandomKills(t *testing.T) {
 		for deadline := time.Now().Add(2 * time.Minute); diff != "" && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 			if last := c.lastReport(); last.Applied == n.gen && last.Outcome == host.OutcomeApplied {
 				if diff = declared.diffFromVersion(v); diff != "" {
-					time.Sleep(time.Second)
+					time.Sleep(time.Second) // limit the rate of prune commands
 					order(command.Prune, struct{}{})
 				}
 			}
