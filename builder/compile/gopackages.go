@@ -122,12 +122,20 @@ func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
 			case !p.isStdlibOrDependency(imported) && !slices.ContainsFunc(pathAndAncestors(local), p.tree.hasFile): // a file on the path may be a symlink to the package
 				return missingInputError("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
 					"package %s imports %s, which is neither in the bundle's source nor listed in go.sum", relativeGoPackagePattern(queue[0]), imported)
-			case !cgo && (imported == "github.com/mattn/go-sqlite3" || imported == "gorm.io/driver/sqlite"):
+			case !cgo && slices.Contains(SQLiteDrivers(), imported):
 				p.addWarning("%s compiles without cgo but fails at run time; %s", imported, remedyCGO)
 			}
 		}
 	}
 	return nil
+}
+
+// SQLiteDrivers lists the common packages that link SQLite. They compile without cgo, but then fail at run time.
+func SQLiteDrivers() []string {
+	return []string{
+		"github.com/mattn/go-sqlite3", "gorm.io/driver/sqlite", "github.com/jinzhu/gorm/dialects/sqlite",
+		"github.com/golang-migrate/migrate/v4/database/sqlite3",
+	}
 }
 
 func (p *goProject) recordMainPackages(files map[string][]string, dir, pattern string, cgo bool) error {

@@ -33,7 +33,7 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 	case compile.Go, compile.Rust:
 		p.selectMainPackage(language, command)
 		p.artifact.Files = p.guessRuntimeFiles(language, source)
-		p.artifact.CGO = language == compile.Go && usesSQLite.MatchString(source)
+		p.enableCGOForSQLite(source)
 	case compile.Node:
 		var pkg struct{ Scripts map[string]string }
 		_ = json.Unmarshal([]byte(p.readFileStart("package.json")), &pkg) // module validation reports an invalid package.json later
@@ -45,7 +45,7 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 		}
 	}
 	if main == "" || main == "web" {
-		p.publishDetectedPort(command, source)
+		p.publishDetectedPort(command, withoutBacklogs(language, source))
 	}
 	if !compile.NeedsBase(language) {
 		p.setArgumentsFromProcfile(command)
@@ -53,7 +53,15 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 	return p.addMissingBuildSettings()
 }
 
-var usesSQLite = regexp.MustCompile(`"(github\.com/mattn/go-sqlite3|gorm\.io/driver/sqlite)"`)
+// enableCGOForSQLite sets "cgo" if the source imports a driver that needs it. If only go.mod names one, a
+// dependency may import it, so the user must decide.
+func (p *project) enableCGOForSQLite(source string) {
+	goMod := p.readFileStart("go.mod")
+	p.artifact.CGO = slices.ContainsFunc(compile.SQLiteDrivers(), func(driver string) bool { return strings.Contains(source, strconv.Quote(driver)) })
+	if i := slices.IndexFunc(compile.SQLiteDrivers(), func(driver string) bool { return strings.Contains(goMod, driver+" ") }); i >= 0 && !p.artifact.CGO {
+		p.addWarning(`go.mod requires %s; if the program opens SQLite databases with it, set "cgo": true`, compile.SQLiteDrivers()[i])
+	}
+}
 
 // selectMainPackage finds the Go main package or Rust crate to build. If it is in a subdirectory, its path
 // becomes the artifact's "package" field.

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"regexp"
 	"strconv"
+	"strings"
 
+	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -23,6 +25,28 @@ var (
 	}
 	loopback = regexp.MustCompile(`(?i)\b(?:listen\w*|bind|run|\w*server)\((?:\(|[^()\n]*, *)?(?:host[:=] *)?["'](?:127\.0\.0\.1|localhost)[:"']`)
 )
+
+var (
+	backlog       = regexp.MustCompile(`\.listen\(\d+\)`)
+	fastifyImport = regexp.MustCompile(`["']fastify["']`)
+	listenOptions = regexp.MustCompile(`\.listen\(\s*\{[^}]*\}`)
+)
+
+// withoutBacklogs removes calls such as socket.listen(1024) from code that binds its own sockets. Their argument
+// is a queue length, except in Node, where it is the port.
+func withoutBacklogs(language, source string) string {
+	if language == compile.Node || !strings.Contains(source, ".bind(") {
+		return source
+	}
+	return backlog.ReplaceAllString(source, "")
+}
+
+// listensOnLoopback reports whether the source names a loopback address, or uses Fastify's default, localhost.
+func listensOnLoopback(source string) bool {
+	options := listenOptions.FindString(source)
+	omitsHost := options != "" && !strings.Contains(options, "host") && !strings.Contains(options, "...")
+	return loopback.MatchString(source) || omitsHost && fastifyImport.MatchString(source)
+}
 
 func firstMatchingPort(text string, patterns ...*regexp.Regexp) int {
 	for _, pattern := range patterns {
@@ -54,7 +78,7 @@ func (p *project) publishDetectedPort(command, source string) {
 		p.container.Env = map[string]string{"PORT": strconv.Itoa(defaultPort)}
 		p.container.Ports = []schema.Port{{Container: defaultPort}}
 		p.addWarning(`found no listening port in the source, so %d is assumed and not checked; correct or remove "ports"`, defaultPort)
-	case !fromCommand && loopback.MatchString(source):
+	case !fromCommand && listensOnLoopback(source):
 		p.container.Networks, p.container.Health = []string{"host"}, tcpHealthCheck("127.0.0.1", port)
 		p.addWarning(`the program listens on loopback, which a published port cannot reach, so it shares the node's network and answers on 127.0.0.1:%d there; `+
 			`to serve other machines, listen on 0.0.0.0 and replace "networks" with "ports"`, port)

@@ -46,6 +46,14 @@ func TestDraftPassesTheCheck(t *testing.T) {
 		"Node with a fixed port": {files{"package.json": start, "serve.js": "const port = 4000\napp.listen(port)"}, `{"container":4000} !PORT`},
 		"Node on loopback": {files{"Procfile": "web: npm start", "package.json": start,
 			"serve.js": `s.listen(process.env.PORT || 9131, "127.0.0.1")`}, `"node" ["host"] 127.0.0.1:9131`},
+		"Fastify's default host": {files{"package.json": start, "serve.js": `require("fastify")().listen({ port: 3000 })`}, `["host"] 127.0.0.1:3000`},
+		"Fastify with a host": {files{"package.json": start, "serve.js": `require("fastify")().listen({ port: 3000, host: "0.0.0.0" })`},
+			`{"container":3000} !networks`},
+		"socket backlog": {files{"Cargo.toml": "[package]\nname='a'\n", "src/main.rs": "let a = ([0, 0, 0, 0], 7878); s.bind(&a); s.listen(1024);"},
+			`{"container":7878}`},
+		"Tornado": {files{"app.py": "app.listen(8888)\n"}, `{"container":8888}`},
+		"SQLite through a dialect": {files{"go.mod": mod, "go.sum": "github.com/jinzhu/gorm v1.9.16 h1:a=\n",
+			"a.go": "package main\nimport _ \"github.com/jinzhu/gorm/dialects/sqlite\"\n"}, `"cgo":true`},
 		"worker": {files{"Procfile": "worker: python work.py", "work.py": ""}, `"python" !ports`},
 		"Flask":  {files{"requirements.txt": "flask\ngunicorn\n", "app.py": "app = Flask(__name__)\n"}, `["gunicorn","app:app" }:8080"`},
 		"FastAPI": {files{"pyproject.toml": "[project]\ndependencies=['uvicorn']", "src/shop/api.py": "api = FastAPI()\n"},
@@ -118,6 +126,18 @@ func TestDraftNotesNestedDockerfiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := "does not use packaging/alpine/Dockerfile;"; !strings.Contains(strings.Join(draft.Notes, "\n"), want) {
+		t.Errorf("notes = %q, want %q", draft.Notes, want)
+	}
+}
+
+func TestDraftNotesIndirectSQLite(t *testing.T) {
+	t.Parallel()
+	draft, err := scaffold.New(writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
+		"a.go": "package main\n"}), "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "go.mod requires github.com/mattn/go-sqlite3;"; !strings.Contains(strings.Join(draft.Notes, "\n"), want) {
 		t.Errorf("notes = %q, want %q", draft.Notes, want)
 	}
 }
