@@ -13,16 +13,24 @@ import (
 
 func (c *containerConverter) importEnvironment() {
 	c.resource.Env = map[string]string{}
+	var fromShell []string
 	for name, value := range sortedByKey(c.service.Environment) {
 		if value == nil {
-			c.addWarning(c.keyPath("environment."+name), "not imported: its value comes from the shell; set it in .env and import again, or use ${secret.NAME}")
+			fromShell = append(fromShell, name)
 			continue
+		}
+		if inDotEnv := c.variables.dotEnv[name]; inDotEnv != "" && inDotEnv == *value && !c.variables.private[name] {
+			c.warnOfInterpolatedVariable("", name, true) // a bare NAME takes its value from .env without interpolation
 		}
 		marked := c.variables.mark.Replace(*cmp.Or(c.variables.tagged.Services[c.service.Name].Environment[name], value))
 		c.resource.Env[name] = c.replaceMarkersWithSecretReferences(marked)
 		if marked == *value && variableLooksSecret(name, *value) {
 			c.addWarning(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
 		}
+	}
+	if len(fromShell) > 0 {
+		c.addWarning(c.keyPath("environment"), "not imported, as the values come from the shell: %s; "+
+			"set them in .env and import again, or use ${secret.NAME}", strings.Join(fromShell, ", "))
 	}
 }
 

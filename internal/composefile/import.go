@@ -17,7 +17,7 @@ type Options struct {
 	Name       string   // name of the module to create
 	Files      []string // Compose files, merged in order; their relative paths resolve against the first file's directory
 	Profiles   []string // Compose profiles to enable; the default is COMPOSE_PROFILES in .env
-	NoOverride bool     // ignore compose.override.yaml, which is otherwise merged if Files has one entry
+	NoOverride bool     // ignore compose.override.yaml and COMPOSE_FILE, which otherwise add files if Files has one entry
 }
 
 // Result is a Compose project converted to a module. The caller writes it to disk.

@@ -24,11 +24,29 @@ func TestImport(t *testing.T) {
   checked: {image: "a:1", ports: ["83:80"], healthcheck: {test: "true"}}
   worker: {image: "a:1"}`, nil, []string{"healthcheck: not set for a, b: ", `add "health"`}},
 		"date": {"x-e: &e {SINCE: 2024-03-05}\n" + composeFileWithService("environment: {<<: *e, UNSET: }, ports: !reset []"), nil,
-			[]string{`"env":{"SINCE":"2024-03-05"}`, "environment.UNSET: not imported"}},
+			[]string{`"env":{"SINCE":"2024-03-05"}`, "environment: not imported, as the values come from the shell: UNSET;"}},
 		"date in an included file": {"include: [b.yaml]", tree{"b.yaml": composeFileWithService("environment: {SINCE: 2024-03-05}")},
 			[]string{"b.yaml:1: SINCE: Compose reads 2024-03-05 as"}},
 		"numbers": {composeFileWithService("environment: {V: 1.10, N: 5}, cpus: 0.1"), nil,
 			[]string{"V: Compose reads 1.10 as 1.1; quote", "!N: Compose", `"cpus":0.1}`}},
+		"merged numbers": {"x-a: &a {V: 1.10}\nx-b: &b {<<: *a, MASK: 022}\nx-n: &n 2.50\n" + composeFileWithService("environment: {<<: [*b], N: *n}"), nil,
+			[]string{"V: Compose reads 1.10 as 1.1", "MASK: Compose reads 022 as 18", "N: Compose reads 2.50 as 2.5"}},
+		"shell operator in a command": {composeFileWithService(`command: migrate && serve, entrypoint: "sh -c 'a; b'"`), nil,
+			[]string{`"command":["migrate"]`, "services.app.command: no shell runs it", "!services.app.entrypoint"}},
+		"unset variable in .env": {composeFileWithService("environment: [A, B, C, D]"),
+			tree{".env": "A=pa$word\nB='x$y'\n# $word\nC=${UNSET:-c}\nD=${C}$PWD\nE=${GONE}"},
+			[]string{`"A":"pa","B":"x$y","C":"c"`, ".env:1,6: $ starts the name of an unset variable", "!word"}},
+		"variables passed through": {composeFileWithService("environment: [A, B, REGION, AUTH_SALT]"), tree{".gitignore": ".env", ".env": "REGION=eu\nAUTH_SALT=canary"},
+			[]string{"from the shell: A, B;", "${REGION}: its value in .env is written", "set AUTH_SALT in your shell and run: printf", "!canary"}},
+		"project name": {"name: old\n" + composeFileWithService(`environment: {DB: "${COMPOSE_PROJECT_NAME}"}`), nil,
+			[]string{`"DB":"shop"`, "${COMPOSE_PROJECT_NAME}: replaced by the module's name, shop;"}},
+		"COMPOSE_FILE": {composeFileWithService(""),
+			tree{".env": "COMPOSE_FILE=./compose.yaml:db.yaml", "db.yaml": "services: {db: {image: b:1}}", "compose.override.yaml": "services: {debug: {image: c:1}}"},
+			[]string{`"id":"app"`, `"id":"db"`, `!"id":"debug"`, "COMPOSE_FILE are merged"}},
+		"COMPOSE_FILE of another project": {composeFileWithService(""), tree{".env": "COMPOSE_FILE=dev.yaml"}, []string{`"id":"app"`, "COMPOSE_FILE is not used"}},
+		"Latin-1 comment in .env":         {composeFileWithService("environment: [A]"), tree{".env": "# caf\xe9\nA=1"}, []string{`"A":"1"`}},
+		"one-letter volume in the long syntax": {composeFileWithService("volumes: [{type: volume, source: d, target: /data}]") + "volumes: {d: }", nil,
+			[]string{`{"volume":"d","target":"/data"}`}},
 		"health window": {composeFileWithService("healthcheck: {test: [CMD, ready], interval: 5s, retries: 10, start_period: 2s, timeout: 1s}"), nil,
 			[]string{`"health":{"exec":["ready"],"interval":5,"window":53,"timeout":1}`}},
 		"health disabled": {composeFileWithService("healthcheck: {test: [NONE]}"), nil, []string{`"health":{"disable":true}`}},
@@ -113,13 +131,18 @@ var refused = map[string]string{
 	"services:\n  app:\n    image: a:1\n    environment:\n      \u200bNAME: text\n":            "line 5 has an invisible character",
 	"```yaml\n" + composeFileWithService(""):                                                   "line 1 is a Markdown code fence",
 	"# caf\xe9\n" + composeFileWithService(""):                                                 "line 1 is not valid UTF-8",
-	"": "empty compose file",
+	composeFileWithService("env_file: latin.env"):                                              "the value of A is not valid UTF-8",
+	composeFileWithService("volumes: ['d:/data']") + "volumes: {d: }":                          "Compose reads d: as a Windows drive",
+	composeFileWithService("volumes: ['d:/data:ro']") + "volumes: {d: }":                       "Compose reads d: as a Windows drive",
+	"web: {image: a:1}": "obsolete version 1 format",
+	"":                  "empty compose file",
 }
 
 func TestImportNamesTheCauseOfARefusal(t *testing.T) {
 	t.Parallel()
 	for file, want := range refused {
-		if _, err := importComposeText(t, file, tree{".gitignore": "", "wide.env": "\xff\xfeA\x00"}); err == nil || !strings.Contains(err.Error(), want) {
+		beside := tree{".gitignore": "", "wide.env": "\xff\xfeA\x00", "latin.env": "A=caf\xe9"}
+		if _, err := importComposeText(t, file, beside); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("import of %q = %v, want an error with %q", file, err, want)
 		}
 	}
@@ -146,6 +169,7 @@ func FuzzParseYAML(f *testing.F) {
 		f.Add([]byte(file))
 	}
 	f.Add([]byte("a: &a {environment: {b: 2024-03-05, c: }}\nd: {labels: *a}\n"))
+	f.Add([]byte("environment: &a {<<: [*a, *a]}\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		documents, _ := parseYAML(text)
 		for _, document := range documents {

@@ -1,6 +1,7 @@
 package composefile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,11 +62,20 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 }
 
 func (p *project) selectComposeFiles(options Options) []string {
-	if list := p.variables.values["COMPOSE_FILE"]; list != "" && len(options.Files) == 1 {
-		p.addWarning(".env", "COMPOSE_FILE is not used; to merge %s, name the files as arguments", list)
+	if options.NoOverride || len(options.Files) > 1 {
+		return options.Files
+	}
+	if list := p.variables.values["COMPOSE_FILE"]; list != "" {
+		separator := cmp.Or(p.variables.values["COMPOSE_PATH_SEPARATOR"], string(filepath.ListSeparator))
+		files := mapStrings(strings.Split(list, separator), func(name string) string { return absolutePath(p.dir, name) })
+		if files[0] == filepath.Join(p.dir, filepath.Base(options.Files[0])) {
+			p.addWarning(".env", "the files in COMPOSE_FILE are merged, as by `docker compose up`; to import only the first, pass --no-override")
+			return files
+		}
+		p.addWarning(".env", "COMPOSE_FILE is not used, as it starts with another file; to import %s, name those files in `mesh module import`", list)
 	}
 	override := findOverrideFile(options.Files[0])
-	if override == "" || options.NoOverride || len(options.Files) > 1 {
+	if override == "" {
 		return options.Files
 	}
 	p.addWarning(filepath.Base(override), "merged, as by `docker compose up`; to leave it out, pass --no-override")
@@ -94,6 +104,7 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	// Sort the warnings about variables, because compose-go interpolates in random map order.
 	slices.SortFunc(p.notes, func(a, b Note) int { return strings.Compare(a.Where+a.Message, b.Where+b.Message) })
 	p.warnOfUnsupportedKeys(model, "", "")
+	p.warnOfTruncatedCommands(model)
 	p.Project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
@@ -47,6 +48,9 @@ func (p *project) readCompose(file string) ([]byte, error) {
 	}
 	changed := false
 	for _, document := range documents {
+		if isVersion1(document) {
+			return nil, fmt.Errorf(`%s has the obsolete version 1 format; indent its services under a "services:" line`, displayPath(file))
+		}
 		changed = quoteDates(document) || changed
 		if err := p.checkDocumentAndIncludes(document, file, p.dir); err != nil {
 			return nil, err
@@ -125,11 +129,12 @@ func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
 // warnOfValuesChangedByYAML warns about unquoted values that YAML alters when it parses them. For example,
 // 1.10 becomes 1.1.
 func (p *project) warnOfValuesChangedByYAML(document *yaml.Node, file string) {
+	seen := map[*yaml.Node]bool{}
 	for section, mapping := range mappingEntries(document) {
 		if !slices.Contains([]string{"environment", "args", "labels"}, section.Value) {
 			continue
 		}
-		for key, n := range mappingEntries(cmp.Or(mapping.Alias, mapping)) {
+		for key, n := range entriesThroughAliases(mapping, seen) {
 			var value any
 			if n.Kind == yaml.ScalarNode && n.Decode(&value) == nil && value != nil && fmt.Sprint(value) != n.Value {
 				p.addWarning(fmt.Sprintf("%s:%d", displayPath(file), n.Line),
@@ -137,4 +142,19 @@ func (p *project) warnOfValuesChangedByYAML(document *yaml.Node, file string) {
 			}
 		}
 	}
+}
+
+// isVersion1 reports whether a document has the first Compose format, with its services at the top level.
+func isVersion1(document *yaml.Node) bool {
+	if document.Kind != yaml.MappingNode || mappingValue(document, "services") != nil {
+		return false
+	}
+	for i := 1; i < len(document.Content); i += 2 {
+		name, service := document.Content[i-1].Value, document.Content[i]
+		known := strings.HasPrefix(name, "x-") || handledKeys[name+".*"] != ""
+		if !known && cmp.Or(mappingValue(service, "image"), mappingValue(service, "build")) != nil {
+			return true
+		}
+	}
+	return false
 }

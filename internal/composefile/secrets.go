@@ -31,13 +31,14 @@ func (c *converter) declareGivenSecret(keyPath, preferredName string, from secre
 		secret.Path = "/etc/mesh/" + c.Name + "/secrets/" + name + ".env"
 	}
 	c.module.OwnSecrets[name] = secret
-	command := fmt.Sprintf("mesh secret give %s %s --node NODE", c.Name, name)
+	steps, command := "run", fmt.Sprintf("mesh secret give %s %s --node NODE", c.Name, name)
 	if from.file != "" {
 		command += " --file " + shellQuote(displayPath(from.file))
 	} else if from.variable != "" {
+		steps = "set " + from.variable + " in your shell and run"
 		command = fmt.Sprintf(`printf %%s "$%s" | %s`, shellQuote(from.variable), command)
 	}
-	c.addWarning(keyPath, "becomes a secret; after assigning the module, run: %s", command)
+	c.addWarning(keyPath, "becomes a secret; after assigning the module, %s: %s", steps, command)
 	return name
 }
 

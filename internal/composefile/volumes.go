@@ -53,8 +53,11 @@ func (c *converter) serviceMounts(s types.ServiceConfig, containerID string) []m
 func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 	c.resource.Tmpfs = escapeReferences(c.service.Tmpfs)
 	for _, m := range c.serviceMounts(c.service, c.resource.ID) {
+		letter := c.volumeMistakenForDrive(m)
 		m.Target = escapedAbsolutePath(m.Target)
 		switch {
+		case letter != "":
+			c.addError(c.keyPath("volumes"), "Compose reads %s: as a Windows drive, so the data would not be on a volume; give the volume a longer name", letter)
 		case m.Volume != nil && m.Volume.Subpath != "":
 			c.addError(c.keyPath("volumes.volume.subpath"), "not supported, and %s would show other data without it; use a separate volume", m.Target)
 		case m.Type == types.VolumeTypeVolume:
@@ -67,6 +70,16 @@ func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 			c.addError(c.keyPath("volumes.type"), "%s is not supported, so the data at %s would be missing; use a volume or a bind mount", m.Type, m.Target)
 		}
 	}
+}
+
+// volumeMistakenForDrive returns the volume's name if the mount was written as "d:/data", and otherwise "".
+// compose-go reads that as one Windows path: the target, or the source if options follow.
+func (c *converter) volumeMistakenForDrive(m mount) string {
+	name, _, found := strings.Cut(cmp.Or(m.Source, m.Target), ":")
+	if _, declared := c.Volumes[name]; found && len(name) == 1 && (declared || m.Source == "") {
+		return name
+	}
+	return ""
 }
 
 var validVolume = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,57}$`)

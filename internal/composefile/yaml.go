@@ -137,6 +137,30 @@ func walkYAMLKeyValuePairs(n *yaml.Node, yield func(key, value *yaml.Node) bool)
 	return true
 }
 
+// entriesThroughAliases iterates over a mapping's entries, including those that it merges with "<<". An alias
+// is replaced by its target. Mappings in seen are skipped and the others are added to it, which stops cycles.
+func entriesThroughAliases(n *yaml.Node, seen map[*yaml.Node]bool) iter.Seq2[*yaml.Node, *yaml.Node] {
+	return func(yield func(key, value *yaml.Node) bool) {
+		for queue := []*yaml.Node{n}; len(queue) > 0; queue = queue[1:] {
+			mapping := cmp.Or(queue[0].Alias, queue[0])
+			if seen[mapping] || mapping.Kind != yaml.MappingNode {
+				continue
+			}
+			seen[mapping] = true
+			for i := 1; i < len(mapping.Content); i += 2 {
+				switch key, value := mapping.Content[i-1], cmp.Or(mapping.Content[i].Alias, mapping.Content[i]); {
+				case key.Value == "<<" && value.Kind == yaml.SequenceNode:
+					queue = append(queue, value.Content...)
+				case key.Value == "<<":
+					queue = append(queue, value)
+				case !yield(key, value):
+					return
+				}
+			}
+		}
+	}
+}
+
 // mappingValue returns the value of a key in a mapping, or nil.
 func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	n = cmp.Or(n.Alias, n)

@@ -1,0 +1,20 @@
+package composefile
+
+import "github.com/mattn/go-shellwords"
+
+// warnOfTruncatedCommands warns of each string command or entrypoint that has an unquoted shell operator.
+// compose-go silently drops the operator and the text after it.
+func (p *project) warnOfTruncatedCommands(model map[string]any) {
+	services, _ := model["services"].(map[string]any)
+	for name, value := range sortedByKey(services) {
+		service, _ := value.(map[string]any)
+		for _, key := range []string{"entrypoint", "command"} {
+			text, _ := service[key].(string)
+			parser := shellwords.NewParser()
+			if _, err := parser.Parse(text); err == nil && parser.Position >= 0 {
+				p.addWarning("services."+name+"."+key, "no shell runs it, so Compose drops the text from the first unquoted ; & | < or >; "+
+					"quote that argument, or write sh -c '…'")
+			}
+		}
+	}
+}
