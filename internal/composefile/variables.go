@@ -8,10 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/loader"
@@ -38,7 +35,7 @@ type variables struct {
 
 // sensitiveName and urlPassword recognise variables that probably hold a secret.
 var (
-	sensitiveName = regexp.MustCompile(`(?i)(passw(or)?d|passphrase|_pass|_pwd?|_salt|secret|token|(api|private|secret|access|app|encryption)_?key(_base)?)$`)
+	sensitiveName = regexp.MustCompile(`(?i)(passw(or)?d|_pass|_pwd?|secret|token|(api|private|secret|access|app|encryption)_?key(_base)?)$`)
 	urlPassword   = regexp.MustCompile(`://[^/@\s:]*:[^/@\s]+@`)
 )
 
@@ -54,46 +51,15 @@ func (p *project) loadInterpolationVariables(ctx context.Context, module string)
 	if !pathExists(file) || isDirectory(file) { // a Python virtual environment is often called .env
 		return nil
 	}
-	var referenced []string
 	var err error
-	v.dotEnv, err = readEnvFile(file, func(name string) (string, bool) {
-		referenced = append(referenced, name)
-		return types.Mapping(v.values).Resolve(name)
-	})
-	if err != nil {
+	if v.dotEnv, err = readEnvFile(file, types.Mapping(v.values).Resolve); err != nil {
 		return err
 	}
 	ignored := !p.repository.hasCommittableContent(ctx, file)
 	for name, value := range v.dotEnv {
 		v.values[name], v.private[name] = value, ignored && variableLooksSecret(name, value)
 	}
-	return p.warnOfUnsetReferences(file, referenced)
-}
-
-// plainReference matches $NAME, or ${NAME} without a default.
-var plainReference = regexp.MustCompile(`\$(\w+)|\$\{(\w+)\}`)
-
-// warnOfUnsetReferences warns of each line of .env that expands an unset variable. The usual cause is a
-// password with a dollar sign, so the warning omits the variable's name.
-func (p *project) warnOfUnsetReferences(file string, referenced []string) error {
-	unset := map[string]bool{}
-	for _, name := range referenced {
-		_, set := p.variables.values[name]
-		unset[name] = !set
-	}
-	text, err := readFileWithSizeLimit(file)
-	var lines []string
-	for i, line := range strings.Split(string(text), "\n") {
-		expandsUnset := slices.ContainsFunc(plainReference.FindAllStringSubmatch(line, -1), func(m []string) bool { return unset[m[1]+m[2]] })
-		if expandsUnset && !strings.HasPrefix(strings.TrimSpace(line), "#") {
-			lines = append(lines, strconv.Itoa(i+1))
-		}
-	}
-	if len(lines) > 0 {
-		p.addWarning(".env:"+strings.Join(lines, ","), "$ starts the name of an unset variable, so that part of the value is dropped; "+
-			"to keep a literal $, put the value in single quotes")
-	}
-	return err
+	return nil
 }
 
 func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error) {
@@ -107,11 +73,6 @@ func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error)
 	values, err := dotenv.ParseWithLookup(bytes.NewReader(text), lookup)
 	if err != nil {
 		return nil, fmt.Errorf("parse env file %s: %w", file, err)
-	}
-	for name, value := range sortedByKey(values) {
-		if strings.ContainsRune(value, utf8.RuneError) && !utf8.Valid(text) {
-			return nil, fmt.Errorf("env file %s: the value of %s is not valid UTF-8; save the file as UTF-8", file, name)
-		}
 	}
 	return values, nil
 }
@@ -163,9 +124,7 @@ func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.Con
 
 func (p *project) warnOfInterpolatedVariable(text, name string, set bool) {
 	switch where := "${" + name + "}"; {
-	case name == "PWD":
-	case name == "COMPOSE_PROJECT_NAME":
-		p.addWarning(where, "replaced by the module's name, %s; if the project had another name, pass it with --name", p.variables.values[name])
+	case name == "PWD", name == "COMPOSE_PROJECT_NAME":
 	case set:
 		p.addWarning(where, "its value in .env is written to module.json; use a setting if it differs between nodes")
 	case strings.Contains(text, "${"+name+":-"), strings.Contains(text, "${"+name+"-"):

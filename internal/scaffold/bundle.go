@@ -45,7 +45,7 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 		}
 	}
 	if main == "" || main == "web" {
-		p.publishDetectedPort(command, withoutBacklogs(language, source))
+		p.publishDetectedPort(command, source)
 	}
 	if !compile.NeedsBase(language) {
 		p.setArgumentsFromProcfile(command)

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -27,25 +26,33 @@ var (
 )
 
 var (
-	backlog       = regexp.MustCompile(`\.listen\(\d+\)`)
+	bindCall      = regexp.MustCompile(`(\w+)\.bind\(`)
+	numericListen = regexp.MustCompile(`\w+\.listen\(\d+\)`)
 	fastifyImport = regexp.MustCompile(`["']fastify["']`)
-	listenOptions = regexp.MustCompile(`\.listen\(\s*\{[^}]*\}`)
+	listenOptions = regexp.MustCompile(`\.listen\(\s*\{[^{}]*\}`)
 )
 
-// withoutBacklogs removes calls such as socket.listen(1024) from code that binds its own sockets. Their argument
-// is a queue length, except in Node, where it is the port.
-func withoutBacklogs(language, source string) string {
-	if language == compile.Node || !strings.Contains(source, ".bind(") {
-		return source
+// withoutBacklogs removes calls such as socket.listen(1024) on a socket that the code binds. Their argument is a
+// queue length, not a port.
+func withoutBacklogs(source string) string {
+	bound := map[string]bool{}
+	for _, match := range bindCall.FindAllStringSubmatch(source, -1) {
+		bound[match[1]] = true
 	}
-	return backlog.ReplaceAllString(source, "")
+	return numericListen.ReplaceAllStringFunc(source, func(call string) string {
+		if receiver, _, _ := strings.Cut(call, "."); bound[receiver] {
+			return ""
+		}
+		return call
+	})
 }
 
-// listensOnLoopback reports whether the source names a loopback address, or uses Fastify's default, localhost.
-func listensOnLoopback(source string) bool {
+// usesFastifyDefaultHost reports whether the program's only listen call is Fastify's and has no host, which
+// means localhost.
+func usesFastifyDefaultHost(source string) bool {
 	options := listenOptions.FindString(source)
-	omitsHost := options != "" && !strings.Contains(options, "host") && !strings.Contains(options, "...")
-	return loopback.MatchString(source) || omitsHost && fastifyImport.MatchString(source)
+	return options != "" && strings.Count(source, ".listen(") == 1 && fastifyImport.MatchString(source) &&
+		!strings.Contains(options, "host") && !strings.Contains(options, "...")
 }
 
 func firstMatchingPort(text string, patterns ...*regexp.Regexp) int {
@@ -71,14 +78,14 @@ func (p *project) publishDetectedPort(command, source string) {
 		port = cmp.Or(firstMatchingPort(command+"\n"+source, portFallback), defaultPort)
 		p.container.Env = map[string]string{"PORT": strconv.Itoa(port)}
 	default:
-		port = firstMatchingPort(source, sourcePorts...)
+		port = firstMatchingPort(withoutBacklogs(source), sourcePorts...)
 	}
 	switch {
 	case port == 0:
 		p.container.Env = map[string]string{"PORT": strconv.Itoa(defaultPort)}
 		p.container.Ports = []schema.Port{{Container: defaultPort}}
 		p.addWarning(`found no listening port in the source, so %d is assumed and not checked; correct or remove "ports"`, defaultPort)
-	case !fromCommand && listensOnLoopback(source):
+	case !fromCommand && (loopback.MatchString(source) || usesFastifyDefaultHost(source)):
 		p.container.Networks, p.container.Health = []string{"host"}, tcpHealthCheck("127.0.0.1", port)
 		p.addWarning(`the program listens on loopback, which a published port cannot reach, so it shares the node's network and answers on 127.0.0.1:%d there; `+
 			`to serve other machines, listen on 0.0.0.0 and replace "networks" with "ports"`, port)
