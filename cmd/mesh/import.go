@@ -53,7 +53,7 @@ func (a *app) moduleImportCommand() *cobra.Command {
 	flags.StringVar(&options.name, "name", "", "name of the new module (default: the name of the Compose file's directory)")
 	flags.BoolVar(&options.printOnly, "print", false, "print the module.json instead of writing it")
 	flags.StringSliceVar(&options.profiles, "profile", nil, "also import the services in this Docker Compose profile; '*' selects all profiles")
-	flags.BoolVar(&options.noOverride, "no-override", false, "ignore compose.override.yaml and COMPOSE_FILE instead of merging them")
+	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml or the files listed in COMPOSE_FILE")
 	return command
 }
 

@@ -12,8 +12,8 @@ func (p *project) warnOfTruncatedCommands(model map[string]any) {
 			text, _ := service[key].(string)
 			parser := shellwords.NewParser()
 			if _, err := parser.Parse(text); err == nil && parser.Position >= 0 {
-				p.addWarning("services."+name+"."+key, "no shell runs it, so Compose drops the text from the first unquoted ; & | < or >; "+
-					"quote that argument, or write sh -c '…'")
+				p.addWarning("services."+name+"."+key, "as in Compose, the text is cut at the first unquoted shell operator (; & | < >). "+
+					"Quote that argument, or use sh -c '…'")
 			}
 		}
 	}

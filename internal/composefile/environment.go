@@ -19,8 +19,8 @@ func (c *containerConverter) importEnvironment() {
 			fromShell = append(fromShell, name)
 			continue
 		}
-		if inDotEnv := c.variables.dotEnv[name]; inDotEnv != "" && inDotEnv == *value && !c.variables.private[name] {
-			c.warnOfInterpolatedVariable("", name, true) // a bare NAME takes its value from .env without interpolation
+		if v := c.variables; v.passedThrough[name] && v.dotEnv[name] == *value && *value != "" && !v.private[name] {
+			c.warnOfInterpolatedVariable("", name, true)
 		}
 		marked := c.variables.mark.Replace(*cmp.Or(c.variables.tagged.Services[c.service.Name].Environment[name], value))
 		c.resource.Env[name] = c.replaceMarkersWithSecretReferences(marked)
@@ -45,13 +45,20 @@ func (c *converter) replaceMarkersWithSecretReferences(marked string) string {
 	return strings.Join(parts, "")
 }
 
+// minExposedPrefix is the shortest part of a secret to search for. Shorter text would match by chance.
+const minExposedPrefix = 6
+
 // warnOfExposedSecrets warns if the generated module contains a plain-text password or token from a
 // git-ignored .env file. This happens when the value is used in a field that does not support ${secret.NAME}
 // references.
 func (c *converter) warnOfExposedSecrets() {
 	text, _ := json.Marshal([]any{c.module, c.generated})
 	for name, private := range sortedByKey(c.variables.private) {
-		value, _ := json.Marshal(c.variables.values[name])
+		secret := c.variables.values[name]
+		if end := strings.IndexAny(secret, " ;&|<>"); end >= minExposedPrefix { // a command is split or cut there
+			secret = secret[:end]
+		}
+		value, _ := json.Marshal(secret)
 		if private && bytes.Contains(text, value[1:len(value)-1]) {
 			c.addWarning("${"+name+"}", "its value from the ignored .env appears in the module; check that before you commit")
 		}

@@ -32,19 +32,27 @@ func TestImport(t *testing.T) {
 		"merged numbers": {"x-a: &a {V: 1.10}\nx-b: &b {<<: *a, MASK: 022}\nx-n: &n 2.50\n" + composeFileWithService("environment: {<<: [*b], N: *n}"), nil,
 			[]string{"V: Compose reads 1.10 as 1.1", "MASK: Compose reads 022 as 18", "N: Compose reads 2.50 as 2.5"}},
 		"shell operator in a command": {composeFileWithService(`command: migrate && serve, entrypoint: "sh -c 'a; b'"`), nil,
-			[]string{`"command":["migrate"]`, "services.app.command: no shell runs it", "!services.app.entrypoint"}},
+			[]string{`"command":["migrate"]`, "services.app.command: as in Compose, the text is cut", "!services.app.entrypoint"}},
 		"unset variable in .env": {composeFileWithService("environment: [A, B, C, D]"),
-			tree{".env": "A=pa$word\nB='x$y'\n# $word\nC=${UNSET:-c}\nD=${C}$PWD\nE=${GONE}"},
-			[]string{`"A":"pa","B":"x$y","C":"c"`, ".env:1,6: $ starts the name of an unset variable", "!word"}},
+			tree{".env": "A=pa$word\nB='x$word'\nC=${UNSET:-c} # $word\nD=${C}$PWD$$word\nE=${LATER}\nLATER=1\nF=${UNSET:-}\nBARE\n"},
+			[]string{`"A":"pa","B":"x$word","C":"c"`, "unset variable is dropped from A, E;"}},
+		"literal equal to .env": {composeFileWithService("environment: {MODE: live, REGION: }"), tree{".env": "MODE=live\nREGION=eu"},
+			[]string{"!${MODE}", "${REGION}: its value in .env"}},
+		"password cut in a command": {composeFileWithService(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN='canary&x'"},
+			[]string{"${TOKEN}: its value from the ignored .env appears in the module"}},
+		"override without services": {composeFileWithService(""), tree{"compose.override.yaml": "x-a: {image: a}\nvolumes: {build: {}}\nmodels: {image: {model: a}}"},
+			[]string{`"id":"app"`}},
+		"COMPOSE_PATH_SEPARATOR": {composeFileWithService(""),
+			tree{".env": "COMPOSE_PATH_SEPARATOR=,\nCOMPOSE_FILE=compose.yaml,db.yaml,", "db.yaml": "services: {db: {image: b:1}}"}, []string{`"id":"db"`}},
 		"variables passed through": {composeFileWithService("environment: [A, B, REGION, AUTH_SALT]"), tree{".gitignore": ".env", ".env": "REGION=eu\nAUTH_SALT=canary"},
 			[]string{"from the shell: A, B;", "${REGION}: its value in .env is written", "set AUTH_SALT in your shell and run: printf", "!canary"}},
 		"project name": {"name: old\n" + composeFileWithService(`environment: {DB: "${COMPOSE_PROJECT_NAME}"}`), nil,
 			[]string{`"DB":"shop"`, "${COMPOSE_PROJECT_NAME}: replaced by the module's name, shop;"}},
 		"COMPOSE_FILE": {composeFileWithService(""),
 			tree{".env": "COMPOSE_FILE=./compose.yaml:db.yaml", "db.yaml": "services: {db: {image: b:1}}", "compose.override.yaml": "services: {debug: {image: c:1}}"},
-			[]string{`"id":"app"`, `"id":"db"`, `!"id":"debug"`, "COMPOSE_FILE are merged"}},
+			[]string{`"id":"app"`, `"id":"db"`, `!"id":"debug"`, "COMPOSE_FILE adds db.yaml"}},
 		"COMPOSE_FILE of another project": {composeFileWithService(""), tree{".env": "COMPOSE_FILE=dev.yaml"}, []string{`"id":"app"`, "COMPOSE_FILE is not used"}},
-		"Latin-1 comment in .env":         {composeFileWithService("environment: [A]"), tree{".env": "# caf\xe9\nA=1"}, []string{`"A":"1"`}},
+		"Latin-1 in .env":                 {composeFileWithService("environment: [A]"), tree{".env": "# caf\xe9\nA=1\nB=caf\xe9"}, []string{`"A":"1"`, "characters are lost from B;"}},
 		"one-letter volume in the long syntax": {composeFileWithService("volumes: [{type: volume, source: d, target: /data}]") + "volumes: {d: }", nil,
 			[]string{`{"volume":"d","target":"/data"}`}},
 		"health window": {composeFileWithService("healthcheck: {test: [CMD, ready], interval: 5s, retries: 10, start_period: 2s, timeout: 1s}"), nil,
@@ -131,7 +139,6 @@ var refused = map[string]string{
 	"services:\n  app:\n    image: a:1\n    environment:\n      \u200bNAME: text\n":            "line 5 has an invisible character",
 	"```yaml\n" + composeFileWithService(""):                                                   "line 1 is a Markdown code fence",
 	"# caf\xe9\n" + composeFileWithService(""):                                                 "line 1 is not valid UTF-8",
-	composeFileWithService("env_file: latin.env"):                                              "the value of A is not valid UTF-8",
 	composeFileWithService("volumes: ['d:/data']") + "volumes: {d: }":                          "Compose reads d: as a Windows drive",
 	composeFileWithService("volumes: ['d:/data:ro']") + "volumes: {d: }":                       "Compose reads d: as a Windows drive",
 	"web: {image: a:1}": "obsolete version 1 format",
@@ -141,10 +148,29 @@ var refused = map[string]string{
 func TestImportNamesTheCauseOfARefusal(t *testing.T) {
 	t.Parallel()
 	for file, want := range refused {
-		beside := tree{".gitignore": "", "wide.env": "\xff\xfeA\x00", "latin.env": "A=caf\xe9"}
-		if _, err := importComposeText(t, file, beside); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := importComposeText(t, file, tree{".gitignore": "", "wide.env": "\xff\xfeA\x00"}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("import of %q = %v, want an error with %q", file, err, want)
 		}
+	}
+}
+
+func TestMissingFileInComposeFileVariable(t *testing.T) {
+	t.Parallel()
+	file := Find(tree{"compose.yaml": composeFileWithService(""), ".env": "COMPOSE_FILE=compose.yaml:local.yaml"}.write(t, t.TempDir()))
+	const want = "COMPOSE_FILE in .env lists local.yaml, which does not exist"
+	if _, err := importFile(t, file); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("error = %v, want one with %q", err, want)
+	}
+	_, err := Import(t.Context(), Options{Name: "shop", Files: []string{file}, NoOverride: true})
+	must(t, err)
+}
+
+func TestAliasedValueIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	result, err := importComposeText(t, "x-v: &v 1.10\n"+composeFileWithService("environment: {A: *v, B: *v}"), nil)
+	must(t, err)
+	if notes := notesText(result.Notes); strings.Count(notes, "Compose reads") != 1 {
+		t.Errorf("want one warning about 1.10 in:\n%s", notes)
 	}
 }
 
@@ -173,7 +199,8 @@ func FuzzParseYAML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		documents, _ := parseYAML(text)
 		for _, document := range documents {
-			new(project).warnOfValuesChangedByYAML(document, "compose.yaml")
+			p := project{variables: variables{passedThrough: map[string]bool{}}}
+			p.scanKeyValueSections(document, "compose.yaml")
 			quoteDates(document)
 			if quoteDates(document) {
 				t.Error("a date is still unquoted")

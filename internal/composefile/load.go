@@ -44,7 +44,11 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 		return nil, err
 	}
 	details := types.ConfigDetails{WorkingDir: p.dir, Environment: p.variables.values}
-	for _, file := range p.selectComposeFiles(options) {
+	files, err := p.selectComposeFiles(options)
+	if err != nil {
+		return nil, err
+	}
+	for _, file := range files {
 		content, err := p.readCompose(file)
 		if err != nil {
 			return nil, err
@@ -61,25 +65,41 @@ func loadProject(ctx context.Context, options Options) (*project, error) {
 	return p, nil
 }
 
-func (p *project) selectComposeFiles(options Options) []string {
+func (p *project) selectComposeFiles(options Options) ([]string, error) {
 	if options.NoOverride || len(options.Files) > 1 {
-		return options.Files
+		return options.Files, nil
 	}
 	if list := p.variables.values["COMPOSE_FILE"]; list != "" {
-		separator := cmp.Or(p.variables.values["COMPOSE_PATH_SEPARATOR"], string(filepath.ListSeparator))
-		files := mapStrings(strings.Split(list, separator), func(name string) string { return absolutePath(p.dir, name) })
-		if files[0] == filepath.Join(p.dir, filepath.Base(options.Files[0])) {
-			p.addWarning(".env", "the files in COMPOSE_FILE are merged, as by `docker compose up`; to import only the first, pass --no-override")
-			return files
-		}
-		p.addWarning(".env", "COMPOSE_FILE is not used, as it starts with another file; to import %s, name those files in `mesh module import`", list)
+		return p.filesFromComposeFileVariable(options.Files[0], list)
 	}
 	override := findOverrideFile(options.Files[0])
 	if override == "" {
-		return options.Files
+		return options.Files, nil
 	}
 	p.addWarning(filepath.Base(override), "merged, as by `docker compose up`; to leave it out, pass --no-override")
-	return []string{options.Files[0], override}
+	return []string{options.Files[0], override}, nil
+}
+
+// filesFromComposeFileVariable returns the files in list, the value of COMPOSE_FILE, if it starts with first.
+// Otherwise the user has asked for another project, so it returns only first.
+func (p *project) filesFromComposeFileVariable(first, list string) ([]string, error) {
+	names := strings.Split(list, cmp.Or(p.variables.values["COMPOSE_PATH_SEPARATOR"], string(filepath.ListSeparator)))
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	files := mapStrings(names, func(name string) string { return absolutePath(p.dir, name) })
+	if len(files) == 0 || realPath(files[0]) != realPath(filepath.Join(p.dir, filepath.Base(first))) {
+		p.addWarning(".env", "COMPOSE_FILE is not used, as its first entry is not %s; to import %s, name those files in `mesh module import`", first, list)
+		return []string{first}, nil
+	}
+	files[0] = first
+	for i, file := range files {
+		if !pathExists(file) {
+			return nil, fmt.Errorf("COMPOSE_FILE in .env lists %s, which does not exist; correct it, or import with --no-override", names[i])
+		}
+	}
+	if len(files) > 1 {
+		p.addWarning(".env", "COMPOSE_FILE adds %s, as in `docker compose up`; to leave that out, pass --no-override", strings.Join(names[1:], ", "))
+	}
+	return files, nil
 }
 
 func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDetails, options Options) (err error) {

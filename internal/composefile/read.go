@@ -68,7 +68,7 @@ func (p *project) readCompose(file string) ([]byte, error) {
 // The check runs before the compose-go library loads the files, because compose-go has no size limit and its
 // errors are less helpful.
 func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string) error {
-	p.warnOfValuesChangedByYAML(document, file)
+	p.scanKeyValueSections(document, file)
 	var referenced, envFiles []string
 	for key, value := range mappingEntries(document) {
 		switch {
@@ -126,21 +126,38 @@ func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
 	return list
 }
 
-// warnOfValuesChangedByYAML warns about unquoted values that YAML alters when it parses them. For example,
-// 1.10 becomes 1.1.
-func (p *project) warnOfValuesChangedByYAML(document *yaml.Node, file string) {
+// scanKeyValueSections inspects the environment, args and labels sections for facts that loading discards.
+func (p *project) scanKeyValueSections(document *yaml.Node, file string) {
 	seen := map[*yaml.Node]bool{}
-	for section, mapping := range mappingEntries(document) {
+	for section, entries := range mappingEntries(document) {
+		entries = cmp.Or(entries.Alias, entries)
 		if !slices.Contains([]string{"environment", "args", "labels"}, section.Value) {
 			continue
 		}
-		for key, n := range entriesThroughAliases(mapping, seen) {
-			var value any
-			if n.Kind == yaml.ScalarNode && n.Decode(&value) == nil && value != nil && fmt.Sprint(value) != n.Value {
-				p.addWarning(fmt.Sprintf("%s:%d", displayPath(file), n.Line),
-					"%s: Compose reads %s as %v; quote the value to keep it as written", key.Value, n.Value, value)
+		if entries.Kind == yaml.SequenceNode && !seen[entries] {
+			seen[entries] = true
+			for _, item := range entries.Content {
+				if !strings.Contains(item.Value, "=") {
+					p.variables.passedThrough[item.Value] = true
+				}
 			}
 		}
+		for key, value := range entriesThroughAliases(entries, seen) {
+			if value.ShortTag() == "!!null" {
+				p.variables.passedThrough[key.Value] = true
+			}
+			p.warnOfValueChangedByYAML(key, value, file)
+		}
+	}
+}
+
+// warnOfValueChangedByYAML warns about an unquoted value that YAML alters when it parses it. For example,
+// 1.10 becomes 1.1.
+func (p *project) warnOfValueChangedByYAML(key, n *yaml.Node, file string) {
+	var value any
+	if n.Kind == yaml.ScalarNode && n.Decode(&value) == nil && value != nil && fmt.Sprint(value) != n.Value {
+		p.addWarning(fmt.Sprintf("%s:%d", displayPath(file), n.Line),
+			"%s: Compose reads %s as %v; quote the value to keep it as written", key.Value, n.Value, value)
 	}
 }
 
@@ -151,7 +168,7 @@ func isVersion1(document *yaml.Node) bool {
 	}
 	for i := 1; i < len(document.Content); i += 2 {
 		name, service := document.Content[i-1].Value, document.Content[i]
-		known := strings.HasPrefix(name, "x-") || handledKeys[name+".*"] != ""
+		known := strings.HasPrefix(name, "x-") || name == "models" || slices.Contains(strings.Fields(handledKeys[""]), name)
 		if !known && cmp.Or(mappingValue(service, "image"), mappingValue(service, "build")) != nil {
 			return true
 		}

@@ -1,7 +1,6 @@
 package composefile
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
@@ -20,6 +18,8 @@ import (
 type variables struct {
 	values map[string]string
 	dotEnv map[string]string // the variables that .env defines
+	// passedThrough is the set of names that the Compose files list without a value, to take it from .env.
+	passedThrough map[string]bool
 	// private is the set of variables to treat as secrets: those that look like a password or token and come
 	// from a .env file that Git ignores.
 	private map[string]bool
@@ -35,7 +35,7 @@ type variables struct {
 
 // sensitiveName and urlPassword recognise variables that probably hold a secret.
 var (
-	sensitiveName = regexp.MustCompile(`(?i)(passw(or)?d|_pass|_pwd?|secret|token|(api|private|secret|access|app|encryption)_?key(_base)?)$`)
+	sensitiveName = regexp.MustCompile(`(?i)(passw(or)?d|passphrase|_pass|_pwd?|_salt|secret|token|(api|private|secret|access|app|encryption)_?key(_base)?)$`)
 	urlPassword   = regexp.MustCompile(`://[^/@\s:]*:[^/@\s]+@`)
 )
 
@@ -46,7 +46,7 @@ func variableLooksSecret(name, value string) bool {
 func (p *project) loadInterpolationVariables(ctx context.Context, module string) error {
 	v := &p.variables
 	v.values = map[string]string{"PWD": p.dir, "COMPOSE_PROJECT_NAME": module}
-	v.private = map[string]bool{}
+	v.private, v.passedThrough = map[string]bool{}, map[string]bool{}
 	file := filepath.Join(p.dir, ".env")
 	if !pathExists(file) || isDirectory(file) { // a Python virtual environment is often called .env
 		return nil
@@ -55,26 +55,14 @@ func (p *project) loadInterpolationVariables(ctx context.Context, module string)
 	if v.dotEnv, err = readEnvFile(file, types.Mapping(v.values).Resolve); err != nil {
 		return err
 	}
+	if err := p.warnOfAlteredDotEnvValues(file); err != nil {
+		return err
+	}
 	ignored := !p.repository.hasCommittableContent(ctx, file)
 	for name, value := range v.dotEnv {
 		v.values[name], v.private[name] = value, ignored && variableLooksSecret(name, value)
 	}
 	return nil
-}
-
-func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error) {
-	text, err := readFileWithSizeLimit(file)
-	if err != nil {
-		return nil, err
-	}
-	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
-	}
-	values, err := dotenv.ParseWithLookup(bytes.NewReader(text), lookup)
-	if err != nil {
-		return nil, fmt.Errorf("parse env file %s: %w", file, err)
-	}
-	return values, nil
 }
 
 // interpolateVariables expands the variables in one string of a Compose file, and warns that their values are
@@ -124,7 +112,9 @@ func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.Con
 
 func (p *project) warnOfInterpolatedVariable(text, name string, set bool) {
 	switch where := "${" + name + "}"; {
-	case name == "PWD", name == "COMPOSE_PROJECT_NAME":
+	case name == "PWD":
+	case name == "COMPOSE_PROJECT_NAME":
+		p.addWarning(where, "replaced by the module's name, %s; if the project had another name, pass it with --name", p.variables.values[name])
 	case set:
 		p.addWarning(where, "its value in .env is written to module.json; use a setting if it differs between nodes")
 	case strings.Contains(text, "${"+name+":-"), strings.Contains(text, "${"+name+"-"):

@@ -57,7 +57,8 @@ func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 		m.Target = escapedAbsolutePath(m.Target)
 		switch {
 		case letter != "":
-			c.addError(c.keyPath("volumes"), "Compose reads %s: as a Windows drive, so the data would not be on a volume; give the volume a longer name", letter)
+			c.addError(c.keyPath("volumes"), "Compose reads %s: as a Windows drive, so the data would not be on a volume; "+
+				"use a volume with a longer name, and a Linux path as the target", letter)
 		case m.Volume != nil && m.Volume.Subpath != "":
 			c.addError(c.keyPath("volumes.volume.subpath"), "not supported, and %s would show other data without it; use a separate volume", m.Target)
 		case m.Type == types.VolumeTypeVolume:

@@ -138,23 +138,28 @@ func walkYAMLKeyValuePairs(n *yaml.Node, yield func(key, value *yaml.Node) bool)
 }
 
 // entriesThroughAliases iterates over a mapping's entries, including those that it merges with "<<". An alias
-// is replaced by its target. Mappings in seen are skipped and the others are added to it, which stops cycles.
+// is replaced by its target. It skips the nodes in seen and adds the others, so each node is visited once.
 func entriesThroughAliases(n *yaml.Node, seen map[*yaml.Node]bool) iter.Seq2[*yaml.Node, *yaml.Node] {
 	return func(yield func(key, value *yaml.Node) bool) {
 		for queue := []*yaml.Node{n}; len(queue) > 0; queue = queue[1:] {
-			mapping := cmp.Or(queue[0].Alias, queue[0])
-			if seen[mapping] || mapping.Kind != yaml.MappingNode {
+			next := cmp.Or(queue[0].Alias, queue[0])
+			if seen[next] {
 				continue
 			}
-			seen[mapping] = true
-			for i := 1; i < len(mapping.Content); i += 2 {
-				switch key, value := mapping.Content[i-1], cmp.Or(mapping.Content[i].Alias, mapping.Content[i]); {
-				case key.Value == "<<" && value.Kind == yaml.SequenceNode:
-					queue = append(queue, value.Content...)
+			seen[next] = true
+			if next.Kind == yaml.SequenceNode { // as in <<: [*a, *b]
+				queue = append(queue, next.Content...)
+				continue
+			}
+			for i := 1; i < len(next.Content); i += 2 {
+				switch key, value := next.Content[i-1], cmp.Or(next.Content[i].Alias, next.Content[i]); {
 				case key.Value == "<<":
 					queue = append(queue, value)
-				case !yield(key, value):
-					return
+				case !seen[value]:
+					seen[value] = true
+					if !yield(key, value) {
+						return
+					}
 				}
 			}
 		}
