@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/lab"
@@ -103,7 +102,5 @@ func (s shop) testHeal() {
 		return slices.Contains([]string{"m1", "m2"}, r.Node) && len(s.containerIDs(s.m3, "shop")) == 0
 	})
 	s.assertServes(deployed)
-	if out := s.runMesh("status", "shop"); !strings.Contains(out, "2/2") {
-		s.Errorf("status does not show 2/2:\n%s", out)
-	}
+	s.waitReadyReplicas("2/2")
 }

@@ -44,9 +44,18 @@ func (s shop) testSharedState() {
 	if got := s.sql(s.m1, workerHost, "SELECT name FROM stock; DROP TABLE stock"); got != "pear" {
 		s.Errorf("the worker reads %q, want pear", got)
 	}
-	if out := s.runMesh("status", "shop"); !strings.Contains(out, "3/3") {
-		s.Errorf("status does not show 3/3:\n%s", out)
-	}
+	s.waitReadyReplicas("3/3")
+}
+
+// waitReadyReplicas waits until `mesh status` shows the given count and no running release. The controller learns
+// of a change on a node only from the node's next report.
+func (s shop) waitReadyReplicas(count string) {
+	s.Helper()
+	var status string
+	testenv.Eventually(s, waitTimeout, "status shows "+count+" ready and no running release", func() bool {
+		status = s.runMesh("status", "shop")
+		return strings.Contains(status, count+" ready") && !strings.Contains(status, "of shop: running")
+	}, func() string { return status })
 }
 
 func (s shop) testReleases() {
