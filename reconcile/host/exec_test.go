@@ -2,6 +2,7 @@ package host_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -24,7 +25,7 @@ func TestRunProcessOnEachEngine(t *testing.T) {
 		run := func(t *testing.T, p engine.Process) int {
 			ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 			defer cancel()
-			p.Command, p.Stderr = append([]string{"/app"}, p.Command...), io.Discard
+			p.Command, p.Stderr = append([]string{"/app"}, p.Command...), cmp.Or(p.Stderr, io.Discard)
 			code, err := n.engine.RunProcess(ctx, id, p)
 			if err != nil {
 				t.Errorf("run %q: %v", p.Command, err)
@@ -54,10 +55,13 @@ func TestRunProcessOnEachEngine(t *testing.T) {
 		})
 
 		t.Run("unread input", func(t *testing.T) {
-			var out bytes.Buffer
-			code := run(t, engine.Process{Command: []string{"exit", "3"}, Stdin: noise(), Stdout: &out})
-			if code != 3 || !strings.Contains(out.String(), "words before the end") {
-				t.Errorf("exit code = %d, output = %q; want 3 and the last words", code, &out)
+			var out, stderr bytes.Buffer
+			code := run(t, engine.Process{Command: []string{"exit", "3"}, Stdin: noise(), Stdout: &out, Stderr: &stderr})
+			// Unread input resets Podman's connection to its container monitor. Podman may then drop the end of
+			// the output, and reports the reset on stderr. Docker has no such connection.
+			lossReported := strings.Contains(stderr.String(), "unixpacket") && strings.Contains(stderr.String(), "connection reset by peer")
+			if code != 3 || !strings.Contains(out.String(), "words before the end") && !lossReported {
+				t.Errorf("exit code = %d, stdout = %q, stderr = %q; want 3 and the last words", code, &out, &stderr)
 			}
 		})
 
