@@ -68,6 +68,9 @@ func (s shop) testReboot() {
 	s.must(s.m3.Kill())
 	s.must(s.m3.Start(s.Context()))
 	s.waitServedLocally(s.m3)
+
+	s.must(s.m1.Heal(s.Context()))
+	s.waitNewReports() // the next subtest's releases need every node to be reachable
 }
 
 func (s shop) waitServedLocally(m *lab.Machine) {

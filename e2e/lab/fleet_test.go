@@ -151,17 +151,30 @@ func (f fleet) waitAllApplied() {
 	})
 }
 
+// waitNewReports waits until the controller has received another report from every node. After a short outage,
+// waitAllApplied is not enough: it accepts reports up to [api.SilentAfter] old, but a release already treats a node as
+// unreachable after [api.UnreachableAfter].
+func (f fleet) waitNewReports() {
+	f.Helper()
+	before := map[string]time.Time{}
+	for _, name := range []string{"m1", "m2", "m3"} {
+		before[name] = f.getNode(name).LastReport
+	}
+	for name, last := range before {
+		f.waitFor(name+" reports again", func() bool { return f.getNode(name).LastReport.After(last) })
+	}
+}
+
 // commitModules commits testdata/fleet to the lab's Git server, and waits until the catalogue has read the
 // commit. The overrides map replaces the contents of individual files, by path.
 func (f fleet) commitModules(overrides map[string]string) {
 	f.Helper()
-	commit := f.addRepository("fleet", overrides)
-	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.operator, "mesh", "trace", commit); return err == nil })
+	f.addRepository("fleet", overrides)
 }
 
 // addRepository pushes a directory of testdata, with the overrides, to the lab's Git server as the repository of the
-// same name. It adds that repository to the mesh, and returns the commit.
-func (f fleet) addRepository(dir string, overrides map[string]string) string {
+// same name. It adds that repository to the mesh, and waits until the catalogue has read the commit.
+func (f fleet) addRepository(dir string, overrides map[string]string) {
 	f.Helper()
 	work, url := f.TempDir(), "http://"+f.git.Address+"/"+dir+".git"
 	git := func(args ...string) string { return f.runGit(work, args...) }
@@ -174,7 +187,8 @@ func (f fleet) addRepository(dir string, overrides map[string]string) string {
 	git("commit", "-q", "-m", "Modules for "+f.Name())
 	git("push", "-q", "--force", url, "HEAD:main")
 	f.runMesh("repo", "add", url)
-	return git("rev-parse", "HEAD")
+	commit := git("rev-parse", "HEAD")
+	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.operator, "mesh", "trace", commit); return err == nil })
 }
 
 // runGit runs git in a working directory outside the lab.

@@ -52,8 +52,7 @@ func TestPrometheusScrapesMesh(t *testing.T) {
 // deployMetered runs testdata/metered on m2 until the test ends, behind an ingress that serves metrics.
 func (f fleet) deployMetered() {
 	f.Helper()
-	commit := f.addRepository("metered", nil)
-	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.m1, "mesh", "trace", commit); return err == nil })
+	f.addRepository("metered", nil)
 	f.runMesh("build", "ingress", "metered")
 	f.runMesh("assign", "ingress", "--node", "m2", "--set", "metrics-address=:9180")
 	f.runMesh("assign", "metered", "--node", "m2")

@@ -68,7 +68,10 @@ func TestSoakPushSurvivesMachineFaults(t *testing.T) {
 		f.waitFor(description+": the push succeeds", func() bool { _, err := f.tryRun(f.m1, "mesh", "push", "m2", "m3", "-y"); return err == nil })
 		f.waitAllApplied()
 		for _, m := range []*lab.Machine{f.m2, f.m3} {
-			if got := f.httpGet(m, f.m1, 8095); got != text {
+			// If the node applied the push before the fault, its last report satisfies both waits while the container is still starting.
+			var got string
+			f.waitFor(description+": "+m.Name+" serves a page", func() bool { got = f.httpGet(m, f.m1, 8095); return got != "" })
+			if got != text {
 				t.Fatalf("%s: page on %s = %q, want %q", description, m.Name, got, text)
 			}
 			if all := f.containerIDs(m, "page"); len(all) != 1 {
