@@ -26,7 +26,8 @@ type Message struct {
 	Headers       map[string]any
 }
 
-// Publish sends a message and waits until the broker has confirmed it and routed it to a queue.
+// Publish sends a message and waits until the broker has confirmed it and routed it to a queue. It sends nothing
+// if ctx is already done.
 //
 // After a lost connection, Publish retries until ctx is done. If ctx ends first, the message may or may not
 // have been delivered. ErrUnrouted, ErrRefused, ErrNotFound, ErrNacked, ErrTooLarge and ErrClosed are not
@@ -63,6 +64,9 @@ type publisher struct {
 // publish sends a message on an AMQP channel taken from the pool. If ctx is done first, publish returns, but
 // the send continues in the background and keeps the channel until it finishes.
 func (s *session) publish(ctx context.Context, exchange, key string, message amqp.Publishing) error {
+	if ctx.Err() != nil { // the select below could still pick a free slot
+		return context.Cause(ctx)
+	}
 	var slot *publisher
 	select {
 	case slot = <-s.slots:
