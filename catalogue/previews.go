@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/git"
+	"github.com/mesh-control/mesh/internal/shortlist"
 )
 
 const (
@@ -88,11 +89,7 @@ func (c previewChanges) message() string {
 	if len(c.skipped) == 0 {
 		return ""
 	}
-	message := "no preview for " + strings.Join(c.skipped[:min(len(c.skipped), shown)], ", ")
-	if len(c.skipped) > shown {
-		message += fmt.Sprintf(" and %d more", len(c.skipped)-shown)
-	}
-	return sanitizeForTextColumn(message)
+	return sanitizeForTextColumn("no preview for " + shortlist.Join(c.skipped, ", ", shown))
 }
 
 // pollPreviewRule creates and removes previews. Only a successful listing of the branches can remove one.

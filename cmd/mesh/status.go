@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -89,10 +90,7 @@ func splitStatusByModule(status api.Status) map[string]api.Status {
 // formatNodeNames lists a module's nodes. It shortens a long list, which would widen every row of the table.
 func formatNodeNames(nodes []string) string {
 	const shown = 8
-	if len(nodes) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(nodes[:shown], ","), len(nodes)-shown)
-	}
-	return orDash(strings.Join(nodes, ","))
+	return orDash(shortlist.Join(nodes, ",", shown))
 }
 
 // moduleState returns a module's overall state and an explanatory note. The state is "ok" only if the

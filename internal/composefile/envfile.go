@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
+
+	"github.com/mesh-control/mesh/internal/shortlist"
 )
 
 func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error) {
@@ -58,21 +60,13 @@ func (p *project) warnOfAlteredDotEnvValues(file string) error {
 			invalid = append(invalid, name)
 		}
 	}
+	const shown = 10
 	if len(unset) > 0 {
 		p.addWarning(".env", "a reference to an unset variable is dropped from %s; put a value with a literal $ in single quotes, "+
-			"or define the variable on an earlier line, since import does not read the shell's variables", firstNames(unset))
+			"or define the variable on an earlier line, since import does not read the shell's variables", shortlist.Join(unset, ", ", shown))
 	}
 	if len(invalid) > 0 {
-		p.addWarning(".env", "characters are lost from %s; save the file as UTF-8 and import again", firstNames(invalid))
+		p.addWarning(".env", "characters are lost from %s; save the file as UTF-8 and import again", shortlist.Join(invalid, ", ", shown))
 	}
 	return err
-}
-
-// firstNames joins up to ten names, and counts the rest.
-func firstNames(names []string) string {
-	const limit = 10
-	if len(names) <= limit {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }

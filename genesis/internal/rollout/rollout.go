@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -174,9 +175,5 @@ func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
 // abbreviate sorts and joins names, and replaces all but the first ten with their number.
 func abbreviate(names []string) string {
 	const limit = 10
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	if len(names) > limit {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
-	}
-	return strings.Join(names, ", ")
+	return shortlist.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ", limit)
 }
