@@ -34,7 +34,8 @@ type repository struct {
 	HeadRef     string
 	Commit      string
 	Reader      int
-	LastChecked time.Time
+	ReadAt      time.Time // when the row was read, which for a poll is its start
+	LastChecked time.Time // start of the last recorded poll, so a later refresh request is still pending
 	LastSuccess time.Time
 	Refresh     time.Time
 	Suspended   bool
@@ -44,13 +45,13 @@ type repository struct {
 	Parent      int64 // ID of an environment's repository, or 0
 }
 
-const repositoryColumns = `id, url, ref, watch, state, message, coalesce(head_ref, ''), coalesce(commit, ''), reader,
+const repositoryColumns = `id, url, ref, watch, state, message, coalesce(head_ref, ''), coalesce(commit, ''), reader, catalogue.mesh_now(),
   coalesce(last_checked, 'epoch'), coalesce(last_success, 'epoch'), coalesce(refresh_requested, 'epoch'), suspended, removed, decides,
   environment, coalesce(parent_id, 0)`
 
 func scanRepository(r pgx.Row) (repository, error) {
 	var x repository
-	err := r.Scan(&x.ID, &x.URL, &x.Ref, &x.Watch, &x.State, &x.Message, &x.HeadRef, &x.Commit, &x.Reader,
+	err := r.Scan(&x.ID, &x.URL, &x.Ref, &x.Watch, &x.State, &x.Message, &x.HeadRef, &x.Commit, &x.Reader, &x.ReadAt,
 		&x.LastChecked, &x.LastSuccess, &x.Refresh, &x.Suspended, &x.Removed, &x.Decides, &x.Environment, &x.Parent)
 	return x, err
 }
@@ -138,8 +139,8 @@ func (s *Service) recordCommit(ctx context.Context, repo repository, head commit
 			return err
 		}
 		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = 'ok', message = '', head_ref = $2, commit = $3,
-committed_at = $4, reader = $5, last_checked = $6, last_success = $6, modules = $7 WHERE id = $1`,
-			repo.ID, head.Ref, head.Commit, head.committedAt, readerVersion, now, diff.modules); err != nil {
+committed_at = $4, reader = $5, last_checked = $6, last_success = $7, modules = $8 WHERE id = $1`,
+			repo.ID, head.Ref, head.Commit, head.committedAt, readerVersion, repo.ReadAt, now, diff.modules); err != nil {
 			return err
 		}
 		return publishChange(ctx, tx, "sources", repo.URL, struct {
@@ -190,9 +191,9 @@ func (s *Service) markRepositoryModulesRemoved(ctx context.Context, repo reposit
 // timestampsOnly is set.
 func (s *Service) recordRepositoryState(ctx context.Context, repo repository, state, message string, timestampsOnly bool) error {
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error {
-		tag, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = $2, message = $3, last_checked = catalogue.mesh_now(),
+		tag, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = $2, message = $3, last_checked = $5,
 last_success = CASE WHEN $2 = 'ok' THEN catalogue.mesh_now() ELSE last_success END
-WHERE id = $1 AND ref = $4 AND NOT removed`, repo.ID, state, message, repo.Ref)
+WHERE id = $1 AND ref = $4 AND NOT removed`, repo.ID, state, message, repo.Ref, repo.ReadAt)
 		if err != nil || timestampsOnly || tag.RowsAffected() == 0 {
 			return err
 		}

@@ -117,7 +117,7 @@ func (a *app) pollSource(ctx context.Context, client *apiclient.Client, url stri
 	if err != nil || len(polled) == 0 {
 		return false, err
 	}
-	return polled[0].State != "ok" || polled[0].LastChecked.Equal(watched[0].LastChecked), nil
+	return polled[0].State != "ok" || isPollPending(watched[0], polled[0]), nil
 }
 
 // isEnvironmentStale reports whether the last poll of the ref of a module's environment failed or has not finished.

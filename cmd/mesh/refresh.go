@@ -85,17 +85,29 @@ func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before
 			if i := slices.IndexFunc(all.Repositories, func(r api.Repository) bool { return r.URL == old.URL }); i >= 0 {
 				r := all.Repositories[i]
 				refreshed = append(refreshed, r)
-				waiting = waiting || r.State != api.RepositorySuspended && r.LastChecked.Equal(old.LastChecked)
+				waiting = waiting || isPollPending(old, r)
 			}
 		}
 		waiting = waiting || environmentsPending(ctx, client, refreshed)
-		if !waiting || behind.Catalogue.State != api.CatalogueOK || time.Now().After(deadline) {
+		if !waiting || behind.Catalogue.State != api.CatalogueOK {
+			return refreshed, nil
+		}
+		if time.Now().After(deadline) {
+			if a.output != "json" {
+				fmt.Fprintf(a.stderr, "warning: the catalogue is still polling after %s; mesh repo ls shows the commits that it has read\n", refreshTimeout)
+			}
 			return refreshed, nil
 		}
 		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return refreshed, ctx.Err()
 		}
 	}
+}
+
+// isPollPending reports whether the catalogue has yet to finish a poll that was requested after before was read.
+// An older controller does not report Pending, so the poll times are compared too.
+func isPollPending(before, now api.Repository) bool {
+	return now.State != api.RepositorySuspended && (now.Pending || now.LastChecked.Equal(before.LastChecked))
 }
 
 // tryRefreshAllRepositories polls all repositories for new commits and reports whether it succeeded. It

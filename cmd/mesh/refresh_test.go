@@ -1,10 +1,15 @@
 package main
 
 import (
+	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
 // build --behind must find a new commit without waiting for the hourly poll.
@@ -35,4 +40,36 @@ func TestBuildBehindRefreshesRepositories(t *testing.T) {
 	}
 	p.runAndRecordOutput("behind").wantExit(exitDone).wantStdout("source changed")
 	p.runAndRecordOutput("repo", "refresh", f.url, f.url+"x").wantExit(exitFailed).wantStderr("repository " + f.url + "x is not watched")
+}
+
+// A poll that is already in progress may have listed the refs before the user's push.
+func TestPollInProgressDoesNotCompleteARefresh(t *testing.T) {
+	p := newPipelineFixture(t)
+	var hold atomic.Bool
+	arrived, release := make(chan struct{}, 1), make(chan struct{})
+	defer close(release)
+	url := p.repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+		if strings.HasSuffix(r.URL.Path, "/info/refs") && hold.Swap(false) {
+			arrived <- struct{}{}
+			<-release
+		}
+		return w
+	})
+	p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.Poll = time.Hour })
+	p.run("repo", "add", url).wantExit(exitDone)
+	before := p.waitForState(url, "ok")
+	requestRefresh := func() { reconciletest.Do(p.Mesh, api.RepositoryRefresh, api.RepositoryRef{URL: url}) }
+
+	hold.Store(true)
+	requestRefresh()
+	<-arrived
+	hold.Store(true)
+	requestRefresh()
+	release <- struct{}{}
+	<-arrived // the second poll has started, so the first is recorded
+	if now := p.waitForState(url, "ok"); !isPollPending(before, now) {
+		t.Errorf("repository after the first poll = %+v, want the second refresh pending", now)
+	}
+	release <- struct{}{}
+	reconciletest.Until(t, "the second refresh is complete", func() bool { return !isPollPending(before, p.waitForState(url, "ok")) })
 }

@@ -48,8 +48,10 @@ type Repository struct {
 	Remedy      string    `json:"remedy,omitempty"`
 	Commit      string    `json:"commit,omitempty"`
 	Modules     int       `json:"modules"`
-	LastChecked time.Time `json:"lastChecked,omitzero"`
+	LastChecked time.Time `json:"lastChecked,omitzero"` // when the last poll started
 	LastSuccess time.Time `json:"lastSuccess,omitzero"`
+	// Pending is true until a poll that started after the last refresh request has finished.
+	Pending bool `json:"pending,omitempty"`
 	// Credential describes the credential of a private repository, if any.
 	Credential *RepositoryCredentialInfo `json:"credential,omitempty"`
 	// Hook describes the repository's incoming webhook, if any.

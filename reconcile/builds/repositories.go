@@ -164,7 +164,8 @@ func queryRepositories(ctx context.Context, q inventory.Queryer, url string) ([]
 	// An older catalogue has no auto and parent_id columns, so they are read through to_jsonb.
 	rows, err := q.Query(ctx, `
 SELECT url, ref, watch, CASE WHEN suspended THEN '`+api.RepositorySuspended+`' ELSE state END, message, coalesce(commit, ''),
-  modules, last_checked, last_success, coalesce(to_jsonb(r)->>'auto', '')
+  modules, last_checked, last_success, coalesce(to_jsonb(r)->>'auto', ''),
+  NOT suspended AND coalesce(refresh_requested > last_checked, last_checked IS NULL)
 FROM catalogue.repositories r WHERE NOT removed AND to_jsonb(r)->>'parent_id' IS NULL AND ($1 = '' OR url = $1) ORDER BY url`, url)
 	if err != nil {
 		return nil, fmt.Errorf("list watched repositories: %w", err)
@@ -172,7 +173,7 @@ FROM catalogue.repositories r WHERE NOT removed AND to_jsonb(r)->>'parent_id' IS
 	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.Repository, error) {
 		var r api.Repository
 		var checked, success *time.Time
-		err := row.Scan(&r.URL, &r.Ref, &r.Watch, &r.State, &r.Message, &r.Commit, &r.Modules, &checked, &success, &r.Auto)
+		err := row.Scan(&r.URL, &r.Ref, &r.Watch, &r.State, &r.Message, &r.Commit, &r.Modules, &checked, &success, &r.Auto, &r.Pending)
 		if checked != nil {
 			r.LastChecked = *checked
 		}
