@@ -146,6 +146,13 @@ func (f *environmentFixture) deployPreview() {
 func (f *environmentFixture) removePreview() {
 	commit := strings.TrimSpace(f.repo.Run("rev-parse", "preview/a"))
 	f.forgeDown.Store(true)
+	// A listing that the forge has already accepted could still see the deletion.
+	f.run("repo", "refresh")
+	f.await("every poll fails", func() bool {
+		var failing bool
+		err := f.Pool.QueryRow(f.t.Context(), `SELECT bool_and(state = 'Unreachable') FROM catalogue.repositories WHERE NOT removed`).Scan(&failing)
+		return err == nil && failing
+	})
 	f.repo.Run("update-ref", "-d", "refs/heads/preview/a")
 	f.run("repo", "refresh")
 	if got := f.run("env", "ls").wantStdout("Unreachable").stdout; strings.Contains(got, "removed") {
