@@ -61,8 +61,10 @@ func (i rawClient) publish(t *testing.T, exchange, key string, headers amqp.Tabl
 		return refusal.Reason
 	case c := <-confirmed:
 		select {
-		case <-returned:
-			return "returned"
+		case _, open := <-returned: // a refusal closes all three Go channels
+			if open {
+				return "returned"
+			}
 		default:
 		}
 		if c.Ack {
