@@ -238,6 +238,7 @@ func testDatabase(t *testing.T, target string) {
 	n.must(err)
 	n.assertFails(command.BackupSave, `database "my-shop" does not exist`)
 	n.sql("postgres", `CREATE ROLE "my-shop"; CREATE DATABASE "my-shop" OWNER "my-shop"`)
+	defer n.sql("postgres", `DROP DATABASE "my-shop" WITH (FORCE); DROP ROLE "my-shop"`) // the server is shared
 	n.sql("my-shop", `
 CREATE EXTENSION pg_buffercache;
 SET ROLE "my-shop";
