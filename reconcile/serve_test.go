@@ -3,7 +3,6 @@ package reconcile_test
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"log/slog"
 	"testing"
 
@@ -30,7 +29,7 @@ func TestServeHTTPSUntilCancelled(t *testing.T) {
 	if config.Certificate, config.Key, err = authority.Issue("controller", []string{pki.ControllerName}); err != nil {
 		t.Fatal(err)
 	}
-	config.Listen = []string{fmt.Sprintf("127.0.0.1:%d", testenv.FreePort(t))}
+	config.Listen = []string{testenv.FreeAddress(t)}
 	controller, err := reconcile.New(t.Context(), config, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -37,7 +37,7 @@ type controller struct {
 
 // startController runs program, which may be of this checkout or of the last release. The caller must call stop.
 func startController(b *testing.B, program string, hosts *hosts) *controller {
-	dir, database, address := b.TempDir(), testenv.Database(b), fmt.Sprintf("127.0.0.1:%d", testenv.FreePort(b))
+	dir, database, address := b.TempDir(), testenv.Database(b), testenv.FreeAddress(b)
 	write := func(name string, content []byte) string {
 		must(b, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 		return filepath.Join(dir, name)

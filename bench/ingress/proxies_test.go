@@ -36,8 +36,6 @@ type object = map[string]any
 
 func hostName(i int) string { return fmt.Sprintf("app%d.example.test", i) }
 
-func freeAddress(b *testing.B) string { return fmt.Sprint("127.0.0.1:", testenv.FreePort(b)) }
-
 func newSite(b *testing.B, routeCount int) *site {
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
@@ -86,7 +84,7 @@ func (s *site) start(b *testing.B, name, address string, cmd *exec.Cmd) *proxy {
 // startMesh starts an ingress that has all the backends or, given a peer, none. Unlike the baselines, it also records
 // metrics and writes an access log (to /dev/null), because those are its defaults.
 func (s *site) startMesh(b *testing.B, name string, peer *proxy) *proxy {
-	client, address, table := control.Client{Dir: b.TempDir()}, freeAddress(b), s.table
+	client, address, table := control.Client{Dir: b.TempDir()}, testenv.FreeAddress(b), s.table
 	if peer != nil {
 		table.Peers = []control.Peer{{Node: peer.name, Address: peer.address}}
 	} else {
@@ -115,7 +113,7 @@ func (s *site) startBaselines(b *testing.B) (proxies []*proxy) {
 			fmt.Printf("    no comparison with %s: add it to PATH, or install micromamba and run make bench\n", name)
 			continue
 		}
-		address := freeAddress(b)
+		address := testenv.FreeAddress(b)
 		proxies = append(proxies, s.start(b, name, address, exec.Command(name, arguments(b, address)...)))
 	}
 	return proxies

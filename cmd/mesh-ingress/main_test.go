@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestSuccessorKeepsThePortOfAStoppedOrKilledProcess(t *testing.T) {
-	dir, address := t.TempDir(), fmt.Sprint("127.0.0.1:", testenv.FreePort(t))
+	dir, address := t.TempDir(), testenv.FreeAddress(t)
 	ready := func(process *exec.Cmd) bool {
 		t.Setenv("MAINPID", fmt.Sprint(process.Process.Pid))
 		check := rootCommand()

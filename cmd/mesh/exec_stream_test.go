@@ -271,7 +271,7 @@ func (c *hostFixture) testFallback(t *testing.T) {
 	}
 
 	// The node cannot use the address that this controller advertises.
-	hidden := c.serveSecondController(t, "127.0.0.1:"+strconv.Itoa(testenv.FreePort(t)))
+	hidden := c.serveSecondController(t, testenv.FreeAddress(t))
 	wantBounded(hidden).wantStderr("n2 cannot connect to the controller", "limited input and output")
 	wantNoTerminal(hidden, exitUnreachable, "n2 cannot connect to the controller", "API port")
 }

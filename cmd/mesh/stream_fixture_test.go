@@ -14,7 +14,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -121,7 +120,7 @@ func (c *hostFixture) startController(t testing.TB) (*operator, *exec.Cmd) {
 		der, err := x509.MarshalPKCS8PrivateKey(key)
 		return write(name, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), err)
 	}
-	config, address := c.Config, "127.0.0.1:"+strconv.Itoa(testenv.FreePort(t))
+	config, address := c.Config, testenv.FreeAddress(t)
 	cmd := exec.Command(testenv.Program(t, "../mesh-controller"), "serve", "--log-level", "warn", "--config", writeJSON("config", reconcile.File{
 		Mesh: config.Mesh, Listen: []string{address}, Address: "127.0.0.1", BrokerAddress: config.BrokerAddress, UpstreamInterval: "0",
 		Database:    writeJSON("database", schema.Credential{URL: config.Database}),

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/testenv"
 )
 
 const (
@@ -91,7 +92,7 @@ func startMesh(t *testing.T, size int, options ...func(*Config)) []*node {
 	var nodes []*node
 	for i := range size {
 		n := &node{t: t, Client: control.Client{Dir: t.TempDir()}}
-		n.config = Config{Dir: n.Dir, HTTP: "127.0.0.1:0", HTTPS: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler), timeouts: defaultTimeouts}
+		n.config = Config{Dir: n.Dir, HTTP: "127.0.0.1:0", HTTPS: testenv.FreeAddress(t), Log: slog.New(slog.DiscardHandler), timeouts: defaultTimeouts}
 		n.config.timeouts.quiet, n.config.timeouts.crash = 20*time.Millisecond, 0
 		for _, option := range options {
 			option(&n.config)
@@ -119,8 +120,10 @@ func (n *node) sendTable() { check(n.t, n.SetTable(n.t.Context(), n.table)) }
 
 // startApp starts an application, and returns a function that kills it and its backend. The default route is shop.
 func startApp(t *testing.T, handler http.HandlerFunc, routes ...control.Route) (kill func(), b control.Backend) {
-	app := httptest.NewUnstartedServer(handler)
-	app.Config.Protocols = unencryptedHTTP2()
+	app := &httptest.Server{
+		Listener: must(net.Listen("tcp", testenv.FreeAddress(t))),
+		Config:   &http.Server{Handler: handler, Protocols: unencryptedHTTP2()},
+	}
 	app.Config.Protocols.SetHTTP1(true)
 	app.Start()
 	kill = func() { app.Config.Close() }

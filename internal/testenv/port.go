@@ -27,6 +27,13 @@ func FreePort(t testing.TB) int {
 	return free[0]
 }
 
+// FreeAddress returns a loopback address with a port from [FreePort]. Use it for a server that the test stops
+// and then expects to refuse connections: another test process could take over an ephemeral port.
+func FreeAddress(t testing.TB) string {
+	t.Helper()
+	return fmt.Sprintf("127.0.0.1:%d", FreePort(t))
+}
+
 // reservePorts reserves n ports that have no listener on any address.
 func reservePorts(n int) ([]int, error) {
 	var free []int

@@ -29,7 +29,7 @@ func newEndpoint(t *testing.T) (address string, certificate tls.Certificate, cli
 	if certificate, err = tls.X509KeyPair(cert, key); err != nil {
 		t.Fatal(err)
 	}
-	address = fmt.Sprintf("127.0.0.1:%d", testenv.FreePort(t))
+	address = testenv.FreeAddress(t)
 	client = apiclient.New(apiclient.ContextFile{URL: "https://" + address, Fingerprint: pki.Fingerprint(ca.Cert), Token: "t"})
 	client.Patience = 20 * time.Second
 	t.Cleanup(client.Close)

@@ -34,7 +34,7 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	t.Helper()
-	s := &site{node: newNode(t), address: fmt.Sprint("127.0.0.1:", testenv.FreePort(t))}
+	s := &site{node: newNode(t), address: testenv.FreeAddress(t)}
 	s.ingress = schema.Resource{
 		ID: "ingress/server", Type: schema.TypeService, Exec: ingressProgram, After: []string{"ingress/program"}, Handover: true,
 		Args:   []string{"--dir", control.Dir, "--http", s.address, "--https", "127.0.0.1:0", "--allow-http", "--access-log=false"},

@@ -54,7 +54,7 @@ func TestCheckDatabase(t *testing.T) {
 	expectCheck(t, l, valid, Fail, "cannot create schemas")
 	exec("ALTER DATABASE " + name + " OWNER TO " + name)
 	expectCheck(t, l, valid, Warn, "does not verify the server")
-	closed := fmt.Sprintf("127.0.0.1:%d", testenv.FreePort(t))
+	closed := testenv.FreeAddress(t)
 	expectCheck(t, l, database("hunter2", u.Host+","+closed), Fail, "cannot connect to "+closed)
 	exec("CREATE SCHEMA mesh")
 	expectCheck(t, l, valid, Fail, "already contains a mesh")

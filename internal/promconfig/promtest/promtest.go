@@ -48,7 +48,7 @@ func Start(t testing.TB, dir string) *Prometheus {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := fmt.Sprintf("127.0.0.1:%d", testenv.FreePort(t))
+	address := testenv.FreeAddress(t)
 	p := &Prometheus{t: t, url: "http://" + address}
 	cmd := exec.CommandContext(t.Context(), Program(t, "prometheus"),
 		"--config.file", config, "--storage.tsdb.path", t.TempDir(), "--web.listen-address", address)

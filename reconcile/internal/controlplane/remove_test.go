@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -22,7 +23,7 @@ func (recentReports) Scan(into ...any) error {
 }
 
 func TestRemovalRequiresAMemberThatAcceptsConnections(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", testenv.FreeAddress(t))
 	if err != nil {
 		t.Fatal(err)
 	}
