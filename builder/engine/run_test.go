@@ -63,6 +63,11 @@ func busyboxImageTar(t *testing.T, tag string) io.Reader {
 func startMissedExitProxy(t *testing.T, address string) string {
 	t.Helper()
 	return testenv.StartEngineProxy(t, address, func(engine *httputil.ReverseProxy) http.Handler {
+		// With a length, the log would end, and the client would send its next request to the blocked handler's connection.
+		engine.ModifyResponse = func(response *http.Response) error {
+			response.Header.Del("Content-Length")
+			return nil
+		}
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			query := r.URL.Query()
 			switch {
