@@ -108,7 +108,7 @@ func (s *Service) lookUpRemoteHead(ctx context.Context, repo repository, auth *g
 
 // shouldUpdateLastChecked reports whether a poll that found no change should update the repository's
 // last_checked column. Updates are normally ten poll intervals apart. A refresh request forces an update,
-// because the requester waits for last_checked to advance.
+// because the requester waits for last_checked to pass the time of the request.
 func (s *Service) shouldUpdateLastChecked(repo repository) bool {
 	return time.Since(repo.LastChecked) > 10*s.config.Poll || repo.Refresh.After(repo.LastChecked)
 }

@@ -35,6 +35,8 @@ type app struct {
 	timeout     time.Duration
 	yes         bool
 	commandName string // the command being run, for error messages
+
+	warnedOfSlowPoll bool
 }
 
 func (a *app) rootCommand() *cobra.Command {

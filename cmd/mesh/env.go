@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -121,11 +120,16 @@ func environmentNote(e api.Environment) string {
 	return strings.Join(notes, "; ")
 }
 
-// environmentsPending reports whether the catalogue has yet to poll an environment of the repositories. It is false
-// if the controller has no environments or the operator may not list them.
-func environmentsPending(ctx context.Context, client *apiclient.Client, repositories []api.Repository) bool {
+// urlsWithPendingEnvironments returns the repositories with an environment that the catalogue has yet to poll. There
+// are none if the controller has no environments or the operator may not list them.
+func urlsWithPendingEnvironments(ctx context.Context, client *apiclient.Client) map[string]bool {
 	all, err := api.EnvironmentList.Do(ctx, client, api.None{})
-	return err == nil && slices.ContainsFunc(all.Environments, func(e api.Environment) bool {
-		return e.Pending && slices.ContainsFunc(repositories, func(r api.Repository) bool { return r.URL == e.URL })
-	})
+	if err != nil {
+		return nil
+	}
+	urls := map[string]bool{}
+	for _, e := range all.Environments {
+		urls[e.URL] = urls[e.URL] || e.Pending
+	}
+	return urls
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -80,28 +81,37 @@ func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before
 			return beforeRefresh, err
 		}
 		refreshed := make([]api.Repository, 0, len(beforeRefresh))
-		waiting := false
+		var pending []string
+		environments := urlsWithPendingEnvironments(ctx, client)
 		for _, old := range beforeRefresh {
 			if i := slices.IndexFunc(all.Repositories, func(r api.Repository) bool { return r.URL == old.URL }); i >= 0 {
 				r := all.Repositories[i]
 				refreshed = append(refreshed, r)
-				waiting = waiting || isPollPending(old, r)
+				if isPollPending(old, r) || environments[r.URL] {
+					pending = append(pending, r.URL)
+				}
 			}
 		}
-		waiting = waiting || environmentsPending(ctx, client, refreshed)
-		if !waiting || behind.Catalogue.State != api.CatalogueOK {
+		if len(pending) == 0 || behind.Catalogue.State != api.CatalogueOK {
 			return refreshed, nil
 		}
 		if time.Now().After(deadline) {
-			if a.output != "json" {
-				fmt.Fprintf(a.stderr, "warning: the catalogue is still polling after %s; mesh repo ls shows the commits that it has read\n", refreshTimeout)
-			}
+			a.warnOfSlowPoll(pending)
 			return refreshed, nil
 		}
 		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return refreshed, ctx.Err()
 		}
 	}
+}
+
+// warnOfSlowPoll warns once, because some commands repeat the wait.
+func (a *app) warnOfSlowPoll(urls []string) {
+	if !a.warnedOfSlowPoll {
+		fmt.Fprintf(a.stderr, "warning: the catalogue did not finish polling %s within %s; new commits may not be known yet\n",
+			shortlist.Join(urls, ", ", 3), refreshTimeout)
+	}
+	a.warnedOfSlowPoll = true
 }
 
 // isPollPending reports whether the catalogue has yet to finish a poll that was requested after before was read.

@@ -45,12 +45,11 @@ func TestBuildBehindRefreshesRepositories(t *testing.T) {
 // A poll that is already in progress may have listed the refs before the user's push.
 func TestPollInProgressDoesNotCompleteARefresh(t *testing.T) {
 	p := newPipelineFixture(t)
-	var hold atomic.Bool
-	arrived, release := make(chan struct{}, 1), make(chan struct{})
+	var hold atomic.Bool // makes the next poll wait for release
+	release := make(chan struct{})
 	defer close(release)
 	url := p.repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if strings.HasSuffix(r.URL.Path, "/info/refs") && hold.Swap(false) {
-			arrived <- struct{}{}
 			<-release
 		}
 		return w
@@ -59,14 +58,15 @@ func TestPollInProgressDoesNotCompleteARefresh(t *testing.T) {
 	p.run("repo", "add", url).wantExit(exitDone)
 	before := p.waitForState(url, "ok")
 	requestRefresh := func() { reconciletest.Do(p.Mesh, api.RepositoryRefresh, api.RepositoryRef{URL: url}) }
+	awaitHeldPoll := func() { reconciletest.Until(t, "a poll starts", func() bool { return !hold.Load() }) }
 
 	hold.Store(true)
 	requestRefresh()
-	<-arrived
+	awaitHeldPoll()
 	hold.Store(true)
 	requestRefresh()
 	release <- struct{}{}
-	<-arrived // the second poll has started, so the first is recorded
+	awaitHeldPoll() // the second poll has started, so the first is recorded
 	if now := p.waitForState(url, "ok"); !isPollPending(before, now) {
 		t.Errorf("repository after the first poll = %+v, want the second refresh pending", now)
 	}

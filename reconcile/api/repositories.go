@@ -48,9 +48,10 @@ type Repository struct {
 	Remedy      string    `json:"remedy,omitempty"`
 	Commit      string    `json:"commit,omitempty"`
 	Modules     int       `json:"modules"`
-	LastChecked time.Time `json:"lastChecked,omitzero"` // when the last poll started
+	LastChecked time.Time `json:"lastChecked,omitzero"` // when the last recorded poll started
 	LastSuccess time.Time `json:"lastSuccess,omitzero"`
-	// Pending is true until a poll that started after the last refresh request has finished.
+	// Pending is true until a poll that started after the last refresh request has finished. It is false
+	// while the repository is suspended.
 	Pending bool `json:"pending,omitempty"`
 	// Credential describes the credential of a private repository, if any.
 	Credential *RepositoryCredentialInfo `json:"credential,omitempty"`
