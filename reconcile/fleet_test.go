@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -46,7 +45,7 @@ func TestPlanAndWatchNeedNoQueryForEachNode(t *testing.T) {
 }
 
 func TestUnreadableNodeDoesNotBlockTheOthersInItsBatch(t *testing.T) {
-	m := reconciletest.Seeded(t, 8, 2, func(c *reconcile.Config) { c.Roles = nil })
+	m := reconciletest.Seeded(t, 8, 2)
 	nodes := seededNodes(8)
 	bad := nodes[3]
 	_, err := m.Pool.Exec(t.Context(), `
@@ -56,6 +55,7 @@ UPDATE mesh.node_state SET hash = 'outdated'`, bad)
 		t.Fatal(err)
 	}
 	m.Recompose(nodes...)
+	m.StartReconcilers()
 	waitUntil(t, "only "+bad+" is outdated, and has failed", func() bool {
 		var outdated []string
 		var failed bool
@@ -67,12 +67,13 @@ SELECT ARRAY(SELECT node FROM mesh.node_state WHERE hash = 'outdated'),
 }
 
 func TestBlockedModuleIsComposedAsItWasLastPushed(t *testing.T) {
-	m := reconciletest.Seeded(t, 3, 1, func(c *reconcile.Config) { c.Roles = nil })
+	m := reconciletest.Seeded(t, 3, 1)
 	node, module := reconciletest.SeededNode(0), reconciletest.SeededModule(0)
 	if _, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.manifests WHERE module = $1`, module); err != nil {
 		t.Fatal(err)
 	}
 	m.Recompose(seededNodes(3)...)
+	m.StartReconcilers()
 	var composed schema.Declaration
 	waitUntil(t, module+" is blocked", func() bool {
 		declaration, blocked, err := delivery.Composed(t.Context(), m.Pool, node)

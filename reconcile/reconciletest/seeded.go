@@ -50,6 +50,16 @@ func Seeded(t testing.TB, nodes, modules int, options ...func(*reconcile.Config)
 	return m
 }
 
+// StartReconcilers starts a second controller that runs the reconcilers of a [Seeded] mesh. Call it once the
+// database is prepared, because reconcilers that ran earlier would race with the seeding.
+func (m *Mesh) StartReconcilers() {
+	m.T.Helper()
+	second := &Mesh{T: m.T, Config: m.Config}
+	second.Config.Roles = nil
+	second.startController()
+	m.T.Cleanup(second.Stop)
+}
+
 // SeededNode returns the name of the i-th node of a [Seeded] mesh, counting from 0.
 func SeededNode(i int) string { return fmt.Sprintf("node-%04d", i) }
 
