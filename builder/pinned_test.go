@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
@@ -69,7 +69,7 @@ func TestReplacedToolchainImageIsRemoved(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer api.Close()
-			images, err := enginelist.Call(t.Context(), api.ImageList, client.ImageListOptions{Filters: client.Filters{}.Add("reference", "mesh-toolchain/"+r.owner)})
+			images, err := engineread.List(t.Context(), api.ImageList, client.ImageListOptions{Filters: client.Filters{}.Add("reference", "mesh-toolchain/"+r.owner)})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/builder/engine"
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 )
 
 // Held returns sorted descriptions of the containers, volumes and images that the named builders own in a
@@ -22,14 +22,14 @@ func Held(t testing.TB, address string, builders ...string) (all []string) {
 	defer api.Close()
 	for _, builder := range builders {
 		label := client.Filters{}.Add("label", engine.Label+"="+builder)
-		containers, err := enginelist.Call(t.Context(), api.ContainerList, client.ContainerListOptions{All: true, Filters: label})
+		containers, err := engineread.List(t.Context(), api.ContainerList, client.ContainerListOptions{All: true, Filters: label})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range containers.Items {
 			all = append(all, fmt.Sprintf("container %s %q of %s, %s, command %q, labels %q", c.ID, c.Names, c.Image, c.State, c.Command, c.Labels))
 		}
-		volumes, err := enginelist.Call(t.Context(), api.VolumeList, client.VolumeListOptions{Filters: label})
+		volumes, err := engineread.List(t.Context(), api.VolumeList, client.VolumeListOptions{Filters: label})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +37,7 @@ func Held(t testing.TB, address string, builders ...string) (all []string) {
 			all = append(all, fmt.Sprintf("volume %s, labels %q", v.Name, v.Labels))
 		}
 		for _, filter := range []client.Filters{label, client.Filters{}.Add("reference", "mesh-build/"+builder)} {
-			images, err := enginelist.Call(t.Context(), api.ImageList, client.ImageListOptions{All: true, Filters: filter})
+			images, err := engineread.List(t.Context(), api.ImageList, client.ImageListOptions{All: true, Filters: filter})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -20,7 +20,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/lines"
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -139,7 +139,7 @@ func (c *contextReader) Read(p []byte) (int, error) {
 
 // Has reports whether the engine has the named image.
 func (e *Engine) Has(ctx context.Context, image string) (bool, error) {
-	_, err := e.api.ImageInspect(ctx, image)
+	_, err := engineread.Image(ctx, e.api.ImageInspect, image)
 	if errdefs.IsNotFound(err) {
 		return false, nil
 	}
@@ -200,7 +200,7 @@ func (e *Engine) removeDanglingImages(ctx context.Context) (int, error) {
 }
 
 func (e *Engine) listImages(ctx context.Context, filters client.Filters) ([]image.Summary, error) {
-	found, err := enginelist.Call(ctx, e.api.ImageList, client.ImageListOptions{Filters: filters})
+	found, err := engineread.List(ctx, e.api.ImageList, client.ImageListOptions{Filters: filters})
 	if err != nil {
 		return nil, fmt.Errorf("list images: %w", err)
 	}
@@ -209,7 +209,7 @@ func (e *Engine) listImages(ctx context.Context, filters client.Filters) ([]imag
 
 // removeContainers removes this builder's containers and returns how many it found.
 func (e *Engine) removeContainers(ctx context.Context) (int, error) {
-	containers, err := enginelist.Call(ctx, e.api.ContainerList, client.ContainerListOptions{All: true, Filters: e.ownerLabelFilter()})
+	containers, err := engineread.List(ctx, e.api.ContainerList, client.ContainerListOptions{All: true, Filters: e.ownerLabelFilter()})
 	if err != nil {
 		return 0, fmt.Errorf("list containers: %w", err)
 	}

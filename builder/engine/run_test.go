@@ -18,7 +18,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -126,7 +126,7 @@ func TestExpireVolume(t *testing.T) {
 			if err := e.ExpireVolume(t.Context(), name, step.age); err != nil {
 				t.Fatal(err)
 			}
-			found, err := enginelist.Call(t.Context(), e.api.VolumeList, client.VolumeListOptions{Filters: e.ownerLabelFilter()})
+			found, err := engineread.List(t.Context(), e.api.VolumeList, client.VolumeListOptions{Filters: e.ownerLabelFilter()})
 			if err != nil || len(found.Items) != step.left {
 				t.Errorf("maximum age %s: %d volumes remain, %v; want %d", step.age, len(found.Items), err, step.left)
 			}

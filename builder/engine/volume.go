@@ -11,7 +11,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 )
 
 // MakeVolume creates a temporary volume. The caller must remove it with [Engine.RemoveVolume].
@@ -65,7 +65,7 @@ func (e *Engine) ExpireVolume(ctx context.Context, name string, maxAge time.Dura
 
 // sweepVolumes removes leftover temporary volumes. Cache volumes have no label, so they remain.
 func (e *Engine) sweepVolumes(ctx context.Context) error {
-	found, err := enginelist.Call(ctx, e.api.VolumeList, client.VolumeListOptions{Filters: e.ownerLabelFilter()})
+	found, err := engineread.List(ctx, e.api.VolumeList, client.VolumeListOptions{Filters: e.ownerLabelFilter()})
 	if err != nil {
 		return fmt.Errorf("list volumes: %w", err)
 	}

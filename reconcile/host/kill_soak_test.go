@@ -17,7 +17,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"
@@ -109,7 +109,7 @@ func (c soakWorkload) diffFromVersion(v int) string {
 	cli, err := client.New(client.WithHost(c.n.config.Engine))
 	check(c.n.t, err)
 	defer cli.Close()
-	networks, err := enginelist.Call(ctx, cli.NetworkList, client.NetworkListOptions{Filters: client.Filters{}.Add("label", engine.LabelNode+"="+c.n.name)})
+	networks, err := engineread.List(ctx, cli.NetworkList, client.NetworkListOptions{Filters: client.Filters{}.Add("label", engine.LabelNode+"="+c.n.name)})
 	check(c.n.t, err)
 	if len(networks.Items) != 1 || !strings.HasSuffix(networks.Items[0].Name, fmt.Sprint(".net", v)) {
 		return fmt.Sprintf("networks = %+v, want only net%d", networks.Items, v)

@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
+	"github.com/mesh-control/mesh/internal/engineread"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
@@ -64,7 +65,7 @@ func (s engineFixture) createVolume(name string) {
 }
 
 func (s engineFixture) hasImage(image string) bool {
-	_, err := s.api.ImageInspect(s.t.Context(), image)
+	_, err := engineread.Image(s.t.Context(), s.api.ImageInspect, image)
 	return err == nil
 }
 

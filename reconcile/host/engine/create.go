@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -240,7 +240,7 @@ func (e *Engine) ensureNetwork(ctx context.Context, name string, ownerLabels map
 // removeDuplicateNetworks removes all but one of the networks with the given name. Duplicates arise if
 // mesh-host restarts while Docker is still creating a network, and then asks Docker to create it again.
 func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, ownerLabels map[string]string) error {
-	found, err := enginelist.Call(ctx, e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(ownerLabels)})
+	found, err := engineread.List(ctx, e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(ownerLabels)})
 	if err != nil {
 		return fmt.Errorf("list networks: %w", err)
 	}
@@ -264,7 +264,7 @@ func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, owner
 // RemoveNetworks removes the networks that have all of the given labels, except those in keepNames. It
 // returns the removed networks' names.
 func (e *Engine) RemoveNetworks(ctx context.Context, labels map[string]string, keepNames map[string]bool) (removed []string, err error) {
-	found, err := enginelist.Call(ctx, e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(labels)})
+	found, err := engineread.List(ctx, e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list networks: %w", err)
 	}

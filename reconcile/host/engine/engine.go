@@ -28,7 +28,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 )
 
 // Labels of managed containers.
@@ -163,7 +163,7 @@ func Unreachable(err error) bool {
 
 // List returns the containers that have all of the labels, including stopped ones.
 func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Container, error) {
-	found, err := enginelist.Call(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true, Filters: labelFilters(labels)})
+	found, err := engineread.List(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true, Filters: labelFilters(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", err)
 	}
@@ -241,7 +241,7 @@ func (e *PortTaken) Error() string { return fmt.Sprintf("port %d is already in u
 // Publishing returns the ID and name of the running container that publishes the given port on this machine,
 // if there is one.
 func (e *Engine) Publishing(ctx context.Context, port int) (Container, bool) {
-	found, err := enginelist.Call(ctx, e.cli.ContainerList, client.ContainerListOptions{})
+	found, err := engineread.List(ctx, e.cli.ContainerList, client.ContainerListOptions{})
 	if err != nil {
 		return Container{}, false
 	}
@@ -362,7 +362,7 @@ func (e *Engine) SetRestart(ctx context.Context, id, policy string) error {
 
 // HasImage returns an image's id and whether the engine has the image.
 func (e *Engine) HasImage(ctx context.Context, reference string) (string, bool) {
-	image, err := e.inspectImageWithRetry(ctx, reference)
+	image, err := engineread.Image(ctx, e.cli.ImageInspect, reference)
 	return image.ID, err == nil
 }
 
@@ -386,7 +386,7 @@ func (e *Engine) RemoveImages(ctx context.Context, registry string) error {
 // Images in use by a container are skipped. A nil keepReferences requires every image to be removed, so an
 // image in use is then an error.
 func (e *Engine) PruneImages(ctx context.Context, registry string, keepReferences map[string]bool) (removed []string, freed int64, err error) {
-	found, err := enginelist.Call(ctx, e.cli.ImageList, client.ImageListOptions{SharedSize: keepReferences != nil})
+	found, err := engineread.List(ctx, e.cli.ImageList, client.ImageListOptions{SharedSize: keepReferences != nil})
 	if err != nil {
 		return nil, 0, fmt.Errorf("list images: %w", err)
 	}

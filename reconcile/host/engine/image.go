@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
+
+	"github.com/mesh-control/mesh/internal/engineread"
 )
 
 // Image is the part of an image's configuration that the host acts on.
@@ -43,7 +45,7 @@ func (h *Healthcheck) Command() []string {
 // InspectImage returns the configuration of a locally stored image. On Podman, Healthcheck is nil for an
 // image in OCI format, even if the image defines a check.
 func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, error) {
-	found, err := e.inspectImageWithRetry(ctx, reference)
+	found, err := engineread.Image(ctx, e.cli.ImageInspect, reference)
 	if err != nil || found.Config == nil {
 		return Image{ID: found.ID}, wrapEngineError("inspect image", reference, err)
 	}

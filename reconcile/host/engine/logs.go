@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/client"
 
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 )
 
 // Logs calls onLine for each line of a container's log, in order, with the engine's timestamp. The since and
@@ -118,7 +118,7 @@ func (e *Engine) About(ctx context.Context, labels map[string]string) (string, e
 	if err != nil {
 		return "", wrapEngineError("get", "engine version", err)
 	}
-	found, err := enginelist.Call(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true})
+	found, err := engineread.List(ctx, e.cli.ContainerList, client.ContainerListOptions{All: true})
 	if err != nil {
 		return "", wrapEngineError("list", "containers", err)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/moby/moby/client"
 
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
@@ -38,7 +38,7 @@ func TestEnsureNetworkRemovesDuplicates(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	found, err := enginelist.Call(t.Context(), e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(labels)})
+	found, err := engineread.List(t.Context(), e.cli.NetworkList, client.NetworkListOptions{Filters: labelFilters(labels)})
 	if err != nil || len(found.Items) != 1 {
 		t.Errorf("networks = %d, %v; want 1", len(found.Items), err)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/moby/moby/client"
 
-	"github.com/mesh-control/mesh/internal/enginelist"
+	"github.com/mesh-control/mesh/internal/engineread"
 )
 
 // Volume describes a Docker or Podman volume.
@@ -22,7 +22,7 @@ func (v Volume) Carries(labels map[string]string) bool { return matchesLabels(v.
 
 // Volumes returns all of the engine's volumes, including those that Mesh did not create.
 func (e *Engine) Volumes(ctx context.Context) ([]Volume, error) {
-	found, err := enginelist.Call(ctx, e.cli.VolumeList, client.VolumeListOptions{})
+	found, err := engineread.List(ctx, e.cli.VolumeList, client.VolumeListOptions{})
 	if err != nil {
 		return nil, wrapEngineError("list", "volumes", err)
 	}
