@@ -2,9 +2,12 @@ package catalogue_test
 
 import (
 	"encoding/json"
+	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/testenv"
 )
@@ -187,5 +190,41 @@ func TestRemoveRepositoryMarksModulesRemoved(t *testing.T) {
 	r.waitForCommit(repo.URL(), hash)
 	if s := r.loadModuleSource("m0"); s.State != "ok" || len(r.listSources()) != 2 {
 		t.Errorf("m0 = %+v, sources = %+v, want m0 ok and 2 sources", s, r.listSources())
+	}
+}
+
+// Forgetting an environment frees its module names, and resets the reader column of each repository that waits
+// for one. A poll that started earlier skips unchanged modules, so it must not overwrite the reset.
+func TestRereadRequestedDuringFetchIsNotLost(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	writeModules(repo, 1)
+	first := repo.Commit("first")
+	var hold atomic.Bool
+	release := make(chan struct{})
+	url := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+		if r.Method == http.MethodPost && hold.Swap(false) {
+			select {
+			case <-release:
+			case <-t.Context().Done():
+			}
+		}
+		return w
+	})
+	r := startCatalogue(t, withPollInterval(time.Hour))
+	r.addRepository(url, "")
+	r.waitForCommit(url, first)
+	parsed := r.counterValue("mesh_catalogue_parsed_total")
+
+	repo.Write("README.md", "no module changes")
+	second := repo.Commit("second")
+	hold.Store(true)
+	r.requestRefresh(url)
+	testenv.Eventually(t, testenv.Timeout, "the fetch starts", func() bool { return !hold.Load() })
+	r.execSQL(`UPDATE catalogue.repositories SET reader = 0`)
+	close(release)
+	r.waitForCommit(url, second)
+	if got := r.counterValue("mesh_catalogue_parsed_total") - parsed; got != 1 {
+		t.Errorf("the unchanged module was parsed %d more times, want 1", got)
 	}
 }

@@ -109,7 +109,7 @@ func lockRepository(ctx context.Context, tx pgx.Tx, repo repository) error {
 		return err
 	}
 	if current.Commit != repo.Commit || current.Ref != repo.Ref || current.Removed != repo.Removed ||
-		current.Suspended != repo.Suspended || current.Decides != repo.Decides {
+		current.Suspended != repo.Suspended || current.Decides != repo.Decides || current.Reader != repo.Reader {
 		return errRepositoryChanged
 	}
 	_, err = tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('catalogue.names'))`)
