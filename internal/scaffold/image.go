@@ -93,8 +93,16 @@ func (p *project) warnOfUnusedDockerfiles() {
 	found := slices.DeleteFunc(p.fileNames(), func(name string) bool {
 		return !dockerfileName.MatchString(name) || path.Ext(name) == ".dockerignore" || auxiliary.MatchString(name)
 	})
-	if len(found) > 0 {
-		p.addWarning(`the bundle does not use %s; to build a Dockerfile instead, set the artifact to {"kind": "image", "dockerfile": %q, "context": "."}`,
-			strings.Join(found, ", "), found[0])
+	if len(found) == 0 {
+		return
 	}
+	// Prefer a server's Dockerfile to one that builds packages or runs tests.
+	suggested := found[max(0, slices.IndexFunc(found, p.exposesPort))]
+	p.addWarning(`the bundle does not use %s; to build a Dockerfile instead, set the artifact to {"kind": "image", "dockerfile": %q, "context": "."}`,
+		strings.Join(found, ", "), suggested)
+}
+
+func (p *project) exposesPort(dockerfile string) bool {
+	exposed, err := plan.ExposedPorts([]byte(p.readFileStart(dockerfile)))
+	return err == nil && len(exposed) > 0
 }

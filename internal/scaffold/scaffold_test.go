@@ -133,6 +133,18 @@ func TestDraftNotesNestedDockerfiles(t *testing.T) {
 	}
 }
 
+func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
+	t.Parallel()
+	draft, err := scaffold.New(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
+		"packaging/debian/Dockerfile": "FROM a\n", "packaging/server/Dockerfile": "FROM a\nEXPOSE 8080\n"}), "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := `"dockerfile": "packaging/server/Dockerfile"`; !strings.Contains(strings.Join(draft.Notes, "\n"), want) {
+		t.Errorf("notes = %q, want %q", draft.Notes, want)
+	}
+}
+
 func TestDraftNotesIndirectSQLite(t *testing.T) {
 	t.Parallel()
 	draft, err := scaffold.New(writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
