@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 )
 
@@ -50,6 +51,7 @@ func TestReadsRetryOnlyInternalErrors(t *testing.T) {
 		{500, `retrieving parent of image "5fc7": locating image with ID "5fc7": image not known`, 2, both(3)},
 		{500, `checking if image "b8fa" is dangling: locating item named "manifest" for image with ID "5b49": file does not exist`, 2, both(3)},
 		{500, "container bf46 does not exist in database: no such container", 2, both(3)},
+		{500, `no volume with name "data" found: no such volume`, 2, both(3)},
 		{500, "image not known", 1000, map[string]int{"List": 51, "Image": 3}},
 		{404, "failed to find image app: image not known", 2, both(1)},
 		{403, "permission denied", 2, both(1)},
@@ -71,4 +73,19 @@ func TestReadsRetryOnlyInternalErrors(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestListReturnsTheResultOfARetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		result, err := List(t.Context(), func(_ context.Context, filter string) (string, error) {
+			if calls++; calls == 1 {
+				return "", errdefs.ErrInternal
+			}
+			return filter, nil
+		}, "all")
+		if result != "all" || err != nil {
+			t.Errorf("List = %q, %v; want the second call's result", result, err)
+		}
+	})
 }
