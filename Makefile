@@ -99,7 +99,7 @@ bench: deps ## Run the benchmarks (ONLY=queue selects by directory)
 
 .PHONY: generate
 generate: ## Regenerate the JSON Schemas, the reference pages and the systemd unit
-	@go test -trimpath -vet=off ./schema ./internal/manual ./internal/reasons ./reconcile ./reconcile/host/systemd \
+	@go test -trimpath -vet=off ./schema ./internal/test/manual ./internal/reasons ./reconcile ./reconcile/host/systemd \
 		./controller $(addprefix ./cmd/,$(PROGRAMS)) \
 		-run '^Test(Manual|ParseErrorsMatchGoldenFiles|JSONSchemasAreUpToDate|PackagedUnitIsUpToDate|ReasonsPage|(Field|Method|Settings)Reference)$$' -update
 

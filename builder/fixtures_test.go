@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/buildertest"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const platform = "linux/" + runtime.GOARCH

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 

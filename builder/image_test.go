@@ -13,7 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )

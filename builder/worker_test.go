@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // reasonsToRebuild returns why a module needs a build, by comparing its catalogue entry with manifest.

@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/notice"
 	"github.com/mesh-control/mesh/catalogue/notice/noticetest"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // webhookFixture is a catalogue with a webhook server and a captured log.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/catalogue"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {

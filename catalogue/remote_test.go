@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 

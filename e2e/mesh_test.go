@@ -18,7 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis"
 	"github.com/mesh-control/mesh/internal/lock"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )

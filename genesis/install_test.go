@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/genesis"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 

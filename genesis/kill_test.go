@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // installation runs the real mesh-genesis binary on an isolated machine.

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // machine is an isolated test environment: an air-gapped network namespace with its own container engine,

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"

@@ -29,7 +29,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/fleet"
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
-	"github.com/mesh-control/mesh/reconcile/internal/backups"
+	"github.com/mesh-control/mesh/reconcile/internal/appbackup"
 	"github.com/mesh-control/mesh/reconcile/internal/controlplane"
 	"github.com/mesh-control/mesh/reconcile/internal/dashboard"
 	"github.com/mesh-control/mesh/reconcile/internal/endpoints"
@@ -41,7 +41,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/signin"
 	"github.com/mesh-control/mesh/reconcile/internal/status"
-	"github.com/mesh-control/mesh/reconcile/internal/tunnels"
+	"github.com/mesh-control/mesh/reconcile/internal/streams"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/quorum"
@@ -64,7 +64,7 @@ type Controller struct {
 	signIn     *signin.Service
 	endpoints  *endpoints.Endpoints
 
-	tunnels *tunnels.Tunnels
+	streams *streams.Streams
 }
 
 // shutdownTimeout is how long in-flight calls may run once the controller is stopping.
@@ -125,7 +125,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	})
 	c.signIn = signin.New()
 	c.endpoints = endpoints.New(endpoints.Config{Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
-	c.tunnels = tunnels.New(tunnels.Config{
+	c.streams = streams.New(streams.Config{
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate), RecheckInterval: config.StreamRecheckInterval,
 	})
 	c.monitoring = newMonitoring(config, c.pool)
@@ -136,10 +136,10 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
 		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
-		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.tunnels.Extension(), jobs.Extension(),
+		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(), c.streams.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh), releases.Extension(deliveryExt), history.Extension(history.Default), state.Extension(),
 		backupExt.Extension(),
-		backups.Extension(backups.Config{
+		appbackup.Extension(appbackup.Config{
 			Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate),
 			MeshBackup: backupExt.Prepare, MoveReplica: capacityExt.MoveReplica,
 		}),
@@ -179,7 +179,7 @@ func (c *Controller) Start(ctx context.Context) error {
 func (c *Controller) Handler() http.Handler {
 	pages := dashboard.Config{Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Log: c.log}
 	operators := extension.Operators{Store: c.pool}
-	return c.tunnels.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, c.endpoints.Handler(c.Host.Handler(operators)))))
+	return c.streams.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, c.endpoints.Handler(c.Host.Handler(operators)))))
 }
 
 // Serve starts the controller and serves HTTPS on every configured address. When ctx is done, it waits for

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/tools/txtar"
 
-	"github.com/mesh-control/mesh/internal/golden"
+	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
 var errorLine = regexp.MustCompile(`^[a-z0-9-]+\.json:[1-9][0-9]*:[1-9][0-9]*: \S`)

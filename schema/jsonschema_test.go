@@ -13,7 +13,7 @@ import (
 	cuejson "cuelang.org/go/encoding/json"
 	"cuelang.org/go/encoding/jsonschema"
 
-	"github.com/mesh-control/mesh/internal/golden"
+	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
 // generateJSONSchema converts a document's CUE definition to indented JSON Schema.

@@ -13,7 +13,7 @@ import (
 	"cuelang.org/go/cue/parser"
 	"cuelang.org/go/cue/token"
 
-	"github.com/mesh-control/mesh/internal/golden"
+	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
 // TestFieldReference checks that the reference pages are current, describe every field and have a valid example.

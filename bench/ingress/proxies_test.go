@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/ingress/control"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // site is what every proxy serves: host names, each with its own certificate, in front of one application.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // packDirectory packs the files beneath a directory and prints the digest.

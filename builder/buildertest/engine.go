@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/engine"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func engineResponds(ctx context.Context, host string) bool {

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // generateHistory creates a git history. The first commit adds equally sized files, half of them

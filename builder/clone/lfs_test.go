@@ -16,7 +16,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const lfsToken = "canary-token"

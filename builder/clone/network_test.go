@@ -13,7 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/internal/buildkitd/relay"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // Builds may not reach loopback addresses, so the default policy denies every server in these tests.

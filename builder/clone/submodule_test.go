@@ -11,7 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/clone"
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // addGitlink stages a submodule entry without checking that the commit exists.

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/builder/engine"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }

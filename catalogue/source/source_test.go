@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/catalogue/source"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/manual"
+	"github.com/mesh-control/mesh/internal/test/manual"
 )
 
 func TestManual(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/buildertest"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const throttledPace = 200 << 20 // bytes a second

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/manual"
+	"github.com/mesh-control/mesh/internal/test/manual"
 )
 
 func TestManual(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/testenv"
-	"github.com/mesh-control/mesh/internal/testidp"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/internal/test/testidp"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -105,7 +105,7 @@ func (a *app) exec(ctx context.Context, cmd *cobra.Command, client *apiclient.Cl
 	return a.execStreamed(sessionCtx, session, flags)
 }
 
-func (a *app) execStreamed(ctx context.Context, session *tunnel.Session, flags execFlags) error {
+func (a *app) execStreamed(ctx context.Context, session *stream.Session, flags execFlags) error {
 	start := &headBuffer{}
 	stdout, stderr := io.MultiWriter(start, unsanitizedWriter(a.stdout)), io.MultiWriter(start, unsanitizedWriter(a.stderr))
 	var code int
@@ -114,9 +114,9 @@ func (a *app) execStreamed(ctx context.Context, session *tunnel.Session, flags e
 	case flags.tty:
 		code, err = execInTerminal(ctx, session, a.stdin.(*os.File), stdout)
 	case a.isInteractive() && !flags.interactive:
-		code, err = session.Exec(ctx, tunnel.Size{}, nil, stdout, stderr)
+		code, err = session.Exec(ctx, stream.Size{}, nil, stdout, stderr)
 	default:
-		code, err = session.Exec(ctx, tunnel.Size{}, a.stdin, stdout, stderr)
+		code, err = session.Exec(ctx, stream.Size{}, a.stdin, stdout, stderr)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &exitError{code: exitTimeout, message: fmt.Sprintf("timed out after %s; the node kills the command", a.timeout)}

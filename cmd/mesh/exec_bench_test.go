@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // BenchmarkExecStream passes 1 GiB each way through the real CLI, controller, host and engine, on one machine. The

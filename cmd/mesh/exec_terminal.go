@@ -12,12 +12,12 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 )
 
 // execInTerminal runs the session's program with the local terminal in raw mode, so that keys such as Ctrl-C reach the
 // remote terminal. It restores the terminal before it returns.
-func execInTerminal(ctx context.Context, session *tunnel.Session, terminal *os.File, stdout io.Writer) (int, error) {
+func execInTerminal(ctx context.Context, session *stream.Session, terminal *os.File, stdout io.Writer) (int, error) {
 	// By default, these signals would end the process with the terminal still in raw mode.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGQUIT)
 	defer stop()
@@ -43,10 +43,10 @@ func execInTerminal(ctx context.Context, session *tunnel.Session, terminal *os.F
 }
 
 // terminalSize returns a terminal's size, or the conventional 24 by 80 if it has none.
-func terminalSize(fd int) tunnel.Size {
+func terminalSize(fd int) stream.Size {
 	columns, rows, err := term.GetSize(screenOf(fd))
 	if err != nil || rows == 0 || columns == 0 {
-		return tunnel.Size{Rows: 24, Columns: 80}
+		return stream.Size{Rows: 24, Columns: 80}
 	}
-	return tunnel.Size{Rows: uint16(rows), Columns: uint16(columns)}
+	return stream.Size{Rows: uint16(rows), Columns: uint16(columns)}
 }

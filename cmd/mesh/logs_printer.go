@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/logmerge"
+	"github.com/mesh-control/mesh/internal/protocol/logmerge"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )

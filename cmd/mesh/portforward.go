@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -108,7 +108,7 @@ func closeListeners(ports []forwardedPort) {
 }
 
 // forwardPorts serves the listeners until ctx is done or the session ends. The failure of one connection is only printed.
-func (a *app) forwardPorts(ctx context.Context, session *tunnel.Session, target string, ports []forwardedPort) error {
+func (a *app) forwardPorts(ctx context.Context, session *stream.Session, target string, ports []forwardedPort) error {
 	err := a.printResult(map[string]any{"ports": ports}, func() {
 		for _, port := range ports {
 			fmt.Fprintf(a.stdout, "forwarding %s to port %d of %s\n", port.Local, port.Remote, target)

@@ -4,19 +4,19 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // openStream opens a stream to a node. It waits at most until ctx is done, but the stream outlives ctx.
-func openStream[In any](ctx context.Context, a *app, client *apiclient.Client, call api.Call[In, api.None], in In) (*tunnel.Session, error) {
+func openStream[In any](ctx context.Context, a *app, client *apiclient.Client, call api.Call[In, api.None], in In) (*stream.Session, error) {
 	conn, err := client.Upgrade(ctx, call.Path(), in)
 	if err != nil {
 		return nil, err
 	}
-	session, err := tunnel.Open(ctx, conn, func(note string) {
+	session, err := stream.Open(ctx, conn, func(note string) {
 		a.printError("waiting for "+note, "mesh node ls shows its last heartbeat")
 	})
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/golden"
 	"github.com/mesh-control/mesh/internal/lab"
+	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
 // BenchmarkDeploy compares Mesh with Docker Swarm on one machine: the time from starting the deploy of a built

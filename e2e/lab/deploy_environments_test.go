@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/golden"
 	"github.com/mesh-control/mesh/internal/lab"
+	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )

@@ -16,7 +16,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/lab"
 	"github.com/mesh-control/mesh/internal/lab/labtest"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

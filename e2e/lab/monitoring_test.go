@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/promconfig/promtest"
+	"github.com/mesh-control/mesh/internal/test/promtest"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/golden"
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/golden"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const (

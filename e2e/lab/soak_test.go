@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // fault is something that can happen to one of several machines.

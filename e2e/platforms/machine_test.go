@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/lab"
 	"github.com/mesh-control/mesh/internal/lab/labtest"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // releaseVariable names a directory that `make packages` has filled. If it is unset, the tests build the packages.

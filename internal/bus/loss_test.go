@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestConfirmedMessagesSurviveBrokerCrash(t *testing.T) {

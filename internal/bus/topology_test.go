@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestDeclareWithRetryOutlastsAnError(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // docker runs Docker commands against the test engine. Everything that it creates is named after docker.name.

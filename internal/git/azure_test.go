@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // Azure DevOps answers a fetch that does not request multi_ack with status 400. Its URLs have no ".git", and may

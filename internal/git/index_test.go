@@ -10,7 +10,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/object"
 
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // A pack must yield the same files whether it is stored in memory or on disk, including delta chains and an

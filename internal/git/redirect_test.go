@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // Redirects are followed, as for a renamed repository, but the credential is sent only to the original

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/git"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestSSHAuthenticationAndHostKeyPinning(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/golden"
 	"github.com/mesh-control/mesh/internal/promconfig"
-	"github.com/mesh-control/mesh/internal/promconfig/promtest"
+	"github.com/mesh-control/mesh/internal/test/golden"
+	"github.com/mesh-control/mesh/internal/test/promtest"
 )
 
 func TestRulesFireForFaultsOnly(t *testing.T) {

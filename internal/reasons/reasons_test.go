@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/golden"
+	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
 func TestReasonsPage(t *testing.T) { golden.Check(t, "../../docs/reference/reasons.md", Page()) }

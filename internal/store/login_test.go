@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestRefusedLoginIsUnreachableButEndsWaitOpen(t *testing.T) {

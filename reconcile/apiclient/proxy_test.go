@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
@@ -20,9 +20,9 @@ func TestClientTunnelsThroughProxyAndKeepsItsPin(t *testing.T) {
 	address, certificate, _ := newEndpoint(t)
 	startTLSServer(t, address, certificate, func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
-		if !tunnel.Requested(r) {
+		if !stream.Requested(r) {
 			io.WriteString(w, "{}")
-		} else if conn, err := tunnel.Accept(w); err == nil {
+		} else if conn, err := stream.Accept(w); err == nil {
 			conn.Close()
 		}
 	})

@@ -7,7 +7,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -22,14 +22,14 @@ func (c *Client) Upgrade(ctx context.Context, path string, in any) (net.Conn, er
 	call := call{path: path, body: body}
 	err = c.retry(ctx, call, func(ctx context.Context) error {
 		response, err := c.send(ctx, call, func(request *http.Request) (response *http.Response, err error) {
-			conn, response, err = tunnel.Dial(c.http.Transport.(*http.Transport), request)
+			conn, response, err = stream.Dial(c.http.Transport.(*http.Transport), request)
 			return response, err
 		})
 		if err != nil || conn != nil {
 			return err
 		}
 		defer response.Body.Close()
-		if response.StatusCode == http.StatusNotFound && response.Header.Get("Upgrade") != tunnel.Protocol {
+		if response.StatusCode == http.StatusNotFound && response.Header.Get("Upgrade") != stream.Protocol {
 			return &api.Error{Code: api.CodeUnsupported, Message: "the controller does not support streams", Remedy: "upgrade the mesh"}
 		}
 		return readProblem(response)

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/internal/dirsync"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/internal/dirsync"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/testenv"
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -69,18 +69,18 @@ func TestRunProcessOnEachEngine(t *testing.T) {
 			var screen testenv.Buffer
 			keys, keyboard := io.Pipe()
 			defer keys.Close()
-			resized, exited := make(chan tunnel.Size, 1), make(chan int, 1)
+			resized, exited := make(chan stream.Size, 1), make(chan int, 1)
 			go func() {
 				defer keys.Close()
 				exited <- run(t, engine.Process{
-					Command: []string{"terminal"}, Stdin: keys, Stdout: &screen, Terminal: "vt220", Size: tunnel.Size{Rows: 30, Columns: 100}, Resized: resized,
+					Command: []string{"terminal"}, Stdin: keys, Stdout: &screen, Terminal: "vt220", Size: stream.Size{Rows: 30, Columns: 100}, Resized: resized,
 				})
 			}()
 			await := func(text string) {
 				testenv.Eventually(t, testenv.Timeout, "the terminal shows "+text, func() bool { return strings.Contains(screen.String(), text) }, screen.String)
 			}
 			await("vt220 has 30x100")
-			resized <- tunnel.Size{Rows: 50, Columns: 132}
+			resized <- stream.Size{Rows: 50, Columns: 132}
 			await("vt220 has 50x132")
 			io.WriteString(keyboard, "\x10") // Ctrl-P, which the engines' default detach keys would hold back
 			await("^P")

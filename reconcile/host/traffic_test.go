@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/ingress/control"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // Each runs test in two parallel subtests. One uses Mesh's embedded registry. The other uses Distribution 2.8

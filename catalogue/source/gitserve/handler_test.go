@@ -14,7 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }

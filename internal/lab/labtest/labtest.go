@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/lab"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // Shared holds the lab that all tests in one test binary use.

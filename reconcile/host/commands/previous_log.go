@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/logmerge"
+	"github.com/mesh-control/mesh/internal/protocol/logmerge"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )

@@ -19,7 +19,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/internal/backoff"
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 )
 
 // Exec runs a command in a container and returns its exit code.
@@ -42,8 +42,8 @@ type Process struct {
 
 	// Terminal, if not empty, allocates a terminal and is the value of TERM. All output then goes to Stdout.
 	Terminal string
-	Size     tunnel.Size
-	Resized  <-chan tunnel.Size
+	Size     stream.Size
+	Resized  <-chan stream.Size
 }
 
 // detachKeys replaces the engines' default, Ctrl-P Ctrl-Q, which cannot be disabled. The engine holds back the first key
@@ -129,7 +129,7 @@ func copyInput(attached client.ExecAttachResult, p Process) error {
 
 // followTerminalSize applies size and each change to an exec's terminal until ctx is done. Older engines ignore the
 // initial size in the request that creates the exec, and refuse a resize until the command has started.
-func (e *Engine) followTerminalSize(ctx context.Context, exec string, size tunnel.Size, resized <-chan tunnel.Size) {
+func (e *Engine) followTerminalSize(ctx context.Context, exec string, size stream.Size, resized <-chan stream.Size) {
 	const maxAttempts = 100
 	for attempt := 1; ; attempt++ {
 		var retry <-chan time.Time

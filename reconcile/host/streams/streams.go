@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/tunnel"
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
@@ -73,7 +73,7 @@ func (s *Server) Open(ctx context.Context, order command.Order) (any, error) {
 	}
 	s.serving.Go(func() {
 		defer func() { <-s.slots }()
-		tunnel.Serve(s.ctx, conn, s.newTarget(order.Kind, grant))
+		stream.Serve(s.ctx, conn, s.newTarget(order.Kind, grant))
 		s.config.Log.Info("stream closed", "command", order.ID, "resource", grant.Resource, "by", order.By)
 	})
 	return nil, nil
@@ -93,11 +93,11 @@ func (s *Server) openGrant(payload []byte) (grant command.TunnelGrant, err error
 }
 
 // newTarget selects by the command's kind, not by the grant's fields, because "refuse" applies to kinds.
-func (s *Server) newTarget(kind string, grant command.TunnelGrant) tunnel.Target {
+func (s *Server) newTarget(kind string, grant command.TunnelGrant) stream.Target {
 	if kind == command.TunnelExec.Name {
-		return tunnel.Target{Exec: func(ctx context.Context, stdio tunnel.Stdio) (int, error) { return s.exec(ctx, grant, stdio) }}
+		return stream.Target{Exec: func(ctx context.Context, stdio stream.Stdio) (int, error) { return s.exec(ctx, grant, stdio) }}
 	}
-	return tunnel.Target{Ports: grant.Ports, Dial: func(ctx context.Context, port uint16) (*net.TCPConn, error) {
+	return stream.Target{Ports: grant.Ports, Dial: func(ctx context.Context, port uint16) (*net.TCPConn, error) {
 		// Look up the owner for each connection: it may have been replaced, and its address reused.
 		owner, err := s.findOwner(ctx, grant)
 		if err != nil {
@@ -119,7 +119,7 @@ func (s *Server) findOwner(ctx context.Context, grant command.TunnelGrant) (port
 	return servicePorts{grant.Resource, pid}, nil
 }
 
-func (s *Server) exec(ctx context.Context, grant command.TunnelGrant, stdio tunnel.Stdio) (int, error) {
+func (s *Server) exec(ctx context.Context, grant command.TunnelGrant, stdio stream.Stdio) (int, error) {
 	container, err := s.config.RunningContainer(ctx, grant.Resource)
 	if err != nil {
 		return 0, err
@@ -147,12 +147,12 @@ func dialController(ctx context.Context, grant command.TunnelGrant) (net.Conn, e
 	transport := &http.Transport{
 		TLSClientConfig: config, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSHandshakeTimeout: 2 * dialTimeout,
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+grant.Controller+tunnel.AttachPath, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+grant.Controller+stream.AttachPath, nil)
 	if err != nil {
 		return nil, err
 	}
 	request.Header.Set("Authorization", "Bearer "+grant.Ticket)
-	conn, response, err := tunnel.Dial(transport, request)
+	conn, response, err := stream.Dial(transport, request)
 	if response != nil {
 		response.Body.Close()
 		return nil, fmt.Errorf("it rejected the ticket: %s", response.Status)

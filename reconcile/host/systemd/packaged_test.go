@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/golden"
+	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
 const unitFile = "../../../packages/mesh-host.service"

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/logmerge"
+	"github.com/mesh-control/mesh/internal/protocol/logmerge"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )

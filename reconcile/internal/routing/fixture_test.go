@@ -22,7 +22,7 @@ import (
 	"github.com/mesh-control/mesh/internal/ingress"
 	"github.com/mesh-control/mesh/internal/ingress/control"
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"

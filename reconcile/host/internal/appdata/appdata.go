@@ -12,8 +12,8 @@ import (
 	"regexp"
 	"sync"
 
-	"github.com/mesh-control/mesh/internal/backupstore"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/restic"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"

@@ -8,7 +8,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/backupstore"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 

@@ -1,6 +1,0 @@
-package tunnel
-
-import "syscall"
-
-// socket is the type of a socket descriptor in package syscall.
-type socket = syscall.Handle

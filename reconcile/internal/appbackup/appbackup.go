@@ -1,0 +1,90 @@
+// Package appbackup is the extension that backs up modules' data with restic, and restores and moves it.
+//
+// Every operation is a run: a stored list of steps, each of which is a command to a host or a release. A step is
+// recorded in the transaction that starts it, so a controller that takes over neither loses nor repeats it. If a step
+// fails, the steps that undo the run are appended. See docs/design/backups.md.
+package appbackup
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+//go:embed migrations/*.sql
+var migrationFiles embed.FS
+
+// Kinds of work.
+const (
+	workAdvance = "backups.advance" // keyed by module
+	workSweep   = "backups.sweep"
+)
+
+// Config holds the extension's dependencies.
+type Config struct {
+	Mesh string
+	// Address and Fingerprint tell a host where to download the mesh's own backup.
+	Address, Fingerprint string
+	// MeshBackup returns that backup.
+	MeshBackup func(ctx context.Context, c *extension.Context, by string) (api.File, error)
+	// MoveReplica moves a replica that the scheduler has placed.
+	MoveReplica func(ctx context.Context, tx pgx.Tx, module, from, to string) error
+}
+
+type service struct{ Config }
+
+// Extension returns the extension to register with the controller.
+func Extension(config Config) extension.Extension {
+	s := &service{config}
+	return extension.Extension{
+		Name:         "data-backups",
+		Requires:     []string{"inventory", "secrets", "commands", "jobs", "releases", "backup"},
+		Migrations:   extension.Migrations(migrationFiles, "data-backups"),
+		CommandKinds: command.BackupKinds,
+		API:          s.apiMethods,
+		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
+		Reconcilers: []extension.Reconciler{
+			{Name: workAdvance, ShardBy: extension.ShardNone, Run: s.advance},
+			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
+		},
+		SelfCheck: checkBackups, AfterRestore: abandonRuns, Prune: pruneRuns,
+	}
+}
+
+// runsPerKind is how many runs of each kind are retained for a module.
+const runsPerKind = 100
+
+func pruneRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	deleted, err := tx.Exec(ctx, `
+DELETE FROM mesh.backup_runs WHERE id IN (
+  SELECT id FROM (
+    SELECT id, started_at, row_number() OVER (PARTITION BY module, kind ORDER BY position DESC) AS place
+    FROM mesh.backup_runs WHERE ended_at IS NOT NULL) AS ended
+  WHERE place > $1 OR started_at < mesh.mesh_now() - interval '400 days' LIMIT $2)`, runsPerKind, limits.Batch)
+	if err != nil {
+		return false, fmt.Errorf("delete old backup runs: %w", err)
+	}
+	return deleted.RowsAffected() == int64(limits.Batch), nil
+}
+
+// abandonRuns ends the runs that were active when the mesh was backed up, which include that backup itself. It also pauses
+// the schedule: backups of modules whose data has not been restored yet would make the good ones expire.
+func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+	_, pauseErr := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = NULL`)
+	_, err := tx.Exec(ctx, `
+WITH forgotten AS (DELETE FROM mesh.backup_runs WHERE ended_at IS NULL AND kind = $1)
+UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now() WHERE ended_at IS NULL AND kind <> $1`,
+		api.RunBackup, api.RunFailed, "the mesh was restored from a backup taken during the run")
+	if err := errors.Join(pauseErr, err); err != nil {
+		return fmt.Errorf("end backup runs after the restore: %w", err)
+	}
+	return nil
+}

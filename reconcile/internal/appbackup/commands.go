@@ -1,0 +1,211 @@
+package appbackup
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	// unreachableTimeout is how long a step waits for a node that has stopped reporting. It allows for a reboot.
+	unreachableTimeout = 5 * time.Minute
+	// acceptTimeout is how long a command waits for its host.
+	acceptTimeout = 15 * time.Minute
+)
+
+func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error) {
+	in := command.BackupIn{Run: r.ID, Module: r.Module, Time: r.Started.UTC()}
+	if in.Parts, err = r.resolveParts(ctx, tx, *s); err != nil {
+		return err
+	}
+	if s.KeepAll {
+		in.Keep = api.BackupRetention{Last: math.MaxInt32}
+	} else if s.Action == command.BackupExpire.Name {
+		current, err := readSettings(ctx, tx)
+		if err != nil {
+			return err
+		}
+		in.Keep = current.Policy.Keep
+	}
+	access := command.BackupAccess{Target: r.target.Target, Password: backupstore.Password(r.target.Secret, r.Module)}
+	if r.Module == api.MeshBackups && s.Action == command.BackupSave.Name {
+		access.Controller, access.Fingerprint, access.Ticket = r.Address, r.Fingerprint, rand.Text()
+		s.TicketDigest = schema.Digest([]byte(access.Ticket))
+	}
+	if in.Access, err = r.seal(ctx, tx, *s, access); err != nil {
+		return err
+	}
+	s.State = api.StepRunning
+	s.Command, err = r.c.Commands.Enqueue(ctx, tx, extension.Command{
+		Node: s.Node, Kind: s.Action, Payload: in, By: r.By, NotAfter: r.c.Clock.Now().Add(acceptTimeout),
+		Key: fmt.Sprintf("%s:%s:%s.%d", workAdvance, r.Module, r.ID, r.currentStep()),
+	})
+	return err
+}
+
+// resolveParts completes a step's parts with their snapshots, and their paths on the step's node.
+func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []command.BackupPart, err error) {
+	if s.Action == command.BackupRecord.Name {
+		if len(r.Saved) == 0 {
+			return nil, failure("none of the module's data exists")
+		}
+		if err := r.checkNothingVanished(ctx, tx); err != nil {
+			return nil, err
+		}
+		for _, part := range r.Saved {
+			parts = append(parts, command.BackupPart{BackupPart: part})
+		}
+		return parts, nil
+	}
+	for _, planned := range s.Parts {
+		part := command.BackupPart{BackupPart: planned}
+		if r.Kind == api.RunMove && s.Action != command.BackupSave.Name {
+			i := indexOfPart(r.Saved, planned)
+			if i < 0 { // it did not exist
+				continue
+			}
+			part.BackupPart = r.Saved[i]
+			part.Provider = planned.Provider
+		}
+		if part.Kind == api.PartPath {
+			if part.Path, err = resolvePath(ctx, tx, r.Module, s.Node, part.Name); err != nil {
+				return nil, err
+			}
+		}
+		parts = append(parts, part)
+	}
+	return parts, nil
+}
+
+func indexOfPart(parts []api.BackupPart, part api.BackupPart) int {
+	return slices.IndexFunc(parts, func(other api.BackupPart) bool { return other.String() == part.String() && other.Node == part.Node })
+}
+
+// checkNothingVanished fails a backup that lacks a part which the module still declares and the previous backup has.
+// Such backups would make the complete ones expire.
+func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
+	earlier, err := readBackups(ctx, tx, r.Module)
+	if len(earlier) == 0 {
+		return err
+	}
+	for _, s := range r.Plan {
+		for _, part := range s.Parts {
+			if s.Action == command.BackupSave.Name && indexOfPart(r.Saved, part) < 0 && indexOfPart(earlier[0].Parts, part) >= 0 {
+				return failure(fmt.Sprintf("%s on %s has disappeared since the last backup; restore or recreate it", part, part.Node))
+			}
+		}
+	}
+	return nil
+}
+
+// seal encrypts the access to a step's node.
+func (r runner) seal(ctx context.Context, tx pgx.Tx, s step, access command.BackupAccess) (schema.Sealed, error) {
+	var key []byte
+	var capabilities []string
+	err := tx.QueryRow(ctx, `SELECT sealing_key, capabilities FROM mesh.nodes WHERE name = $1`, s.Node).Scan(&key, &capabilities)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return schema.Sealed{}, api.NoNode(s.Node)
+	case err != nil:
+		return schema.Sealed{}, fmt.Errorf("read the key and capabilities of node %s: %w", s.Node, err)
+	case !slices.Contains(capabilities, command.CapabilityBackups):
+		return schema.Sealed{}, hostTooOldError(s.Node)
+	}
+	encoded, err := json.Marshal(access)
+	if err != nil {
+		return schema.Sealed{}, err
+	}
+	return pki.Seal(key, pki.SealInfo(r.Mesh, s.Node, pki.KeyFingerprint(key), r.Module, s.Action, "1"), encoded)
+}
+
+func hostTooOldError(node string) error {
+	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old for backups", Remedy: "upgrade it: " + compose.UpgradeHost(node)}
+}
+
+func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) error {
+	var state, message string
+	var ended bool
+	var result []byte
+	err := tx.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, message, result FROM mesh.commands WHERE id = $1`, s.Command).
+		Scan(&state, &ended, &message, &result)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return failure("the node was removed")
+	case err != nil:
+		return fmt.Errorf("read command %s: %w", s.Command, err)
+	case !ended:
+		return r.checkReachable(ctx, tx, s)
+	case state != command.StateSucceeded:
+		return failure(cmp.Or(message, state))
+	}
+	var out command.BackupOut
+	if err := json.Unmarshal(result, &out); err != nil {
+		return failure("its result has expired or is invalid")
+	}
+	s.State = api.StepDone
+	return r.recordResult(ctx, tx, *s, out)
+}
+
+func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {
+	unreachable, err := nodes.Unreachable(ctx, tx)
+	switch now := r.c.Clock.Now(); {
+	case !slices.Contains(unreachable, s.Node):
+		s.UnreachableSince = time.Time{}
+	case s.UnreachableSince.IsZero():
+		s.UnreachableSince = now
+	case now.Sub(s.UnreachableSince) >= unreachableTimeout:
+		return unreachableError(s.Node)
+	}
+	return err
+}
+
+func unreachableError(node string) *api.Error {
+	return &api.Error{Code: api.CodeBlocked, Message: node + " is unreachable", Remedy: "mesh node show " + node}
+}
+
+func (r runner) recordResult(ctx context.Context, tx pgx.Tx, s step, out command.BackupOut) error {
+	switch s.Action {
+	case command.BackupSave.Name:
+		if !s.Precopy {
+			r.Saved = append(r.Saved, out.Parts...)
+		}
+	case command.BackupRecord.Name:
+		earlier, err := readBackups(ctx, tx, r.Module)
+		if err != nil {
+			return err
+		}
+		return storeBackups(ctx, tx, r.Module, slices.Insert(earlier, 0, api.DataBackup{ID: r.ID, Time: r.Started, Parts: r.Saved}))
+	case command.BackupExpire.Name, command.BackupScan.Name:
+		return storeBackups(ctx, tx, r.Module, out.Backups)
+	}
+	return nil
+}
+
+// download serves the mesh's own backup to the host whose step holds the ticket.
+func (s *service) download(ctx context.Context, c *extension.MethodContext, in api.BackupTicket) (api.File, error) {
+	r, err := activeRun(ctx, c.Store, api.MeshBackups, "")
+	if err != nil {
+		return nil, err
+	}
+	if r == nil || r.currentStep() < 0 || r.Plan[r.currentStep()].TicketDigest != schema.Digest([]byte(in.Ticket)) {
+		return nil, &api.Error{Code: api.CodeUnauthenticated, Message: "the ticket is unknown, or its backup has ended"}
+	}
+	return s.MeshBackup(ctx, c.Context, r.By)
+}

@@ -1,0 +1,200 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+var (
+	moduleName    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
+	modulePattern = regexp.MustCompile(`^[a-z0-9*-]{1,63}$`)
+)
+
+func (s *service) apiMethods(*extension.Context) []extension.Method {
+	onModule := extension.Options{
+		Resources: extension.On("module", func(in api.BackupModuleIn) string { return in.Module }),
+		Validate:  extension.Valid(func(in api.BackupModuleIn) error { return validateSubject(in.Module) }),
+	}
+	// A restore or move can assign any node and stop other modules, so it needs the permission for the whole mesh.
+	return []extension.Method{
+		extension.Handle(api.BackupTargetSet, extension.Options{Validate: extension.Valid(validateTarget)}, setTarget),
+		extension.Handle(api.BackupTargetRemove, extension.Options{}, removeTarget),
+		extension.Handle(api.BackupPolicySet, extension.Options{Validate: extension.Valid(validatePolicy)}, setPolicy),
+		extension.Handle(api.BackupStatusShow, extension.Options{}, showStatus),
+		extension.Handle(api.BackupStart, extension.Options{Resources: onModule.Resources}, startBackups),
+		extension.Handle(api.BackupScan, onModule, startScan),
+		extension.Handle(api.BackupList, onModule, listBackups),
+		extension.Handle(api.BackupRestore, extension.Options{Validate: extension.Valid(validateRestore)}, s.startRestore),
+		extension.Handle(api.BackupMove, extension.Options{Validate: extension.Valid(validateMove)}, s.startMove),
+		extension.Handle(api.BackupRunShow, extension.Options{Resources: extension.On("module", func(in api.BackupRunRef) string { return in.Module })}, showRun),
+		extension.Handle(api.BackupCancel, extension.Options{Validate: onModule.Validate}, cancelRun),
+		extension.Handle(api.BackupDownload, extension.Options{Open: true, LongPoll: true}, s.download),
+	}
+}
+
+func validateSubject(module string) error {
+	if module != api.MeshBackups && !moduleName.MatchString(module) {
+		return fmt.Errorf("%.70q is neither a module's name nor %s", module, api.MeshBackups)
+	}
+	return nil
+}
+
+func validateDestination(in api.MoveIn) error {
+	provider, node, _ := strings.Cut(in.Provider, "@")
+	switch {
+	case in.Module == api.MeshBackups:
+		return errors.New("to restore the mesh itself, use mesh backup fetch and mesh-genesis restore")
+	case in.Provider != "" && (!moduleName.MatchString(provider) || !moduleName.MatchString(node)):
+		return fmt.Errorf("provider %.130q: expected MODULE@NODE, such as postgres@n2", in.Provider)
+	}
+	return validateSubject(in.Module)
+}
+
+func validateMove(in api.MoveIn) error {
+	if in.To == "" && (in.Provider == "" || in.From != "") {
+		return errors.New("choose a node for the module with --to, or for its database with --provider")
+	}
+	return validateDestination(in)
+}
+
+func validateRestore(in api.RestoreIn) error {
+	if in.Only != "" && in.Only != api.OnlyFiles && in.Only != api.OnlyDatabase {
+		return fmt.Errorf("only %.20q: expected %s or %s", in.Only, api.OnlyFiles, api.OnlyDatabase)
+	}
+	if in.Only == api.OnlyDatabase && in.To != "" {
+		return errors.New("--to would move the module without its files; choose the database's server with --provider")
+	}
+	return validateDestination(in.MoveIn)
+}
+
+// lockAndPlan returns a planner whose runs may be inserted in the call's transaction.
+func lockAndPlan(ctx context.Context, c *extension.MethodContext) (*planner, error) {
+	if err := lockSettings(ctx, c.Tx); err != nil {
+		return nil, err
+	}
+	current, err := readSettings(ctx, c.Tx)
+	if err != nil {
+		return nil, err
+	}
+	return newPlanner(ctx, c.Tx, current)
+}
+
+func startBackups(ctx context.Context, c *extension.MethodContext, in api.BackupModuleIn) (out api.BackupRuns, err error) {
+	p, err := lockAndPlan(ctx, c)
+	if err != nil {
+		return out, err
+	}
+	if in.Module == "" {
+		out.Runs, err = startScheduled(ctx, c.Context, c.Tx, p, c.Caller.Name)
+		return out, err
+	}
+	r := newRun(c.Context, in.Module, api.RunBackup, c.Caller.Name)
+	if r.Plan, err = p.planBackup(ctx, in.Module); err != nil {
+		return out, err
+	}
+	for _, s := range r.Plan {
+		if err := p.checkNodes(s.Node); err != nil {
+			return out, err
+		}
+	}
+	return api.BackupRuns{Runs: []api.BackupRun{r.status()}}, r.insert(ctx, c.Context, c.Tx)
+}
+
+func startScan(ctx context.Context, c *extension.MethodContext, in api.BackupModuleIn) (api.BackupRun, error) {
+	p, err := lockAndPlan(ctx, c)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	node, err := p.anyNode(in.Module)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	r := newRun(c.Context, in.Module, api.RunScan, c.Caller.Name)
+	r.Plan = []step{{Action: command.BackupScan.Name, Node: node}}
+	return r.status(), r.insert(ctx, c.Context, c.Tx)
+}
+
+func listBackups(ctx context.Context, c *extension.MethodContext, in api.BackupModuleIn) (out api.DataBackups, err error) {
+	if _, err := readSettings(ctx, c.Tx); err != nil {
+		return out, err
+	}
+	out.Backups, err = readBackups(ctx, c.Tx, in.Module)
+	return out, err
+}
+
+func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, in api.RestoreIn) (api.BackupRun, error) {
+	p, err := lockAndPlan(ctx, c)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	backups, err := readBackups(ctx, c.Tx, in.Module)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	i := slices.IndexFunc(backups, func(b api.DataBackup) bool { return in.Backup == "" || b.ID == in.Backup })
+	if i < 0 {
+		return api.BackupRun{}, &api.Error{
+			Code: api.CodeNotFound, Message: strings.TrimSpace(fmt.Sprintf("%s has no backup %.70s", in.Module, in.Backup)),
+			Remedy: "mesh backup ls " + in.Module + " --refresh",
+		}
+	}
+	r := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
+	r.Backup = backups[i].ID
+	if r.Plan, err = p.planRestore(ctx, in, backups[i]); err != nil {
+		return api.BackupRun{}, err
+	}
+	return s.startChange(ctx, c, r, in.DryRun)
+}
+
+func (s *service) startMove(ctx context.Context, c *extension.MethodContext, in api.MoveIn) (api.BackupRun, error) {
+	p, err := lockAndPlan(ctx, c)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	r := newRun(c.Context, in.Module, api.RunMove, c.Caller.Name)
+	if r.Plan, err = p.planMove(ctx, in); err != nil {
+		return api.BackupRun{}, err
+	}
+	return s.startChange(ctx, c, r, in.DryRun)
+}
+
+func (s *service) startChange(ctx context.Context, c *extension.MethodContext, r *run, dryRun bool) (api.BackupRun, error) {
+	if err := s.rehearseRelocation(ctx, c.Context, c.Tx, r.Plan); err != nil || dryRun {
+		return r.status(), err
+	}
+	return r.status(), r.insert(ctx, c.Context, c.Tx)
+}
+
+func showRun(ctx context.Context, c *extension.MethodContext, in api.BackupRunRef) (api.BackupRun, error) {
+	runs, err := queryRuns(ctx, c.Tx, `WHERE module = $1 AND id = $2`, in.Module, in.ID)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	if len(runs) == 0 {
+		return api.BackupRun{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no backup run %.70s", in.ID), Remedy: "mesh backup status"}
+	}
+	return runs[0].status(), nil
+}
+
+func cancelRun(ctx context.Context, c *extension.MethodContext, in api.BackupModuleIn) (api.BackupRun, error) {
+	r, err := activeRun(ctx, c.Tx, in.Module, "FOR UPDATE")
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	if r == nil {
+		return api.BackupRun{}, &api.Error{
+			Code: api.CodeNotFound, Message: displayName(in.Module) + " has no backup, restore or move in progress", Remedy: "mesh backup status",
+		}
+	}
+	r.CancelledBy = c.Caller.Name
+	return r.status(), errors.Join(r.save(ctx, c.Tx), c.Work.Enqueue(ctx, c.Tx, workAdvance, r.Module, time.Time{}))
+}

@@ -1,0 +1,287 @@
+package appbackup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// transfer is a part, and the node that is to save or receive it.
+type transfer struct {
+	api.BackupPart
+	node string
+}
+
+// stepPerNode returns a step for each node of the transfers, in their order.
+func stepPerNode(kind command.Kind, transfers []transfer) (steps []step) {
+	for _, t := range transfers {
+		i := slices.IndexFunc(steps, func(s step) bool { return s.Node == t.node })
+		if i < 0 {
+			i, steps = len(steps), append(steps, step{Action: kind.Name, Node: t.node})
+		}
+		steps[i].Parts = append(steps[i].Parts, t.BackupPart)
+	}
+	return steps
+}
+
+func inPlace(parts []api.BackupPart) []transfer {
+	transfers := make([]transfer, len(parts))
+	for i, part := range parts {
+		transfers[i] = transfer{part, part.Node}
+	}
+	return transfers
+}
+
+// backupSteps returns the steps that write a backup, and the step that applies the retention. That one also cleans up
+// after a failure, which frees the space of a full target. With keepAll, it only cleans up.
+func backupSteps(parts []api.BackupPart, keepAll bool) (steps []step, expire step) {
+	steps = stepPerNode(command.BackupSave, inPlace(parts))
+	expire = step{Action: command.BackupExpire.Name, Node: parts[0].Node, KeepAll: keepAll, Optional: true}
+	steps[0].Undo = []step{expire}
+	return append(steps, step{Action: command.BackupRecord.Name, Node: parts[0].Node}), expire
+}
+
+func (p *planner) planBackup(ctx context.Context, module string) ([]step, error) {
+	parts, err := p.dataToSave(ctx, module)
+	if err != nil {
+		return nil, err
+	}
+	steps, expire := backupSteps(parts, false)
+	return append(steps, expire), nil
+}
+
+// dataToSave returns at least one part.
+func (p *planner) dataToSave(ctx context.Context, module string) ([]api.BackupPart, error) {
+	if module == api.MeshBackups {
+		node, err := p.anyNode(module)
+		if err != nil { // the step waits for the node, and reports the problem
+			node = p.settings.Node
+		}
+		return []api.BackupPart{{Kind: api.PartMesh, Name: "state", Node: node}}, nil
+	}
+	if servesPostgres(p.mesh.Manifests[module].Document) {
+		return nil, &api.Error{
+			Code: api.CodeUnsupported, Message: "the databases of " + module + " are backed up and moved with the modules that own them",
+			Remedy: "mesh database ls lists those; mesh move MODULE --provider " + module + "@NODE moves one",
+		}
+	}
+	parts, err := p.deployedData(ctx, module)
+	if err == nil && len(parts) == 0 {
+		err = &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
+	}
+	return parts, err
+}
+
+// change describes a restore or move to plan.
+type change struct {
+	module    string
+	move      relocation // zero if the data stays where it is
+	transfers []transfer
+	backup    []api.BackupPart // to save once the module has stopped, for a move
+}
+
+func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
+	parts, err := p.dataToSave(ctx, in.Module)
+	if err != nil {
+		return nil, err
+	}
+	c := change{module: in.Module, backup: parts}
+	if c.move, err = p.planRelocation(in, ""); err != nil {
+		return nil, err
+	}
+	if c.move.Provider == c.move.OldProvider {
+		c.move.Provider, c.move.OldProvider = "", ""
+	}
+	if c.move.To == "" && c.move.Provider == "" {
+		return nil, invalid("the data of %s is already there", in.Module)
+	}
+	for _, part := range parts {
+		if err := p.checkNodes(part.Node); err != nil {
+			return nil, &api.Error{Code: api.CodeBlocked, Message: err.Error(), Remedy: "if the node is lost, use mesh backup restore with the same flags"}
+		}
+		switch {
+		case part.Kind != api.PartDatabase && part.Node == c.move.From:
+			c.transfers = append(c.transfers, transfer{part, c.move.To})
+		case part.Kind == api.PartDatabase && c.move.Provider != "":
+			t := transfer{BackupPart: part}
+			t.Provider, t.node, _ = strings.Cut(c.move.Provider, "@")
+			c.transfers = append(c.transfers, t)
+		}
+	}
+	return p.planChange(ctx, c)
+}
+
+func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.DataBackup) (_ []step, err error) {
+	var files, databases []api.BackupPart
+	var origins []string
+	for _, part := range backup.Parts {
+		switch {
+		case part.Kind == api.PartDatabase && in.Only != api.OnlyFiles:
+			databases = append(databases, part)
+		case part.Kind != api.PartDatabase && in.Only != api.OnlyDatabase && part.Node == cmp.Or(in.From, part.Node):
+			files, origins = append(files, part), slices.Compact(append(origins, part.Node))
+		}
+	}
+	switch {
+	case len(files)+len(databases) == 0, len(files) == 0 && in.From != "":
+		return nil, invalid("backup %s has nothing that matches; it contains %s", backup.ID, api.DescribeParts(backup.Parts))
+	case len(origins) > 1 && in.To != "":
+		return nil, invalid("backup %s has files from %s; choose one replica with --from", backup.ID, strings.Join(origins, " and "))
+	case len(databases) == 0 && in.Provider != "":
+		return nil, invalid("--provider needs a database to restore")
+	}
+	if len(databases) == 1 && in.Provider == "" && in.To != "" {
+		if current := p.databases(in.Module); len(current) == 0 || p.isLost(current[0].Node) {
+			in.Provider = databases[0].Provider + "@" + in.To
+		}
+	}
+	c := change{module: in.Module}
+	origin := in.From
+	if in.From = ""; len(origins) == 1 {
+		origin = origins[0]
+	}
+	if c.move, err = p.planRelocation(in.MoveIn, origin); err != nil {
+		return nil, err
+	}
+	for _, part := range databases {
+		t, err := p.databaseDestination(in.Module, part, len(databases), c.move)
+		if err != nil {
+			return nil, err
+		}
+		c.transfers = append(c.transfers, t)
+	}
+	for _, part := range files {
+		node, assigned := in.To, p.assigned[in.Module]
+		switch {
+		case node != "":
+		case slices.Contains(assigned, part.Node):
+			node = part.Node
+		case len(assigned) == 1 && len(origins) == 1:
+			node = assigned[0]
+		default:
+			return nil, invalid("%s is not assigned to %s, where its files were; choose a node with --from %[2]s --to NODE", in.Module, part.Node)
+		}
+		c.transfers = append(c.transfers, transfer{part, node})
+	}
+	return p.planChange(ctx, c)
+}
+
+// databaseDestination chooses the database that a dump replaces. count is the number of dumps in the backup.
+func (p *planner) databaseDestination(module string, part api.BackupPart, count int, move relocation) (transfer, error) {
+	t, current := transfer{BackupPart: part}, p.databases(module)
+	switch i := slices.IndexFunc(current, func(d api.BackupPart) bool { return d.Name == part.Name && d.Node == part.Node }); {
+	case count == 1 && move.Provider != "":
+		t.Name = move.Database
+		t.Provider, t.node, _ = strings.Cut(move.Provider, "@")
+	case count == 1 && len(current) == 1:
+		t.Name, t.Provider, t.node = current[0].Name, current[0].Provider, current[0].Node
+	case i >= 0 && move.Provider == "":
+		t.node = part.Node
+	default:
+		return t, invalid("%s no longer has the %s on %s; pass --provider %s@NODE, or --only files", module, part, part.Node, part.Provider)
+	}
+	return t, nil
+}
+
+// planChange returns the steps of a restore or move. In place, the download comes first, so that it can fail without
+// downtime. Once the module has started on the new data, nothing is undone, because it may have accepted writes.
+func (p *planner) planChange(ctx context.Context, c change) (steps []step, err error) {
+	for _, t := range c.transfers {
+		if slices.Contains(p.unreachable, t.node) {
+			return nil, &api.Error{Code: api.CodeBlocked, Message: t.node + " is unreachable", Remedy: "choose another node with --to NODE or --provider postgres@NODE"}
+		}
+		if err := p.checkNodes(t.node); err != nil {
+			return nil, err
+		}
+	}
+	stopped, err := inventory.Stopped(ctx, p.q)
+	if err != nil {
+		return nil, err
+	}
+	modules := p.affectedModules(c)
+	running := slices.DeleteFunc(slices.Clone(modules), func(module string) bool { return slices.Contains(stopped, module) })
+	stop := releaseStep(actionStop, modules, releaseStep(actionStart, running)...)
+	stage, swap, commit := replacementSteps(c)
+	switch {
+	case c.move == relocation{}:
+		steps = slices.Concat(stage, stop, swap)
+	case c.backup == nil:
+		steps = slices.Concat(p.relocationStep(c.move, modules, releaseStep(actionStart, running)...), stage, swap)
+	default:
+		save, expire := backupSteps(c.backup, true) // a backup taken as a precaution must outlast the move
+		steps = slices.Concat(precopySteps(c), stop, save, p.relocationStep(c.move, modules), stage, swap)
+		commit = append(commit, expire)
+	}
+	if len(running) > 0 && running[0] == c.module {
+		steps, running = append(steps, releaseStep(actionStart, running[:1], releaseStep(actionStop, running[:1])...)...), running[1:]
+	}
+	for _, s := range slices.Concat(releaseStep(actionStart, running), commit) {
+		s.Optional = true
+		steps = append(steps, s)
+	}
+	return steps, nil
+}
+
+// replacementSteps returns the three stages in which the transfers replace the data on their nodes.
+func replacementSteps(c change) (stage, swap, commit []step) {
+	stage, swap = stepPerNode(command.RestoreStage, c.transfers), stepPerNode(command.RestoreSwap, c.transfers)
+	for i, revert := range stepPerNode(command.RestoreRevert, c.transfers) {
+		revert.Optional = c.backup != nil // a move leaves the original data alone, so the module can start without this step
+		swap[i].Undo = []step{revert}
+		revert.Optional = true
+		stage[i].Undo = []step{revert}
+	}
+	return stage, swap, stepPerNode(command.RestoreCommit, c.transfers)
+}
+
+// precopySteps check that the new nodes reach the target, and upload most of the files while the module still runs.
+func precopySteps(c change) (steps []step) {
+	var files []api.BackupPart
+	for _, t := range c.transfers {
+		if t.Kind != api.PartDatabase {
+			files = append(files, t.BackupPart)
+		}
+	}
+	for _, s := range stepPerNode(command.BackupSave, c.transfers) {
+		steps = append(steps, step{Action: s.Action, Node: s.Node, Precopy: true})
+	}
+	for _, s := range stepPerNode(command.BackupSave, inPlace(files)) {
+		s.Precopy = true
+		steps = append(steps, s)
+	}
+	return steps
+}
+
+// releaseStep returns one step, or none if there are no modules.
+func releaseStep(action string, modules []string, undo ...step) []step {
+	if len(modules) == 0 {
+		return nil
+	}
+	return []step{{Action: action, Modules: modules, Undo: undo}}
+}
+
+// affectedModules returns the module, followed by those that share a database that is replaced. It omits unassigned ones.
+func (p *planner) affectedModules(c change) (modules []string) {
+	if slices.ContainsFunc(c.transfers, func(t transfer) bool { return t.Kind == api.PartDatabase }) {
+		for module, owners := range p.mesh.Shares {
+			if owners[postgresProvision] == c.module && len(p.assigned[module]) > 0 {
+				modules = append(modules, module)
+			}
+		}
+	}
+	slices.Sort(modules)
+	if len(p.assigned[c.module]) > 0 || c.move.To != "" {
+		return slices.Insert(modules, 0, c.module)
+	}
+	return modules
+}
+
+func invalid(format string, args ...any) error {
+	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
+}

@@ -1,0 +1,154 @@
+package appbackup
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
+)
+
+// relocation changes where a module's replica or database is, without copying data.
+type relocation struct {
+	Module string `json:"module"`
+	From   string `json:"from,omitempty"` // empty if the module has no replica to replace
+	To     string `json:"to,omitempty"`   // empty if the replicas stay
+
+	Database    string `json:"database,omitempty"`
+	OldProvider string `json:"oldProvider,omitempty"` // module@node
+	Provider    string `json:"provider,omitempty"`    // empty if the database stays
+	Back        bool   `json:"back,omitempty"`        // it undoes another, so the database exists
+}
+
+// String describes the relocation for display.
+func (m relocation) String() string {
+	var moved []string
+	if m.To != "" {
+		moved = append(moved, m.Module+" to "+m.To)
+	}
+	if m.Provider != "" {
+		moved = append(moved, "database "+m.Database+" to "+m.Provider)
+	}
+	return "assign " + strings.Join(moved, " and ")
+}
+
+// planRelocation resolves a request's nodes. origin is the node that a restored replica was on, or "".
+func (p *planner) planRelocation(in api.MoveIn, origin string) (m relocation, err error) {
+	assigned := p.assigned[in.Module]
+	switch {
+	case in.To == "" || slices.Contains(assigned, in.To) && in.From == "":
+	case slices.Contains(assigned, in.To):
+		return m, invalid("%s already has a replica on %s", in.Module, in.To)
+	case slices.Contains(assigned, cmp.Or(in.From, origin)):
+		m.From, m.To = cmp.Or(in.From, origin), in.To
+	case in.From != "":
+		return m, invalid("%s is not assigned to %s", in.Module, in.From)
+	case len(assigned) == 0:
+		m.To = in.To
+	case len(assigned) == 1:
+		m.From, m.To = assigned[0], in.To
+	default:
+		return m, invalid("%s has replicas on %s; choose one with --from", in.Module, strings.Join(assigned, " and "))
+	}
+	if m.To != "" {
+		if err := p.checkNodes(m.To); err != nil {
+			return m, err
+		}
+	}
+	if in.Provider != "" {
+		switch current := p.databases(in.Module); len(current) {
+		case 0:
+			m.Provider, m.Database = in.Provider, compose.DatabaseName(in.Module)
+		case 1:
+			m.Provider, m.Database, m.OldProvider = in.Provider, current[0].Name, current[0].Provider+"@"+current[0].Node
+		default:
+			return m, invalid("%s has several databases; choose one with mesh database use first", in.Module)
+		}
+	}
+	if m != (relocation{}) {
+		m.Module = in.Module
+	}
+	return m, nil
+}
+
+func (p *planner) isLost(node string) bool {
+	return slices.Contains(p.unreachable, node) || !slices.ContainsFunc(p.mesh.Nodes, func(n compose.Node) bool { return n.Name == node })
+}
+
+// relocationStep returns the step for a relocation. It is undone, followed by then, only if there is a place to return
+// to. Otherwise a failure leaves the module stopped, because it would start without data.
+func (p *planner) relocationStep(m relocation, modules []string, then ...step) []step {
+	s := step{Action: actionRelocate, Modules: modules, Move: m}
+	_, providerNode, _ := strings.Cut(m.OldProvider, "@")
+	if (m.To == "" || !p.isLost(m.From)) && (m.Provider == "" || m.Provider != m.OldProvider && !p.isLost(providerNode)) {
+		back := relocation{Module: m.Module, From: m.To, To: m.From, Database: m.Database, Provider: m.OldProvider, Back: true}
+		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back}}, then...)
+	}
+	return []step{s}
+}
+
+func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx, m relocation) error {
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	if m.Provider != "" {
+		in := api.DatabaseUseIn{Module: m.Module, Provision: postgresProvision, Provider: m.Provider, Name: m.Database, Empty: !m.Back}
+		if _, err := secrets.UseDatabase(ctx, c, tx, in); err != nil {
+			return err
+		}
+	}
+	if m.To != "" {
+		if err := s.moveReplica(ctx, c, tx, m); err != nil {
+			return err
+		}
+	}
+	assignments, err := inventory.AssignmentsTo(ctx, tx, m.Module)
+	if err != nil {
+		return err
+	}
+	if len(assignments) == 0 {
+		return invalid("%s is not assigned to any node; choose one with --to", m.Module)
+	}
+	_, _, err = inventory.AddDependencies(ctx, tx, assignments[0].Node) // assigns the database's new provider
+	return err
+}
+
+// moveReplica moves an assignment with its settings, bindings and pin.
+func (s *service) moveReplica(ctx context.Context, c *extension.Context, tx pgx.Tx, m relocation) error {
+	assignments, err := inventory.AssignmentsTo(ctx, tx, m.Module)
+	if err != nil {
+		return err
+	}
+	moved := api.Assignment{Module: m.Module, Origin: inventory.OriginHand}
+	var removals []api.UnassignIn
+	if i := slices.IndexFunc(assignments, func(a api.Assignment) bool { return a.Node == m.From }); i >= 0 {
+		moved, removals = assignments[i], []api.UnassignIn{{Module: m.Module, Node: m.From}}
+	}
+	if moved.Origin == inventory.OriginPlacer {
+		return s.MoveReplica(ctx, tx, m.Module, m.From, m.To)
+	}
+	moved.Node, moved.Origin = m.To, inventory.OriginHand
+	_, err = inventory.ChangeAssignments(ctx, c, tx, []api.Assignment{moved}, removals)
+	return err
+}
+
+// rehearseRelocation returns the error that the plan's relocation would have, and changes nothing.
+func (s *service) rehearseRelocation(ctx context.Context, c *extension.Context, tx pgx.Tx, plan []step) error {
+	i := slices.IndexFunc(plan, func(s step) bool { return s.Action == actionRelocate })
+	if i < 0 {
+		return nil
+	}
+	savepoint, err := tx.Begin(ctx)
+	if err != nil {
+		return err
+	}
+	err = s.relocate(ctx, c, savepoint, plan[i].Move)
+	return cmp.Or(err, savepoint.Rollback(ctx))
+}

@@ -1,0 +1,289 @@
+package appbackup
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// run is a row of mesh.backup_runs.
+type run struct {
+	api.BackupRun
+	progress
+}
+
+type progress struct {
+	Plan        []step           `json:"plan"`
+	Saved       []api.BackupPart `json:"saved,omitempty"`
+	Failure     string           `json:"failure,omitempty"`
+	Warnings    []string         `json:"warnings,omitempty"` // failures after a restore or move has taken effect
+	CancelledBy string           `json:"cancelledBy,omitempty"`
+}
+
+// The actions of steps, in addition to the names of [command.BackupKinds].
+const (
+	actionStop     = "stop"
+	actionStart    = "start"
+	actionRelocate = "relocate" // also stops the modules, because their old node may be unable to
+)
+
+// step is a planned action and its progress.
+type step struct {
+	Action  string           `json:"action"`
+	Node    string           `json:"node,omitempty"`
+	Parts   []api.BackupPart `json:"parts,omitempty"`
+	Modules []string         `json:"modules,omitempty"` // to stop, start or relocate
+	Move    relocation       `json:"move,omitzero"`
+	// Precopy marks a save whose only purpose is to shorten the next one.
+	Precopy bool `json:"precopy,omitempty"`
+	// KeepAll marks an expiry that deletes only the remains of failed backups and of pre-copies.
+	KeepAll bool `json:"keepAll,omitempty"`
+	// Optional is set if the run continues when the step fails.
+	Optional bool `json:"optional,omitempty"`
+	// Undo holds the steps to run if this one has started and the run fails.
+	Undo []step `json:"undo,omitempty"`
+
+	State            string    `json:"state,omitempty"` // empty while pending
+	Command          string    `json:"command,omitempty"`
+	Releases         []string  `json:"releases,omitempty"`
+	TicketDigest     string    `json:"ticketDigest,omitempty"`
+	UnreachableSince time.Time `json:"unreachableSince,omitzero"`
+}
+
+// String describes the step for display.
+func (s step) String() string {
+	parts, on := api.DescribeParts(s.Parts), " on "+s.Node
+	switch s.Action {
+	case command.BackupPrepare.Name:
+		return "open the target" + on
+	case command.BackupSave.Name:
+		if len(s.Parts) == 0 {
+			return "open the target" + on
+		}
+		if s.Precopy {
+			return "pre-copy " + parts + on
+		}
+		return "back up " + parts + on
+	case command.BackupRecord.Name:
+		return "record the backup" + on
+	case command.BackupExpire.Name:
+		if s.KeepAll {
+			return "delete incomplete backups" + on
+		}
+		return "delete expired and incomplete backups" + on
+	case command.BackupScan.Name:
+		return "list the backups" + on
+	case command.RestoreStage.Name:
+		return "download " + parts + on
+	case command.RestoreSwap.Name:
+		return "replace " + parts + on
+	case command.RestoreCommit.Name:
+		return "delete the replaced data" + on
+	case command.RestoreRevert.Name:
+		return "return to the previous data" + on
+	case actionRelocate:
+		return s.Move.String()
+	}
+	return s.Action + " " + strings.Join(s.Modules, ", ")
+}
+
+func newRun(c *extension.Context, module, kind, by string) *run {
+	r := &run{BackupRun: api.BackupRun{
+		ID: strings.ToLower(rand.Text()[:10]), Module: module, Kind: kind, By: by, State: api.RunRunning, Started: c.Clock.Now().UTC(),
+	}}
+	if kind == api.RunBackup || kind == api.RunMove {
+		r.Backup = r.ID
+	}
+	return r
+}
+
+// status returns the run as the API shows it.
+func (r *run) status() api.BackupRun {
+	status := r.BackupRun
+	status.Steps = make([]api.BackupStep, len(r.Plan))
+	for i, s := range r.Plan {
+		status.Steps[i] = api.BackupStep{Description: s.String(), State: s.State}
+		if s.State == "" {
+			status.Steps[i].State = api.StepPending
+		}
+	}
+	return status
+}
+
+// currentStep returns the index of the step to start or wait for, or -1.
+func (r *run) currentStep() int {
+	return slices.IndexFunc(r.Plan, func(s step) bool { return s.State == "" || s.State == api.StepRunning })
+}
+
+// fail records the failure of step i. Unless the step is optional, the remaining steps are skipped and those that have
+// started are undone, the latest first. A failure while undoing ends the run, except that
+// a failed revert does not prevent those on other nodes.
+func (r *run) fail(i int, cause string) {
+	failed, undoing := &r.Plan[i], r.Failure != ""
+	failed.State, cause = api.StepFailed, failed.String()+": "+cause
+	switch {
+	case !undoing && failed.Optional && (r.Kind == api.RunRestore || r.Kind == api.RunMove):
+		// The state "failed" would invite a second restore, which discards what the module has written since.
+		r.Warnings = append(r.Warnings, cause+"; "+r.remedyAfterRestore(*failed))
+	case !undoing:
+		r.Failure = cause
+	case failed.Action != command.BackupExpire.Name: // it often fails for the same reason
+		r.Failure += "; then " + cause
+	}
+	if failed.Optional {
+		return
+	}
+	var undo []step
+	for j := len(r.Plan) - 1; j >= 0; j-- {
+		s := &r.Plan[j]
+		if s.State == "" && (failed.Action != command.RestoreRevert.Name || s.Action != failed.Action) {
+			s.State = api.StepSkipped
+		}
+		if undoing || s.Command == "" && len(s.Releases) == 0 {
+			continue
+		}
+		for _, next := range s.Undo {
+			if !slices.ContainsFunc(undo, func(other step) bool { return other.Action == next.Action && other.Node == next.Node }) {
+				undo = append(undo, next)
+			}
+		}
+	}
+	if i := slices.IndexFunc(undo, func(s step) bool { return s.Action == command.BackupExpire.Name }); i >= 0 {
+		cleanup := undo[i] // it can take long, so it must not delay the start of the module
+		undo = append(slices.Delete(undo, i, i+1), cleanup)
+	}
+	r.Plan = append(r.Plan, undo...)
+}
+
+// remedyAfterRestore tells the operator how to complete a step that failed after a restore or move had taken effect.
+func (r *run) remedyAfterRestore(failed step) string {
+	switch failed.Action {
+	case actionStart:
+		return "run mesh start " + strings.Join(failed.Modules, " and mesh start ")
+	case command.RestoreCommit.Name:
+		return "delete the " + r.replacedData() + " there by hand"
+	}
+	return "run mesh backup run " + r.Module
+}
+
+// replacedData describes the names under which the hosts retain the data that the run has replaced.
+func (r *run) replacedData() string {
+	return fmt.Sprintf("directories .mesh-restore-%s_* or databases mesh_replaced_%[1]s_*", r.ID)
+}
+
+// stoppedAdvice tells the operator how to continue with a module that the run has left stopped.
+func (r *run) stoppedAdvice() string {
+	notReverted := func(s step) bool {
+		return s.Action == command.RestoreRevert.Name && !s.Optional && s.State != api.StepDone
+	}
+	leftLostNode := func(s step) bool {
+		return s.Action == actionRelocate && s.State == api.StepDone && len(s.Undo) == 0 && !s.Move.Back
+	}
+	switch {
+	case slices.ContainsFunc(r.Plan, notReverted):
+		return fmt.Sprintf("%s is stopped with partly restored data, and its previous data is in %s; repeat the restore before mesh start %[1]s",
+			r.Module, r.replacedData())
+	case r.Failure != "" && slices.ContainsFunc(r.Plan, leftLostNode):
+		return fmt.Sprintf("%s is stopped without its data; repeat the restore before mesh start %[1]s", r.Module)
+	}
+	return fmt.Sprintf("%s is stopped, and mesh start %[1]s starts it", r.Module)
+}
+
+func displayName(module string) string {
+	if module == api.MeshBackups {
+		return "the mesh"
+	}
+	return module
+}
+
+func (r *run) inProgressError() error {
+	subject := fmt.Sprintf("a %s of %s", r.Kind, displayName(r.Module))
+	if r.Kind == api.RunTarget {
+		subject = "a change of the backup target"
+	}
+	return &api.Error{
+		Code: api.CodeConflict, Message: subject + " is in progress since " + r.Started.UTC().Format(time.RFC3339),
+		Remedy: "wait for it, or run mesh backup cancel " + r.Module,
+	}
+}
+
+// insert stores a new run and schedules it. The caller has called lockSettings.
+func (r *run) insert(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND (module = $1 OR kind = $2)`, r.Module, api.RunTarget)
+	if err != nil {
+		return err
+	}
+	if len(active) > 0 {
+		return active[0].inProgressError()
+	}
+	_, err = tx.Exec(ctx, `
+INSERT INTO mesh.backup_runs (id, module, kind, requested_by, backup, state, message, progress, started_at) VALUES ($1, $2, $3, $4, $5, $6, '', $7, $8)`,
+		r.ID, r.Module, r.Kind, r.By, r.Backup, r.State, r.progress, r.Started)
+	if err != nil {
+		return fmt.Errorf("store the %s run of %s: %w", r.Kind, r.Module, err)
+	}
+	return c.Work.Enqueue(ctx, tx, workAdvance, r.Module, time.Time{})
+}
+
+func (r *run) save(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.backup_runs SET state = $2, message = $3, progress = $4, ended_at = CASE WHEN $5 THEN mesh.mesh_now() END WHERE id = $1`,
+		r.ID, r.State, r.Message, r.progress, r.State != api.RunRunning)
+	if err != nil {
+		return fmt.Errorf("store the progress of backup run %s: %w", r.ID, err)
+	}
+	return nil
+}
+
+func queryRuns(ctx context.Context, q extension.Queryer, clause string, args ...any) ([]*run, error) {
+	rows, err := q.Query(ctx, `
+SELECT id, module, kind, requested_by, backup, state, message, progress, started_at, ended_at FROM mesh.backup_runs `+clause, args...)
+	if err != nil {
+		return nil, fmt.Errorf("read backup runs: %w", err)
+	}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (*run, error) {
+		var r run
+		var ended *time.Time
+		err := row.Scan(&r.ID, &r.Module, &r.Kind, &r.By, &r.Backup, &r.State, &r.Message, &r.progress, &r.Started, &ended)
+		if ended != nil {
+			r.Ended = *ended
+		}
+		return &r, err
+	})
+}
+
+// activeRun returns a module's run in progress, or nil. lock is an SQL locking clause, or empty.
+func activeRun(ctx context.Context, q extension.Queryer, module, lock string) (*run, error) {
+	runs, err := queryRuns(ctx, q, `WHERE module = $1 AND ended_at IS NULL `+lock, module)
+	if len(runs) == 0 {
+		return nil, err
+	}
+	return runs[0], err
+}
+
+// readBackups returns the cached list of a module's backups, newest first.
+func readBackups(ctx context.Context, q extension.Queryer, module string) (backups []api.DataBackup, err error) {
+	err = q.QueryRow(ctx, `SELECT coalesce((SELECT backups FROM mesh.backup_lists WHERE module = $1), '[]')`, module).Scan(&backups)
+	if err != nil {
+		return nil, fmt.Errorf("list the backups of %s: %w", module, err)
+	}
+	return backups, nil
+}
+
+func storeBackups(ctx context.Context, tx pgx.Tx, module string, backups []api.DataBackup) error {
+	_, err := tx.Exec(ctx, `INSERT INTO mesh.backup_lists (module, backups) VALUES ($1, $2) ON CONFLICT (module) DO UPDATE SET backups = $2`,
+		module, append([]api.DataBackup{}, backups...))
+	if err != nil {
+		return fmt.Errorf("store the list of backups of %s: %w", module, err)
+	}
+	return nil
+}

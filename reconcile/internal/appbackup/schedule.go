@@ -1,0 +1,94 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// scheduleCaller is the requester of scheduled runs.
+const scheduleCaller = "the schedule"
+
+// sweep has the active runs checked for unreachable nodes, and starts the backups that are due.
+func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
+	var active []string
+	var due bool
+	err := work.Store.QueryRow(ctx, `
+SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
+  EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now())`).Scan(&active, &due)
+	if err != nil {
+		return "", fmt.Errorf("check for active and due backups: %w", err)
+	}
+	if len(active) == 0 && !due {
+		return extension.Done, nil
+	}
+	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
+		if err := work.Work.EnqueueMany(ctx, tx, workAdvance, active); err != nil || !due {
+			return err
+		}
+		return startIfDue(ctx, work.Context, tx)
+	})
+}
+
+// startIfDue starts the backups and advances the schedule in one transaction. All the times that have passed during an
+// outage result in one backup.
+func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	if err := lockSettings(ctx, tx); err != nil {
+		return err
+	}
+	if changing, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND kind = $1`, api.RunTarget); err != nil || len(changing) > 0 {
+		return err
+	}
+	current, err := readSettings(ctx, tx)
+	if errors.Is(err, errNoTarget) {
+		return nil
+	}
+	if err != nil || current.Next == nil || current.Next.After(c.Clock.Now()) {
+		return err
+	}
+	p, err := newPlanner(ctx, tx, current)
+	if err != nil {
+		return err
+	}
+	if _, err := startScheduled(ctx, c, tx, p, scheduleCaller); err != nil {
+		return err
+	}
+	if _, err := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = $1`, nextBackup(current.Policy, c.Clock.Now())); err != nil {
+		return fmt.Errorf("advance the backup schedule: %w", err)
+	}
+	return nil
+}
+
+// scheduledModules returns everything that the schedule covers.
+func (p *planner) scheduledModules() []string {
+	return append(slices.DeleteFunc(p.modulesWithData(), p.settings.excludes), api.MeshBackups)
+}
+
+// startScheduled starts a backup of everything that the schedule covers. A module that is busy gets a failed run that is
+// not stored, and one that has not been deployed yet gets none.
+func startScheduled(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, by string) (runs []api.BackupRun, err error) {
+	for _, module := range p.scheduledModules() {
+		r := newRun(c, module, api.RunBackup, by)
+		if r.Plan, err = p.planBackup(ctx, module); err == nil {
+			err = r.insert(ctx, c, tx)
+		}
+		var refusal *api.Error
+		switch {
+		case err == nil:
+		case !errors.As(err, &refusal):
+			return nil, err
+		case refusal.Code == api.CodeNotFound:
+			continue
+		default:
+			r.State, r.Message, r.Plan = api.RunFailed, "skipped: "+refusal.Message, nil
+		}
+		runs = append(runs, r.status())
+	}
+	return runs, nil
+}

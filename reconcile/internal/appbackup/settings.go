@@ -1,0 +1,207 @@
+package appbackup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Each of these secrets holds an [api.BackupTargetIn] as JSON.
+var (
+	currentTarget = extension.Secret{Name: "data-backups/target"}
+	pendingTarget = extension.Secret{Name: "data-backups/pending-target"} // while a run prepares it
+)
+
+var defaultPolicy = api.BackupPolicy{Schedule: "17 3 * * *", Keep: api.BackupRetention{Last: 3, Daily: 7, Weekly: 4, Monthly: 6}}
+
+// Limits of a policy.
+const (
+	maxKept     = 1000
+	maxPatterns = 100
+)
+
+// settings is the row of mesh.backup_settings.
+type settings struct {
+	Location, Recipient, Node string
+	Policy                    api.BackupPolicy
+	Changed                   time.Time
+	Next                      *time.Time
+}
+
+var errNoTarget = &api.Error{
+	Code: api.CodeConflict, Message: "the mesh has no backup target", Remedy: "mesh backup target DIRECTORY|S3_URL --key-file recovery.key",
+}
+
+// readSettings returns errNoTarget if there are none.
+func readSettings(ctx context.Context, q extension.Queryer) (s settings, err error) {
+	err = q.QueryRow(ctx, `SELECT location, recipient, node, policy, changed_at, next_at FROM mesh.backup_settings`).
+		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Changed, &s.Next)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return s, errNoTarget
+	case err != nil:
+		return s, fmt.Errorf("read the backup settings: %w", err)
+	}
+	return s, nil
+}
+
+func (s settings) excludes(module string) bool {
+	return slices.ContainsFunc(s.Policy.Exclude, func(pattern string) bool {
+		matched, _ := path.Match(pattern, module) // validated when it was stored
+		return matched
+	})
+}
+
+// nextBackup returns the first scheduled time after the given one, or nil.
+func nextBackup(policy api.BackupPolicy, after time.Time) *time.Time {
+	schedule, err := schema.ParseSchedule(policy.Schedule, policy.TimeZone)
+	if err != nil { // only the empty schedule is stored and invalid
+		return nil
+	}
+	if next := schedule.Next(after); !next.IsZero() {
+		return &next
+	}
+	return nil
+}
+
+// lockSettings serialises the start of runs with changes of the target.
+func lockSettings(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.backup_settings'))`)
+	return err
+}
+
+// lockIdle takes the lock, and fails if any run is in progress, because all its steps must use the same target.
+func lockIdle(ctx context.Context, tx pgx.Tx) error {
+	if err := lockSettings(ctx, tx); err != nil {
+		return err
+	}
+	active, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL LIMIT 1`)
+	if err != nil || len(active) == 0 {
+		return err
+	}
+	return active[0].inProgressError()
+}
+
+func validateTarget(in api.BackupTargetIn) error {
+	if len(in.Secret) < 32 || len(in.Secret) > 256 {
+		return errors.New("the target's secret must have 32 to 256 characters")
+	}
+	return backupstore.CheckTarget(in.Target)
+}
+
+func setTarget(ctx context.Context, c *extension.MethodContext, in api.BackupTargetIn) (api.BackupRun, error) {
+	if err := lockIdle(ctx, c.Tx); err != nil {
+		return api.BackupRun{}, err
+	}
+	switch recipient, err := backup.Recipient(ctx, c.Tx); {
+	case err != nil:
+		return api.BackupRun{}, err
+	case recipient == "" || recipient != in.Recipient:
+		return api.BackupRun{}, &api.Error{
+			Code: api.CodeConflict, Message: "wrong key: it is not this mesh's recovery key",
+			Remedy: "pass the file that mesh backup key wrote; if it is lost, create another with mesh backup key --replace",
+		}
+	}
+	p, err := newPlanner(ctx, c.Tx, settings{})
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	if in.Node == "" {
+		in.Node, err = p.anyNode(api.MeshBackups)
+	} else {
+		err = p.checkNodes(in.Node)
+	}
+	if err != nil {
+		return api.BackupRun{}, err
+	}
+	if err := storeTarget(ctx, c.Context, c.Tx, pendingTarget, in); err != nil {
+		return api.BackupRun{}, err
+	}
+	r := newRun(c.Context, api.MeshBackups, api.RunTarget, c.Caller.Name)
+	r.Plan = []step{{Action: command.BackupPrepare.Name, Node: in.Node}, {Action: command.BackupScan.Name, Node: in.Node}}
+	return r.status(), r.insert(ctx, c.Context, c.Tx)
+}
+
+func storeTarget(ctx context.Context, c *extension.Context, tx pgx.Tx, secret extension.Secret, in api.BackupTargetIn) error {
+	value, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	return c.Secrets.Put(ctx, tx, secret, value)
+}
+
+func loadTarget(ctx context.Context, c *extension.Context, secret extension.Secret) (in api.BackupTargetIn, err error) {
+	value, err := c.Secrets.Resolve(ctx, secret)
+	if err == nil {
+		err = json.Unmarshal(value, &in)
+	}
+	return in, err
+}
+
+// adoptTarget makes a prepared target the current one, and keeps the policy.
+func adoptTarget(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.BackupTargetIn) error {
+	_, err := tx.Exec(ctx, `
+WITH outdated AS (DELETE FROM mesh.backup_lists WHERE module <> $6 AND NOT EXISTS (SELECT FROM mesh.backup_settings WHERE location = $1))
+INSERT INTO mesh.backup_settings (location, recipient, node, policy, next_at) VALUES ($1, $2, $3, $4, $5)
+ON CONFLICT (one) DO UPDATE SET location = $1, recipient = $2, node = $3`,
+		in.Target.Location, in.Recipient, in.Node, defaultPolicy, nextBackup(defaultPolicy, c.Clock.Now()), api.MeshBackups)
+	if err != nil {
+		return fmt.Errorf("store the backup target: %w", err)
+	}
+	return storeTarget(ctx, c, tx, currentTarget, in)
+}
+
+func removeTarget(ctx context.Context, c *extension.MethodContext, _ api.None) (none api.None, err error) {
+	if err := lockIdle(ctx, c.Tx); err != nil {
+		return none, err
+	}
+	if _, err := c.Tx.Exec(ctx, `WITH lists AS (DELETE FROM mesh.backup_lists) DELETE FROM mesh.backup_settings`); err != nil {
+		return none, fmt.Errorf("remove the backup target: %w", err)
+	}
+	return none, c.Secrets.Delete(ctx, c.Tx, currentTarget)
+}
+
+func validatePolicy(in api.BackupPolicy) error {
+	if in.Schedule != "" {
+		if _, err := schema.ParseSchedule(in.Schedule, in.TimeZone); err != nil {
+			return err
+		}
+	}
+	k := in.Keep
+	if k.Last < 1 || min(k.Daily, k.Weekly, k.Monthly) < 0 || max(k.Last, k.Daily, k.Weekly, k.Monthly) > maxKept {
+		return fmt.Errorf("keep the last 1 to %d backups, and 0 to %[1]d daily, weekly and monthly ones", maxKept)
+	}
+	if len(in.Exclude) > maxPatterns {
+		return fmt.Errorf("exclude at most %d patterns", maxPatterns)
+	}
+	for _, pattern := range in.Exclude {
+		if !modulePattern.MatchString(pattern) {
+			return fmt.Errorf("exclude %.70q: expected a module's name, in which * matches any text", pattern)
+		}
+	}
+	return nil
+}
+
+func setPolicy(ctx context.Context, c *extension.MethodContext, in api.BackupPolicy) (api.BackupPolicy, error) {
+	updated, err := c.Tx.Exec(ctx, `UPDATE mesh.backup_settings SET policy = $1, next_at = $2, changed_at = mesh.mesh_now()`, in, nextBackup(in, c.Clock.Now()))
+	switch {
+	case err != nil:
+		return in, fmt.Errorf("store the backup policy: %w", err)
+	case updated.RowsAffected() == 0:
+		return in, errNoTarget
+	}
+	return in, nil
+}

@@ -1,0 +1,129 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Delays after its scheduled time at which a backup counts as missed.
+const (
+	startGrace  = 10 * time.Minute // if it has not started
+	finishGrace = 6 * time.Hour    // if it is in progress
+)
+
+func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (api.BackupStatus, error) {
+	out := api.BackupStatus{Modules: []api.ModuleBackups{}}
+	current, err := readSettings(ctx, c.Tx)
+	if errors.Is(err, errNoTarget) {
+		return out, nil
+	}
+	if err != nil {
+		return out, err
+	}
+	if out.Location, out.Policy = current.Location, current.Policy; current.Next != nil {
+		out.Next = *current.Next
+	}
+	out.Modules, err = summarise(ctx, c.Tx, current, api.RunBackup, api.RunRestore, api.RunMove)
+	return out, err
+}
+
+// summarise returns the modules that have data or backups, sorted, each with its last run of the given kinds.
+func summarise(ctx context.Context, q extension.Queryer, current settings, kinds ...string) ([]api.ModuleBackups, error) {
+	p, err := newPlanner(ctx, q, current)
+	if err != nil {
+		return nil, err
+	}
+	byModule := map[string]api.ModuleBackups{}
+	for _, module := range append(p.modulesWithData(), api.MeshBackups) {
+		byModule[module] = api.ModuleBackups{Module: module, Scheduled: module == api.MeshBackups || !current.excludes(module)}
+	}
+	rows, err := q.Query(ctx, `
+SELECT module, jsonb_array_length(backups), (backups->0->>'time')::timestamptz FROM mesh.backup_lists WHERE backups <> '[]'`)
+	if err != nil {
+		return nil, fmt.Errorf("count the backups: %w", err)
+	}
+	var listed api.ModuleBackups
+	_, err = pgx.ForEachRow(rows, []any{&listed.Module, &listed.Count, &listed.Newest}, func() error {
+		listed.Scheduled = byModule[listed.Module].Scheduled
+		byModule[listed.Module] = listed
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("count the backups: %w", err)
+	}
+	last, err := queryRuns(ctx, q, `WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($1) GROUP BY module)`, kinds)
+	for _, r := range last {
+		if m, ok := byModule[r.Module]; ok {
+			m.LastRun = new(r.status())
+			byModule[r.Module] = m
+		}
+	}
+	var sorted []api.ModuleBackups
+	for _, module := range slices.Sorted(maps.Keys(byModule)) {
+		sorted = append(sorted, byModule[module])
+	}
+	return sorted, err
+}
+
+// checkBackups reports failed and missed backups, and a target that the present recovery key cannot open.
+func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
+	current, err := readSettings(ctx, c.Store)
+	if errors.Is(err, errNoTarget) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	warn := func(check, message, fix string) {
+		findings = append(findings, api.Finding{Check: check, Severity: extension.SeverityWarning, Message: message, Fix: fix})
+	}
+	recipient, err := backup.Recipient(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
+	if recipient != current.Recipient {
+		warn("backup.key", "the backup target can be opened only with the previous recovery key",
+			"choose an empty target for the new key: mesh backup target DIRECTORY|S3_URL --key-file recovery.key")
+	}
+	if current.Next == nil && current.Policy.Schedule != "" {
+		warn("backup.paused", "scheduled backups are paused since the mesh was restored",
+			fmt.Sprintf("restore the modules' data, then run mesh backup schedule '%s'", current.Policy.Schedule))
+	}
+	modules, err := summarise(ctx, c.Store, current, api.RunBackup)
+	for _, m := range modules {
+		switch due := missedTime(current, m, c.Clock.Now()); {
+		case !m.Scheduled:
+		case m.LastRun != nil && m.LastRun.State == api.RunFailed:
+			warn("backup.failed", fmt.Sprintf("the last backup of %s failed: %s", displayName(m.Module), m.LastRun.Message), "mesh backup run "+m.Module)
+		case due != nil:
+			warn("backup.missed", fmt.Sprintf("%s has missed the backup that was due at %s", displayName(m.Module), due.UTC().Format(time.RFC3339)),
+				"mesh backup status; mesh backup run "+m.Module)
+		}
+	}
+	return findings, err
+}
+
+// missedTime returns the first scheduled time for which a module has no backup in time, or nil.
+func missedTime(current settings, m api.ModuleBackups, now time.Time) *time.Time {
+	due, grace := current.Next, startGrace // a module without backups may be new
+	if due != nil && !m.Newest.IsZero() {
+		due = nextBackup(current.Policy, slices.MaxFunc([]time.Time{m.Newest, current.Changed}, time.Time.Compare))
+	}
+	if due != nil && m.LastRun != nil && m.LastRun.State == api.RunRunning {
+		due, grace = &m.LastRun.Started, finishGrace
+	}
+	if due == nil || now.Sub(*due) < grace {
+		return nil
+	}
+	return due
+}

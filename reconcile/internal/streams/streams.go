@@ -1,0 +1,136 @@
+// Package streams is the extension that connects operators to nodes for `mesh exec` and `mesh port-forward`.
+//
+// One request authorises a stream and becomes its client's connection. The controller that holds this connection sends
+// the node a command with its own address and a ticket, so the host arrives at the same process, and a stream needs no
+// row in the database. Package internal/protocol/stream has the wire protocol.
+package streams
+
+import (
+	"cmp"
+	"context"
+	"crypto/subtle"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Limits on the streams that one controller relays, including those that wait for their host.
+const (
+	maxStreams            = 256
+	maxStreamsPerOperator = 32
+)
+
+const defaultRecheckInterval = 20 * time.Second
+
+// Config tells hosts how to reach this controller.
+type Config struct {
+	Mesh        string
+	Address     string // host:port; empty disables streams
+	Fingerprint string // of the CA that issued the controller's certificate
+	// RecheckInterval is how often the token and permission of each stream are checked. 0 means 20 seconds.
+	RecheckInterval time.Duration
+}
+
+// Streams holds the streams of one controller process.
+type Streams struct {
+	config Config
+	host   *extension.Context
+
+	mu      sync.Mutex
+	streams map[*session]bool
+	stopped bool
+	open    sync.WaitGroup // counts streams
+}
+
+// New returns the extension's state. The controller must register [Streams.Extension] and serve [Streams.Handler].
+func New(config Config) *Streams {
+	config.RecheckInterval = cmp.Or(config.RecheckInterval, defaultRecheckInterval)
+	return &Streams{config: config, streams: map[*session]bool{}}
+}
+
+// Extension returns the extension to register with the controller.
+func (t *Streams) Extension() extension.Extension {
+	return extension.Extension{
+		Name:         "tunnels",
+		Requires:     []string{"commands", "iam"},
+		CommandKinds: []command.Kind{command.TunnelExec, command.TunnelForward},
+		Catalog:      extension.Catalog{Actions: []string{api.TunnelExec.Action, api.TunnelForward.Action}},
+		API: func(host *extension.Context) []extension.Method {
+			t.host = host
+			return t.apiMethods()
+		},
+		Stop: t.stop,
+	}
+}
+
+// stop waits for the streams, which end when the controller starts to shut down, to publish their events.
+func (t *Streams) stop(ctx context.Context) error {
+	t.mu.Lock()
+	t.stopped = true
+	t.mu.Unlock()
+	done := make(chan struct{})
+	go func() {
+		t.open.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("close streams: %w", ctx.Err())
+	}
+}
+
+// admit counts a stream against the limits and makes its ticket valid. It is idempotent, because an API handler may be
+// retried.
+func (t *Streams) admit(s *session) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	own := 0
+	for other := range t.streams {
+		if other.operator == s.operator {
+			own++
+		}
+	}
+	switch {
+	case t.streams[s]:
+		return nil
+	case t.stopped:
+		return &api.Error{Code: api.CodeUnavailable, Message: "the controller is stopping", Later: true}
+	case own >= maxStreamsPerOperator:
+		return &api.Error{Code: api.CodeBlocked, Message: fmt.Sprintf("%s already has %d open streams, which is the limit", s.operator, own), Remedy: closeOne}
+	case len(t.streams) >= maxStreams:
+		return &api.Error{Code: api.CodeBlocked, Message: fmt.Sprintf("the controller already has %d open streams, which is the limit", maxStreams), Remedy: closeOne}
+	}
+	t.streams[s] = true
+	t.open.Add(1)
+	return nil
+}
+
+const closeOne = "end a mesh exec or mesh port-forward, and try again"
+
+func (t *Streams) release(s *session) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.streams[s] {
+		delete(t.streams, s)
+		t.open.Done()
+	}
+}
+
+// redeem returns the stream that a ticket was issued for, or nil. It succeeds once for each ticket.
+func (t *Streams) redeem(ticket string) *session {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for s := range t.streams {
+		if !s.redeemed && subtle.ConstantTimeCompare([]byte(ticket), []byte(s.ticket)) == 1 {
+			s.redeemed = true
+			return s
+		}
+	}
+	return nil
+}
