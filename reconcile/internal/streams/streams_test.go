@@ -36,7 +36,7 @@ func TestAdmitLimitsOperatorAndController(t *testing.T) {
 
 func TestTicketIsValidOnceAndOnlyWhileItsStreamIsOpen(t *testing.T) {
 	tunnels := New(Config{})
-	open, closed := &session{ticket: "open"}, &stream{ticket: "closed"}
+	open, closed := &session{ticket: "open"}, &session{ticket: "closed"}
 	if err := errors.Join(tunnels.admit(open), tunnels.admit(closed)); err != nil {
 		t.Fatal(err)
 	}
