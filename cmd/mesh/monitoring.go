@@ -46,7 +46,7 @@ func (a *app) prometheusConfig() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return promconfig.Config(file.Mesh, file.URL)
+	return promconfig.Config(file.Mesh, file.URL, api.FleetMetricsPath, api.MetricsTargetsPath)
 }
 
 func (a *app) controllerCA(cmd *cobra.Command) (pem string, err error) {

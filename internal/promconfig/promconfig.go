@@ -10,7 +10,6 @@ import (
 	"text/template"
 
 	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 // The files of a monitoring setup. The configuration expects the rules, CA and token in its own directory.
@@ -35,8 +34,9 @@ var Grafana string
 //go:embed prometheus.yml.tmpl
 var configTemplate string
 
-// Config returns a Prometheus configuration for the mesh whose controller is at controllerURL.
-func Config(mesh, controllerURL string) (string, error) {
+// Config returns a Prometheus configuration for the mesh whose controller is at controllerURL. The paths are
+// the controller's routes for the fleet's metrics and for service discovery.
+func Config(mesh, controllerURL, metricsPath, targetsPath string) (string, error) {
 	controller, err := url.Parse(controllerURL)
 	if err != nil || controller.Host == "" {
 		return "", fmt.Errorf("the controller's URL %q must have the form https://HOST:PORT", controllerURL)
@@ -46,7 +46,7 @@ func Config(mesh, controllerURL string) (string, error) {
 	var text strings.Builder
 	err = parsed.Execute(&text, map[string]string{
 		"Mesh": mesh, "Address": controller.Host, "ServerName": pki.ControllerName, "Rules": RulesFile, "CA": CAFile, "Token": TokenFile,
-		"MetricsPath": api.FleetMetricsPath, "TargetsURL": "https://" + controller.Host + api.MetricsTargetsPath,
+		"MetricsPath": metricsPath, "TargetsURL": "https://" + controller.Host + targetsPath,
 	})
 	return text.String(), err
 }

@@ -28,13 +28,16 @@ func TestRulesFireForFaultsOnly(t *testing.T) {
 }
 
 func TestConfigQuotesNamesAndRejectsBadURL(t *testing.T) {
-	config, err := promconfig.Config("lab\nglobal:", "https://[fd00::1]:7408/")
-	for _, want := range []string{`mesh "lab\nglobal:"`, `["[fd00::1]:7408"]`, `url: "https://[fd00::1]:7408/metrics/targets"`} {
+	config, err := promconfig.Config("lab\nglobal:", "https://[fd00::1]:7408/", "/metrics/fleet", "/metrics/targets")
+	for _, want := range []string{
+		`mesh "lab\nglobal:"`, `["[fd00::1]:7408"]`, `url: "https://[fd00::1]:7408/metrics/targets"`, "metrics_path: /metrics/fleet\n",
+	} {
 		if !strings.Contains(config, want) {
 			t.Errorf("configuration lacks %s; error %v:\n%s", want, err, config)
 		}
 	}
-	if _, err := promconfig.Config("lab", "controller"); err == nil || !strings.Contains(err.Error(), "https://HOST:PORT") {
+	_, err = promconfig.Config("lab", "controller", "/metrics/fleet", "/metrics/targets")
+	if err == nil || !strings.Contains(err.Error(), "https://HOST:PORT") {
 		t.Errorf("error = %v, want one with the expected form", err)
 	}
 }
