@@ -119,7 +119,7 @@ func (a *app) printLogsAsJSON(ctx context.Context, client *apiclient.Client, sub
 		undecodable = errors.Join(undecodable, decodeCommandResult(c, &out))
 		commands = append(commands, c)
 		for _, log := range out.Resources {
-			logs = append(logs, logmerge.Split(c.Node, log))
+			logs = append(logs, logmerge.Split(c.Node, log.Resource, log.Text, log.LineTimes()))
 		}
 	})
 	return errors.Join(a.printResult(logsOutput{api.CommandsOut{Commands: commands}, logmerge.Merge(logs...)}, nil), err, undecodable)

@@ -68,7 +68,7 @@ func (p *logPrinter) addResponse(c api.Command, hold time.Duration) (command.Cur
 	p.prefix = p.prefix || len(out.Resources) > 1
 	cursors, logs := command.Cursors{}, [][]logmerge.Line{}
 	for _, log := range out.Resources {
-		cursors[log.Resource], logs = log.Cursor, append(logs, logmerge.Split(c.Node, log))
+		cursors[log.Resource], logs = log.Cursor, append(logs, logmerge.Split(c.Node, log.Resource, log.Text, log.LineTimes()))
 		source := c.Node + " " + log.Resource
 		p.printNote(source, p.describeLog(source, log))
 		if log.Cut {

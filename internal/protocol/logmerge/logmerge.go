@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // Line is one line of a container's or service's output.
@@ -19,13 +17,14 @@ type Line struct {
 	Time     time.Time `json:"time,omitzero"` // in UTC; zero if the host did not report one
 }
 
-// Split returns the lines of a log that node sent.
-func Split(node string, log command.Log) []Line {
+// Split returns the lines of a resource's log that node sent. times holds the time of each line in Unix nanoseconds, or 0
+// if it is unknown. It may be shorter than the log.
+func Split(node, resource, log string, times []int64) []Line {
 	var lines []Line
-	for text := range strings.Lines(log.Text) {
-		line := Line{Node: node, Resource: log.Resource, Text: strings.TrimSuffix(text, "\n")}
-		if i := len(lines); i < len(log.LineTimes()) && log.LineTimes()[i] != 0 {
-			line.Time = time.Unix(0, log.LineTimes()[i]).UTC()
+	for text := range strings.Lines(log) {
+		line := Line{Node: node, Resource: resource, Text: strings.TrimSuffix(text, "\n")}
+		if i := len(lines); i < len(times) && times[i] != 0 {
+			line.Time = time.Unix(0, times[i]).UTC()
 		}
 		lines = append(lines, line)
 	}

@@ -5,12 +5,11 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/logmerge"
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // lines returns a log with one line for each letter.
 func lines(letters string, times ...int64) []logmerge.Line {
-	return logmerge.Split("n1", command.Log{Text: strings.Join(strings.Split(letters, ""), "\n") + "\n", Times: &times})
+	return logmerge.Split("n1", "", strings.Join(strings.Split(letters, ""), "\n")+"\n", times)
 }
 
 func letters(lines []logmerge.Line) (all string) {

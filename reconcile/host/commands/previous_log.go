@@ -148,7 +148,7 @@ func (m *Machine) readLastEndedRun(ctx context.Context, c engine.Container, sinc
 }
 
 func (r retainedLog) linesSince(since time.Time, buffer *lineBuffer) command.Log {
-	for _, line := range logmerge.Split("", r.Log) {
+	for _, line := range logmerge.Split("", r.Log.Resource, r.Log.Text, r.Log.LineTimes()) {
 		if line.Time.IsZero() || !line.Time.Before(since) {
 			buffer.appendLogLine(line.Time, line.Text)
 		} else {

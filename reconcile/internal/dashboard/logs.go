@@ -169,7 +169,7 @@ func (f *logFollower) readResponse(c api.Command) (logs [][]logmerge.Line) {
 		if log.Note != "" {
 			f.Notes[c.Node] = log.Resource + ": " + log.Note
 		}
-		logs = append(logs, logmerge.Split(c.Node, log))
+		logs = append(logs, logmerge.Split(c.Node, log.Resource, log.Text, log.LineTimes()))
 	}
 	return logs
 }
