@@ -93,7 +93,7 @@ func (a *app) exec(ctx context.Context, cmd *cobra.Command, client *apiclient.Cl
 	}
 	session, err := openStream(ctx, a, client, api.TunnelExec, in)
 	if isStreamUnavailable(err) && !a.needsStream(flags) {
-		if command.ReasonOf(err) == command.ControllerUnreachable {
+		if stream.ReasonOf(err) == command.ControllerUnreachable {
 			a.printError(err.Error() + "; running the command with limited input and output")
 		}
 		return a.execBounded(ctx, client, in.Target, in.Command)

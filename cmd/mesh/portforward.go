@@ -18,7 +18,6 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // forwardedPort is a local listener and the port that it leads to.
@@ -141,7 +140,7 @@ func (a *app) forwardPorts(ctx context.Context, session *stream.Session, target 
 				}
 				running.Go(func() {
 					// Any other error means that the local client hung up.
-					if err := session.Forward(ctx, port.Remote, conn); errors.As(err, new(*command.Refusal)) {
+					if err := session.Forward(ctx, port.Remote, conn); errors.As(err, new(*stream.Error)) {
 						report(port, err)
 					}
 				})

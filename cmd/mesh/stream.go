@@ -31,13 +31,13 @@ func openStream[In any](ctx context.Context, a *app, client *apiclient.Client, c
 // isStreamUnavailable reports whether a stream did not open because the controller or the host is too old, or because
 // the host cannot reach the controller.
 func isStreamUnavailable(err error) bool {
-	reason := command.ReasonOf(err)
+	reason := stream.ReasonOf(err)
 	return hasErrorCode(err, api.CodeUnsupported) || reason == command.UnknownKind || reason == command.ControllerUnreachable
 }
 
 // streamError gives a stream's failure its exit code.
 func streamError(err error) error {
-	var failure *command.Refusal
+	var failure *stream.Error
 	if !errors.As(err, &failure) {
 		return err
 	}

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // frameType is the first byte of a frame. The payload's length follows as two bytes, most significant first.
@@ -61,7 +59,7 @@ func (w *frameWriter) writeResult(exitCode int, failure error) error {
 	r := result{ExitCode: exitCode}
 	if failure != nil {
 		message := failure.Error()
-		r.Reason, r.Message = command.ReasonOf(failure), message[:min(len(message), maxMessage)]
+		r.Reason, r.Message = ReasonOf(failure), message[:min(len(message), maxMessage)]
 	}
 	payload, err := json.Marshal(r)
 	if err != nil {
@@ -112,14 +110,14 @@ func (r *frameReader) fill(p []byte) error {
 	return err
 }
 
-// decodeResult returns a result frame's exit code, or its failure as a [*command.Refusal].
+// decodeResult returns a result frame's exit code, or its failure as an [*Error].
 func decodeResult(payload []byte) (int, error) {
 	var r result
 	if err := json.Unmarshal(payload, &r); err != nil {
 		return 0, fmt.Errorf("decode the stream's result: %w", err)
 	}
 	if r.Reason != "" {
-		return 0, &command.Refusal{Reason: r.Reason, Message: r.Message}
+		return 0, &Error{Reason: r.Reason, Message: r.Message}
 	}
 	return r.ExitCode, nil
 }

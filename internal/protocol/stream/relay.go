@@ -8,8 +8,6 @@ import (
 	"net"
 	"sync"
 	"time"
-
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // ErrClientClosed is the cause of a tunnel's end if the client closed it, which is also how every session finishes.
@@ -83,13 +81,13 @@ type end struct {
 
 var (
 	clientEnd = end{"client", ErrClientClosed}
-	nodeEnd   = end{"node", command.Refuse(command.Interrupted, "the node disconnected")}
+	nodeEnd   = end{"node", Errorf(reasonInterrupted, "the node disconnected")}
 )
 
 // forward copies one direction until it fails or is idle for relayTimeout. Pings keep a working tunnel from being idle.
 func (r *Relay) forward(to io.Writer, receiver end, from io.Reader, sender end) (total int64) {
 	idle := time.AfterFunc(relayTimeout, func() {
-		r.cancel(command.Refuse(command.Interrupted, "no data passed from the %s to the %s for %s", sender.name, receiver.name, relayTimeout))
+		r.cancel(Errorf(reasonInterrupted, "no data passed from the %s to the %s for %s", sender.name, receiver.name, relayTimeout))
 	})
 	defer idle.Stop()
 	total, _ = io.Copy(writerFunc(func(p []byte) (int, error) {
@@ -116,7 +114,7 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// Close sends cause to the client and closes its connection.
+// Close sends cause to the client, with its reason if it is an [*Error], and closes the client's connection.
 func (r *Relay) Close(cause error) {
 	r.cancel(cause)
 	if !r.torn && !errors.Is(cause, ErrClientClosed) && r.output.writeResult(0, cause) == nil {

@@ -12,11 +12,10 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // Target is what a host offers through one tunnel: either a program or ports. The client cannot ask for anything else.
+// To report a reason to the client, Exec and Dial return an [*Error].
 type Target struct {
 	// Exec runs the program, at most once, and returns its exit code. It must stop the program when ctx ends.
 	Exec func(ctx context.Context, stdio Stdio) (int, error)
@@ -82,7 +81,7 @@ func (h *handler) respond(serve func(*http.Request, *frameWriter) (int, error)) 
 
 func (h *handler) exec(r *http.Request, frames *frameWriter) (int, error) {
 	if h.target.Exec == nil || h.started.Swap(true) {
-		return 0, command.Refuse(command.Refused, "this stream has no program to start")
+		return 0, Errorf(reasonRefused, "this stream has no program to start")
 	}
 	return h.target.Exec(r.Context(), Stdio{
 		Stdin: r.Body, Stdout: frames.stream(frameData), Stderr: frames.stream(frameStderr), Size: requestedSize(r), Resized: h.resized,
@@ -102,7 +101,7 @@ func (h *handler) resize(r *http.Request, _ *frameWriter) (int, error) {
 func (h *handler) forward(r *http.Request, frames *frameWriter) (int, error) {
 	port := queryNumber(r, "port")
 	if !slices.Contains(h.target.Ports, port) {
-		return 0, command.Refuse(command.Refused, "this stream was not opened for port %d", port)
+		return 0, Errorf(reasonRefused, "this stream was not opened for port %d", port)
 	}
 	remote, err := h.target.Dial(r.Context(), port)
 	if err != nil {

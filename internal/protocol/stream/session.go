@@ -11,13 +11,11 @@ import (
 	"net/url"
 	"strconv"
 	"time"
-
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // Session is the client's end of a tunnel. It is safe for concurrent use.
 //
-// A failure of the host, the controller or the network is a [*command.Refusal]. Its reason is [command.Interrupted] if
+// A failure of the host, the controller or the network is an [*Error]. Its reason is "Interrupted" if
 // the tunnel broke.
 type Session struct {
 	conn *relayedConn
@@ -150,7 +148,7 @@ func (s *Session) call(ctx context.Context, path string, query url.Values, input
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return 0, command.Refuse(command.Refused, "the node rejected the request %s: %s", path, response.Status)
+		return 0, Errorf(reasonRefused, "the node rejected the request %s: %s", path, response.Status)
 	}
 	for frames := (frameReader{from: response.Body}); ; {
 		kind, payload, err := frames.read()
@@ -179,7 +177,7 @@ func (s *Session) explain(ctx context.Context, err error) error {
 }
 
 func brokenError(err error) error {
-	return command.Refuse(command.Interrupted, "the connection to the controller was lost: %v", err)
+	return Errorf(reasonInterrupted, "the connection to the controller was lost: %v", err)
 }
 
 func (s Size) query() url.Values {
@@ -238,6 +236,6 @@ func (c *relayedConn) Read(p []byte) (int, error) {
 
 // Close records a cause for the case that net/http closes the connection, which it does after an unanswered ping.
 func (c *relayedConn) Close() error {
-	c.fail(command.Refuse(command.Interrupted, "the connection to the node was lost"))
+	c.fail(Errorf(reasonInterrupted, "the connection to the node was lost"))
 	return c.Conn.Close()
 }

@@ -88,7 +88,7 @@ func TestExecFailsAtEveryEndWhenTheTunnelBreaks(t *testing.T) {
 		"host's network is silent":   {func(f *fixture) { f.hostLink.silent.Store(true) }, command.Interrupted},
 		"client's connection closes": {func(f *fixture) { f.clientLink.far.Close() }, command.Interrupted},
 		"host's connection closes":   {func(f *fixture) { f.hostLink.near.Close() }, command.Interrupted},
-		"relay refuses":              {func(f *fixture) { f.endRelay(command.Refuse(command.Refused, "revoked")) }, command.Refused},
+		"relay refuses":              {func(f *fixture) { f.endRelay(Errorf(command.Refused, "revoked")) }, command.Refused},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -96,7 +96,7 @@ func TestExecFailsAtEveryEndWhenTheTunnelBreaks(t *testing.T) {
 				time.AfterFunc(time.Hour, func() { c.fault(f) })
 				started := time.Now()
 				_, err := f.Exec(t.Context(), Size{}, nil, io.Discard, io.Discard)
-				if got := command.ReasonOf(err); got != c.reason {
+				if got := ReasonOf(err); got != c.reason {
 					t.Errorf("reason = %s (%v), want %s", got, err, c.reason)
 				}
 				f.ended.Wait()
@@ -202,7 +202,7 @@ func TestTargetAllowsOneProgramAndNoOtherPort(t *testing.T) {
 	for name, err := range map[string]error{
 		"second program": exec(program), "port of a program": forward(program, 80), "program of ports": exec(ports), "other port": forward(ports, 22),
 	} {
-		if command.ReasonOf(err) != command.Refused {
+		if ReasonOf(err) != command.Refused {
 			t.Errorf("%s: error = %v, want a refusal", name, err)
 		}
 	}
@@ -280,12 +280,12 @@ func TestRequestsBeyondTheLimitWait(t *testing.T) {
 		f := newFixture(t, Target{Ports: []uint16{80}, Dial: func(context.Context, uint16) (*net.TCPConn, error) {
 			dialing.Add(1)
 			time.Sleep(time.Hour)
-			return nil, command.Refuse(command.NotRunning, "stopped")
+			return nil, Errorf(command.NotRunning, "stopped")
 		}})
 		var calls sync.WaitGroup
 		for range MaxConnections + 10 {
 			calls.Go(func() {
-				if _, err := f.call(t.Context(), pathForward, url.Values{"port": {"80"}}, nil, nil); command.ReasonOf(err) != command.NotRunning {
+				if _, err := f.call(t.Context(), pathForward, url.Values{"port": {"80"}}, nil, nil); ReasonOf(err) != command.NotRunning {
 					t.Errorf("error = %v, want the target's", err)
 				}
 			})

@@ -95,16 +95,28 @@ func (s *Server) openGrant(payload []byte) (grant command.TunnelGrant, err error
 // newTarget selects by the command's kind, not by the grant's fields, because "refuse" applies to kinds.
 func (s *Server) newTarget(kind string, grant command.TunnelGrant) stream.Target {
 	if kind == command.TunnelExec.Name {
-		return stream.Target{Exec: func(ctx context.Context, stdio stream.Stdio) (int, error) { return s.exec(ctx, grant, stdio) }}
+		return stream.Target{Exec: func(ctx context.Context, stdio stream.Stdio) (int, error) {
+			code, err := s.exec(ctx, grant, stdio)
+			return code, streamError(err)
+		}}
 	}
 	return stream.Target{Ports: grant.Ports, Dial: func(ctx context.Context, port uint16) (*net.TCPConn, error) {
 		// Look up the owner for each connection: it may have been replaced, and its address reused.
 		owner, err := s.findOwner(ctx, grant)
 		if err != nil {
-			return nil, err
+			return nil, streamError(err)
 		}
-		return owner.dial(ctx, port)
+		conn, err := owner.dial(ctx, port)
+		return conn, streamError(err)
 	}}
+}
+
+// streamError converts err so that the client receives the reason of a [*command.Refusal] in its chain.
+func streamError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &stream.Error{Reason: command.ReasonOf(err), Message: err.Error()}
 }
 
 func (s *Server) findOwner(ctx context.Context, grant command.TunnelGrant) (portOwner, error) {

@@ -27,7 +27,7 @@ const (
 	forever = 100 * 365 * 24 * time.Hour
 )
 
-var errShutdown = command.Refuse(command.Interrupted, "the controller is shutting down")
+var errShutdown = stream.Errorf(command.Interrupted, "the controller is shutting down")
 
 // session is one `mesh exec` or `mesh port-forward`.
 type session struct {
@@ -97,7 +97,7 @@ func followCommand(ctx context.Context, host *extension.Host, s *session, relay 
 		}
 		switch c := out.Commands[0]; {
 		case c.Ended && c.State != command.StateSucceeded:
-			return command.Refuse(cmp.Or(c.Reason, command.Failed), "%s: %s", c.Node, cmp.Or(c.Message, c.State))
+			return stream.Errorf(cmp.Or(c.Reason, command.Failed), "%s: %s", c.Node, cmp.Or(c.Message, c.State))
 		case c.Note != "" && out.Known != in.Known:
 			if err := relay.ReportWaiting(c.Node + ": " + c.Note); err != nil {
 				return stream.ErrClientClosed
@@ -105,7 +105,7 @@ func followCommand(ctx context.Context, host *extension.Host, s *session, relay 
 		}
 		in.Known = out.Known
 	}
-	return command.Refuse(command.Expired, "%s did not connect to the controller in time", s.node)
+	return stream.Errorf(command.Expired, "%s did not connect to the controller in time", s.node)
 }
 
 // inProcess calls API methods that an operator may call for their own requests.
@@ -137,10 +137,10 @@ func (t *Streams) recheck(ctx context.Context, s *session) error {
 		case err == nil:
 			deadline = started.Add(maxUnverified)
 		case errors.As(err, &denied) && (denied.Code == api.CodeUnauthenticated || denied.Code == api.CodeForbidden):
-			return command.Refuse(command.Refused, "access was revoked: %s", denied.Message)
+			return stream.Errorf(command.Refused, "access was revoked: %s", denied.Message)
 		case !time.Now().Before(deadline):
 			t.host.Log.Error("failed to check a stream's permission; closing it", "stream", s.id, "error", err)
-			return command.Refuse(command.Interrupted, "the controller could not check the stream's permission for %s", maxUnverified)
+			return stream.Errorf(command.Interrupted, "the controller could not check the stream's permission for %s", maxUnverified)
 		}
 	}
 	return context.Cause(ctx)

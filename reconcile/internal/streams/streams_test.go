@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -60,12 +61,22 @@ func (allowAll) Decide(context.Context, extension.Caller, string, ...extension.R
 func TestRecheckEndsStreamWithinAMinute(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault    func(context.Context) error
+		reason   string
 		message  string
 		earliest time.Duration
 	}{
-		"token is replaced": {func(context.Context) error { return &api.Error{Code: api.CodeUnauthenticated} }, "access was revoked", 0},
-		"database is down":  {func(context.Context) error { return errors.New("connection refused") }, "could not check", 30 * time.Second},
-		"database hangs":    {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, "could not check", 30 * time.Second},
+		"token is replaced": {
+			func(context.Context) error { return &api.Error{Code: api.CodeUnauthenticated} },
+			"Refused", "access was revoked", 0,
+		},
+		"database is down": {
+			func(context.Context) error { return errors.New("connection refused") },
+			"Interrupted", "could not check", 30 * time.Second,
+		},
+		"database hangs": {
+			func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+			"Interrupted", "could not check", 30 * time.Second,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -80,6 +91,9 @@ func TestRecheckEndsStreamWithinAMinute(t *testing.T) {
 				}})
 				if after := time.Since(faultAt); !strings.Contains(err.Error(), c.message) || after < c.earliest || after > time.Minute {
 					t.Errorf("ended %s after the fault with %q, want %q after %s to 1m", after, err, c.message, c.earliest)
+				}
+				if got := stream.ReasonOf(err); got != c.reason {
+					t.Errorf("reason = %s, want %s", got, c.reason)
 				}
 			})
 		})
