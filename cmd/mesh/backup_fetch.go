@@ -32,7 +32,8 @@ func (a *app) backupFetchCommand() *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 			defer cancel()
-			store := backupstore.Open(target, api.MeshBackups, backupstore.Password(key.TargetSecret(), api.MeshBackups), "")
+			password := backupstore.Password(key.TargetSecret(), api.MeshBackups)
+			store := backupstore.Open(backupstore.Target(target), api.MeshBackups, password, "")
 			err = a.fetchFromTarget(ctx, store, id, to)
 			if errors.Is(err, restic.ErrWrongPassword) {
 				return &exitError{code: exitFailed, message: args[0] + ": " + err.Error(), hints: []string{"pass the key that mesh backup target was given"}}
@@ -52,16 +53,28 @@ func (a *app) fetchFromTarget(ctx context.Context, store backupstore.Store, id, 
 		return err
 	}
 	if to == "" {
-		a.printDataBackups(api.DataBackups{Backups: backups})
+		a.printDataBackups(listedBackups(backups))
 		return nil
 	}
-	i := slices.IndexFunc(backups, func(b api.DataBackup) bool { return len(b.Parts) == 1 && (id == "" || b.ID == id) })
+	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) == 1 && (id == "" || b.ID == id) })
 	if i < 0 {
 		return &exitError{code: exitFailed, message: "the target has no such backup of the mesh", hints: []string{"omit -o to list the backups"}}
 	}
 	part := backups[i].Parts[0]
 	fmt.Fprintf(a.stderr, "downloading backup %s from %s, %s\n", backups[i].ID, backups[i].Time.UTC().Format(time.RFC3339), formatBytes(part.Bytes))
-	return a.writeBackup(ctx, to, func(w io.Writer) error { return store.Dump(ctx, part.Snapshot, backupstore.StreamName(part), w) })
+	return a.writeBackup(ctx, to, func(w io.Writer) error { return store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), w) })
+}
+
+// listedBackups converts the indexes at a target, so that they are printed like the controller's list.
+func listedBackups(stored []backupstore.Backup) (list api.DataBackups) {
+	for _, index := range stored {
+		backup := api.DataBackup{ID: index.ID, Time: index.Time}
+		for _, part := range index.Parts {
+			backup.Parts = append(backup.Parts, api.BackupPart(part))
+		}
+		list.Backups = append(list.Backups, backup)
+	}
+	return list
 }
 
 func (a *app) backupPasswordCommand() *cobra.Command {

@@ -49,7 +49,7 @@ func (a *app) readTarget(ctx context.Context, location string, f targetFlags) (t
 		}
 		target.CA = string(text)
 	}
-	if err := backupstore.CheckTarget(target); err != nil {
+	if err := backupstore.CheckTarget(backupstore.Target(target)); err != nil {
 		return target, key, usageError("%v", err)
 	}
 	key, err = a.requireRecoveryKey(ctx, f.keyFile)

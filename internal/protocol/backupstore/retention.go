@@ -3,15 +3,16 @@ package backupstore
 import (
 	"fmt"
 	"time"
-
-	"github.com/mesh-control/mesh/reconcile/api"
 )
+
+// Retention selects the backups to keep: the last few, and the last of each recent UTC day, week and month that has one.
+type Retention struct{ Last, Daily, Weekly, Monthly int }
 
 // retain applies a retention policy to backups that are sorted newest first. It always keeps the newest.
 //
 // The rules are those of restic forget, which cannot be used: it selects snapshots one by one, so the part of a failed
 // backup could displace that of a complete one.
-func retain(backups []api.DataBackup, keep api.BackupRetention) (kept []api.DataBackup) {
+func retain(backups []Backup, keep Retention) (kept []Backup) {
 	rules := []struct {
 		left   int
 		period func(time.Time) string

@@ -16,7 +16,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/restic"
-	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 const (
@@ -32,16 +31,16 @@ func PartLabels(node, backup string) restic.Labels {
 	return restic.Labels{Host: node, Tags: []string{meshTag, "backup=" + backup}}
 }
 
-// StreamName returns the file name of a part that is saved as a stream.
-func StreamName(part api.BackupPart) string {
-	if part.Kind == api.PartMesh {
+// StreamName returns the file name for a kind of part that is saved as a stream.
+func StreamName(kind string) string {
+	if kind == meshKind {
 		return "mesh.backup"
 	}
 	return "database.dump"
 }
 
 // Record writes the index of a backup whose parts have been saved.
-func (s Store) Record(ctx context.Context, node string, backup api.DataBackup) error {
+func (s Store) Record(ctx context.Context, node string, backup Backup) error {
 	index, err := json.Marshal(backup)
 	if err != nil {
 		return err
@@ -56,7 +55,7 @@ func (s Store) Record(ctx context.Context, node string, backup api.DataBackup) e
 }
 
 // List returns the backups, newest first.
-func (s Store) List(ctx context.Context) ([]api.DataBackup, error) {
+func (s Store) List(ctx context.Context) ([]Backup, error) {
 	snapshots, err := s.Snapshots(ctx, meshTag)
 	if err != nil && !errors.Is(err, restic.ErrUnreadable) { // the intact backups can still be restored
 		return nil, err
@@ -66,7 +65,7 @@ func (s Store) List(ctx context.Context) ([]api.DataBackup, error) {
 
 // Expire deletes the backups that keep does not select, and whatever failed backups have left behind. It returns the
 // remaining backups. It deletes nothing while a snapshot is unreadable, because that backup would look incomplete.
-func (s Store) Expire(ctx context.Context, keep api.BackupRetention) ([]api.DataBackup, error) {
+func (s Store) Expire(ctx context.Context, keep Retention) ([]Backup, error) {
 	snapshots, err := s.Snapshots(ctx, meshTag)
 	if err != nil {
 		return nil, err
@@ -78,18 +77,18 @@ func (s Store) Expire(ctx context.Context, keep api.BackupRetention) ([]api.Data
 	kept := retain(all, keep)
 	var expired []string
 	for _, snapshot := range snapshots {
-		if !slices.ContainsFunc(kept, func(backup api.DataBackup) bool { return belongsTo(snapshot, backup) }) {
+		if !slices.ContainsFunc(kept, func(backup Backup) bool { return belongsTo(snapshot, backup) }) {
 			expired = append(expired, snapshot.ID)
 		}
 	}
 	return kept, s.Forget(ctx, expired)
 }
 
-func belongsTo(snapshot restic.Snapshot, backup api.DataBackup) bool {
+func belongsTo(snapshot restic.Snapshot, backup Backup) bool {
 	if indexTag(snapshot) != "" {
 		return slices.Contains(snapshot.Tags, "backup="+backup.ID)
 	}
-	return slices.ContainsFunc(backup.Parts, func(part api.BackupPart) bool { return strings.HasPrefix(snapshot.ID, part.Snapshot) })
+	return slices.ContainsFunc(backup.Parts, func(part Part) bool { return strings.HasPrefix(snapshot.ID, part.Snapshot) })
 }
 
 func indexTag(snapshot restic.Snapshot) string {
@@ -103,26 +102,26 @@ func indexTag(snapshot restic.Snapshot) string {
 
 // readIndexes returns the backups that have all their parts, newest first. An interrupted [Store.Expire] can leave an
 // index without them.
-func readIndexes(snapshots []restic.Snapshot) ([]api.DataBackup, error) {
-	var backups []api.DataBackup
+func readIndexes(snapshots []restic.Snapshot) ([]Backup, error) {
+	var backups []Backup
 	for _, snapshot := range snapshots {
 		tag := indexTag(snapshot)
 		if tag == "" {
 			continue
 		}
-		var backup api.DataBackup
+		var backup Backup
 		index, err := base64.RawURLEncoding.DecodeString(tag)
 		if err := errors.Join(err, json.Unmarshal(index, &backup)); err != nil {
 			return nil, fmt.Errorf("read the index in snapshot %s: %w; delete it with restic forget", snapshot.ID, err)
 		}
-		incomplete := slices.ContainsFunc(backup.Parts, func(part api.BackupPart) bool {
+		incomplete := slices.ContainsFunc(backup.Parts, func(part Part) bool {
 			return !slices.ContainsFunc(snapshots, func(s restic.Snapshot) bool { return part.Snapshot != "" && strings.HasPrefix(s.ID, part.Snapshot) })
 		})
-		repeated := slices.ContainsFunc(backups, func(other api.DataBackup) bool { return other.ID == backup.ID })
+		repeated := slices.ContainsFunc(backups, func(other Backup) bool { return other.ID == backup.ID })
 		if !incomplete && !repeated {
 			backups = append(backups, backup)
 		}
 	}
-	slices.SortFunc(backups, func(a, b api.DataBackup) int { return b.Time.Compare(a.Time) })
+	slices.SortFunc(backups, func(a, b Backup) int { return b.Time.Compare(a.Time) })
 	return backups, nil
 }

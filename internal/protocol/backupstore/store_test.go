@@ -42,9 +42,9 @@ func writeText(text string) func(context.Context, io.Writer) error {
 	}
 }
 
-func savePart(ctx context.Context, s Store, id string, write func(context.Context, io.Writer) error) (api.BackupPart, error) {
-	part := api.BackupPart{Kind: api.PartDatabase, Name: "shop", Node: "n1"}
-	summary, err := s.BackUpStream(ctx, PartLabels("n1", id), StreamName(part), write)
+func savePart(ctx context.Context, s Store, id string, write func(context.Context, io.Writer) error) (Part, error) {
+	part := Part{Kind: api.PartDatabase, Name: "shop", Node: "n1"}
+	summary, err := s.BackUpStream(ctx, PartLabels("n1", id), StreamName(part.Kind), write)
 	part.Snapshot = summary.Snapshot
 	return part, err
 }
@@ -54,7 +54,7 @@ func writeBackup(t *testing.T, s Store, id string, at time.Time) {
 	t.Helper()
 	part, err := savePart(t.Context(), s, id, writeText(id))
 	must(t, err)
-	must(t, s.Record(t.Context(), "n1", api.DataBackup{ID: id, Time: at, Parts: []api.BackupPart{part}}))
+	must(t, s.Record(t.Context(), "n1", Backup{ID: id, Time: at, Parts: []Part{part}}))
 }
 
 // assertOnlyBackup checks that id is the only backup, and that it can be read.
@@ -66,7 +66,7 @@ func assertOnlyBackup(t *testing.T, s Store, id string) {
 	}
 	var content bytes.Buffer
 	part := backups[0].Parts[0]
-	if err := s.Dump(t.Context(), part.Snapshot, StreamName(part), &content); err != nil || content.String() != id {
+	if err := s.Dump(t.Context(), part.Snapshot, StreamName(part.Kind), &content); err != nil || content.String() != id {
 		t.Errorf("content = %q, %v, want %q", &content, err, id)
 	}
 }
@@ -74,12 +74,12 @@ func assertOnlyBackup(t *testing.T, s Store, id string) {
 func TestStore(t *testing.T) {
 	t.Parallel()
 	template := t.TempDir() // creating a repository takes restic seconds
-	open := func(dir string) Store { return Open(api.BackupTarget{Location: dir}, "shop", password, "") }
+	open := func(dir string) Store { return Open(Target{Location: dir}, "shop", password, "") }
 	must(t, open(template).Ensure(t.Context()))
 	writeBackup(t, open(template), "first", firstTime)
 	for name, test := range map[string]func(*testing.T, Store){
 		"wrong key": testWrongKey, "full target": testFullTarget, "interrupted": testInterrupted, "killed": testKilled, "expiry": testExpiry,
-		"unreadable snapshot": testUnreadableSnapshot,
+		"unreadable snapshot": testUnreadableSnapshot, "index format": testIndexIsWrittenInTheReleasedFormat,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -105,7 +105,7 @@ func testWrongKey(t *testing.T, s Store) {
 	wrong := s
 	wrong.Password = "another password"
 	_, saveErr := savePart(t.Context(), wrong, "second", writeText("second"))
-	_, expireErr := wrong.Expire(t.Context(), api.BackupRetention{})
+	_, expireErr := wrong.Expire(t.Context(), Retention{})
 	for _, err := range []error{wrong.Ensure(t.Context()), saveErr, expireErr} {
 		if !errors.Is(err, restic.ErrWrongPassword) || strings.Contains(err.Error(), wrong.Password) {
 			t.Errorf("error = %v, want %v", err, restic.ErrWrongPassword)
@@ -171,7 +171,7 @@ func testKilled(t *testing.T, s Store) {
 		t.Fatalf("locks = %v, %v, want one", locks, err)
 	}
 
-	_, err = s.Expire(t.Context(), api.BackupRetention{Last: 1})
+	_, err = s.Expire(t.Context(), Retention{Last: 1})
 	must(t, err)
 	if snapshots, err := s.Snapshots(t.Context(), meshTag); len(snapshots) != 2 {
 		t.Errorf("snapshots = %+v, %v, want the part and the index of the first backup", snapshots, err)
@@ -181,7 +181,7 @@ func testKilled(t *testing.T, s Store) {
 
 func testExpiry(t *testing.T, s Store) {
 	writeBackup(t, s, "second", firstTime.Add(time.Hour))
-	if kept, err := s.Expire(t.Context(), api.BackupRetention{Last: 1, Daily: 7}); err != nil || len(kept) != 1 {
+	if kept, err := s.Expire(t.Context(), Retention{Last: 1, Daily: 7}); err != nil || len(kept) != 1 {
 		t.Errorf("kept = %+v, %v, want one", kept, err)
 	}
 	assertOnlyBackup(t, s, "second")
@@ -192,7 +192,7 @@ func testUnreadableSnapshot(t *testing.T, s Store) {
 	must(t, err)
 	content, err := os.ReadFile(names[0])
 	must(t, errors.Join(err, os.WriteFile(names[0], []byte("garbage"), 0o600)))
-	if _, err := s.Expire(t.Context(), api.BackupRetention{Last: 1}); !errors.Is(err, restic.ErrUnreadable) {
+	if _, err := s.Expire(t.Context(), Retention{Last: 1}); !errors.Is(err, restic.ErrUnreadable) {
 		t.Errorf("error = %v, want %v", err, restic.ErrUnreadable)
 	}
 	_, err = s.List(t.Context())
@@ -206,7 +206,7 @@ func TestStoreOnS3(t *testing.T) {
 	must(t, backend.CreateBucket("bucket"))
 	server := httptest.NewTLSServer(gofakes3.New(backend).Server())
 	defer server.Close()
-	target := api.BackupTarget{
+	target := Target{
 		Location: server.URL + "/bucket/prefix/", AccessKey: "access", SecretKey: "secret", Region: "us-east-1",
 		CA: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})),
 	}
@@ -221,11 +221,11 @@ func TestStoreOnS3(t *testing.T) {
 }
 
 func TestRetain(t *testing.T) {
-	var backups []api.DataBackup // twice a day, from Tuesday 1 January to Sunday 10 March
+	var backups []Backup // twice a day, from Tuesday 1 January to Sunday 10 March
 	for at := firstTime; at.Before(firstTime.AddDate(0, 2, 10)); at = at.Add(12 * time.Hour) {
-		backups = slices.Insert(backups, 0, api.DataBackup{ID: at.Format("01-02T15"), Time: at})
+		backups = slices.Insert(backups, 0, Backup{ID: at.Format("01-02T15"), Time: at})
 	}
-	for keep, want := range map[api.BackupRetention]string{
+	for keep, want := range map[Retention]string{
 		{}:                              "03-10T15",
 		{Last: 3}:                       "03-10T15 03-10T03 03-09T15",
 		{Last: 2, Daily: 3}:             "03-10T15 03-10T03 03-09T15 03-08T15",

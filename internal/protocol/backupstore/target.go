@@ -14,24 +14,35 @@ import (
 	"unicode"
 
 	"github.com/mesh-control/mesh/internal/restic"
-	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 const maxLocationBytes = 1024
 
-// IsDirectory reports whether a target is a directory rather than an S3 bucket.
-func IsDirectory(target api.BackupTarget) bool {
-	return strings.HasPrefix(target.Location, "/") || filepath.IsAbs(target.Location)
+// meshModule takes the place of a module's name for the mesh's own backups.
+const meshModule = "_mesh"
+
+// Target is a place for backups. It contains one restic repository for each module.
+type Target struct {
+	Location  string // a directory, or an S3 URL
+	AccessKey string
+	SecretKey string
+	Region    string
+	CA        string // PEM; empty for the machine's public CAs
+}
+
+// IsDirectory reports whether a target's location is a directory rather than an S3 bucket.
+func IsDirectory(location string) bool {
+	return strings.HasPrefix(location, "/") || filepath.IsAbs(location)
 }
 
 // CheckTarget validates a target without contacting it.
-func CheckTarget(target api.BackupTarget) error {
+func CheckTarget(target Target) error {
 	const expected = "use an absolute directory such as /mnt/backups, or an S3 URL such as https://s3.example.com/BUCKET"
 	if len(target.Location) > maxLocationBytes || strings.ContainsFunc(target.Location+target.AccessKey+target.SecretKey+target.Region, unicode.IsControl) {
 		return fmt.Errorf("the backup target is longer than %d bytes, or contains a control character", maxLocationBytes)
 	}
-	if IsDirectory(target) {
-		if target != (api.BackupTarget{Location: target.Location}) {
+	if IsDirectory(target.Location) {
+		if target != (Target{Location: target.Location}) {
 			return errors.New("a directory takes no S3 credentials, region or CA")
 		}
 		return nil
@@ -60,18 +71,18 @@ func Password(secret, module string) string {
 
 // repositoryPath returns the path of a module's repository within a target.
 func repositoryPath(module string) string {
-	if module == api.MeshBackups {
+	if module == meshModule {
 		return "/mesh"
 	}
 	return "/modules/" + module
 }
 
 // Open returns the store of a module's backups. cacheDir may be empty.
-func Open(target api.BackupTarget, module, password, cacheDir string) Store {
+func Open(target Target, module, password, cacheDir string) Store {
 	repository := restic.Repository{
 		Location: strings.TrimRight(target.Location, "/") + repositoryPath(module), Password: password, CA: target.CA, CacheDir: cacheDir,
 	}
-	if !IsDirectory(target) {
+	if !IsDirectory(target.Location) {
 		repository.Location = "s3:" + repository.Location
 		repository.Env = []string{"AWS_ACCESS_KEY_ID=" + target.AccessKey, "AWS_SECRET_ACCESS_KEY=" + target.SecretKey, "AWS_DEFAULT_REGION=" + target.Region}
 	}
@@ -80,14 +91,14 @@ func Open(target api.BackupTarget, module, password, cacheDir string) Store {
 
 // CheckMounted returns an error if a directory target is missing, or if it should have been prepared and has not. Restic
 // would otherwise fill the disk beneath an empty mount point, where no other node finds the backups.
-func CheckMounted(target api.BackupTarget, prepared bool) error {
-	if !IsDirectory(target) {
+func CheckMounted(target Target, prepared bool) error {
+	if !IsDirectory(target.Location) {
 		return nil
 	}
 	if _, err := os.Stat(target.Location); err != nil {
 		return fmt.Errorf("open the backup target: %w; create or mount the directory on this node", err)
 	}
-	if _, err := os.Stat(target.Location + repositoryPath(api.MeshBackups) + "/config"); err != nil && prepared {
+	if _, err := os.Stat(target.Location + repositoryPath(meshModule) + "/config"); err != nil && prepared {
 		return fmt.Errorf("%s is not the mesh's backup target: %w; mount the same shared directory on every node with data", target.Location, err)
 	}
 	return nil

@@ -10,10 +10,10 @@ import (
 )
 
 func TestCheckTarget(t *testing.T) {
-	s3 := func(location string) api.BackupTarget {
-		return api.BackupTarget{Location: location, AccessKey: "access", SecretKey: "hunter2"}
+	s3 := func(location string) Target {
+		return Target{Location: location, AccessKey: "access", SecretKey: "hunter2"}
 	}
-	for target, want := range map[api.BackupTarget]string{
+	for target, want := range map[Target]string{
 		{Location: "/mnt/backups"}:                    "<nil>",
 		s3("https://s3.example.com/bucket/prefix"):    "<nil>",
 		{Location: "backups"}:                         "absolute directory",
@@ -31,7 +31,7 @@ func TestCheckTarget(t *testing.T) {
 }
 
 func TestCheckMountedRefusesAnEmptyMountPoint(t *testing.T) {
-	target := api.BackupTarget{Location: t.TempDir()}
+	target := Target{Location: t.TempDir()}
 	must(t, CheckMounted(target, false))
 	if err := CheckMounted(target, true); !strings.Contains(fmt.Sprint(err), "mount the same shared directory") {
 		t.Errorf("error = %v, want a hint to mount the directory", err)
@@ -42,6 +42,20 @@ func TestCheckMountedRefusesAnEmptyMountPoint(t *testing.T) {
 func TestPasswordIsStable(t *testing.T) {
 	if got, want := Password("secret", "shop"), "d9b8b6704a5c21bb96deed6026bcbd84158fcf48baa7b7038d02f4772d6288ed"; got != want {
 		t.Errorf("password = %s, want %s", got, want)
+	}
+}
+
+// Callers pass the API's names, and existing backups are found only at these paths.
+func TestStoredPathsAreStable(t *testing.T) {
+	for want, got := range map[string]string{
+		"/mnt/mesh":         Open(Target{Location: "/mnt"}, api.MeshBackups, password, "").Location,
+		"/mnt/modules/shop": Open(Target{Location: "/mnt"}, "shop", password, "").Location,
+		"mesh.backup":       StreamName(api.PartMesh),
+		"database.dump":     StreamName(api.PartDatabase),
+	} {
+		if got != want {
+			t.Errorf("path = %s, want %s", got, want)
+		}
 	}
 }
 

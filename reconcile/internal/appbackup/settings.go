@@ -99,7 +99,7 @@ func validateTarget(in api.BackupTargetIn) error {
 	if len(in.Secret) < 32 || len(in.Secret) > 256 {
 		return errors.New("the target's secret must have 32 to 256 characters")
 	}
-	return backupstore.CheckTarget(in.Target)
+	return backupstore.CheckTarget(backupstore.Target(in.Target))
 }
 
 func setTarget(ctx context.Context, c *extension.MethodContext, in api.BackupTargetIn) (api.BackupRun, error) {

@@ -88,7 +88,7 @@ func (r *Runner) Handle(ctx context.Context, order command.Order) (any, error) {
 	if err != nil {
 		return nil, command.Refuse(command.Malformed, "unseal the access to the backup target: %v", err)
 	}
-	t.store = backupstore.Open(t.access.Target, t.Module, t.access.Password, r.CacheDir)
+	t.store = backupstore.Open(backupstore.Target(t.access.Target), t.Module, t.access.Password, r.CacheDir)
 	ctx, done := r.supersede(ctx, t.Module)
 	defer done()
 	out, err := t.run(ctx, order.Kind)
@@ -123,25 +123,27 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	case command.RestoreRevert.Name:
 		return out, t.forEachPart(ctx, copier.revert)
 	}
-	if err := backupstore.CheckMounted(t.access.Target, kind != command.BackupPrepare.Name); err != nil {
+	if err := backupstore.CheckMounted(backupstore.Target(t.access.Target), kind != command.BackupPrepare.Name); err != nil {
 		return out, err
 	}
+	var stored []backupstore.Backup
 	switch kind {
 	case command.BackupPrepare.Name:
 		err = t.store.Ensure(ctx)
 	case command.BackupSave.Name:
 		out.Parts, err = t.saveParts(ctx)
 	case command.BackupRecord.Name:
-		err = t.record(ctx)
+		err = t.store.Record(ctx, t.Node, storedBackup(t.BackupIn))
 	case command.BackupExpire.Name:
-		out.Backups, err = t.store.Expire(ctx, t.Keep)
+		stored, err = t.store.Expire(ctx, backupstore.Retention(t.Keep))
 	case command.BackupScan.Name:
-		out.Backups, err = t.store.List(ctx)
+		stored, err = t.store.List(ctx)
 	case command.RestoreStage.Name:
 		err = t.forEachPart(ctx, copier.stage)
 	default:
 		err = command.Refuse(command.UnknownKind, "unknown command %s", kind)
 	}
+	out.Backups = apiBackups(stored)
 	return out, err
 }
 
@@ -157,14 +159,6 @@ func (t *task) saveParts(ctx context.Context) (saved []api.BackupPart, err error
 		return err
 	})
 	return saved, err
-}
-
-func (t *task) record(ctx context.Context) error {
-	backup := api.DataBackup{ID: t.Run, Time: t.Time}
-	for _, part := range t.Parts {
-		backup.Parts = append(backup.Parts, part.BackupPart)
-	}
-	return t.store.Record(ctx, t.Node, backup)
 }
 
 func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context) error) error {
@@ -191,7 +185,7 @@ func (t *task) forEachPart(ctx context.Context, do func(copier, context.Context)
 func (t *task) labels() restic.Labels { return backupstore.PartLabels(t.Node, t.Run) }
 
 func (t *task) saveStream(ctx context.Context, part api.BackupPart, write func(context.Context, io.Writer) error) (api.BackupPart, error) {
-	summary, err := t.store.BackUpStream(ctx, t.labels(), backupstore.StreamName(part), write)
+	summary, err := t.store.BackUpStream(ctx, t.labels(), backupstore.StreamName(part.Kind), write)
 	part.Snapshot, part.Bytes = summary.Snapshot, summary.Bytes
 	return part, err
 }

@@ -123,7 +123,7 @@ func (d databaseCopier) load(ctx context.Context, program []string) error {
 	reader, writer := io.Pipe()
 	dumped := make(chan error, 1)
 	go func() {
-		err := d.store.Dump(ctx, d.part.Snapshot, backupstore.StreamName(d.part), writer)
+		err := d.store.Dump(ctx, d.part.Snapshot, backupstore.StreamName(d.part.Kind), writer)
 		writer.CloseWithError(err)
 		dumped <- err
 	}()

@@ -35,7 +35,8 @@ func (f fileCopier) locate(ctx context.Context, create bool) (string, error) {
 		return f.Machine.Volume(ctx, f.Module, f.part.Name, create)
 	}
 	path := resolveLinks(f.Machine.Path(f.part.Path))
-	if !filepath.IsAbs(path) || isWithin(f.StateDir, path) || backupstore.IsDirectory(f.access.Target) && isWithin(f.access.Target.Location, path) {
+	overlapsTarget := backupstore.IsDirectory(f.access.Target.Location) && isWithin(f.access.Target.Location, path)
+	if !filepath.IsAbs(path) || isWithin(f.StateDir, path) || overlapsTarget {
 		return "", fmt.Errorf(`%s contains the host's state or the backup target; mount it as "read-only" or "disposable"`, path)
 	}
 	return path, nil

@@ -1,0 +1,24 @@
+package backupstore
+
+import "time"
+
+// Backup is a complete backup of one module. Its JSON is the index at the target, which every later release must read.
+type Backup struct {
+	ID    string    `json:"id"`
+	Time  time.Time `json:"time"`
+	Parts []Part    `json:"parts"`
+}
+
+// Part is one volume, path or database of a module, or the mesh's own backup.
+type Part struct {
+	Kind       string   `json:"kind"`
+	Name       string   `json:"name"`
+	Node       string   `json:"node"`
+	Provider   string   `json:"provider,omitempty"`   // the module that serves a database
+	Snapshot   string   `json:"snapshot,omitempty"`   // restic's ID
+	Bytes      int64    `json:"bytes,omitempty"`      // before compression
+	Extensions []string `json:"extensions,omitempty"` // a database's PostgreSQL extensions that a superuser installed
+}
+
+// meshKind is the kind of the [Part] that holds the mesh's own backup.
+const meshKind = "mesh"

@@ -1,0 +1,28 @@
+package appdata
+
+import (
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// storedBackup returns the index that a [command.BackupRecord] writes.
+func storedBackup(in command.BackupIn) backupstore.Backup {
+	backup := backupstore.Backup{ID: in.Run, Time: in.Time}
+	for _, part := range in.Parts {
+		backup.Parts = append(backup.Parts, backupstore.Part(part.BackupPart))
+	}
+	return backup
+}
+
+// apiBackups converts the indexes at a target for a command's result.
+func apiBackups(stored []backupstore.Backup) (backups []api.DataBackup) {
+	for _, index := range stored {
+		backup := api.DataBackup{ID: index.ID, Time: index.Time}
+		for _, part := range index.Parts {
+			backup.Parts = append(backup.Parts, api.BackupPart(part))
+		}
+		backups = append(backups, backup)
+	}
+	return backups
+}

@@ -1,0 +1,32 @@
+package appdata
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+func TestIndexConversionLosesNoField(t *testing.T) {
+	part := api.BackupPart{
+		Kind: api.PartDatabase, Name: "shop", Node: "n1", Provider: "postgres", Snapshot: "aa11", Bytes: 42, Extensions: []string{"postgis"},
+	}
+	want := api.DataBackup{ID: "run", Time: time.Unix(1, 2), Parts: []api.BackupPart{part, {Kind: api.PartVolume}}}
+	stored := storedBackup(command.BackupIn{
+		Run: want.ID, Time: want.Time, Parts: []command.BackupPart{{BackupPart: want.Parts[0]}, {BackupPart: want.Parts[1]}},
+	})
+	// A field that is added to one of the types fails here until the example and the conversion set it.
+	for _, example := range []any{want, part, stored, stored.Parts[0]} {
+		for field, value := range reflect.ValueOf(example).Fields() {
+			if value.IsZero() {
+				t.Errorf("%T.%s is not set", example, field.Name)
+			}
+		}
+	}
+	if got := apiBackups([]backupstore.Backup{stored, stored}); !reflect.DeepEqual(got, []api.DataBackup{want, want}) {
+		t.Errorf("backups = %+v, want twice %+v", got, want)
+	}
+}
