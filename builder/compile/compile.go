@@ -20,6 +20,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 // Product is the output of compiling a bundle.
@@ -46,10 +47,10 @@ type Product struct {
 
 // Supported languages.
 const (
-	Go     = "go"
-	Node   = "node"
-	Rust   = "rust"
-	Python = "python"
+	Go     = buildrules.Go
+	Node   = buildrules.Node
+	Rust   = buildrules.Rust
+	Python = buildrules.Python
 )
 
 // AppDirectory is the directory in a Node or Python bundle that contains the application.
@@ -66,7 +67,6 @@ const (
 // language describes how to detect and build projects in one language.
 type language struct {
 	file            string     // file that identifies a project, such as go.mod
-	needsBase       bool       // bundles need a base image with an interpreter
 	caches          []string   // names of the directories kept between compilations
 	path            []string   // PATH entries of the toolchain image, in addition to /usr/bin
 	versionCommands [][]string // commands that print the toolchain's version
@@ -107,7 +107,7 @@ func Detect(exists func(name string) bool) map[string]string {
 func Languages() []string { return slices.Sorted(maps.Keys(languages)) }
 
 // NeedsBase reports whether the language's bundles need a base image with an interpreter.
-func NeedsBase(name string) bool { return languages[name].needsBase }
+func NeedsBase(name string) bool { return buildrules.NeedsBase(name) }
 
 // Caches returns the names of a language's cache directories.
 func Caches(name string) []string { return languages[name].caches }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 // ErrNeedsCGO is wrapped by the error for a Go program that does not compile without cgo.
@@ -131,12 +132,7 @@ func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
 }
 
 // SQLiteDrivers lists the common packages that link SQLite. They compile without cgo, but then fail at run time.
-func SQLiteDrivers() []string {
-	return []string{
-		"github.com/mattn/go-sqlite3", "gorm.io/driver/sqlite", "github.com/jinzhu/gorm/dialects/sqlite",
-		"github.com/golang-migrate/migrate/v4/database/sqlite3",
-	}
-}
+func SQLiteDrivers() []string { return buildrules.SQLiteDrivers() }
 
 func (p *goProject) recordMainPackages(files map[string][]string, dir, pattern string, cgo bool) error {
 	root, recursive := strings.CutSuffix(pattern, "/...")

@@ -12,7 +12,7 @@ import (
 )
 
 var node = language{
-	file: "package.json", needsBase: true, caches: []string{"npm"}, path: []string{"/usr/local/bin"},
+	file: "package.json", caches: []string{"npm"}, path: []string{"/usr/local/bin"},
 	versionCommands: [][]string{{"node", "--version"}, {"npm", "--version"}},
 	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "node", "npm") },
 	plan:            planNodeBuild,

@@ -13,7 +13,7 @@ import (
 )
 
 var python = language{
-	file: "pyproject.toml", needsBase: true, caches: []string{"pip"}, path: []string{"/usr/local/bin"},
+	file: "pyproject.toml", caches: []string{"pip"}, path: []string{"/usr/local/bin"},
 	versionCommands: [][]string{{"python3", "-c", "import platform; print(platform.python_version())"}},
 	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "python") },
 	plan:            planPythonBuild,

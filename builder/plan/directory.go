@@ -13,13 +13,8 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/internal/input"
-	"github.com/mesh-control/mesh/schema"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
-
-// maxRead is the size in bytes of the largest file that may be read into memory. Package clone uses the same
-// limit.
-const maxRead = 16 << 20
 
 // directory implements [Files] for a directory on disk.
 type directory struct {
@@ -130,19 +125,7 @@ func (d *directory) Read(name string) ([]byte, error) {
 
 // ReadFile reads a regular file. It rejects symbolic links because builds reject them too. It rejects pipes
 // and devices because reading them could block forever.
-func ReadFile(name string) ([]byte, error) {
-	info, err := os.Lstat(name)
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("read %s: not a regular file", name)
-	}
-	if filepath.Base(name) == "module.json" {
-		return input.ReadFile(name, schema.MaxModuleBytes)
-	}
-	return input.ReadFile(name, maxRead)
-}
+func ReadFile(name string) ([]byte, error) { return buildrules.ReadFile(name) }
 
 // Entries implements [Files].
 func (d *directory) Entries(dir string) ([]archive.Entry, error) {

@@ -2,9 +2,9 @@ package plan
 
 import (
 	"cmp"
-	"os"
 	"path/filepath"
 
+	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -24,7 +24,7 @@ func Local(dir string, module *schema.Module) (Module, error) {
 	}
 	// Find the repository root. If there is no .git, use the nearest parent directory that contains the first
 	// path in "inputs".
-	root := cmp.Or(findUpwards(dir, ".git"), findUpwards(filepath.Dir(dir), module.Inputs[0]), dir)
+	root := cmp.Or(buildrules.FindUpwards(dir, ".git"), buildrules.FindUpwards(filepath.Dir(dir), module.Inputs[0]), dir)
 	relative, err := filepath.Rel(root, dir)
 	if err != nil {
 		return Module{}, err
@@ -37,17 +37,4 @@ func Local(dir string, module *schema.Module) (Module, error) {
 		}
 	}
 	return m, nil
-}
-
-// findUpwards returns the nearest directory at or above dir that contains name, or "".
-func findUpwards(dir, name string) string {
-	for {
-		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
-			return dir
-		}
-		if dir == filepath.Dir(dir) {
-			return ""
-		}
-		dir = filepath.Dir(dir)
-	}
 }

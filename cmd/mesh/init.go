@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/localproject"
 	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
@@ -48,7 +49,7 @@ func (a *app) generateModuleFile(ctx context.Context, dir, name string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	draft, err := scaffold.New(dir, name)
+	draft, err := localproject.Draft(dir, name)
 	if compose := composefile.Find(dir); compose != "" {
 		// Import the Compose file if it builds an image, or if project detection failed. Otherwise use the
 		// detected project: a Compose file that builds nothing usually runs only the project's databases.

@@ -2,7 +2,6 @@ package scaffold
 
 import (
 	"encoding/json"
-	"errors"
 	"maps"
 	"os"
 	"path"
@@ -14,15 +13,14 @@ import (
 
 	"golang.org/x/mod/modfile"
 
-	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/schema"
 )
 
 func (p *project) configureBundleArtifact(markerFile, language string) error {
 	p.From, p.artifact = markerFile, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
 	p.warnOfUnusedDockerfiles()
-	processes, main := compile.ParseProcfile(p.readFileStart("Procfile"))
+	processes, main := buildrules.ParseProcfile(p.readFileStart("Procfile"))
 	for _, name := range slices.Sorted(maps.Keys(processes)) {
 		if name != main {
 			p.addWarning(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
@@ -30,15 +28,15 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 	}
 	command, source := processes[main], p.concatenateSourceFiles(language)
 	switch language {
-	case compile.Go, compile.Rust:
+	case buildrules.Go, buildrules.Rust:
 		p.selectMainPackage(language, command)
 		p.artifact.Files = p.guessRuntimeFiles(language, source)
 		p.enableCGOForSQLite(source)
-	case compile.Node:
+	case buildrules.Node:
 		var pkg struct{ Scripts map[string]string }
 		_ = json.Unmarshal([]byte(p.readFileStart("package.json")), &pkg) // module validation reports an invalid package.json later
 		command += " " + pkg.Scripts["start"]
-	case compile.Python:
+	case buildrules.Python:
 		if command == "" {
 			command = p.pythonServerCommand()
 			p.artifact.Entrypoint = strings.Fields(command)
@@ -47,7 +45,7 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 	if main == "" || main == "web" {
 		p.publishDetectedPort(command, source)
 	}
-	if !compile.NeedsBase(language) {
+	if !buildrules.NeedsBase(language) {
 		p.setArgumentsFromProcfile(command)
 	}
 	return p.addMissingBuildSettings()
@@ -56,10 +54,10 @@ func (p *project) configureBundleArtifact(markerFile, language string) error {
 // enableCGOForSQLite sets "cgo" if the source imports a driver that needs it. If only go.mod names one, a
 // dependency may import it, so the user must decide.
 func (p *project) enableCGOForSQLite(source string) {
-	goMod := p.readFileStart("go.mod")
-	p.artifact.CGO = slices.ContainsFunc(compile.SQLiteDrivers(), func(driver string) bool { return strings.Contains(source, strconv.Quote(driver)) })
-	if i := slices.IndexFunc(compile.SQLiteDrivers(), func(driver string) bool { return strings.Contains(goMod, driver+" ") }); i >= 0 && !p.artifact.CGO {
-		p.addWarning(`go.mod requires %s; if the program opens SQLite databases with it, set "cgo": true`, compile.SQLiteDrivers()[i])
+	goMod, drivers := p.readFileStart("go.mod"), buildrules.SQLiteDrivers()
+	p.artifact.CGO = slices.ContainsFunc(drivers, func(driver string) bool { return strings.Contains(source, strconv.Quote(driver)) })
+	if i := slices.IndexFunc(drivers, func(driver string) bool { return strings.Contains(goMod, driver+" ") }); i >= 0 && !p.artifact.CGO {
+		p.addWarning(`go.mod requires %s; if the program opens SQLite databases with it, set "cgo": true`, drivers[i])
 	}
 }
 
@@ -67,8 +65,8 @@ func (p *project) enableCGOForSQLite(source string) {
 // becomes the artifact's "package" field.
 func (p *project) selectMainPackage(language, command string) {
 	var found []string
-	if language == compile.Go {
-		found = compile.GoPrograms(slices.Collect(maps.Values(p.files)))
+	if language == buildrules.Go {
+		found = p.builder.GoPrograms()
 	} else if !p.hasFile("src/main.rs") {
 		for _, name := range p.glob("*/src/main.rs", "*/*/src/main.rs") {
 			found = append(found, strings.TrimSuffix(name, "/src/main.rs"))
@@ -135,7 +133,7 @@ func (p *project) pythonServerCommand() string {
 		return ""
 	}
 	port := strconv.Itoa(defaultPort)
-	for _, file := range p.sourceFiles(compile.Python) {
+	for _, file := range p.sourceFiles(buildrules.Python) {
 		text := p.readFileStart(file)
 		m := webApplication.FindStringSubmatch(text)
 		if m == nil {
@@ -169,18 +167,12 @@ func (p *project) pythonServerCommand() string {
 func (p *project) addMissingBuildSettings() error {
 	for {
 		p.setModuleArtifactAndContainer()
-		m, err := plan.Local(p.dir, p.Module)
-		if err != nil {
+		switch problem, err := p.builder.Check(p.Module); {
+		case err != nil:
 			return err
-		}
-		problems := m.Check()
-		var missing *compile.MissingInputError
-		switch {
-		case len(problems) == 0:
-			return nil
-		case errors.Is(problems[0], compile.ErrNeedsCGO) && !p.artifact.CGO:
+		case problem.NeedsCGO && !p.artifact.CGO:
 			p.artifact.CGO = true
-		case !errors.As(problems[0], &missing) || !p.addBuildInputs(missing.Path):
+		case !problem.NeedsInput || !p.addBuildInputs(problem.InputPath):
 			return nil
 		}
 	}
@@ -190,7 +182,7 @@ func (p *project) addMissingBuildSettings() error {
 // files of the enclosing Go workspace instead. It reports whether the list grew.
 func (p *project) addBuildInputs(missingPath string) bool {
 	dir, err := filepath.Abs(p.dir)
-	root := findUpwards(dir, ".git")
+	root := buildrules.FindUpwards(dir, ".git")
 	if err != nil || root == "" || path.IsAbs(missingPath) {
 		return false
 	}
@@ -213,9 +205,9 @@ func (p *project) addBuildInputs(missingPath string) bool {
 // workspaceFiles finds the nearest go.work in dir or its parents. It returns the paths of go.work,
 // go.work.sum and the workspace's module directories.
 func workspaceFiles(dir string) []string {
-	root := findUpwards(dir, "go.work")
+	root := buildrules.FindUpwards(dir, "go.work")
 	name := filepath.Join(root, "go.work")
-	data, err := plan.ReadFile(name)
+	data, err := buildrules.ReadFile(name)
 	if root == "" || err != nil {
 		return nil
 	}
@@ -226,15 +218,4 @@ func workspaceFiles(dir string) []string {
 		}
 	}
 	return files
-}
-
-// findUpwards returns the nearest directory at or above dir that contains fileName, or "".
-func findUpwards(dir, fileName string) string {
-	if _, err := os.Lstat(filepath.Join(dir, fileName)); err == nil {
-		return dir
-	}
-	if parent := filepath.Dir(dir); parent != dir {
-		return findUpwards(parent, fileName)
-	}
-	return ""
 }

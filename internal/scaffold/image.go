@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,11 +32,11 @@ func (p *project) configureImageArtifact(dockerfile string) error {
 	if path.Dir(dockerfile) != "." {
 		p.artifact.Context = "."
 	}
-	text, err := plan.ReadFile(filepath.Join(p.dir, path.Dir(dockerfile), cmp.Or(p.files[dockerfile].Target, path.Base(dockerfile))))
+	text, err := buildrules.ReadFile(filepath.Join(p.dir, path.Dir(dockerfile), cmp.Or(p.files[dockerfile].Target, path.Base(dockerfile))))
 	if err != nil {
 		return err
 	}
-	exposed, err := plan.ExposedPorts(text)
+	exposed, err := p.builder.ExposedPorts(text)
 	if err != nil {
 		return err
 	}
@@ -103,6 +103,6 @@ func (p *project) warnOfUnusedDockerfiles() {
 }
 
 func (p *project) exposesPort(dockerfile string) bool {
-	exposed, err := plan.ExposedPorts([]byte(p.readFileStart(dockerfile)))
+	exposed, err := p.builder.ExposedPorts([]byte(p.readFileStart(dockerfile)))
 	return err == nil && len(exposed) > 0
 }

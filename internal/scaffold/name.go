@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/mod/modfile"
 
-	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/buildrules"
 )
 
 var (
@@ -24,7 +24,7 @@ func UnversionedName(dir string) string {
 	if err != nil || !majorVersion.MatchString(filepath.Base(dir)) {
 		return ""
 	}
-	data, err := plan.ReadFile(filepath.Join(dir, "go.mod"))
+	data, err := buildrules.ReadFile(filepath.Join(dir, "go.mod"))
 	if err != nil {
 		return ""
 	}

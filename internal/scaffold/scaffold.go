@@ -12,9 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/buildrules"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -43,25 +41,19 @@ const server = "server"
 type project struct {
 	Draft
 	dir       string
-	files     map[string]archive.Entry
+	builder   Builder
+	files     map[string]File
 	artifact  schema.Artifact
 	container schema.Resource
 }
 
-// New drafts a module that builds and runs the project in dir.
-func New(dir, name string) (*Draft, error) {
-	files, err := plan.Directory(dir)
-	if err != nil {
-		return nil, err
-	}
-	entries, err := files.Entries("")
-	if err != nil {
-		return nil, err
-	}
-	p := &project{dir: dir, files: map[string]archive.Entry{}, container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server}}
+// New drafts a module that builds and runs the project in dir, which builder has read.
+func New(dir, name string, builder Builder) (*Draft, error) {
+	p := &project{dir: dir, builder: builder, files: map[string]File{}}
+	p.container = schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server}
 	p.Module = &schema.Module{Name: name}
-	for _, e := range entries {
-		p.files[e.Name] = e
+	for _, file := range builder.Files() {
+		p.files[file.Name] = file
 	}
 	if err := p.configureArtifactFromProjectFiles(); err != nil {
 		return nil, err
@@ -96,8 +88,9 @@ func (p *project) configureArtifactFromProjectFiles() error {
 		}
 	}
 	for _, marker := range [][2]string{
-		{"go.mod", compile.Go}, {"go.work", compile.Go}, {"Cargo.toml", compile.Rust}, {"manage.py", compile.Python},
-		{"__main__.py", compile.Python}, {"main.py", compile.Python}, {"app.py", compile.Python}, {"server.py", compile.Python}, {"pyproject.toml", compile.Python},
+		{"go.mod", buildrules.Go}, {"go.work", buildrules.Go}, {"Cargo.toml", buildrules.Rust},
+		{"manage.py", buildrules.Python}, {"__main__.py", buildrules.Python}, {"main.py", buildrules.Python},
+		{"app.py", buildrules.Python}, {"server.py", buildrules.Python}, {"pyproject.toml", buildrules.Python},
 	} {
 		if p.hasFile(marker[0]) {
 			return p.configureBundleArtifact(marker[0], marker[1])
@@ -105,10 +98,10 @@ func (p *project) configureArtifactFromProjectFiles() error {
 	}
 	other := p.checkUnsupportedLanguages(otherProjects)
 	if other == nil && p.hasFile("package.json") {
-		return p.configureBundleArtifact("package.json", compile.Node)
+		return p.configureBundleArtifact("package.json", buildrules.Node)
 	}
 	if found := p.glob("requirements.txt", "Pipfile", "*.py"); other == nil && found != nil {
-		return p.configureBundleArtifact(found[0], compile.Python)
+		return p.configureBundleArtifact(found[0], buildrules.Python)
 	}
 	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 {
 		return p.configureImageArtifact(found[0])
@@ -168,8 +161,10 @@ func (p *project) readFileStart(name string) string {
 }
 
 var (
-	extensions = map[string][]string{compile.Go: {".go"}, compile.Rust: {".rs"}, compile.Python: {".py"}, compile.Node: {".js", ".mjs", ".cjs", ".ts"}}
-	auxiliary  = regexp.MustCompile(`(^|/)(\.\w[^/]*|vendor|node_modules|venv|target|tests?|testdata|examples?|docs?|scripts|tools)(/|$)|` +
+	extensions = map[string][]string{
+		buildrules.Go: {".go"}, buildrules.Rust: {".rs"}, buildrules.Python: {".py"}, buildrules.Node: {".js", ".mjs", ".cjs", ".ts"},
+	}
+	auxiliary = regexp.MustCompile(`(^|/)(\.\w[^/]*|vendor|node_modules|venv|target|tests?|testdata|examples?|docs?|scripts|tools)(/|$)|` +
 		`[._](test|spec|config)\.|(^|/)test_`)
 	commentLine = regexp.MustCompile(`(?m)^\s*(//|#).*$`)
 )

@@ -1,4 +1,4 @@
-package scaffold_test
+package localproject_test
 
 import (
 	"encoding/json"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/cmd/mesh/internal/localproject"
 	"github.com/mesh-control/mesh/internal/scaffold"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -78,7 +79,7 @@ func TestDraftPassesTheCheck(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := writeProject(t, c.files)
-			draft, err := scaffold.New(dir, "shop")
+			draft, err := localproject.Draft(dir, "shop")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -104,27 +105,16 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 	t.Parallel()
 	for want, all := range map[string]files{"Ruby": {"Gemfile": "", "package.json": "{}"}, "PHP": {"index.php": ""}, "C": {"src/main.c": ""}} {
 		var unsupported *scaffold.UnsupportedError
-		if _, err := scaffold.New(writeProject(t, all), "shop"); !errors.As(err, &unsupported) || unsupported.Language != want {
+		if _, err := localproject.Draft(writeProject(t, all), "shop"); !errors.As(err, &unsupported) || unsupported.Language != want {
 			t.Errorf("error = %v, want one for %s", err, want)
-		}
-	}
-}
-
-func TestUnversionedName(t *testing.T) {
-	t.Parallel()
-	dir := writeProject(t, files{"v2/go.mod": "module shop.example/v2\n", "v3/go.mod": "module example.org/Web_Shop/v3\n",
-		"v4/a.py": "", "api/go.mod": "module a/v2\n"})
-	for sub, want := range map[string]string{"v2": "shop", "v3": "web-shop", "v4": "", "api": ""} {
-		if got := scaffold.UnversionedName(filepath.Join(dir, sub)); got != want {
-			t.Errorf("name of %s = %q, want %q", sub, got, want)
 		}
 	}
 }
 
 func TestDraftNotesNestedDockerfiles(t *testing.T) {
 	t.Parallel()
-	draft, err := scaffold.New(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n", "packaging/alpine/Dockerfile": "",
-		".devcontainer/Dockerfile": ""}), "shop")
+	draft, err := localproject.Draft(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
+		"packaging/alpine/Dockerfile": "", ".devcontainer/Dockerfile": ""}), "shop")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +125,7 @@ func TestDraftNotesNestedDockerfiles(t *testing.T) {
 
 func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 	t.Parallel()
-	draft, err := scaffold.New(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
+	draft, err := localproject.Draft(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n",
 		"packaging/debian/Dockerfile": "FROM a\n", "packaging/server/Dockerfile": "FROM a\nEXPOSE 8080\n"}), "shop")
 	if err != nil {
 		t.Fatal(err)
@@ -147,7 +137,7 @@ func TestDraftSuggestsTheDockerfileThatExposesAPort(t *testing.T) {
 
 func TestDraftNotesIndirectSQLite(t *testing.T) {
 	t.Parallel()
-	draft, err := scaffold.New(writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
+	draft, err := localproject.Draft(writeProject(t, files{"go.mod": "module a\nrequire github.com/mattn/go-sqlite3 v1.14.15 // indirect\n",
 		"a.go": "package main\n"}), "shop")
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,60 @@
+// Package localproject drafts a module for a project on this machine, by connecting package scaffold to the builder.
+package localproject
+
+import (
+	"errors"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Draft drafts a module that builds and runs the project in dir. See [scaffold.New].
+func Draft(dir, name string) (*scaffold.Draft, error) {
+	files, err := plan.Directory(dir)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := files.Entries("")
+	if err != nil {
+		return nil, err
+	}
+	return scaffold.New(dir, name, project{dir, entries})
+}
+
+// project implements [scaffold.Builder].
+type project struct {
+	dir     string
+	entries []archive.Entry
+}
+
+func (p project) Files() (files []scaffold.File) {
+	for _, entry := range p.entries {
+		files = append(files, scaffold.File{Name: entry.Name, Target: entry.Target, Open: entry.Open})
+	}
+	return files
+}
+
+func (p project) GoPrograms() []string { return compile.GoPrograms(p.entries) }
+
+func (project) ExposedPorts(dockerfile []byte) ([]string, error) {
+	return plan.ExposedPorts(dockerfile)
+}
+
+func (p project) Check(module *schema.Module) (scaffold.Problem, error) {
+	m, err := plan.Local(p.dir, module)
+	if err != nil {
+		return scaffold.Problem{}, err
+	}
+	problems := m.Check()
+	if len(problems) == 0 {
+		return scaffold.Problem{}, nil
+	}
+	first := scaffold.Problem{NeedsCGO: errors.Is(problems[0], compile.ErrNeedsCGO)}
+	if missing, ok := errors.AsType[*compile.MissingInputError](problems[0]); ok {
+		first.NeedsInput, first.InputPath = true, missing.Path
+	}
+	return first, nil
+}

@@ -1,0 +1,34 @@
+package scaffold
+
+import (
+	"io"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Builder reports how the builder sees one project. The caller supplies it, so that this package does not link the
+// builder.
+type Builder interface {
+	// Files returns the project's files that a commit would contain.
+	Files() []File
+	// GoPrograms returns the main packages among those files, sorted, as "." or "./cmd/x".
+	GoPrograms() []string
+	// ExposedPorts returns the ports that a Dockerfile's last stage exposes, such as "80/tcp".
+	ExposedPorts(dockerfile []byte) ([]string, error)
+	// Check returns the first problem in building the project as module. An error means that it could not check.
+	Check(module *schema.Module) (Problem, error)
+}
+
+// File is a file or symbolic link of a project.
+type File struct {
+	Name   string                        // slash-separated, and relative to the project's directory
+	Target string                        // of a link
+	Open   func() (io.ReadCloser, error) // nil for a link
+}
+
+// Problem is a reason why a drafted module does not build. It is zero if there is none that a setting can fix.
+type Problem struct {
+	NeedsCGO   bool
+	NeedsInput bool   // a dependency is not among the module's files
+	InputPath  string // that dependency's path, relative to the source root; empty if unknown
+}
