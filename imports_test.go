@@ -1,13 +1,17 @@
 package mesh_test
 
 import (
+	"bytes"
 	"encoding/json"
+	"fmt"
 	"os/exec"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/golden"
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
@@ -58,37 +62,54 @@ var neverLinks = []struct {
 
 type goPackage struct {
 	ImportPath string
+	Name       string
+	GoFiles    []string // without test files
 	Imports    []string
 	Deps       []string
 }
 
-func listPackages(t *testing.T) map[string]goPackage {
-	t.Helper()
-	out, err := exec.Command("go", "list", "-json=ImportPath,Imports,Deps", "./...").Output()
+var listPackagesOnce = sync.OnceValues(func() (map[string]goPackage, error) {
+	var stderr bytes.Buffer
+	list := exec.Command("go", "list", "-json=ImportPath,Name,GoFiles,Imports,Deps", "./...")
+	list.Stderr = &stderr
+	out, err := list.Output()
 	if err != nil {
-		t.Fatalf("go list: %v", err)
+		return nil, fmt.Errorf("%w\n%s", err, &stderr)
 	}
 	found := map[string]goPackage{}
-	decoder := json.NewDecoder(strings.NewReader(string(out)))
-	for decoder.More() {
+	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
 		var p goPackage
 		if err := decoder.Decode(&p); err != nil {
-			t.Fatal(err)
+			return nil, err
 		}
 		found[strings.TrimPrefix(p.ImportPath, module)] = p
 	}
-	return found
+	return found, nil
+})
+
+// listPackages returns the module's packages by their path within it. Tests share the result and must not modify it.
+func listPackages(t *testing.T) map[string]goPackage {
+	t.Helper()
+	all, err := listPackagesOnce()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	return all
 }
 
 func matchesPattern(name, pattern string) bool {
 	return name == strings.TrimSuffix(pattern, "/") || strings.HasSuffix(pattern, "/") && strings.HasPrefix(name, pattern)
 }
 
+func matchesAny(name string, patterns []string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return matchesPattern(name, pattern) })
+}
+
 func TestImports(t *testing.T) {
 	all := listPackages(t)
 	for _, row := range onlyImportedBy {
 		for name, p := range all {
-			allowed := slices.ContainsFunc(row.by, func(by string) bool { return matchesPattern(name, by) })
+			allowed := matchesAny(name, row.by)
 			for _, imported := range p.Imports {
 				if !allowed && (imported == row.imported || strings.HasPrefix(imported, row.imported+"/")) {
 					t.Errorf("%s imports %s: %s", name, imported, row.why)
@@ -107,6 +128,66 @@ func TestImports(t *testing.T) {
 					t.Errorf("%s links %s: %s", row.from, dep, row.why)
 				}
 			}
+		}
+	}
+}
+
+// meshDependencies returns the Mesh packages that p links and that match one of the patterns.
+func meshDependencies(p goPackage, patterns ...string) (found []string) {
+	for _, dep := range p.Deps {
+		if name, ok := strings.CutPrefix(dep, module); ok && matchesAny(name, patterns) {
+			found = append(found, name)
+		}
+	}
+	return found
+}
+
+// The top-level internal directory is shared by all components, so it must not depend on any of them.
+func TestSharedPackagesLinkNoComponent(t *testing.T) {
+	for name, p := range listPackages(t) {
+		if !matchesPattern(name, "internal/") || matchesPattern(name, "internal/test/") {
+			continue
+		}
+		if found := meshDependencies(p, "reconcile/", "builder/", "registry/", "catalogue/", "genesis/", "controller/"); found != nil {
+			t.Errorf("%s links %q; pass in what it needs, or move that into internal/", name, found)
+		}
+	}
+}
+
+// testSupport lists the packages that exist only for tests.
+var testSupport = []string{
+	"internal/test/", "internal/lab/labtest", "builder/internal/carriedtest",
+	"builder/buildertest", "reconcile/reconciletest", "reconcile/simulator", "registry/registrytest",
+}
+
+func TestProductLinksNoTestSupport(t *testing.T) {
+	for name, p := range listPackages(t) {
+		if found := meshDependencies(p, testSupport...); found != nil && !matchesAny(name, testSupport) {
+			t.Errorf("%s links %q, which only tests may use", name, found)
+		}
+	}
+}
+
+// Once released, a package that other modules can import must stay compatible. The list is not generated, so that a
+// package becomes public only on purpose.
+func TestPublicPackagesAreListed(t *testing.T) {
+	const file = "testdata/public-packages.txt"
+	listed := strings.Fields(golden.Read(t, file))
+	var public []string
+	for _, p := range listPackages(t) {
+		// The pattern ./... already omits testdata.
+		if p.Name != "main" && len(p.GoFiles) > 0 && !slices.Contains(strings.Split(p.ImportPath, "/"), "internal") {
+			public = append(public, p.ImportPath)
+		}
+	}
+	for _, name := range public {
+		if !slices.Contains(listed, name) {
+			t.Errorf("%s is public; move it under an internal directory, or add it to %s if plugins need it", name, file)
+		}
+	}
+	for _, name := range listed {
+		if !slices.Contains(public, name) {
+			t.Errorf("%s is in %s, but can no longer be imported", name, file)
 		}
 	}
 }
@@ -154,18 +235,6 @@ func TestComposeCannotDoIO(t *testing.T) {
 	for _, imported := range listPackages(t)["reconcile/compose"].Imports {
 		if slices.Contains([]string{"os", "os/exec", "net", "net/http", "time", "math/rand", "math/rand/v2"}, imported) {
 			t.Errorf("reconcile/compose imports %s: composition does no I/O and has no clock", imported)
-		}
-	}
-}
-
-func TestControllerLinksNoBuilderAndNoEngine(t *testing.T) {
-	controller, ok := listPackages(t)["cmd/mesh-controller"]
-	if !ok {
-		t.Fatal("there is no cmd/mesh-controller")
-	}
-	for _, dep := range controller.Deps {
-		if dep == module+"builder" || strings.HasPrefix(dep, module+"builder/") || strings.HasPrefix(dep, "github.com/moby/moby") {
-			t.Errorf("mesh-controller links %s", dep)
 		}
 	}
 }
