@@ -10,6 +10,8 @@ VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev
 GOBUILD  := go build -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.15.0
 NFPM     := v2.48.0
+CONCURRENT := ./internal/bus ./internal/ingress/... ./internal/protocol/stream ./reconcile/work ./reconcile/extension \
+	./reconcile/dispatch ./reconcile/internal/streams ./reconcile/host/commands ./reconcile/host/services
 
 .PHONY: help
 help: ## List the targets
@@ -43,23 +45,31 @@ carried: deps build ## Build dist/mesh, the installer for air-gapped machines
 	@scripts/carried dist/mesh $(BIN) $(or $(LANGUAGES),go)
 
 .PHONY: test
-test: deps ## Run the unit, integration and end-to-end tests
-	@scripts/test
+test: deps ## Run the unit and integration tests, and those on one installed mesh
+	@TIER=standard scripts/test
+
+.PHONY: test-long
+test-long: deps ## Run the tests that `make test` leaves out (GROUP=lab selects groups, GROUP=auto chooses one)
+	@TIER=long TEST_LOG=.cache/test-long.json scripts/test
 
 .PHONY: test-short
 test-short: ## Run the unit tests, which need no server or engine
 	@TIER=unit scripts/test
 
 .PHONY: test-integration
-test-integration: deps ## Run all tests except those that install a mesh
+test-integration: deps ## Run the part of `make test` that installs no mesh
 	@TIER=integration scripts/test
 
 .PHONY: test-e2e
-test-e2e: deps ## Run the tests that install a mesh
+test-e2e: deps ## Run the part of `make test` that installs a mesh
 	@TIER=e2e scripts/test
 
+.PHONY: test-api
+test-api: deps ## Check the Go API, commands, routes and migrations against each release
+	@PACKAGES=./e2e/compat TEST_LOG=.cache/test-api.json scripts/test -tags compat -run '^TestReleased'
+
 .PHONY: test-compat
-test-compat: deps ## Test upgrades from the last release, and its Go API
+test-compat: deps ## Run test-api's checks, and upgrade a mesh of each release
 	@PACKAGES=./e2e/compat TEST_LOG=.cache/test-compat.json scripts/test -tags compat
 
 .PHONY: test-ha
@@ -78,8 +88,12 @@ test-platforms: ## Test on Debian 13, under systemd in QEMU, and an arm64 build 
 	@PACKAGES=./e2e/platforms TEST_LOG=.cache/test-platforms.json scripts/test -tags platforms -timeout 2h
 
 .PHONY: race
-race: deps ## Run all tests under the race detector
-	@CGO_ENABLED=1 scripts/test -race
+race: deps ## Run all tests under the race detector, including the programs that they start
+	@TEST_LOG=.cache/race.json scripts/test -race -timeout 3h
+
+.PHONY: race-short
+race-short: deps ## Run the tests of the most concurrent packages under the race detector
+	@PACKAGES='$(CONCURRENT)' TIER=integration TEST_LOG=.cache/race-short.json scripts/test -race
 
 .PHONY: soak
 soak: deps ## Run the stress tests at full size, an hour for each loop (SOAK=3h for longer, ONLY=name for one)

@@ -128,7 +128,7 @@ func main() {
 }
 `
 
-func TestDockerfileImageBuildsAndRuns(t *testing.T) {
+func TestDockerfileImageBuildsAndRunsOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address).withBuildKit()
@@ -194,7 +194,7 @@ COPY --from=docker.io/library/tiny:1.0 /etc/tiny /etc/tiny
 	}
 }
 
-func TestBundleRunsWithoutDockerfile(t *testing.T) {
+func TestBundleRunsWithoutDockerfileOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address)

@@ -64,7 +64,7 @@ setsid sleep 3600 > /dev/null 2>&1 &
 echo built > index.js
 `
 
-func TestHostileScriptCannotAffectCachesOrLaterBuilds(t *testing.T) {
+func TestHostileScriptCannotAffectCachesOrLaterBuildsOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		s := sampleProject{files: shellProject}

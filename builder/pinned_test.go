@@ -59,7 +59,7 @@ func TestBuildersSharePinnedToolchainImage(t *testing.T) {
 	}
 }
 
-func TestReplacedToolchainImageIsRemoved(t *testing.T) {
+func TestReplacedToolchainImageIsRemovedOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address)

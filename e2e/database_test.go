@@ -211,14 +211,7 @@ func TestSuperuserPasswordIsSealedAndRotates(t *testing.T) {
 
 func TestRemoteConsumersAreGrantedAndRevoked(t *testing.T) {
 	l := meshWithPostgres(t)
-	host, root := filepath.Join(shared.bin, "mesh-host"), t.TempDir()
-	t.Cleanup(func() {
-		if out, err := exec.Command(host, "stop", "--root", root).CombinedOutput(); err != nil {
-			t.Errorf("stop the second host: %v: %s", err, out)
-		}
-	})
-	line := l.mustRun("mesh", "node", "invite", "e3")
-	l.mustRun("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
+	root := l.joinNode("e3")
 	l.deployConsumer("shop", "e3")
 	l.deployConsumer("blog", "e3")
 	granted := func(module string) bool {

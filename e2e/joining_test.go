@@ -8,18 +8,24 @@ import (
 	"testing"
 )
 
-// The second node is a host with its own root directory. It joins with the command that mesh node invite
-// prints.
-func TestSecondNodeJoinsAndRunsModule(t *testing.T) {
-	l := sharedMesh(t)
-	host, root := filepath.Join(shared.bin, "mesh-host"), t.TempDir()
-	t.Cleanup(func() {
+// joinNode starts a host without a container engine, using the command that mesh node invite prints, and
+// returns the node's root directory.
+func (l testMesh) joinNode(name string) string {
+	l.t.Helper()
+	host, root := filepath.Join(shared.bin, "mesh-host"), l.t.TempDir()
+	l.t.Cleanup(func() {
 		if out, err := exec.Command(host, "stop", "--root", root).CombinedOutput(); err != nil {
-			t.Errorf("stop the second host: %v: %s", err, out)
+			l.t.Errorf("stop the host of %s: %v: %s", name, err, out)
 		}
 	})
-	line := strings.TrimSpace(l.mustRun("mesh", "node", "invite", "e2"))
+	line := l.mustRun("mesh", "node", "invite", name)
 	l.mustRun("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
+	return root
+}
+
+func TestSecondNodeJoinsAndRunsModule(t *testing.T) {
+	l := sharedMesh(t)
+	root := l.joinNode("e2")
 	// testscript runs scripts as parallel subtests, so wrap it in t.Run to wait for it.
 	t.Run("committed", func(t *testing.T) { testMesh{t}.runScript("joining") })
 	if text, err := os.ReadFile(filepath.Join(root, "srv/joining/text.txt")); err != nil || string(text) != "text\n" {

@@ -18,7 +18,7 @@ func (l testMesh) hostVersion() (version string, status api.Node) {
 
 // Deploying the "host" module upgrades the mesh-host agent without restarting containers or services. If the
 // new agent crashes, the previous one is restored.
-func TestHostUpgradeAndRollback(t *testing.T) {
+func TestLongHostUpgradeAndRollback(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
 	if len(l.modulesBehind()) > 0 {

@@ -56,7 +56,7 @@ func (l testMesh) importRegistryImage(tag string) {
 
 // The registry's new image is stored in the registry itself, so the host must pull the image before it stops
 // the old registry container.
-func TestRegistryUpgradesByBuildAndPush(t *testing.T) {
+func TestLongRegistryUpgradesByBuildAndPush(t *testing.T) {
 	l := sharedMesh(t)
 	script := func(name string) {
 		if !t.Run(name, func(t *testing.T) { testMesh{t}.runScript(name) }) { // t.Run waits for the parallel script

@@ -139,7 +139,7 @@ func (l testMesh) runVerify() string {
 // modules/.
 const controllerMain = "controller/controller/controller.go"
 
-func TestControlPlaneUpgradesByBuildAndPush(t *testing.T) {
+func TestLongControlPlaneUpgradesByBuildAndPush(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
 	s.insertAfter(controllerMain, `"Run the mesh's control plane`, " of today")
@@ -157,7 +157,7 @@ func TestControlPlaneUpgradesByBuildAndPush(t *testing.T) {
 }
 
 // Builds and pushes run continuously during the upgrade. None may be rejected, and all must be recorded.
-func TestControllerUpgradeLosesNoRequests(t *testing.T) {
+func TestLongControllerUpgradeLosesNoRequests(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
 	probe := l.buildProbeModule("streamed")
@@ -233,7 +233,7 @@ func TestControllerUpgradeLosesNoRequests(t *testing.T) {
 
 // The test deploys a catalogue and a builder that crash, and a controller that hangs. The host must roll them
 // back by itself, the CLI must show the cause, and a corrected commit must then deploy.
-func TestBrokenControlPlaneUpgradeRollsBack(t *testing.T) {
+func TestLongBrokenControlPlaneUpgradeRollsBack(t *testing.T) {
 	l := sharedMesh(t)
 	s := l.cloneSource()
 	broken := map[string]string{

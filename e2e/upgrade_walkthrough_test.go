@@ -13,7 +13,7 @@ import (
 )
 
 // The test runs the step-by-step commands in docs/operations/upgrade.md, in a checkout whose upstream has a new commit.
-func TestDocumentedUpgradeCommands(t *testing.T) {
+func TestLongDocumentedUpgradeCommands(t *testing.T) {
 	l := sharedMesh(t)
 	blocks := []string{"git pull\nmake build\n"}
 	for _, first := range []string{"mesh-genesis upgrade --dir $DIR", "mesh assign host"} {

@@ -180,7 +180,7 @@ func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 	i.checkUnchanged(before)
 }
 
-func TestInstallStopsBeforeBuildingIfRegistryFails(t *testing.T) {
+func TestLongInstallStopsBeforeBuildingIfRegistryFails(t *testing.T) {
 	i := newInstallation(t)
 	before := i.takeSnapshot()
 	broken := "#!/bin/sh\necho the disk of the registry is broken >&2\nexit 3\n"

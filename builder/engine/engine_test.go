@@ -43,7 +43,7 @@ func buildTestImage(ctx context.Context, t *testing.T, e *engine.Engine, log fun
 	return e.Build(ctx, engine.BuildSpec{Context: &files, Dockerfile: "Dockerfile", Tag: e.Tag("it")}, log)
 }
 
-func TestObjectCreatedDuringCancelIsRemoved(t *testing.T) {
+func TestObjectCreatedDuringCancelIsRemovedOnEachEngine(t *testing.T) {
 	t.Parallel()
 	for request, do := range map[string]func(context.Context, *engine.Engine) error{
 		"/containers/create": func(ctx context.Context, e *engine.Engine) error {

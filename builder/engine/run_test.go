@@ -85,7 +85,7 @@ func startMissedExitProxy(t *testing.T, address string) string {
 	})
 }
 
-func TestRunEndsWhenEngineMissesExit(t *testing.T) {
+func TestRunEndsWhenEngineMissesExitOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		e := openEngine(t, startMissedExitProxy(t, address))
@@ -110,7 +110,7 @@ func TestRunEndsWhenEngineMissesExit(t *testing.T) {
 	})
 }
 
-func TestExpireVolume(t *testing.T) {
+func TestExpireVolumeOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		e := openEngine(t, address)
@@ -150,7 +150,7 @@ func (r eofHookReader) Read(p []byte) (int, error) {
 
 // Once the image is uploaded, Load must wait for the engine to finish even if ctx is cancelled. Otherwise the
 // image could appear after the caller has cleaned up.
-func TestLoadCompletesIfCancelledAfterUpload(t *testing.T) {
+func TestLoadCompletesIfCancelledAfterUploadOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		e := openEngine(t, address)

@@ -105,7 +105,7 @@ func TestInterruptedPullKeepsContainerAndIsRetried(t *testing.T) {
 	}
 }
 
-func TestContainerLifecycleOnEachEngine(t *testing.T) {
+func TestContainerLifecycleOnDockerAndPodman(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		n := newNodeOn(t, address)
@@ -138,7 +138,7 @@ func TestContainerLifecycleOnEachEngine(t *testing.T) {
 	})
 }
 
-func TestLogsReassemblesLongLine(t *testing.T) {
+func TestLogsReassemblesLongLineOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		n := newNodeOn(t, address)

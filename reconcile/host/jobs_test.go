@@ -79,7 +79,7 @@ func (n *node) delayTimeoutUntilOutput(in command.StartJobIn, size int) {
 	n.restartHost()
 }
 
-func TestJobSeesItsOwnReleaseOfFilesAndSecrets(t *testing.T) {
+func TestJobSeesItsOwnReleaseOfFilesAndSecretsOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"User": "web"})
 		release := func(version string) command.StartJobIn {
@@ -112,7 +112,7 @@ func TestJobSeesItsOwnReleaseOfFilesAndSecrets(t *testing.T) {
 	})
 }
 
-func TestJobOutcomes(t *testing.T) {
+func TestJobOutcomesOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		assertEqual(t, "exit code", n.runJob(n.newJobRun("fails", "exit", "255"), api.JobFailed).ExitCode, new(255))
 

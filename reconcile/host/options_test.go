@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestContainerOptionsTakeEffect(t *testing.T) {
+func TestContainerOptionsTakeEffectOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{})
 		n.mustApply(n.appContainer("m/m", "run"), schema.Resource{
@@ -57,7 +57,7 @@ func TestContainerOptionsTakeEffect(t *testing.T) {
 	})
 }
 
-func TestImageHealthcheckGatesOnlyNewContainers(t *testing.T) {
+func TestImageHealthcheckGatesOnlyNewContainersOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"Healthcheck": jsonObject{"Test": []string{"CMD", "/app", "env", "V", "v1"}, "Interval": time.Hour, "Retries": 1}})
 		c := n.appContainer("m/c", "run")

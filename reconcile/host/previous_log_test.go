@@ -32,7 +32,7 @@ func (n *node) wantPreviousLog(id, after, want string) command.Log {
 	return log
 }
 
-func TestPreviousContainerLog(t *testing.T) {
+func TestPreviousContainerLogOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		n := newNodeOn(t, address)

@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestSecretsReachEnvAndFilesAndNothingElse(t *testing.T) {
+func TestSecretsReachEnvAndFilesAndNothingElseOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"User": "web"})
 		c := n.appContainer("m/c", "require", "/run/secrets/key", "good")
@@ -60,7 +60,7 @@ func filesContaining(t *testing.T, dir, text string) (names []string) {
 	return names
 }
 
-func TestSecretFileIsReadableOnlyByTheUsersThatMountIt(t *testing.T) {
+func TestSecretFileIsReadableOnlyByTheUsersThatMountItOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"User": "web"})
 		secret := schema.Resource{ID: "m/secret.s", Type: schema.TypeFile, Path: "/etc/mesh/m/s", Mode: "0400", Sealed: n.sealSecret("m", "s", "value 1")}

@@ -115,7 +115,7 @@ func (n *node) migrationContainer(name, waitFor, code string) schema.Resource {
 	return r
 }
 
-func TestRunOnceGatesDependantsAndIsNotRepeated(t *testing.T) {
+func TestRunOnceGatesDependantsAndIsNotRepeatedOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		version := func(v, code string) []schema.Resource {
 			migrate, server := n.migrationContainer("migrate"+v, "/app", code), n.appContainer("m/app", "append", "/d/log", "app"+v)

@@ -6,7 +6,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestReportMeasuresContainersAndServices(t *testing.T) {
+func TestReportMeasuresContainersAndServicesOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		container := n.appContainer("m/web", "idle")
 		container.Limits = &schema.Limits{Memory: 64 << 20, CPUs: 0.5}

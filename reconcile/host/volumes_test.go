@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
+func TestVolumesSurviveUpdateRollbackAndUnassignmentOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"User": "web", "Volumes": jsonObject{"/state/": jsonObject{}}})
 		version := func(args ...string) []schema.Resource {
@@ -47,7 +47,7 @@ func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 	})
 }
 
-func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
+func TestAnonymousVolumeOfAnOlderHostIsAdoptedOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(jsonObject{"Volumes": jsonObject{"/state": jsonObject{}}, "Healthcheck": jsonObject{"Test": []string{"CMD", "/app", "env", "V", "2"}}})
 		declared := n.appContainer("m/c", "append", "/state/log", "one")

@@ -74,7 +74,7 @@ func (s engineFixture) hasVolume(volume string) bool {
 	return err == nil
 }
 
-func TestClearEngineRemovesOnlyMeshObjects(t *testing.T) {
+func TestClearEngineRemovesOnlyMeshObjectsOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		api, err := client.New(client.WithHost(address))
@@ -89,11 +89,11 @@ func TestClearEngineRemovesOnlyMeshObjects(t *testing.T) {
 		config := host.Config{Node: node, Engine: address, ProxyPort: testenv.FreePort(t)}
 		fetched, unrelated := config.ProxyAddress()+"/modules/"+node+"/server:1", "somebody/"+node+":1"
 		toolchain := "mesh-toolchain/" + node + ":go-0123456789ab"
-		if address == testenv.Podman(t) {
+		if address != testenv.Engine(t) {
 			toolchain = "localhost/" + toolchain // Podman's prefix for loaded images
 		}
 		probe := "mesh-build/" + node + ".probe:probe" // the image that a builder leaves behind if it is killed during start-up
-		if address == testenv.Podman(t) {
+		if address != testenv.Engine(t) {
 			probe = "localhost/" + probe
 		}
 		s.createImage(fetched, unrelated, toolchain, probe)

@@ -12,7 +12,10 @@ import (
 )
 
 func TestCleanBrokerIsReusedWithoutQueuesOrAccounts(t *testing.T) {
-	t.Parallel()
+	socket, stop, err := ServeBrokers() // no other package leases from this pool
+	must(t, err)
+	defer stop()
+	t.Setenv(BrokersVariable, socket)
 	hosts := map[string]bool{}
 	for _, name := range []string{"first", "second", "third"} {
 		t.Run(name, func(t *testing.T) {

@@ -5,13 +5,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
 )
 
 // Program compiles the main package in dir, which may belong to another Go module, and returns the path of
-// the static executable. All tests in this process share the file and must not change it.
+// the static executable. All tests in this process share the file and must not change it. Under the race
+// detector, Mesh's own programs are built with it too.
 func Program(t testing.TB, dir string) string {
 	t.Helper()
 	absolute, err := filepath.Abs(dir)
@@ -52,8 +54,8 @@ func buildProgramInto(outDir, dir string) error {
 	if err != nil {
 		return err
 	}
-	relative, err := filepath.Rel(checkout, dir)
-	if err != nil || !filepath.IsLocal(relative) {
+	relative, isOurs := relativeToCheckout(dir)
+	if !isOurs {
 		return goBuild(dir, filepath.Join(outDir, filepath.Base(dir)))
 	}
 	cache := filepath.Join(checkout, ".cache", "test-programs", relative)
@@ -63,6 +65,9 @@ func buildProgramInto(outDir, dir string) error {
 	}
 	defer locked.Close()
 	cached := filepath.Join(cache, "program")
+	if wantsRaceDetector(dir) {
+		cached += "-race"
+	}
 	if err := goBuild(dir, cached); err != nil {
 		return err
 	}
@@ -73,9 +78,20 @@ func buildProgramInto(outDir, dir string) error {
 }
 
 func goBuild(dir, program string) error {
-	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", program, ".")
+	flags, cgo := []string{"-ldflags=-s -w"}, "CGO_ENABLED=0"
+	if wantsRaceDetector(dir) {
+		scratchDir, err := servers.tempDir("race")
+		if err != nil {
+			return err
+		}
+		if flags, err = raceBuildFlags(dir, scratchDir); err != nil {
+			return err
+		}
+		cgo = "CGO_ENABLED=1"
+	}
+	build := exec.Command("go", slices.Concat([]string{"build", "-trimpath", "-buildvcs=false"}, flags, []string{"-o", program, "."})...)
 	build.Dir = dir
-	build.Env = append(build.Environ(), "CGO_ENABLED=0", "GOWORK=off")
+	build.Env = append(build.Environ(), cgo, "GOWORK=off")
 	return runCommand(build)
 }
 
@@ -105,6 +121,12 @@ func lockDirectory(dir string) (*os.File, error) {
 // checkout is the root of the repository, or "" outside it. It is found at start-up, before a
 // test can change the working directory.
 var checkout = findCheckoutRoot()
+
+// relativeToCheckout returns the path of dir within the checkout, and whether it is there.
+func relativeToCheckout(dir string) (string, bool) {
+	relative, err := filepath.Rel(checkout, dir)
+	return relative, err == nil && filepath.IsLocal(relative)
+}
 
 func findCheckoutRoot() string {
 	dir, _ := os.Getwd()

@@ -50,12 +50,15 @@ type cleanupRunner struct{ inner TestingM }
 
 func (w cleanupRunner) Run() int {
 	code := w.inner.Run()
-	if err := servers.stopAll(); err != nil {
+	if err := StopServers(); err != nil {
 		fmt.Fprintln(os.Stderr, "testenv:", err)
 		code = max(code, 1)
 	}
 	return code
 }
+
+// StopServers stops the servers that this process has started, and removes their files. [Run] and [Wrap] call it.
+func StopServers() error { return servers.stopAll() }
 
 // servers holds the servers that all tests in this binary share.
 var servers = &serverPool{roots: map[string]string{}}
@@ -65,6 +68,7 @@ type serverPool struct {
 	postgres        lazy[foundation.Postgres]
 	broker          lazy[*PrivateBroker]
 	clean           brokerPool
+	leased          sync.Map // maps each testing.TB to the BrokerInfo that CleanBroker returned for it
 	engine          lazy[string]
 	podman          lazy[string]
 	isolatedEngines sync.Map // maps a container engine's address to a PID in its network namespace
@@ -267,6 +271,12 @@ func (b *tailBuffer) Write(p []byte) (int, error) {
 		b.data = append([]byte(nil), b.data[len(b.data)-tailSize:]...)
 	}
 	return len(p), nil
+}
+
+func (b *tailBuffer) reset() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.data = nil
 }
 
 func (b *tailBuffer) String() string {

@@ -20,50 +20,51 @@ import (
 func CleanBroker(t testing.TB) BrokerInfo {
 	t.Helper()
 	skipShort(t)
-	return servers.clean.acquireBrokerForTest(t).BrokerInfo
+	if broker, ok := servers.leased.Load(t); ok {
+		return broker.(BrokerInfo)
+	}
+	lease, err := leaseBroker(t.Context())
+	must(t, err)
+	servers.leased.Store(t, lease.BrokerInfo)
+	t.Cleanup(func() {
+		servers.leased.Delete(t)
+		if output := lease.release(); t.Failed() {
+			t.Logf("broker output:\n%s", output)
+		}
+	})
+	return lease.BrokerInfo
 }
 
 // brokerPool grows to the number of tests that need a broker at the same time.
 type brokerPool struct {
-	leased sync.Map // maps each testing.TB to the *PrivateBroker that it is using
-
 	mu   sync.Mutex
 	idle []*PrivateBroker
 }
 
-func (p *brokerPool) acquireBrokerForTest(t testing.TB) *PrivateBroker {
-	t.Helper()
-	if broker, ok := p.leased.Load(t); ok {
-		return broker.(*PrivateBroker)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+func (p *brokerPool) lease(ctx context.Context) (brokerLease, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	var err error
 	broker := p.takeIdleBroker()
-	if broker != nil {
-		// Replace the broker if the reset fails: RabbitMQ sometimes cannot recreate a virtual host that it
-		// has just deleted (ENOENT).
-		if err := broker.resetAccountsAndVirtualHost(ctx); err != nil {
-			t.Logf("testenv: replacing a broker that cannot be reset: %v", err)
-			broker.Kill()
-			broker = nil
-		}
+	// Replace the broker if the reset fails: RabbitMQ sometimes cannot recreate a virtual host that it
+	// has just deleted (ENOENT).
+	if broker != nil && broker.resetAccountsAndVirtualHost(ctx) != nil {
+		broker.Kill()
+		broker = nil
 	}
 	if broker == nil {
-		broker, err = startBroker(ctx)
+		var err error
+		if broker, err = startBroker(ctx); err != nil {
+			return brokerLease{}, err
+		}
 	}
-	if err != nil {
-		t.Fatalf("testenv: %v", err)
-	}
-	p.leased.Store(t, broker)
-	t.Cleanup(func() {
-		p.leased.Delete(t)
+	output := broker.server.output
+	output.reset()
+	return brokerLease{broker.BrokerInfo, func() string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.idle = append(p.idle, broker)
-	})
-	broker.logOnFailure(t)
-	return broker
+		return output.String()
+	}}, nil
 }
 
 func (p *brokerPool) takeIdleBroker() *PrivateBroker {

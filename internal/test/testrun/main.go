@@ -19,6 +19,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const progressInterval = 30 * time.Second
@@ -27,22 +29,33 @@ type options struct {
 	dir      string // directory of the Go module to test; "" is the working directory
 	packages string
 	tier     string
+	groups   string
+	base     string
 	skips    string
 	log      string
+	races    string // directory of the race reports of programs; "" without the race detector
 	goFlags  []string
 }
 
 func main() {
+	if len(os.Args) > 2 && os.Args[1] == measureArgument {
+		os.Exit(runMeasured(os.Args[2:]))
+	}
 	var o options
 	flag.StringVar(&o.packages, "packages", "./...", "package patterns, separated by spaces")
-	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e or all")
+	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e, standard, long or all")
+	flag.StringVar(&o.groups, "groups", "", "groups of the long tier, separated by spaces, or auto to choose one; the default is every group")
+	flag.StringVar(&o.base, "base", "", "commit after which changes count for -groups=auto")
 	flag.StringVar(&o.skips, "skips", "any", "which skipped tests to allow without failing the run: any, expected (those listed in skips.go) or none")
 	flag.StringVar(&o.log, "log", os.DevNull, "file that receives the output of go test -json")
 	flag.Parse()
 	o.goFlags = flag.Args()
+	if slices.Contains(o.goFlags, "-race") {
+		o.races = testenv.RaceReports()
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	if err := runTestStages(ctx, o, os.Stdout); err != nil {
+	if err := runWithSharedBrokers(ctx, o); err != nil {
 		if !errors.Is(err, errFailed) {
 			fmt.Fprintln(os.Stderr, "testrun:", err)
 		}
@@ -53,16 +66,24 @@ func main() {
 // errFailed means that the run failed and the summary has already explained why, so main prints nothing more.
 var errFailed = errors.New("tests failed")
 
+func runWithSharedBrokers(ctx context.Context, o options) error {
+	socket, stopServing, err := testenv.ServeBrokers()
+	if err != nil {
+		return fmt.Errorf("serve the shared brokers: %w", err)
+	}
+	if err = os.Setenv(testenv.BrokersVariable, socket); err == nil {
+		err = runTestStages(ctx, o, os.Stdout)
+	}
+	stopServing()
+	return errors.Join(err, testenv.StopServers())
+}
+
 func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	accept, err := skipPolicy(o.skips)
 	if err != nil {
 		return err
 	}
-	packages, err := listPackages(ctx, o)
-	if err != nil {
-		return err
-	}
-	stages, err := planStages(o.tier, packages)
+	stages, err := plan(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -71,6 +92,11 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 		return fmt.Errorf("create the test log: %w", err)
 	}
 	defer log.Close()
+	if o.races != "" {
+		if err := emptyRaceReports(o.races); err != nil {
+			return fmt.Errorf("prepare the directory for race reports: %w", err)
+		}
+	}
 	r := newReport(out, slices.Contains(o.goFlags, "-v"))
 	for _, s := range stages {
 		r.startStage(s)
@@ -81,17 +107,39 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 			}
 		}
 	}
+	r.addRaceReports(o.races)
 	if !r.printSummary(accept, o) {
 		return errFailed
 	}
 	return nil
 }
 
+func plan(ctx context.Context, o options) ([]stage, error) {
+	packages, err := listPackages(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	if o.tier != "long" {
+		return planStages(o.tier, packages)
+	}
+	if o.groups == "auto" {
+		if o.groups, err = groupForChange(ctx, o.dir, o.base); err != nil {
+			return nil, err
+		}
+	}
+	return planLongStages(strings.Fields(o.groups), packages)
+}
+
 // runStage runs one go test command and feeds its events to the report and the log.
 func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	wrapper := fmt.Sprintf(`-exec="%s" %s`, self, measureArgument)
 	// Skip vet, which make lint runs. Disable result caching, because go test does not track the sources of
 	// the programs that tests build. The caller's flags come last and override these.
-	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m"}, s.flags, s.packages, o.goFlags)
+	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m", wrapper}, s.flags, s.packages, o.goFlags)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = o.dir
 	// On cancellation, signal the whole process group, because go test does not forward signals to the test

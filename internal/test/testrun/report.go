@@ -34,6 +34,7 @@ type result struct {
 	testID
 	started time.Time // zero while the test is paused in t.Parallel
 	seconds float64
+	cpu     float64 // a package's CPU time in seconds
 	output  []byte
 }
 
@@ -100,7 +101,9 @@ func (r *report) recordEvent(e testEvent) {
 	current := r.running[id]
 	switch e.Action {
 	case "output":
-		if !framing.MatchString(e.Output) {
+		if seconds, ok := parseCPULine(e.Output); ok {
+			current.cpu = seconds
+		} else if !framing.MatchString(e.Output) {
 			current.output = append(current.output, e.Output...)
 		}
 	case "pause":
@@ -147,7 +150,7 @@ func (r *report) recordPackageResult(pkg *result, action string) {
 	}
 	maps.DeleteFunc(r.running, func(id testID, _ *result) bool { return id.dir == pkg.dir })
 	r.packages = append(r.packages, pkg)
-	fmt.Fprintf(r.out, "[%d/%d] %-4s %6.1fs  %s\n", r.done, r.total, status, pkg.seconds, pkg)
+	fmt.Fprintf(r.out, "[%d/%d] %-4s %6.1fs %6.1fs CPU  %s\n", r.done, r.total, status, pkg.seconds, pkg.cpu, pkg)
 }
 
 // failPackage fails the tests that a crash or timeout cut short. If no test failed, as after a

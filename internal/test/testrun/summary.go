@@ -16,8 +16,8 @@ const (
 
 // printSummary prints the end of the report and returns whether the run passed.
 func (r *report) printSummary(acceptSkip func(reason string) bool, o options) bool {
-	r.printSlowestResults("packages", r.packages)
-	r.printSlowestResults("tests", slices.Concat(r.passed, r.failed))
+	r.printLargest("Packages with the most CPU time", r.packages, func(pkg *result) float64 { return pkg.cpu })
+	r.printLargest("Slowest tests", slices.Concat(r.passed, r.failed), func(test *result) float64 { return test.seconds })
 	if rejected := r.printSkips(acceptSkip); rejected > 0 {
 		r.problems = append(r.problems, fmt.Sprintf("unexpected skips with SKIPS=%s: %d", o.skips, rejected))
 	}
@@ -37,14 +37,14 @@ func (r *report) printSummary(acceptSkip func(reason string) bool, o options) bo
 	return true
 }
 
-func (r *report) printSlowestResults(kind string, results []*result) {
+func (r *report) printLargest(title string, results []*result, seconds func(*result) float64) {
 	if len(results) <= slowestListed {
 		return
 	}
-	slices.SortFunc(results, func(a, b *result) int { return cmp.Compare(b.seconds, a.seconds) })
-	fmt.Fprintf(r.out, "\nSlowest %s:\n", kind)
+	slices.SortFunc(results, func(a, b *result) int { return cmp.Compare(seconds(b), seconds(a)) })
+	fmt.Fprintf(r.out, "\n%s:\n", title)
 	for _, slow := range results[:slowestListed] {
-		fmt.Fprintf(r.out, "  %6.1fs  %s\n", slow.seconds, slow)
+		fmt.Fprintf(r.out, "  %6.1fs  %s\n", seconds(slow), slow)
 	}
 }
 

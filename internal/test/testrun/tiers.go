@@ -24,36 +24,44 @@ var slowest = []string{
 	"./reconcile/host", "./cmd/mesh", "./reconcile", "./builder", "./modules", "./cmd/mesh-builder", "./internal/bus",
 }
 
-// planStages groups packages into go test commands for a tier: unit, integration, e2e or all. The e2e tests
-// run separately, because installing meshes would starve the integration tests of CPU.
+// planStages groups packages into go test commands for a tier. The e2e tests run separately, because installing
+// a mesh would starve the integration tests of CPU.
 func planStages(tier string, packages []string) ([]stage, error) {
-	// Test GOMAXPROCS+1 packages in parallel, because tests with servers spend about half their time waiting.
-	// Higher parallelism can trigger Mesh's own timeouts, such as those of health checks.
-	flags := []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+1)}
-	integration, e2e := stage{name: "unit and integration", flags: flags}, stage{name: "e2e", flags: flags}
-	for _, name := range slices.SortedStableFunc(slices.Values(packages), comparePackagesSlowestFirst) {
-		if isEndToEndPackage(name) {
-			e2e.packages = append(e2e.packages, name)
-		} else {
-			integration.packages = append(integration.packages, name)
-		}
-	}
+	integration := newStage("unit and integration", packages, isIntegration)
+	e2e := newStage("e2e", packages, isEndToEnd)
 	stages, ok := map[string][]stage{
 		"unit":        {{name: "unit", flags: []string{"-short"}, packages: packages}},
-		"integration": {integration},
-		"e2e":         {e2e},
+		"integration": {withoutLongTests(integration)},
+		"e2e":         {withoutLongTests(e2e)},
+		"standard":    {withoutLongTests(integration), withoutLongTests(e2e)},
 		"all":         {integration, e2e},
 	}[tier]
 	if !ok {
-		return nil, fmt.Errorf("unknown tier %q: use unit, integration, e2e or all", tier)
+		return nil, fmt.Errorf("unknown tier %q: use unit, integration, e2e, standard, long or all", tier)
 	}
-	return slices.DeleteFunc(stages, func(s stage) bool { return len(s.packages) == 0 }), nil
+	return withoutEmptyStages(stages), nil
 }
 
-func isEndToEndPackage(importPath string) bool {
-	dir := relativePackagePath(importPath)
-	return dir == "./genesis" || strings.HasPrefix(dir+"/", "./e2e/")
+// newStage returns a stage for the packages whose relative directories are selected.
+func newStage(name string, packages []string, selected func(dir string) bool, flags ...string) stage {
+	// Test GOMAXPROCS+1 packages in parallel, because tests with servers spend about half their time waiting.
+	// Higher parallelism can trigger Mesh's own timeouts, such as those of health checks.
+	s := stage{name: name, flags: append([]string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+1)}, flags...)}
+	for _, importPath := range slices.SortedStableFunc(slices.Values(packages), comparePackagesSlowestFirst) {
+		if selected(relativePackagePath(importPath)) {
+			s.packages = append(s.packages, importPath)
+		}
+	}
+	return s
 }
+
+func withoutEmptyStages(stages []stage) []stage {
+	return slices.DeleteFunc(stages, func(s stage) bool { return len(s.packages) == 0 })
+}
+
+func isIntegration(dir string) bool { return !isEndToEnd(dir) }
+
+func isEndToEnd(dir string) bool { return dir == "./genesis" || strings.HasPrefix(dir+"/", "./e2e/") }
 
 func comparePackagesSlowestFirst(a, b string) int {
 	rank := func(importPath string) int {
