@@ -2,7 +2,6 @@ package schema
 
 import (
 	"encoding/json"
-	"strings"
 	"time"
 )
 
@@ -74,7 +73,8 @@ func (r Report) RefusedGrants(provider string) map[string]string {
 
 // inferModuleOutcome decides from the resource statuses whether the node's failure concerns a module.
 func (r Report) inferModuleOutcome(module string) (outcome, cause string) {
-	culprit := ModuleOf(r.Cause)
+	failures := r.Failures()
+	culprit := failures.Module()
 	if culprit == module {
 		return r.Outcome, r.Cause
 	}
@@ -84,7 +84,7 @@ func (r Report) inferModuleOutcome(module string) (outcome, cause string) {
 		case owner == culprit:
 			outcome, cause = "applied", ""
 		case owner != module:
-		case strings.HasPrefix(status.Message, "rolled back"), strings.HasPrefix(status.Message, "put back"): // older hosts send the second
+		case failures.IsRolledBack(status.ID):
 			return "rolled-back", status.ID + ": " + status.Message
 		case status.Failing(), status.Message != "":
 			return "failed", status.ID + ": " + status.Message

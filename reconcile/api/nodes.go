@@ -38,6 +38,8 @@ type Node struct {
 	Cordoned     string            `json:"cordoned,omitempty"`  // who cordoned the node, when and why
 	Modules      []NodeModule      `json:"modules,omitempty"`
 	Clones       []Machine         `json:"clones,omitempty"` // set if several machines report as this node
+	// FailedResource is the ID of the resource that Cause is about. It is empty if the cause concerns the whole node.
+	FailedResource string `json:"failedResource,omitempty"`
 }
 
 // SilentAfter is how old a node's last report may be before the node counts as silent.

@@ -96,8 +96,8 @@ func (n ObservedNode) limitToModules(scope extension.Scope) ObservedNode {
 	for _, module := range limited.Modules {
 		LimitBlocked(scope, module.Blocked)
 	}
-	if scope.Module(schema.ModuleOf(n.Cause)) {
-		limited.Cause = n.Cause
+	if scope.Module(schema.ModuleOf(n.FailedResource)) {
+		limited.Cause, limited.FailedResource = n.Cause, n.FailedResource
 	}
 	if n.Suspended != "" {
 		limited.Suspended = "suspended"

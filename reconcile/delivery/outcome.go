@@ -11,18 +11,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// rolledBackPrefix starts a host's message about a resource that it rolled back.
-const rolledBackPrefix = "rolled back"
-
 // normalizeRollbackMessages returns a copy of statuses in which the message prefix "put back", which older
-// hosts send, is replaced by "rolled back".
+// hosts send, is replaced by "rolled back". It only affects how messages are displayed.
 func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.ResourceStatus {
 	statuses = slices.Clone(statuses)
 	for i, status := range statuses {
 		if rest, ok := strings.CutPrefix(status.Message, "put back"); ok {
 			// Older hosts write "put back" instead of "rolled back". If another resource caused the rollback,
 			// they write "put back: put back". Convert both forms to a single "rolled back".
-			statuses[i].Message = rolledBackPrefix + strings.TrimPrefix(rest, ": put back")
+			statuses[i].Message = "rolled back" + strings.TrimPrefix(rest, ": put back")
 		}
 	}
 	return statuses
@@ -87,7 +84,7 @@ func (f nodeStatus) moduleApplyStates() map[string]moduleApplyState {
 // failureCausedByOtherModule reports whether the host attributes a failed push to a different module and
 // reports no problem with the given module.
 func (f nodeStatus) failureCausedByOtherModule(module string) bool {
-	culprit := schema.ModuleOf(f.report.Cause)
+	culprit := f.failures.Module()
 	known := f.PushedModules[culprit] != "" || f.Running[culprit] != "" || culprit == compose.FoundationModule
 	return known && culprit != module && len(f.report.Resources) > 0 && f.moduleFailureCause(module) == "" && !f.isModuleFailing(module)
 }
@@ -100,7 +97,7 @@ func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule
 	for _, status := range f.report.Resources {
 		switch {
 		case schema.ModuleOf(status.ID) != module:
-		case strings.HasPrefix(status.Message, rolledBackPrefix):
+		case f.failures.IsRolledBack(status.ID):
 			outcome = api.NodeRolledBack
 		case slices.Contains(f.Changed, status.ID) && (status.Phase == "failing" || status.Message == "" && !status.Failing()):
 			updatedResourceIDs = append(updatedResourceIDs, status.ID)
@@ -109,7 +106,8 @@ func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule
 	// In two cases, no resource counts as updated. In the first, the host rolled back the whole module. In
 	// the second, the report blames no resource for the failure. That means the host stopped early, so its
 	// resource statuses may be left over from an earlier push.
-	if hostRollsBackWholeModule && outcome == api.NodeRolledBack || f.PushedModules[schema.ModuleOf(f.report.Cause)] == "" {
+	whollyRolledBack := hostRollsBackWholeModule && outcome == api.NodeRolledBack
+	if whollyRolledBack || f.PushedModules[f.failures.Module()] == "" {
 		updatedResourceIDs = nil
 	}
 	return outcome, updatedResourceIDs

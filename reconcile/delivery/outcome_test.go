@@ -1,8 +1,11 @@
 package delivery
 
 import (
+	"encoding/json"
 	"testing"
 
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -28,6 +31,37 @@ func TestPushReportsOnlyItsOwnGeneration(t *testing.T) {
 		}
 		if got := f.toAPINode(f.received).Outcome; test.want == "waiting" && got != "" {
 			t.Errorf("%s: node outcome = %q, want none", name, got)
+		}
+	}
+}
+
+func TestFailureIsAttributedToItsModuleForEveryHostVersion(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ cause, message, section string }{
+		"first release":    {"web/run: unhealthy", "put back: unhealthy", ""},
+		"previous release": {"web/run: unhealthy", "rolled back: unhealthy", ""},
+		"any wording":      {"db/run: is not the cause", "undone", `{"resource":"web/run","rolledBack":["web/run"]}`},
+	} {
+		report := schema.Report{
+			Seen: 2, Applied: 1, Outcome: api.NodeFailed, Cause: test.cause,
+			Resources: []schema.ResourceStatus{{ID: "db/run", Phase: "running"}, {ID: "web/run", Phase: "running", Message: test.message}},
+		}
+		if test.section != "" {
+			report.Inventory = map[string]json.RawMessage{schema.InventoryFailures: json.RawMessage(test.section)}
+		}
+		f := statusRow{
+			Pushed: 2, Report: &report, Running: map[string]string{"db": "1", "web": "1"}, PushedModules: map[string]string{"db": "2", "web": "2"},
+		}.toStatus()
+		node := f.toAPINode(f.received)
+		if web, db := node.On("web"), node.On("db"); node.FailedResource != "web/run" || web.Outcome != api.NodeRolledBack || db.Running != "2" {
+			t.Errorf("%s: node = %+v, want web/run failed, web rolled back and db updated", name, node)
+		}
+		for module, want := range map[string]string{"web": test.cause, "db": ""} {
+			scope := extension.Scope{Limited: true, Resources: map[extension.Resource]bool{{Type: "module", ID: module}: true}}
+			limited := ObservedNode{Node: f.toAPINode(f.received)}.limitToModules(scope)
+			if limited.Cause != want || (limited.FailedResource == "") != (want == "") {
+				t.Errorf("%s: limited to %s, cause = %q about %q, want %q", name, module, limited.Cause, limited.FailedResource, want)
+			}
 		}
 	}
 }

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"strings"
 
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -49,7 +48,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 			})
 		case api.NodeFailed, api.NodeRefused, api.NodeRolledBack:
 			fix := "mesh node show " + f.Name
-			if module, _, found := strings.Cut(f.report.Cause, "/"); found && f.PushedModules[module] != "" {
+			if module := f.failures.Module(); f.PushedModules[module] != "" {
 				fix = "mesh why " + module + " " + f.Name
 			}
 			findings = append(findings, api.Finding{

@@ -163,8 +163,9 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	}
 	if f.hasReport {
 		node.Applied, node.LastReport, node.Outcome, node.Cause = f.report.Applied, f.received, f.report.Outcome, f.report.Cause
+		node.FailedResource = f.failures.Resource
 		if outcome, _ := f.generationOutcome(f.Pushed); outcome == "" && f.Pushed > 0 {
-			node.Outcome, node.Cause = "", "" // the host has not reported on the latest push, so hide the stale outcome
+			node.Outcome, node.Cause, node.FailedResource = "", "", "" // the host has not reported on the latest push, so hide the stale outcome
 		}
 		node.Host = f.report.Agent.Version
 	}
@@ -234,8 +235,8 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 // there is none. It prefers the resource that caused the node's failure. It does not return report.Cause,
 // which may be about another module.
 func (f nodeStatus) moduleFailureCause(module string) string {
-	for _, resource := range f.report.Resources { // prefer the resource named in report.Cause; the module's other resources were only rolled back
-		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
+	for _, resource := range f.report.Resources { // the module's other resources were only rolled back
+		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && resource.ID == f.failures.Resource {
 			return resource.ID + ": " + resource.Message
 		}
 	}
@@ -251,7 +252,7 @@ func (f nodeStatus) isModuleFailing(module string) bool {
 	for _, resource := range f.report.Resources {
 		// Ignore rolled-back files and archives: hosts report them as failed, although the restored version
 		// works.
-		restored := strings.HasPrefix(resource.Message, rolledBackPrefix) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
+		restored := f.failures.IsRolledBack(resource.ID) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
 		if schema.ModuleOf(resource.ID) == module && resource.Failing() && !restored {
 			return true
 		}

@@ -22,6 +22,7 @@ type nodeStatus struct {
 	suspended string // who suspended the node, when and why; empty if not suspended
 	hasReport bool   // if false, report is empty
 	report    schema.Report
+	failures  schema.Failures // of report
 	received  time.Time
 }
 
@@ -130,6 +131,8 @@ func (r statusRow) toStatus() nodeStatus {
 	f := nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 	if r.Report != nil {
 		f.hasReport, f.report, f.received = true, r.reportWithoutStaleResults(), timeOrZero(r.ReceivedAt)
+		f.failures = f.report.Failures()
+		f.report.Resources = normalizeRollbackMessages(f.report.Resources)
 	}
 	return f
 }
@@ -139,7 +142,6 @@ func (r statusRow) toStatus() nodeStatus {
 // so those fields could be mistaken for the result of a current push.
 func (r statusRow) reportWithoutStaleResults() schema.Report {
 	report := *r.Report
-	report.Resources = normalizeRollbackMessages(report.Resources)
 	if report.Epoch < r.PushedEpoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
 	}

@@ -150,7 +150,7 @@ func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	}
 	last := c.reports[len(c.reports)-1]
 	parts := []string{
-		schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages,
+		schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryFailures, schema.InventoryImages,
 		schema.InventoryMachine, schema.InventoryModules, schema.InventoryNetworks, schema.InventoryReleases,
 		schema.InventoryUsage, schema.InventoryVolumes,
 	}

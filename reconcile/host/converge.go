@@ -50,13 +50,13 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	case err != nil && current.Err() != nil:
 		return "", "", errSuperseded
 	case err != nil:
-		h.recordOutcome(*d, OutcomeFailed, err.Error())
+		h.recordOutcome(*d, passResult{outcome: OutcomeFailed, cause: err.Error()})
 		return OutcomeFailed, err.Error(), err
 	}
 	if err := h.handOverToDeclaredBinary(ctx, p); err != nil {
 		return "", "", err
 	}
-	outcome, cause = p.summarizeFailures(p.allFailures())
+	result := p.summarizeFailures(p.allFailures())
 	h.mu.Lock()
 	if current.Err() == nil {
 		h.failures = p.failures
@@ -64,26 +64,28 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 	h.mu.Unlock()
 	h.refreshStatuses(current) // refresh first, so that the outcome is reported with up-to-date resource statuses
 	p.recordModuleOutcomes(slices.Collect(maps.Keys(p.updates))...)
-	h.recordOutcome(*d, outcome, cause)
-	return outcome, cause, nil
+	h.recordOutcome(*d, result)
+	return result.outcome, result.cause, nil
 }
 
 // recordOutcome stores the outcome of applying d only if d is still the newest declaration, because the
 // host's reports describe the newest one. A success updates the last applied generation either way.
-func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
+func (h *Host) recordOutcome(d schema.Declaration, result passResult) {
 	s := h.snapshotState()
-	if (!s.isCurrent(d) || s.Outcome == outcome && s.Cause == cause) && (outcome != OutcomeApplied || s.Epoch != d.Epoch || s.Applied == d.Generation) {
+	changesResult := s.isCurrent(d) && result != passResult{outcome: s.Outcome, cause: s.Cause, resource: s.FailedResource}
+	changesApplied := result.outcome == OutcomeApplied && s.Epoch == d.Epoch && s.Applied != d.Generation
+	if !changesResult && !changesApplied {
 		return
 	}
 	h.updateState(func(s *state) {
-		if outcome == OutcomeApplied && s.Epoch == d.Epoch {
+		if result.outcome == OutcomeApplied && s.Epoch == d.Epoch {
 			s.Applied, s.AppliedHash = d.Generation, d.Hash
 		}
 		if s.isCurrent(d) {
-			s.Outcome, s.Cause = outcome, cause
+			s.Outcome, s.Cause, s.FailedResource = result.outcome, result.cause, result.resource
 		}
 	})
-	h.log.Info("pass ended", "node", d.Node, "generation", d.Generation, "outcome", outcome, "cause", cause)
+	h.log.Info("pass ended", "node", d.Node, "generation", d.Generation, "outcome", result.outcome, "cause", result.cause)
 	trySignal(h.reportDue)
 }
 
@@ -95,7 +97,7 @@ func (h *Host) interruptReconcilePass() {
 	}
 	for i := range h.statuses {
 		if status := &h.statuses[i]; h.failures[status.ID].cause != "" {
-			status.Message = ""
+			status.Message, status.rolledBack = "", false
 			if status.Phase == PhaseFailed {
 				status.Phase = PhaseStarting
 			}

@@ -66,7 +66,7 @@ type Host struct {
 	interrupt   context.CancelFunc // makes the current reconcile pass stop waiting for health checks and dependencies; may be nil
 	volumes     []schema.Volume    // volumes for the next report; nil if they could not be listed
 	failures    map[string]resourceFailure
-	statuses    []schema.ResourceStatus
+	statuses    []observedStatus
 	readiness   map[string]bool           // by module
 	workloads   map[string]usage.Workload // replaced, never modified
 	health      map[string]probeResult

@@ -30,8 +30,8 @@ func (p *reconcilePass) recordModuleOutcomes(modules ...string) {
 		failures := p.allFailures()
 		maps.DeleteFunc(failures, func(id string, _ resourceFailure) bool { return schema.ModuleOf(id) != module })
 		refused := extractRefusedGrants(failures)
-		outcome, cause := p.summarizeFailures(failures)
-		outcomes[module] = schema.ModuleStatus{Outcome: outcome, Cause: cause, RefusedGrants: refused}
+		result := p.summarizeFailures(failures)
+		outcomes[module] = schema.ModuleStatus{Outcome: result.outcome, Cause: result.cause, RefusedGrants: refused}
 	}
 	p.Host.mu.Lock()
 	defer p.Host.mu.Unlock()
@@ -45,7 +45,7 @@ func (p *reconcilePass) recordModuleOutcomes(modules ...string) {
 
 // moduleReadiness reports for each declared module whether some version of it works. Once a module has worked, only
 // that version's containers and services count, so a pending or failed update does not hide that it still runs.
-func (h *Host) moduleReadiness(d schema.Declaration, statuses []schema.ResourceStatus, s machineSnapshot) map[string]bool {
+func (h *Host) moduleReadiness(d schema.Declaration, statuses []observedStatus, s machineSnapshot) map[string]bool {
 	ready, backends := map[string]bool{}, h.backends()
 	for module := range d.Modules {
 		ready[module] = true

@@ -2,7 +2,10 @@ package host_test
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -45,6 +48,43 @@ func TestRolledBackModuleIsRetriedOnlyOnRequest(t *testing.T) {
 	push("2", "m")
 	push("3")
 	assertEqual(t, "attempts after one retry", n.readFile("/attempts"), "xx")
+}
+
+func TestReportIdentifiesFailedAndRolledBackResources(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, "")
+	good := []schema.Resource{fileResource("other/f", "/srv/f", "1"), shellService("m/s", "exec sleep 3600")}
+	assertFailures := func(when, want string) {
+		t.Helper()
+		report := n.host.Observe(t.Context())
+		assertEqual(t, "section "+when, string(report.Inventory[schema.InventoryFailures]), want)
+		typed := report.Failures()
+		delete(report.Inventory, schema.InventoryFailures) // older controllers read the messages
+		assertEqual(t, "failures in the messages "+when, fmt.Sprint(report.Failures()), fmt.Sprint(typed))
+	}
+	const rolledBack = `{"resource":"m/s","rolledBack":["m/s"]}`
+	n.mustApply(good...)
+	assertFailures("after a success", `{}`)
+	n.applyExpecting(host.OutcomeRolledBack, "m/s", good[0], shellService("m/s", "exit 1"))
+	assertFailures("after a rollback", rolledBack)
+
+	n.closeHost()
+	stateFile := filepath.Join(n.layout.State, "state.json")
+	state, err := os.ReadFile(stateFile)
+	check(t, err)
+	assertContains(t, "state", string(state), `"failedResource"`)
+	check(t, os.WriteFile(stateFile, []byte(strings.Replace(string(state), `"failedResource"`, `"ignored"`, 1)), 0o600))
+	n.openHost()
+	assertEqual(t, "failed resource in an older host's state", n.host.Report(t.Context()).Failures().Resource, "m/s")
+	n.converge()
+	assertFailures("after a restart", rolledBack)
+
+	if err := n.host.Accept("next", []byte(`{"generation": 9}`)); err == nil {
+		t.Fatal("an invalid declaration was accepted")
+	}
+	assertFailures("after a refusal", `{"rolledBack":["m/s"]}`)
+	n.mustApply(good...)
+	assertFailures("after a correction", `{}`)
 }
 
 func TestModuleOutcomeDoesNotWaitForOtherModules(t *testing.T) {

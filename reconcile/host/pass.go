@@ -297,23 +297,29 @@ func (p *reconcilePass) allFailures() map[string]resourceFailure {
 	return failures
 }
 
-// summarizeFailures returns "applied" if no resource failed, "rolled-back" if every failed resource was rolled
-// back, and "failed" otherwise. cause describes the first failure in declaration order, preferably a primary one.
-func (p *reconcilePass) summarizeFailures(failures map[string]resourceFailure) (outcome, cause string) {
-	var anyCause string
+// passResult is the outcome of a reconcile pass, for the node or for one module.
+type passResult struct {
+	outcome, cause string
+	resource       string // ID of the resource that cause is about, if any
+}
+
+// summarizeFailures returns the outcome "applied" if no resource failed, "rolled-back" if every failed resource was
+// rolled back, and "failed" otherwise. The cause is the first failure in declaration order, preferably a primary one.
+func (p *reconcilePass) summarizeFailures(failures map[string]resourceFailure) passResult {
+	var first, firstPrimary string
 	var ids []string
 	for _, r := range p.declaration.Resources {
 		ids = append(ids, r.ID)
 	}
-	outcome = OutcomeApplied
+	outcome := OutcomeApplied
 	for _, id := range append(ids, slices.Sorted(maps.Keys(failures))...) { // include undeclared resources, whose removal may have failed
 		f, failed := failures[id]
 		if !failed {
 			continue
 		}
-		anyCause = cmp.Or(anyCause, id+": "+f.cause)
+		first = cmp.Or(first, id)
 		if !f.secondary {
-			cause = cmp.Or(cause, id+": "+f.cause)
+			firstPrimary = cmp.Or(firstPrimary, id)
 		}
 		if !f.rolledBack {
 			outcome = OutcomeFailed
@@ -321,5 +327,9 @@ func (p *reconcilePass) summarizeFailures(failures map[string]resourceFailure) (
 			outcome = OutcomeRolledBack
 		}
 	}
-	return outcome, cmp.Or(cause, anyCause)
+	if outcome == OutcomeApplied {
+		return passResult{outcome: outcome}
+	}
+	id := cmp.Or(firstPrimary, first)
+	return passResult{outcome: outcome, cause: id + ": " + failures[id].cause, resource: id} // older controllers read the ID from the cause
 }

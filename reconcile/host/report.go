@@ -28,6 +28,12 @@ const (
 	PhaseStopped  = "stopped"
 )
 
+// observedStatus is a resource's status, with the facts that a report carries in its inventory.
+type observedStatus struct {
+	schema.ResourceStatus
+	rolledBack bool
+}
+
 // probeResult is the latest result of a resource's health check.
 type probeResult struct {
 	at       time.Time
@@ -55,7 +61,7 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 		return
 	}
 	checks := h.runDueHealthChecks(ctx, wanted, s, p)
-	statuses := make([]schema.ResourceStatus, 0, len(wanted))
+	statuses := make([]observedStatus, 0, len(wanted))
 	for _, w := range wanted {
 		statuses = append(statuses, h.resourceStatus(ctx, w, s, checks[w.ID]))
 	}
@@ -127,7 +133,7 @@ func (m probeResult) followedBy(err error) probeResult {
 	return probeResult{at: time.Now(), err: err, passed: m.passed, failures: m.failures + 1}
 }
 
-func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineSnapshot, check *healthCheck) schema.ResourceStatus {
+func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineSnapshot, check *healthCheck) observedStatus {
 	status := schema.ResourceStatus{ID: w.ID, Type: w.Type}
 	item := s.observed.Items[w.ID]
 	switch w.Type {
@@ -149,7 +155,7 @@ func (h *Host) resourceStatus(ctx context.Context, w DesiredResource, s machineS
 }
 
 // withReconcileResult adds the result of the last reconcile pass to an observed status.
-func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResource, item Item) schema.ResourceStatus {
+func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResource, item Item) observedStatus {
 	h.mu.Lock()
 	f, failed := h.failures[w.ID]
 	if blocked, isHeld := h.state.Held[w.ID]; isHeld && blocked.Spec == w.Spec {
@@ -160,7 +166,7 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 	unproven := item.Unproven && item.Spec == w.Spec
 	switch {
 	case failed && f.rolledBack:
-		// The controller recognises a rollback by this prefix.
+		// Older controllers recognise a rollback by this prefix.
 		status.Message = "rolled back: " + f.cause
 	case failed:
 		status.Message = f.cause
@@ -172,7 +178,7 @@ func (h *Host) withReconcileResult(status schema.ResourceStatus, w DesiredResour
 	case unproven && (pending || status.Phase == PhaseRunning), pending && item.Spec != w.Spec && status.Phase != PhaseRunning:
 		status.Phase = PhaseStarting
 	}
-	return status
+	return observedStatus{ResourceStatus: status, rolledBack: failed && f.rolledBack}
 }
 
 func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceStatus, w DesiredResource, s machineSnapshot, check *healthCheck) {
@@ -279,7 +285,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 		Schema: schema.Version, Node: h.cfg.Node, Epoch: h.state.Epoch, Seen: h.state.Seen,
 		Applied: h.state.Applied, AppliedHash: h.state.AppliedHash, Sequence: h.state.Sequence,
 		Outcome: h.state.Outcome, Cause: h.state.Cause,
-		Resources: append([]schema.ResourceStatus{}, h.statuses...), Capabilities: capabilities,
+		Resources: make([]schema.ResourceStatus, 0, len(h.statuses)), Capabilities: capabilities,
 		Agent: schema.Agent{
 			Version: h.cfg.Version, Schema: schema.Version, Clock: clock.Now().UTC(),
 			Platform: runtime.GOOS + "/" + runtime.GOARCH, Address: h.cfg.Address,
@@ -303,9 +309,17 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	if images != nil {
 		setInventory(&r, schema.InventoryImages, images)
 	}
-	if r.Refused = h.state.Refused; r.Refused > 0 {
-		r.Outcome, r.Cause = OutcomeRefused, h.state.RefusedCause
+	failures := schema.Failures{Resource: h.state.FailedResource}
+	for _, status := range h.statuses {
+		r.Resources = append(r.Resources, status.ResourceStatus)
+		if status.rolledBack {
+			failures.RolledBack = append(failures.RolledBack, status.ID)
+		}
 	}
+	if r.Refused = h.state.Refused; r.Refused > 0 {
+		r.Outcome, r.Cause, failures.Resource = OutcomeRefused, h.state.RefusedCause, ""
+	}
+	setInventory(&r, schema.InventoryFailures, failures)
 	return r
 }
 

@@ -27,6 +27,8 @@ type state struct {
 	Outcome     string                       `json:"outcome,omitempty"`
 	Cause       string                       `json:"cause,omitempty"`
 	Held        map[string]blockedDefinition `json:"held,omitempty"`
+	// FailedResource is the ID of the resource that Cause is about, if any.
+	FailedResource string `json:"failedResource,omitempty"`
 	// Refused is the generation of the last refused declaration. It is reset to 0 when a new one is accepted.
 	Refused      int64  `json:"refused,omitempty"`
 	RefusedCause string `json:"refusedCause,omitempty"`
@@ -86,7 +88,7 @@ func (s *state) startGeneration(d schema.Declaration) {
 		s.Applied, s.AppliedHash = 0, ""
 	}
 	s.Epoch, s.Seen = d.Epoch, d.Generation
-	s.Outcome, s.Cause, s.Refused, s.RefusedCause = "", "", 0, ""
+	s.Outcome, s.Cause, s.FailedResource, s.Refused, s.RefusedCause = "", "", "", 0, ""
 	retries := func(module, attempt string) bool { return d.Retries == nil || attempt != attemptID(d, module) }
 	maps.DeleteFunc(s.Held, func(id string, b blockedDefinition) bool { return retries(schema.ModuleOf(id), b.Attempt) })
 	maps.DeleteFunc(s.RolledBack, func(module string, r rollbackReason) bool { return retries(module, r.Attempt) })
@@ -136,6 +138,9 @@ func loadState(layout Layout) (state, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = nil
 		}
+	}
+	if s.FailedResource == "" { // an older host saves only the cause
+		s.FailedResource = schema.Report{Cause: s.Cause}.Failures().Resource
 	}
 	return s.clone(), err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -113,10 +112,8 @@ func ReleaseRoutes(ctx context.Context, tx pgx.Tx, report schema.Report) (bool, 
 	if report.Outcome != "" && report.Refused == 0 && len(report.Resources) > 0 {
 		finished = report.Seen
 	}
-	for _, status := range report.Resources {
-		if strings.HasPrefix(status.Message, "rolled back: ") {
-			rolledBack = append(rolledBack, schema.ModuleOf(status.ID))
-		}
+	for _, id := range report.Failures().RolledBack {
+		rolledBack = append(rolledBack, schema.ModuleOf(id))
 	}
 	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.routes WHERE node = $1 AND removed_in <= $2 AND module <> ALL($3)`,
 		report.Node, finished, rolledBack)

@@ -3,6 +3,7 @@ package routing_test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -123,8 +124,13 @@ func TestDroppedRouteRemainsWhileNodeMayServeIt(t *testing.T) {
 		report schema.Report
 		want   bool
 	}{
-		"applying":             {schema.Report{Resources: statuses("shop/run", "")}, false},
-		"rolled back":          {schema.Report{Outcome: "rolled-back", Resources: statuses("shop/run", "rolled back: unhealthy")}, false},
+		"applying":                         {schema.Report{Resources: statuses("shop/run", "")}, false},
+		"rolled back":                      {schema.Report{Outcome: "rolled-back", Resources: statuses("shop/run", "rolled back: unhealthy")}, false},
+		"rolled back by the first release": {schema.Report{Outcome: "rolled-back", Resources: statuses("shop/run", "put back: unhealthy")}, false},
+		"rolled back in other words": {schema.Report{
+			Outcome: "rolled-back", Resources: statuses("shop/run", "undone"),
+			Inventory: map[string]json.RawMessage{schema.InventoryFailures: json.RawMessage(`{"rolledBack":["shop/run"]}`)},
+		}, false},
 		"other module failing": {schema.Report{Outcome: "failed", Resources: statuses("blog/run", "unhealthy")}, true},
 	} {
 		m.Transact(func(tx pgx.Tx) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // explainModule returns a module's status at each stage from commit to node, and the suggested next command.
@@ -249,7 +250,7 @@ func (d moduleDetails) explainDeploymentOnNode(e *explanation, node api.Node) {
 	switch {
 	case applied.Reason == delivery.Silent || applied.Reason == delivery.NeverHeard:
 		next = "check that mesh-host is running on " + node.Name + " and can reach the broker"
-	case applied.Reason != "" && node.Cause != "" && (deployed.Cause != "" || strings.HasPrefix(node.Cause, name+"/")): // this module caused the failure
+	case applied.Reason != "" && node.Cause != "" && (deployed.Cause != "" || schema.ModuleOf(node.FailedResource) == name): // this module caused the failure
 		next = "correct it and commit, then mesh build --behind and mesh push " + node.Name
 	}
 	e.addFact(applied, next)

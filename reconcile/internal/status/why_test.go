@@ -143,21 +143,21 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 		"apply failed": {
 			func(k *moduleDetails) {
 				k.nodes[0].Modules[0].Declared, k.nodes[0].Modules[0].Told = "sha256:new", "sha256:new"
-				k.nodes[0].Outcome, k.nodes[0].Cause = "failed", "web/server: it does not stay up"
+				k.nodes[0].Outcome, k.nodes[0].Cause, k.nodes[0].FailedResource = "failed", "web/server: it does not stay up", "web/server"
 			},
 			[]string{"NotApplied"}, "correct it and commit, then mesh build --behind and mesh push n1",
 		},
 		"apply of another module failed": {
 			func(k *moduleDetails) {
 				k.nodes[0].Modules[0].Declared, k.nodes[0].Modules[0].Told = "sha256:new", "sha256:new"
-				k.nodes[0].Outcome, k.nodes[0].Cause = "failed", "website/server: it does not stay up"
+				k.nodes[0].Outcome, k.nodes[0].Cause, k.nodes[0].FailedResource = "failed", "website/server: it does not stay up", "website/server"
 			},
 			[]string{"NotApplied"}, "mesh node show n1",
 		},
 		"first apply failed": {
 			func(k *moduleDetails) {
 				k.nodes[0].Modules[0].State = api.NodeModuleFailing
-				k.nodes[0].Outcome, k.nodes[0].Cause = "failed", "web/server: it does not stay up"
+				k.nodes[0].Outcome, k.nodes[0].Cause, k.nodes[0].FailedResource = "failed", "web/server: it does not stay up", "web/server"
 			},
 			[]string{"Failing"}, "correct it and commit, then mesh build --behind and mesh push n1",
 		},
