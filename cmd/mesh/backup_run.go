@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,9 +19,6 @@ import (
 
 const backupPollInterval = 250 * time.Millisecond
 
-// backupMethod matches the message with which an older controller refuses one of the methods for backups.
-var backupMethod = regexp.MustCompile(`\bbackups/\w+$`)
-
 // withBackups is like withClient, but has no default timeout, because copying data can take hours.
 func (a *app) withBackups(cmd *cobra.Command, fn func(ctx context.Context, client *apiclient.Client) error) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
@@ -30,7 +26,7 @@ func (a *app) withBackups(cmd *cobra.Command, fn func(ctx context.Context, clien
 			ctx = cmd.Context()
 		}
 		err := fn(ctx, client)
-		if hasErrorCode(err, api.CodeNotFound) && backupMethod.MatchString(err.Error()) {
+		if route, missing := errorSubject(err, api.ReasonUnknownMethod); missing && strings.HasPrefix(route, "backups/") {
 			return controllerTooOldError("backups of modules' data", "mesh backup -o FILE backs up the mesh itself")
 		}
 		return err

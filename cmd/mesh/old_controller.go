@@ -1,12 +1,52 @@
 package main
 
 import (
+	"errors"
+	"regexp"
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// Released controllers have no error code for a method or field that they do not know, but their messages name it.
+// apiPathPrefix precedes a method's route in its URL path.
+const apiPathPrefix = "/api/mesh/"
+
+// olderErrorMessages lists the messages of controllers that send no [api.Error.Reason]. Each pattern captures the subject.
+var olderErrorMessages = []struct {
+	code, reason string
+	pattern      *regexp.Regexp
+}{
+	{api.CodeNotFound, api.ReasonUnknownMethod, regexp.MustCompile(`^(?:unknown|there is no) method (?:` + apiPathPrefix + `)?(\S+)$`)},
+	{api.CodeInvalidInput, api.ReasonUnknownField, regexp.MustCompile(`^(/\S+): unknown field$`)},
+	{api.CodeNotFound, api.ReasonUnknownNode, regexp.MustCompile(`^node (.+) not found$`)},
+	{api.CodeNotFound, api.ReasonUnknownNode, regexp.MustCompile(`^there is no node (\S+)$`)},
+}
+
+// errorSubject returns the subject of err if the controller gave that reason for it. For an older controller it infers
+// both from the message, which no other code may interpret.
+func errorSubject(err error, reason string) (subject string, ok bool) {
+	var problem *api.Error
+	if !errors.As(err, &problem) {
+		return "", false
+	}
+	if problem.Reason == reason {
+		return problem.Subject, true
+	}
+	for _, older := range olderErrorMessages {
+		if problem.Reason == "" && older.reason == reason && older.code == problem.Code {
+			if match := older.pattern.FindStringSubmatch(problem.Message); match != nil {
+				return match[1], true
+			}
+		}
+	}
+	return "", false
+}
+
+// hasErrorReason reports whether the controller returned an error with the given reason and subject.
+func hasErrorReason(err error, reason, subject string) bool {
+	got, ok := errorSubject(err, reason)
+	return ok && got == subject
+}
 
 // isMissingMethod reports whether err is an older controller's response to a call that it does not have.
 func isMissingMethod[In, Out any](err error, call api.Call[In, Out]) bool {
@@ -15,12 +55,12 @@ func isMissingMethod[In, Out any](err error, call api.Call[In, Out]) bool {
 
 // isMissingPath is like [isMissingMethod], given the call's URL path.
 func isMissingPath(err error, path string) bool {
-	return hasErrorCode(err, api.CodeNotFound) && strings.HasSuffix(err.Error(), strings.TrimPrefix(path, "/api/mesh/"))
+	return hasErrorReason(err, api.ReasonUnknownMethod, strings.TrimPrefix(path, apiPathPrefix))
 }
 
 // isUnknownField reports whether err is an older controller's response to a request with the given field.
 func isUnknownField(err error, field string) bool {
-	return hasErrorCode(err, api.CodeInvalidInput) && strings.HasPrefix(err.Error(), "/"+field+": ")
+	return hasErrorReason(err, api.ReasonUnknownField, "/"+field)
 }
 
 // controllerTooOldError reports a feature that needs a newer controller. alternative may be empty.

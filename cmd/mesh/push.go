@@ -55,7 +55,7 @@ func (a *app) pushCommand() *cobra.Command {
 
 // explainPushOfModule points to mesh deploy if err reports a missing node that has the name of a module.
 func explainPushOfModule(ctx context.Context, client *apiclient.Client, names []string, err error) error {
-	if len(names) != 1 || !hasErrorCode(err, api.CodeNotFound) || err.Error() != api.NoNode(names[0]).Error() {
+	if len(names) != 1 || !hasErrorReason(err, api.ReasonUnknownNode, names[0]) {
 		return err
 	}
 	modules, _ := listModulesByName(ctx, client) // without the list, the original error stands

@@ -31,7 +31,7 @@ func (f *moduleFlag) dispatch(ctx context.Context, client *apiclient.Client, nam
 	}
 	err := forNode()
 	forbidden := hasErrorCode(err, api.CodeForbidden)
-	if !forbidden && (!hasErrorCode(err, api.CodeNotFound) || err.Error() != api.NoNode(name).Error()) {
+	if !forbidden && !hasErrorReason(err, api.ReasonUnknownNode, name) {
 		return err
 	}
 	modules, listErr := listModulesByName(ctx, client)

@@ -30,14 +30,19 @@ type Error struct {
 	Remedy  string `json:"remedy,omitempty"`
 	// Later reports that the call had no effect and is safe to retry shortly.
 	Later bool `json:"later,omitempty"`
+	// Reason refines Code for the errors that a client may need to tell apart: UnknownMethod, UnknownField or
+	// UnknownNode. Other errors, and those of older controllers, have none.
+	Reason string `json:"reason,omitempty"`
+	// Subject is the method, field or node that Reason is about.
+	Subject string `json:"subject,omitempty"`
 }
 
 // Error implements error.
 func (e *Error) Error() string { return e.Message }
 
-// NoNode returns the error for an unknown node.
+// NoNode returns the error for an unknown node. Older CLIs match its message.
 func NoNode(name string) *Error {
-	return &Error{Code: CodeNotFound, Message: "node " + name + " not found", Remedy: "mesh node ls"}
+	return &Error{Code: CodeNotFound, Message: "node " + name + " not found", Remedy: "mesh node ls", Reason: ReasonUnknownNode, Subject: name}
 }
 
 // Codes of [Error].
@@ -52,4 +57,11 @@ const (
 	CodeUnavailable     = "UNAVAILABLE"
 	CodeUnsupported     = "UNSUPPORTED"
 	CodeInternal        = "INTERNAL"
+)
+
+// Values of [Error.Reason].
+const (
+	ReasonUnknownMethod = "UnknownMethod" // with [CodeNotFound]; the subject is a route, such as nodes/list
+	ReasonUnknownField  = "UnknownField"  // with [CodeInvalidInput]; the subject is a JSON pointer into the request, such as /node
+	ReasonUnknownNode   = "UnknownNode"   // with [CodeNotFound]; the subject is the node's name
 )

@@ -34,11 +34,15 @@ func decodeBody(body []byte, into any) error {
 	case errors.As(err, &syntactic) && syntactic.JSONPointer != "":
 		where = string(syntactic.JSONPointer)
 	}
-	return &api.Error{
+	invalid := &api.Error{
 		Code:    api.CodeInvalidInput,
-		Message: fmt.Sprintf("%s: %s", where, describeDecodeError(err)),
+		Message: fmt.Sprintf("%s: %s", where, describeDecodeError(err)), // older CLIs match the start
 		Remedy:  "check the method's schema in /api/openapi.json",
 	}
+	if errors.Is(err, json.ErrUnknownName) {
+		invalid.Reason, invalid.Subject = api.ReasonUnknownField, where
+	}
+	return invalid
 }
 
 // rejectNUL returns an error if a string in body contains NUL, which PostgreSQL cannot store.

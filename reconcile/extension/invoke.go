@@ -35,7 +35,9 @@ func (h *Host) Invoke(ctx context.Context, caller Caller, path string, body []by
 func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, body []byte) (any, error) {
 	m, ok := h.methods[path]
 	if !ok {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "unknown method " + path, Remedy: "see /api/openapi.json"}
+		return nil, &api.Error{ // older CLIs match this message
+			Code: api.CodeNotFound, Message: "unknown method " + path, Remedy: "see /api/openapi.json", Reason: api.ReasonUnknownMethod, Subject: path,
+		}
 	}
 	if !h.Ready() {
 		return nil, errNotReady

@@ -202,6 +202,26 @@ func TestRequestBodiesAreDecodedStrictly(t *testing.T) {
 	}
 }
 
+// Older CLIs read the code and the message, and current ones the reason and the subject.
+func TestUnknownMethodAndFieldHaveReasons(t *testing.T) {
+	t.Parallel()
+	h, pool := startHost(t, widgetsExtension(nil))
+	server := startServer(t, h, pool)
+	for _, test := range []struct{ method, body, code, message, reason, subject string }{
+		{"widgets/prod", `{}`, api.CodeNotFound, "unknown method widgets/prod", api.ReasonUnknownMethod, "widgets/prod"},
+		{"widgets/poke", `{"wodget":"x"}`, api.CodeInvalidInput, "/wodget: unknown field", api.ReasonUnknownField, "/wodget"},
+		{"widgets/poke", `{"widget":"w","widget":"x"}`, api.CodeInvalidInput, "/widget: duplicate field", "", ""},
+	} {
+		_, text := httpPost(t, server, "/api/mesh/"+test.method, "secret", test.body)
+		var got api.Error
+		err := json.Unmarshal([]byte(text), &got)
+		want := api.Error{Code: test.code, Message: test.message, Remedy: got.Remedy, Reason: test.reason, Subject: test.subject}
+		if err != nil || got != want {
+			t.Errorf("%s %s: error = %s, want %+v", test.method, test.body, text, want)
+		}
+	}
+}
+
 func TestValidateRunsBeforeHandler(t *testing.T) {
 	t.Parallel()
 	calls := 0
