@@ -155,6 +155,8 @@ type Release struct {
 	Revision int64         `json:"revision"` // increases with every change
 	Created  time.Time     `json:"created"`
 	Finished time.Time     `json:"finished,omitzero"`
+	// CancelledBy names the operator who cancelled the release. It is empty if nobody did.
+	CancelledBy string `json:"cancelledBy,omitempty"`
 }
 
 // Done reports whether the release has reached its final state.

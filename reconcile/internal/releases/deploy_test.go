@@ -78,6 +78,13 @@ func TestFailureCancelAndRollbackRestoreEveryReplica(t *testing.T) {
 	reconciletest.Do(l.Mesh, api.ReleaseCancel, api.ReleaseRef{ID: id})
 	l.finish(id, api.ReleaseRolledBack)
 	l.wantLog("migrate, n1 shop=3, n1 shop=1")
+	var cancelledBy string
+	l.Transact(func(tx pgx.Tx) error {
+		return tx.QueryRow(t.Context(), `SELECT coalesce(status->>'cancelledBy', '') FROM mesh.releases WHERE id = $1`, id).Scan(&cancelledBy)
+	})
+	if want := reconciletest.Do(l.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: id}).By; cancelledBy != want {
+		t.Errorf("stored cancelledBy = %q, want %q", cancelledBy, want)
+	}
 
 	l.build("shop", "4")
 	good := l.finish(l.deploy("shop"), api.ReleaseSucceeded)

@@ -95,8 +95,8 @@ func (r *runner) reject(ctx context.Context) error {
 	return nil
 }
 
-// cancelledBy starts the message of a cancelled release.
-const cancelledBy = "cancelled by "
+// describeCancellation returns the failure of a cancelled release. Older controllers match its start.
+func describeCancellation(by string) string { return "cancelled by " + by }
 
 // cancel stops a release's job and rolls the release back. It has no effect on one that has finished or failed.
 func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (api.Release, error) {
@@ -109,7 +109,8 @@ func (s *service) cancel(ctx context.Context, tx pgx.Tx, id int64, by string) (a
 				return err
 			}
 		}
-		if err := r.fail(ctx, cancelledBy+by); err != nil {
+		r.CancelledBy = by
+		if err := r.fail(ctx, describeCancellation(by)); err != nil {
 			return err
 		}
 		return r.advance(ctx, nil)

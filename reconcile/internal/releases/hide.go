@@ -26,32 +26,68 @@ func anonymousStep(s api.ReleaseStep) api.ReleaseStep {
 
 // limitRelease removes the details of other modules from a release.
 func limitRelease(scope extension.Scope, r *api.Release) {
-	if scope.Limited && failedInPlanning(r) { // the message is free text, which may name any module
-		r.Message = "the release could not be planned; run mesh why " + r.Module + ", or ask an administrator"
+	inferCancellation(r)
+	if !scope.Limited {
+		return
 	}
+	r.Message = limitMessage(scope, r)
 	for _, s := range r.Steps {
-		if scope.Module(s.Module) {
-			continue
+		if s.Job != "" && !scope.Module(s.Module) {
+			r.Warnings = slices.DeleteFunc(r.Warnings, func(warning string) bool { return strings.Contains(warning, s.Job) })
 		}
-		switch hidden := "a dependency failed on " + s.Node + "; an administrator can see why"; {
-		case r.Message == describeProgress(s):
-			r.Message = describeProgress(anonymousStep(s))
-		case s.State != api.StepFailed || r.State == api.ReleaseSucceeded:
-		case strings.Contains(r.Message, describeFailure(s)): // the rest may be the module's own failure
-			r.Message = strings.ReplaceAll(r.Message, describeFailure(s), hidden)
-		default:
-			r.Message = hidden
-		}
-		r.Warnings = slices.DeleteFunc(r.Warnings, func(warning string) bool { return warning == describeKeptJob(s) })
 	}
 	limitSteps(scope, r.Steps)
 }
 
-func failedInPlanning(r *api.Release) bool {
-	return r.State == api.ReleaseFailed && r.Kind != api.ReleasePush && len(r.Steps) == 0 && !strings.HasPrefix(r.Message, cancelledBy)
+// inferCancellation sets CancelledBy in a release that an older controller stored. No other code may interpret the message.
+func inferCancellation(r *api.Release) {
+	if rest, cancelled := strings.CutPrefix(r.Message, "cancelled by "); cancelled && r.CancelledBy == "" {
+		r.CancelledBy, _, _ = strings.Cut(rest, "\n")
+	}
 }
 
-// A release's message and warnings quote its steps only in these forms, which limitRelease recognises.
+// limitMessage returns the release's message, or a replacement if it may describe a module outside the scope.
+func limitMessage(scope extension.Scope, r *api.Release) string {
+	failedElsewhere := slices.ContainsFunc(r.Steps, func(s api.ReleaseStep) bool { return s.State == api.StepFailed && !scope.Module(s.Module) })
+	current := slices.IndexFunc(r.Steps, func(s api.ReleaseStep) bool { return step{ReleaseStep: s}.open() })
+	switch {
+	case failedInPlanning(r): // the message is free text, which may name any module
+		return "the release could not be planned; run mesh why " + r.Module + ", or ask an administrator"
+	case failedElsewhere && r.State != api.ReleaseSucceeded:
+		return describeFailuresWithin(scope, r)
+	case r.State == api.ReleaseRunning && current >= 0 && !scope.Module(r.Steps[current].Module):
+		return describeProgress(anonymousStep(r.Steps[current]))
+	}
+	return r.Message
+}
+
+func failedInPlanning(r *api.Release) bool {
+	return r.State == api.ReleaseFailed && r.Kind != api.ReleasePush && len(r.Steps) == 0 && r.CancelledBy == ""
+}
+
+// describeFailuresWithin describes what stopped a release, and the first step that it then failed to undo, without the
+// details of modules outside the scope.
+func describeFailuresWithin(scope extension.Scope, r *api.Release) string {
+	var lines []string
+	if r.CancelledBy != "" {
+		lines = append(lines, describeCancellation(r.CancelledBy))
+	}
+	for _, restore := range []bool{false, true} {
+		i := slices.IndexFunc(r.Steps, func(s api.ReleaseStep) bool {
+			return s.State == api.StepFailed && (s.Kind == api.StepRestore) == restore
+		})
+		switch {
+		case i < 0:
+		case scope.Module(r.Steps[i].Module):
+			lines = append(lines, describeFailure(r.Steps[i]))
+		default:
+			lines = append(lines, "a dependency failed on "+r.Steps[i].Node+"; an administrator can see why")
+		}
+	}
+	return strings.Join(slices.Compact(lines), "\n")
+}
+
+// Older controllers hide a step in a release's message and warnings only if it is quoted in one of these forms.
 
 func describeProgress(s api.ReleaseStep) string { return "in progress: " + s.String() }
 
