@@ -6,17 +6,15 @@ import (
 	"path"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/mesh-control/mesh/internal/git"
 )
 
 // loadDirsWithExternalInputs returns the directories to read at every commit, even if they are unchanged. A
-// module that lists "inputs" in its module.json depends on files elsewhere in the repository. The result
-// holds each such module's directory and its parent directories.
+// module that lists "inputs" in its module.json depends on files elsewhere in the repository, and an invalid
+// module may only lack such a file. The result holds each such module's directory and its parent directories.
 func (s *Service) loadDirsWithExternalInputs(ctx context.Context, repositoryID int64) (map[string]bool, error) {
 	rows, err := s.pool.Query(ctx, `
 SELECT path FROM catalogue.sources
-WHERE repository_id = $1 AND state <> 'removed' AND (document -> 'inputs' IS NOT NULL OR strpos(error, $2) > 0)`, repositoryID, git.ErrNoInput.Error())
+WHERE repository_id = $1 AND state <> 'removed' AND (document -> 'inputs' IS NOT NULL OR state = 'invalid')`, repositoryID)
 	if err != nil {
 		return nil, fmt.Errorf("list modules that have \"inputs\" in module.json: %w", err)
 	}
