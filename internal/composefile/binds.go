@@ -101,8 +101,8 @@ func (c *converter) isWritableDataFile(file string) bool {
 				continue
 			}
 			content, err := input.ReadFile(file, schema.MaxContainerFile)
-			if err != nil || len(content) == 0 || bytes.IndexByte(content, 0) >= 0 ||
-				!slices.Contains(configExtensions, filepath.Ext(v.Target)) && !strings.Contains(v.Target, "/etc/") {
+			namedLikeConfig := slices.Contains(configExtensions, filepath.Ext(v.Target)) || strings.Contains(v.Target, "/etc/")
+			if err != nil || len(content) == 0 || bytes.IndexByte(content, 0) >= 0 || !namedLikeConfig {
 				return true
 			}
 		}

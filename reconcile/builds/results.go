@@ -200,7 +200,8 @@ func recipeHashOfResult(result schema.Result) string {
 // It ignores the result if a more recently requested build has already produced the current version. It also
 // ignores the result if another repository or directory owns the module's name.
 func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, tx pgx.Tx, result schema.Result, requested time.Time) error {
-	if result.Manifest == nil || result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
+	succeeded := result.Outcome == schema.OutcomeBuilt || result.Outcome == schema.OutcomeUnchanged
+	if result.Manifest == nil || !succeeded {
 		return nil
 	}
 	current, err := inventory.Manifests(ctx, tx)
@@ -208,7 +209,8 @@ func (b *Builds) makeManifestCurrent(ctx context.Context, c *extension.Context, 
 		return err
 	}
 	existing, exists := current[result.Module]
-	if exists && existing.Digest == result.Digest || exists && result.Outcome == schema.OutcomeUnchanged {
+	unchanged := existing.Digest == result.Digest || result.Outcome == schema.OutcomeUnchanged
+	if exists && unchanged {
 		return inventory.FoundManifest(ctx, tx, result.Module) // the registry has the current manifest, so stop reporting it as missing
 	}
 	if exists {
@@ -251,7 +253,8 @@ func (b *Builds) isBuiltFromModuleDirectory(ctx context.Context, tx pgx.Tx, resu
 		return m.repository == result.Repository && m.path == result.Path && m.environment == result.Manifest.Source.Environment, nil
 	}
 	source := existing.Document.Source
-	return !exists || source.Repository == result.Repository && source.Path == result.Path, nil
+	sameDirectory := source.Repository == result.Repository && source.Path == result.Path
+	return !exists || sameDirectory, nil
 }
 
 // failDeadLetteredBuild fails a build whose job exceeded the queue's delivery limit.

@@ -50,7 +50,10 @@ func (m Mesh) DatabasesOf(module, provision string) []Database {
 			continue
 		}
 		declared, _ := m.findProvision(d.Provider, d.Node, provision)
-		if d.Shared || declared.Scope == scopeMesh && len(LocalData(m.On(d.Provider, d.Node).Document)) > 0 {
+		storesDataForMesh := func() bool {
+			return declared.Scope == scopeMesh && len(LocalData(m.On(d.Provider, d.Node).Document)) > 0
+		}
+		if d.Shared || storesDataForMesh() {
 			found = append(found, d)
 		}
 	}

@@ -66,8 +66,9 @@ func (p *pathAndPortOwners) findConflicts(module string, resources []schema.Reso
 		}
 		at := path.Clean(resource.Path)
 		for _, other := range tentative.owned {
-			inside := other.archive && isInsideDirectory(at, other.path) || resource.Type == schema.TypeArchive && isInsideDirectory(other.path, at)
-			if at == other.path || inside {
+			insideOther := other.archive && isInsideDirectory(at, other.path)
+			containsOther := resource.Type == schema.TypeArchive && isInsideDirectory(other.path, at)
+			if at == other.path || insideOther || containsOther {
 				blocked = append(blocked, api.Blocked{
 					Module: module, Reason: PathConflict,
 					Message: fmt.Sprintf("resource %s at %s conflicts with %s at %s", resource.ID, at, other.id, other.path),

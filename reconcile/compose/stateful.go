@@ -28,7 +28,8 @@ func LocalData(document schema.Manifest) []string {
 	}
 	for _, resource := range document.Resources {
 		exempt := func(m schema.Mount) bool {
-			return containsPath(m.Source, resource.Path) && (m.Disposable || m.ReadOnly && !hasService)
+			unwritable := m.ReadOnly && !hasService
+			return containsPath(m.Source, resource.Path) && (m.Disposable || unwritable)
 		}
 		if resource.Type == schema.TypeDirectory && !slices.ContainsFunc(mounts, exempt) {
 			data = append(data, resource.Path)

@@ -106,8 +106,9 @@ func matchRejection(rejections []rejection, next splice.State, content string) *
 	var elsewhere *api.Blocked
 	version := next.Version(rejections[0].Module).Digest()
 	for _, r := range rejections {
+		matchesByVersion := r.Content == "" && r.Version == version
 		switch here := r.Node == next.Node; {
-		case here && (r.Content == content || r.Content == "" && r.Version == version):
+		case here && (r.Content == content || matchesByVersion):
 			return failedBefore(r.Module, r.Cause)
 		case here && r.Version == version:
 			return nil

@@ -135,8 +135,10 @@ func (s moduleStorageChange) replacedStorageWarning(containerID string, mount sc
 			dropped := !moduleHasMount(s.after.Resources, schema.ModuleOf(container.ID), oldMount)
 			sameTarget := path.Clean(oldMount.Target) == path.Clean(mount.Target)
 			renamed := schema.ModuleOf(container.ID) == s.module && oldMount.Volume != "" && mount.Volume != ""
-			if !oldMount.ReadOnly && (oldMount.Source == "" || oldMount.Source != mount.Source) &&
-				(sameTarget && container.ID == containerID || dropped && (sameTarget || renamed)) {
+			otherStorage := oldMount.Source == "" || oldMount.Source != mount.Source
+			replaced := sameTarget && container.ID == containerID
+			moved := dropped && (sameTarget || renamed)
+			if !oldMount.ReadOnly && otherStorage && (replaced || moved) {
 				old = cmp.Or(oldMount.Source, "volume "+schema.ModuleOf(container.ID)+"/"+oldMount.Volume)
 			}
 		}
@@ -145,7 +147,8 @@ func (s moduleStorageChange) replacedStorageWarning(containerID string, mount sc
 	if mount.Volume != "" {
 		gets = "the empty volume " + mount.Volume
 		old = cmp.Or(old, s.describeMatchingVolume(func(v api.Volume) bool {
-			return v.Name == mount.Volume && (v.Module == s.module || v.Node == s.after.Node && s.after.Modules[v.Module] == "")
+			orphanedHere := v.Node == s.after.Node && s.after.Modules[v.Module] == ""
+			return v.Name == mount.Volume && (v.Module == s.module || orphanedHere)
 		}))
 	}
 	if old == "" {
@@ -163,7 +166,8 @@ func (s moduleStorageChange) orphanedImageVolumeWarning(container schema.Resourc
 	}
 	old := s.describeMatchingVolume(func(v api.Volume) bool {
 		removed := v.Node == s.after.Node && resourceByID(s.before, v.Resource).ID != "" && resourceByID(s.after.Resources, v.Resource).ID == ""
-		return v.Resource == container.ID || removed && (v.Module == s.module || path.Base(v.Resource) == path.Base(container.ID))
+		renamed := removed && (v.Module == s.module || path.Base(v.Resource) == path.Base(container.ID))
+		return v.Resource == container.ID || renamed
 	})
 	if old == "" {
 		return ""

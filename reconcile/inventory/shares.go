@@ -81,7 +81,8 @@ func setShare(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, module, provisi
 	if err != nil {
 		return err
 	}
-	if built && !known || !namePattern.MatchString(owner) {
+	ownerMissing := built && !known
+	if ownerMissing || !namePattern.MatchString(owner) {
 		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("cannot share %s: there is no module %q", provision, owner), Remedy: "mesh database ls"}
 	}
 	if problem := shareProblem(mesh, module, provision, owner); problem != "" {

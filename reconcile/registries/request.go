@@ -96,7 +96,9 @@ func resolveCopyTargetAndSource(ctx context.Context, tx pgx.Tx, in api.RegistryC
 		return refuse(api.CodeNotFound, "mesh registry issue --node "+in.To+", then mesh assign registry --node "+in.To+" and push",
 			"there is no registry on %s", in.To)
 	case target.InUse:
-		if moved, err := readRegistryCopyStatus(ctx, tx, target.Node); err != nil || in.Use && moved != nil && moved.Use {
+		moved, err := readRegistryCopyStatus(ctx, tx, target.Node)
+		repeatsMove := err == nil && in.Use && moved != nil && moved.Use
+		if err != nil || repeatsMove {
 			return target, active, err
 		}
 		return refuse(api.CodeConflict, "mesh registry ls", "%s is the registry the mesh uses", target.Name())

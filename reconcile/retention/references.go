@@ -68,7 +68,10 @@ func readWhenContentBecameUnneeded(ctx context.Context, q inventory.Queryer) (ma
 func isRequestFailure(err error) bool {
 	var urlErr *url.Error
 	var status *registry.StatusError
-	return errors.As(err, &urlErr) || errors.As(err, &status) && status.Status != http.StatusNotFound
+	if errors.As(err, &urlErr) {
+		return true
+	}
+	return errors.As(err, &status) && status.Status != http.StatusNotFound
 }
 
 // readImagesByManifest maps the digest of each module manifest in contents to that manifest's images. It

@@ -91,7 +91,8 @@ func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 	if !s.started.IsZero() {
 		since = s.started
 	}
-	if regErr.permanent || state == api.RetentionLooking && s.AskedBy != "" || s.Clock.Now().Sub(since) > retryWindow {
+	operatorWaits := state == api.RetentionLooking && s.AskedBy != ""
+	if regErr.permanent || operatorWaits || s.Clock.Now().Sub(since) > retryWindow {
 		state, err = api.RetentionFailed, nil
 	}
 	return errors.Join(err, s.Tx(ctx, func(tx pgx.Tx) error {

@@ -35,7 +35,8 @@ func (s *Secrets) Issuer() *issuer.Issuer { return s.issuer }
 func (n *nodeSecrets) ensureIssuedSecret(ctx context.Context, module, name string, issue issueFunc) error {
 	row, _, err := readAndLockSecret(ctx, n.tx, n.recipient.node, module, name)
 	variant := issuedVariant(n.recipient.address)
-	if err != nil || row.origin == OriginGiven || row.variant == variant && row.sealed.Recipient == n.recipient.fingerprint {
+	upToDate := row.variant == variant && row.sealed.Recipient == n.recipient.fingerprint
+	if err != nil || row.origin == OriginGiven || upToDate {
 		return err
 	}
 	value, err := issue(n.issuer, n.recipient.node, n.recipient.address)

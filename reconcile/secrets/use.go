@@ -31,7 +31,9 @@ func useDatabase(ctx context.Context, c *extension.MethodContext, in api.Databas
 	out.Database = describeDatabase(chosen)
 	for _, d := range mesh.DatabasesOf(in.Module, chosen.Provision) {
 		here := d.Location() == chosen.Location()
-		if here && !chosen.Shared && !d.Shared || !here && in.Alongside {
+		neitherSharedHere := here && !chosen.Shared && !d.Shared
+		keptAlongside := !here && in.Alongside
+		if neitherSharedHere || keptAlongside {
 			continue
 		}
 		if !here || d.Name != chosen.Name {

@@ -199,7 +199,8 @@ func tearDownTenant(ctx context.Context, run *extension.Run, key string) (string
 	var unfinished bool
 	err := run.Store.QueryRow(ctx, `
 SELECT state = 'deleted' AND teardown_done_at IS NULL FROM mesh.mesh_tenant_states WHERE tenant = $1`, tenant).Scan(&unfinished)
-	if errors.Is(err, pgx.ErrNoRows) || err == nil && !unfinished {
+	nothingToRemove := err == nil && !unfinished
+	if errors.Is(err, pgx.ErrNoRows) || nothingToRemove {
 		return extension.Done, nil
 	}
 	if err != nil {

@@ -99,7 +99,8 @@ func (s *sweepDriver) deleteIfUnused(ctx context.Context, target, digest string)
 		return err
 	}
 	exists := err == nil
-	protected := s.store.inUse[digest] > 0 || exists && !info.ModTime().Before(s.before)
+	young := exists && !info.ModTime().Before(s.before)
+	protected := s.store.inUse[digest] > 0 || young
 	if !protected && s.store.shared != nil {
 		if protected, err = s.store.shared.usedSince(ctx, digest, s.before); err != nil {
 			return err

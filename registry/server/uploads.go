@@ -25,7 +25,8 @@ var uploadPath = regexp.MustCompile(`^/v2/(.+)/blobs/uploads/([0-9a-f]{8}(?:-[0-
 // ServeHTTP must run behind authHandler, which validates the repository name in the path.
 func (u *uploadCleaner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	match := uploadPath.FindStringSubmatch(r.URL.Path)
-	if match == nil || r.Method != http.MethodDelete && r.Method != http.MethodPut {
+	endsUpload := r.Method == http.MethodDelete || r.Method == http.MethodPut
+	if match == nil || !endsUpload {
 		u.next.ServeHTTP(w, r)
 		return
 	}
@@ -62,6 +63,7 @@ type trackedBody struct {
 
 func (b *trackedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	b.broken = b.broken || err != nil && err != io.EOF //nolint:errorlint // io.EOF is never wrapped
+	failed := err != nil && err != io.EOF //nolint:errorlint // io.EOF is never wrapped
+	b.broken = b.broken || failed
 	return n, err
 }

@@ -141,7 +141,8 @@ func (r *Reader) classifyError(err error) error {
 	if r.plain.readErr == nil {
 		return fmt.Errorf("%w: %w", ErrNoBackup, err)
 	}
-	if errors.Is(r.plain.readErr, io.ErrUnexpectedEOF) || r.file.atEOF && !r.file.endsOnChunkBoundary() {
+	endsInsideChunk := r.file.atEOF && !r.file.endsOnChunkBoundary()
+	if errors.Is(r.plain.readErr, io.ErrUnexpectedEOF) || endsInsideChunk {
 		return ErrCut
 	}
 	return fmt.Errorf("%w, somewhere before byte %d", ErrDamaged, r.file.n)
@@ -196,7 +197,8 @@ const (
 const ageMagic = "age-encryption.org/v1\n"
 
 func (s *encryptedFile) hasAgeHeader() bool {
-	return bytes.HasPrefix(s.head, []byte(ageMagic)) || s.atEOF && len(s.head) > 0 && bytes.HasPrefix([]byte(ageMagic), s.head)
+	endsInsideHeader := s.atEOF && len(s.head) > 0 && bytes.HasPrefix([]byte(ageMagic), s.head)
+	return bytes.HasPrefix(s.head, []byte(ageMagic)) || endsInsideHeader
 }
 
 // endsOnChunkBoundary reports whether the file ends exactly at the end of a full-size encryption chunk. Call

@@ -139,7 +139,8 @@ func checkReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 		return err
 	}
 	for node, modules := range active {
-		waitsForJob := s.Action == actionStop || s.Action == actionRelocate && node != s.Move.From
+		relocatesFromOtherNode := s.Action == actionRelocate && node != s.Move.From
+		waitsForJob := s.Action == actionStop || relocatesFromOtherNode
 		if waitsForJob && slices.ContainsFunc(modules, func(module string) bool { return slices.Contains(s.Modules, module) }) {
 			return nil
 		}

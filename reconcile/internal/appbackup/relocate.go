@@ -42,8 +42,9 @@ func (m relocation) String() string {
 // planRelocation resolves a request's nodes. origin is the node that a restored replica was on, or "".
 func (p *planner) planRelocation(in api.MoveIn, origin string) (m relocation, err error) {
 	assigned := p.assigned[in.Module]
+	alreadyThere := slices.Contains(assigned, in.To) && in.From == ""
 	switch {
-	case in.To == "" || slices.Contains(assigned, in.To) && in.From == "":
+	case in.To == "" || alreadyThere:
 	case slices.Contains(assigned, in.To):
 		return m, invalid("%s already has a replica on %s", in.Module, in.To)
 	case slices.Contains(assigned, cmp.Or(in.From, origin)):
@@ -87,7 +88,9 @@ func (p *planner) isLost(node string) bool {
 func (p *planner) relocationStep(m relocation, modules []string, then ...step) []step {
 	s := step{Action: actionRelocate, Modules: modules, Move: m}
 	_, providerNode, _ := strings.Cut(m.OldProvider, "@")
-	if (m.To == "" || !p.isLost(m.From)) && (m.Provider == "" || m.Provider != m.OldProvider && !p.isLost(providerNode)) {
+	replicaCanReturn := m.To == "" || !p.isLost(m.From)
+	oldProviderRemains := func() bool { return m.Provider != m.OldProvider && !p.isLost(providerNode) }
+	if replicaCanReturn && (m.Provider == "" || oldProviderRemains()) {
 		back := relocation{Module: m.Module, From: m.To, To: m.From, Database: m.Database, Provider: m.OldProvider, Back: true}
 		s.Undo = append([]step{{Action: actionRelocate, Modules: modules, Move: back}}, then...)
 	}

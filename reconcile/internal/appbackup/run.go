@@ -148,7 +148,8 @@ func (r *run) fail(i int, cause string) {
 		if s.State == "" && (failed.Action != command.RestoreRevert.Name || s.Action != failed.Action) {
 			s.State = api.StepSkipped
 		}
-		if undoing || s.Command == "" && len(s.Releases) == 0 {
+		started := s.Command != "" || len(s.Releases) > 0
+		if undoing || !started {
 			continue
 		}
 		for _, next := range s.Undo {

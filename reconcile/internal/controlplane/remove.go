@@ -52,7 +52,8 @@ func requireWorkingMember(ctx context.Context, q inventory.Queryer, remaining []
 			continue
 		}
 		running, err := inventory.ReportsRunning(ctx, q, member.Node, controllerModule+"/server")
-		if err != nil || running && acceptsConnections(ctx, member.Address) {
+		working := err == nil && running && acceptsConnections(ctx, member.Address)
+		if err != nil || working {
 			return err
 		}
 	}

@@ -145,7 +145,8 @@ func (p *planner) describePrivileges(ctx context.Context, q extension.Queryer, n
 	var places []string
 	for _, use := range uses {
 		unchanged := slices.Contains(deployed, use) && sameRoles && use.Permission != isolation.Labels
-		if isolation.GivesRoot(use.Permission) || !unchanged && manifest.Source.Environment == "" {
+		accepted := unchanged || manifest.Source.Environment != ""
+		if isolation.GivesRoot(use.Permission) || !accepted {
 			places = append(places, use.Place)
 		}
 	}

@@ -77,7 +77,8 @@ func restoreSteps(plan []step) []step {
 func (r *runner) reject(ctx context.Context) error {
 	tried := map[string]bool{}
 	for _, s := range r.Plan {
-		if s.Run != "" || s.Kind == api.StepReplica && s.Generation > 0 && r.Kind != api.ReleaseScale {
+		sentVersion := s.Kind == api.StepReplica && s.Generation > 0 && r.Kind != api.ReleaseScale
+		if s.Run != "" || sentVersion {
 			tried[s.Module] = true
 		}
 	}

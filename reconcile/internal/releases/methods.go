@@ -91,7 +91,10 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		if err := blockedError(plan.Blocked); err != nil {
 			return err
 		}
-		if hash := d.hash(); in.Hash != "" && in.Hash != hash || authorized != "" && authorized != hash {
+		hash := d.hash()
+		changedSinceReview := in.Hash != "" && in.Hash != hash
+		changedSinceAuthorization := authorized != "" && authorized != hash
+		if changedSinceReview || changedSinceAuthorization {
 			return &api.Error{
 				Code: api.CodeConflict, Message: in.Module + " changed after the plan was shown; nothing was deployed",
 				Remedy: "run the command again to see the current plan",

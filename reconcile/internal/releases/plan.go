@@ -162,6 +162,15 @@ func (p *planner) prepare(module string, replicas []string, alone bool) {
 	p.steps = append(p.steps, due...)
 }
 
+// pushSkipsProvider reports whether a push leaves a provider on one of its nodes as it is.
+func (p *planner) pushSkipsProvider(module, node string, required bool) bool {
+	last := p.last[node]
+	if !p.Targets[node].State.Has(module) || last.Restored {
+		return true
+	}
+	return !required && (last.Suspended != "" || !p.reachable(node))
+}
+
 // planProvider plans the steps that make a provider ready for a consumer. replicas maps the provider's nodes to
 // those of the consumer. A provider that is not required is neither started unasked nor awaited if unreachable.
 func (p *planner) planProvider(module, consumer string, replicas map[string][]string, required bool) {
@@ -169,20 +178,24 @@ func (p *planner) planProvider(module, consumer string, replicas map[string][]st
 	var installed []string
 	for _, node := range sortedKeys(replicas) {
 		t, last := p.Targets[node], p.last[node]
-		if p.isPush() && (!t.State.Has(module) || last.Restored || !required && (last.Suspended != "" || !p.reachable(node))) {
+		if p.isPush() && p.pushSkipsProvider(module, node, required) {
 			continue
 		}
 		s := newStep(api.StepProvider, node, module)
 		s.Optional = !required || !slices.ContainsFunc(replicas[node], p.reachable)
-		s.Install = t.changes(module) && p.differs(module, node) || required && !last.Has(module)
+		updated := t.changes(module) && p.differs(module, node)
+		missing := required && !last.Has(module)
+		s.Install = updated || missing
 		s.Grants = p.newGrants(node, module, consumer, replicas[node])
 		if key := (replica{Module: module, Node: node}); s.Install && !p.prepared[key] {
 			p.prepared[key], installed = true, append(installed, node)
 		}
 		outcome, _ := last.Outcome(module)
 		refused := last.Report.RefusedGrants(module)[consumer] != ""
-		unsettled := (refused || required && outcome == "") && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
-		if s.Install || last.Has(module) && (len(s.Grants) > 0 || unsettled) {
+		awaitsOutcome := required && outcome == ""
+		unsettled := (refused || awaitsOutcome) && p.reachable(node) && len(p.outdated(consumer, replicas[node])) > 0
+		needsGrants := last.Has(module) && (len(s.Grants) > 0 || unsettled)
+		if s.Install || needsGrants {
 			steps = append(steps, s)
 		}
 	}
@@ -218,7 +231,8 @@ func (p *planner) newGrants(node, module, consumer string, replicas []string) []
 // dueJobs returns the steps for a module's release jobs, if one of the replicas gets a version that is new to the
 // mesh, or another database.
 func (p *planner) dueJobs(module string, replicas []string) []step {
-	if p.migrated[module] || module == p.Module && p.Kind != api.ReleaseDeploy {
+	scalesOrRollsBack := module == p.Module && p.Kind != api.ReleaseDeploy
+	if p.migrated[module] || scalesOrRollsBack {
 		return nil
 	}
 	replicas = slices.DeleteFunc(replicas, func(node string) bool {
@@ -256,7 +270,9 @@ func (p *planner) isNewVersion(module, node string) bool {
 func (p *planner) planReplicas() {
 	replicas := p.replicas(p.Module)
 	for _, node := range replicas {
-		if outcome, _ := p.last[node].Outcome(p.Module); p.differs(p.Module, node) || outcome != api.NodeApplied && p.reachable(node) {
+		outcome, _ := p.last[node].Outcome(p.Module)
+		needsRetry := func() bool { return outcome != api.NodeApplied && p.reachable(node) }
+		if p.differs(p.Module, node) || needsRetry() {
 			s := newStep(api.StepReplica, node, p.Module)
 			s.Install = true
 			// A replica that is down does not stop the release, provided that another one proves the version.
@@ -285,7 +301,9 @@ func (p *planner) planPushes() {
 
 func (p *planner) planRevocations() {
 	for _, node := range sortedKeys(p.Targets) {
-		if last := p.last[node]; last.Suspended != "" || last.Restored && !p.Targets[node].Whole {
+		last := p.last[node]
+		awaitsPushAfterRestore := last.Restored && !p.Targets[node].Whole
+		if last.Suspended != "" || awaitsPushAfterRestore {
 			continue
 		}
 		for _, id := range p.unusedGrants(node) {
@@ -307,7 +325,8 @@ func (p *planner) unusedGrants(node string) []string {
 	superseded := schema.SupersededGrants(state.Resources)
 	grants := p.last[node].Grants(func(g schema.GrantID) bool {
 		t := p.Targets[g.Node]
-		if !t.changes(g.Consumer) || p.isPush() && !p.differs(g.Consumer, g.Node) {
+		updatesConsumer := t.changes(g.Consumer) && (!p.isPush() || p.differs(g.Consumer, g.Node))
+		if !updatesConsumer {
 			return false
 		}
 		return !t.State.Has(g.Consumer) || p.reachable(g.Node) // an unreachable replica may still use its old login

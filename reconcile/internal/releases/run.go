@@ -109,7 +109,8 @@ func (r *runner) advance(ctx context.Context, sections map[string]extension.Sect
 	}
 	for {
 		current := r.currentSteps()
-		if len(current) == 0 || current[0].Kind == api.StepRemove && current[0].State == api.StepPending {
+		removalIsNext := len(current) > 0 && current[0].Kind == api.StepRemove && current[0].State == api.StepPending
+		if len(current) == 0 || removalIsNext {
 			if waiting, err := r.awaitRouting(ctx); err != nil || waiting {
 				return err
 			}

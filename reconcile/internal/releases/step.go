@@ -163,7 +163,8 @@ func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) err
 		return nil
 	}
 	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
-	if starting && s.Optional || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
+	needNotWait := starting && s.Optional
+	if needNotWait || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
 		s.giveUp()
 		return r.abandonJob(ctx, s.Run)
 	}

@@ -51,7 +51,9 @@ func (v versions) contains(version splice.Version) bool {
 func (c versionChange) replacesVersion() bool {
 	for node, after := range c.After {
 		before, existed := c.Before[node]
-		if existed && before.Digest() != after.Digest() || !existed && len(c.Before) > 0 && !c.Before.contains(after) {
+		updated := existed && before.Digest() != after.Digest()
+		addedWithNewVersion := !existed && len(c.Before) > 0 && !c.Before.contains(after)
+		if updated || addedWithNewVersion {
 			return true
 		}
 	}
