@@ -63,7 +63,8 @@ func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w DesiredR
 func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w DesiredResource, c engine.Container) (string, error) {
 	// A run-once container must not run twice, so skip it if it has finished. Also skip it if it was last
 	// seen running, because it may have finished since.
-	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" {
+	mayHaveFinished := c.Running() && c.Labels[engine.LabelRestart] == "no"
+	if hasFinished(c) || mayHaveFinished {
 		return c.ID, nil
 	}
 	if when, manual := stoppedManually(c); manual {
@@ -224,9 +225,10 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 		// A run-once container from another version is abandoned and can be removed. During a rollback,
 		// however, keep exited containers so that the failed version's log can still be read.
 		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !hasFinished(c))
+		obsolete := removeOtherVersions && (c.Previous || abandonedRun)
 		switch {
 		case c.Labels[engine.LabelModule] != u.module:
-		case c.Next || removeOtherVersions && (c.Previous || abandonedRun):
+		case c.Next || obsolete:
 			if err := u.stopAndRemoveContainer(ctx, c); err != nil {
 				return err
 			}

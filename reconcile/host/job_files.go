@@ -138,6 +138,7 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 	if f.isCopied(source) {
 		return private, nil
 	}
+	mayHoldData := func() bool { return m.Create || f.overlapsDirectory(source) }
 	mounts := []schema.Mount{m}
 	for _, w := range f.resources {
 		switch {
@@ -145,7 +146,7 @@ func (f jobFiles) redirect(m schema.Mount) ([]schema.Mount, error) {
 		case f.exists(w.Path):
 			target := path.Join(m.Target, strings.TrimPrefix(path.Clean(w.Path), source))
 			mounts = append(mounts, schema.Mount{Source: f.copyOf(w.Path), Target: target, ReadOnly: m.ReadOnly})
-		case m.ReadOnly || !m.Create && !f.overlapsDirectory(source):
+		case m.ReadOnly || !mayHoldData():
 			return private, nil
 		default:
 			return nil, fmt.Errorf(`%s is inside the writable mount %s and is not on the node yet; make the mount "read-only", or move the file`,

@@ -55,7 +55,9 @@ func (h *Host) observeMachine(ctx context.Context, wanted []DesiredResource) (ma
 	}
 	for id, o := range h.owned.all() {
 		_, err := os.Lstat(o.Path)
-		if err == nil && o.Type != schema.TypeContainer || o.Type == schema.TypeArchive && hasUnpackedVersions(o.Path) {
+		pathExists := err == nil && o.Type != schema.TypeContainer
+		onlyUnpacked := !pathExists && o.Type == schema.TypeArchive && hasUnpackedVersions(o.Path)
+		if pathExists || onlyUnpacked {
 			s.observed.Items[id] = Item{Type: o.Type, Spec: o.Spec, Made: true}
 		}
 	}

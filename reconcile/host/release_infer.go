@@ -26,7 +26,8 @@ func (u *moduleUpdate) mustInferRollbackTarget() bool {
 	return u.release == nil && len(u.resources) > 0 && slices.ContainsFunc(u.steps, func(step Step) bool {
 		_, setAside := u.snapshot.previous[step.ID]
 		stops := step.Action == Replace || step.Action == Restart || step.Action == Remove
-		return setAside || stops && isContainerOrService(step.Type) && u.hasWorkingVersion(step.ID)
+		stopsWorkingVersion := func() bool { return stops && isContainerOrService(step.Type) && u.hasWorkingVersion(step.ID) }
+		return setAside || stopsWorkingVersion()
 	})
 }
 
@@ -70,8 +71,11 @@ func (u *moduleUpdate) inferResourceDefinition(id string, candidates []DesiredRe
 	}
 	w := DesiredResource{Resource: schema.Resource{ID: id, Type: item.Type}, Spec: item.Spec, Trigger: item.Trigger}
 	version, _ := os.Readlink(record.Path)
+	isLinkedArchive := func(k DesiredResource) bool {
+		return k.Type == schema.TypeArchive && archiveVersionDirName(record.Path, k.Resource) == version
+	}
 	for _, k := range candidates {
-		if k.ID == id && (k.Spec == item.Spec || k.Type == schema.TypeArchive && archiveVersionDirName(record.Path, k.Resource) == version) {
+		if k.ID == id && (k.Spec == item.Spec || isLinkedArchive(k)) {
 			k.Trigger = item.Trigger
 			return k, true
 		}

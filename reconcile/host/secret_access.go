@@ -118,7 +118,8 @@ func setFileReaders(name string, readers []int) error {
 		return err
 	}
 	err = unix.Fsetxattr(int(f.Fd()), aclAttribute, encodeACL(info.Mode(), readers[1:]), 0)
-	if errors.Is(err, unix.ENOTSUP) && (len(readers) == 1 || len(readers) == 2 && readers[0] == 0) {
+	rootAndOneUser := len(readers) == 2 && readers[0] == 0
+	if errors.Is(err, unix.ENOTSUP) && (len(readers) == 1 || rootAndOneUser) {
 		readers, err = readers[len(readers)-1:], nil // without ACL support, make the non-root reader the owner; root can read the file anyway
 	}
 	if err != nil {

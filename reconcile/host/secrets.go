@@ -26,7 +26,8 @@ func isSecretFile(r schema.Resource) bool {
 // was sealed for a different mesh, node or module.
 func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
 	fields := strings.Split(sealed.Info, "\n")
-	if len(fields) != 7 || fields[2] != h.cfg.Node || h.cfg.Mesh != "" && fields[1] != h.cfg.Mesh {
+	forThisNode := len(fields) == 7 && fields[2] == h.cfg.Node && (h.cfg.Mesh == "" || fields[1] == h.cfg.Mesh)
+	if !forThisNode {
 		return nil, fmt.Errorf("%w: it was sealed for another node or mesh", pki.ErrOpen)
 	}
 	if fields[4] != schema.ModuleOf(resource) {

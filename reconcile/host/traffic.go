@@ -13,7 +13,8 @@ import (
 func (u *moduleUpdate) keepsServing(old engine.Container) bool {
 	released := u.release.findResource(old.Resource()).Resource
 	next, declared := findResourceByID(u.resources, old.Resource())
-	if !old.Running() || !canOverlap(released) || declared && !canOverlap(next.Resource) {
+	bothCanRun := old.Running() && canOverlap(released) && (!declared || canOverlap(next.Resource))
+	if !bothCanRun {
 		return false
 	}
 	// The image may add volumes that the declaration does not show.

@@ -304,7 +304,8 @@ func (u *moduleUpdate) saveLastGoodRelease() {
 // keeps the files and stopped containers of the version being replaced.
 func (u *moduleUpdate) removeUnusedResources(ctx context.Context, fullyApplied bool) {
 	for _, step := range u.steps {
-		if step.Action == Forget || step.Action == Remove && fullyApplied && !u.isRemovalThatMustRunFirst(step) {
+		removalDue := step.Action == Remove && fullyApplied && !u.isRemovalThatMustRunFirst(step)
+		if step.Action == Forget || removalDue {
 			if err := u.removeResource(ctx, step); err != nil {
 				u.recordFailure(step.ID, resourceFailure{cause: err.Error()})
 			}

@@ -129,7 +129,9 @@ func copyBinary(from, to string) error {
 // Report records that the given mesh-host binary is healthy, which completes any upgrade to that binary.
 // After an upgrade, the previous binary stays on disk and all older binaries are deleted.
 func (r *Record) Report(healthy Program) error {
-	if r.Trial == nil && r.Starts == 0 || r.Trial != nil && r.Trial.Digest != healthy.Digest {
+	nothingPending := r.Trial == nil && r.Starts == 0
+	otherBinaryOnTrial := r.Trial != nil && r.Trial.Digest != healthy.Digest
+	if nothingPending || otherBinaryOnTrial {
 		return nil
 	}
 	previous := r.Current

@@ -48,7 +48,8 @@ func (t *targetDir) applyChanges(source *os.Root, paths []string, sourceSums map
 	}
 	for _, name := range slices.Backward(paths) {
 		info, err := t.Lstat(name)
-		if err != nil || !info.IsDir() && sourceSums[name] != absent && sourceSums[name] != directory {
+		replaceable := err == nil && !info.IsDir() && sourceSums[name] != absent && sourceSums[name] != directory
+		if err != nil || replaceable {
 			continue // nothing to remove: the path is new, or writeEntry replaces it atomically
 		}
 		// Ignore ENOTEMPTY, to preserve a directory in which the container has created files.
