@@ -159,17 +159,19 @@ package schema
 
 // Sends requests for a host name to a container, or redirects them. Set exactly one of `port` and `redirect`.
 #Route: {
-	// A host name in lower case, such as `shop.example.org`. It can refer to settings.
+	// An exact host name in lower case, such as `shop.example.org`. A request's letter case and port are ignored. It can refer
+	// to settings.
 	host!: #Text
 	// The port that the container listens on. It need not be published.
 	port?: #PortNumber
 	// A path prefix. `/api` matches `/api` and `/api/users`, but not `/apis`. The longest match wins. Default: `/`.
 	path?: #Text
-	// Remove `path` from the request before forwarding or redirecting it.
+	// Remove `path` from the request before forwarding or redirecting it. The application gets the prefix in
+	// `X-Forwarded-Prefix`.
 	"strip-path"?: bool
 	// The protocol that the container speaks. `h2c` is HTTP/2 without TLS, as for gRPC. Default: `http`.
 	protocol?: "http" | "h2c" @expect("\"http\", or \"h2c\" for gRPC")
-	// A URL to redirect to, such as `https://example.org`. The request's path and query are appended.
+	// A URL to redirect to with status 308, such as `https://example.org`. The request's path and query are appended.
 	redirect?: #Text
 }
 
@@ -201,7 +203,9 @@ package schema
 	"stop-timeout"?: #Count
 	// The health check: `http`, `tcp` or `exec`. Without one, the process only has to keep running.
 	health?: #Health
-	// On an update, start the new process before stopping the old one. The program must be able to share or pass on its ports.
+	// On an update, start the new process first, and stop the old one when the new one is healthy. The program must be able to
+	// share or pass on its ports. The old process could answer an `http` or `tcp` check, so use `exec`, whose command finds
+	// the new process's ID in `MAINPID`.
 	handover?: bool
 }
 
@@ -214,7 +218,8 @@ package schema
 #Mount: {
 	// A path on the node. It must exist unless `create` is set.
 	source?: #MachinePath
-	// A volume that belongs to this module on this node. It survives updates, rollbacks and unassignment.
+	// A volume that belongs to this module on this node. It survives updates, rollbacks and unassignment. A new one takes its
+	// content and owner from the image. Another name is another, empty volume.
 	volume?: =~"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$" @expect("a volume name: at most 63 letters, digits, dashes, dots and underscores, starting with a letter or digit")
 	// The path in the container.
 	target!: #MachinePath
@@ -280,7 +285,8 @@ package schema
 #Health: {
 	// A URL that the host requests with GET from the node.
 	http?: =~"^(https?://|[$][{])" @expect("an http or https URL")
-	// An address that must accept a connection from the node. A container must also keep the connection open.
+	// An address that must accept a connection from the node, so name the published port. A container must also keep the
+	// connection open.
 	tcp?: =~":" @expect("host:port")
 	// A command that must exit with 0. It runs in the container, or on the node for a service.
 	exec?: [...string]
@@ -288,16 +294,20 @@ package schema
 	status?: [...#HTTPStatus]
 	// The minimum number of seconds between checks after startup. Default: 10.
 	interval?: #Count
-	// Seconds allowed for becoming healthy. Default: 30, or 60 if the module has a new credential.
+	// Seconds allowed for becoming healthy. Default: 30, or 60 if the module has a new credential; for a `HEALTHCHECK`, its
+	// start period + interval × retries.
 	window?: #Count
 	// Seconds allowed for one check. Default: 3.
 	timeout?: #Count
-	// Containers only: a path that the host requests with GET from the container's own address.
+	// Containers only: a path that the host requests with GET from the container's own address. On a route's port, the request
+	// has that route's `Host` and `X-Forwarded-Proto: https`, so Django's `ALLOWED_HOSTS` and Rails' `force_ssl` need no
+	// exception. On other ports the host name is `localhost`.
 	path?: =~"^(/|[$][{])" @expect("an HTTP path such as /up")
 	// The container port for `path`. Default: the first route's port, the first published port, or else the lowest exposed one.
 	port?: #PortNumber
 	// Containers only: ignore the image's `HEALTHCHECK`.
 	disable?: bool
-	// Containers only: restart the container after this many failed checks in a row. Default: never.
+	// Containers only: restart the container after this many failed checks in a row, `interval` apart, and allow `window`
+	// seconds for the start. A restart waits while the node applies a declaration. Default: never.
 	"restart-after"?: #Count
 }

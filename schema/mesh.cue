@@ -9,7 +9,8 @@ package schema
 	repositories?: [...#MeshRepository]
 	// The labels of nodes. Listing or omitting a node neither adds nor removes it.
 	nodes?: [...#MeshNode]
-	// Modules on nodes that you choose. Dependencies that Mesh adds need no entry.
+	// Modules on nodes that you choose. Dependencies that Mesh adds need no entry. To list one, assign it first. Modules of
+	// previews are neither exported nor pruned, unless the file names them.
 	assignments?: [...#MeshAssignment]
 	// Modules on nodes that the scheduler chooses.
 	placements?: [...#MeshPlacement]
@@ -17,7 +18,7 @@ package schema
 	suspended?: [...#Name]
 	// Environments and preview rules of the watched repositories.
 	environments?: [...#MeshEnvironment]
-	// Pools of nodes. Pruning archives a pool, except `default`.
+	// Pools of nodes. Pruning archives a pool. `default` is never pruned, and is exported only if it was changed.
 	pools?: [...#MeshPool]
 	// Limits on the reservations of tenants.
 	quotas?: [...#MeshQuota]
@@ -104,7 +105,7 @@ package schema
 	spot?: bool
 	// When the placement starts. Default: now.
 	from?: #Time
-	// When the placement ends. The next push after that removes the module. Default: never.
+	// When the placement ends. After that it is treated as absent, and the next push removes the module. Default: never.
 	to?: #Time
 	// Values for the module's settings, written as strings whatever their type. A setting that is left out returns to its
 	// default.
@@ -115,7 +116,9 @@ package schema
 	at?: #Digest
 	// Replace a lost stateless replica with the deployed release, without a push.
 	heal?: bool
-	// Replicas that differ from the others, by node. An entry has no effect while its node has no replica.
+	// Replicas that differ from the others, by node, as after `mesh assign MODULE --node NODE`. An entry does not attract a
+	// replica, and has no effect while its node has none. `{}` makes all replicas equal. Without the field, the placement is
+	// compared with its oldest replica; if they match, the other replicas keep their differences.
 	overrides?: [#Name]: #MeshOverride
 }
 
@@ -204,7 +207,8 @@ package schema
 	modules!: [...#Name]
 }
 
-// An ACME CA. Applying it accepts that CA's terms of service.
+// An ACME CA. Applying it accepts that CA's terms of service. An external account key is a secret, and is not part of the
+// file.
 #MeshACME: {
 	// The URL of the CA's directory.
 	directory?: #Text

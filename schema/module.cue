@@ -28,7 +28,8 @@ package schema
 	secrets?: [#Name]: #MachinePath
 	// Secrets that belong to the module, by default with a separate value on each node. A string is short for `{"path": …}`.
 	"own-secrets"?: [#Name]: #MachinePath | #OwnSecret
-	// Paths outside the module's directory that its builds read. A change in one makes the module behind.
+	// Paths outside the module's directory that its builds read, from the repository's root. A change in one makes the module
+	// behind.
 	inputs?: [...#Input]
 }
 
@@ -146,7 +147,8 @@ package schema
 	entrypoint?: [...#Text]
 	// Go: enable cgo. The program is linked statically, so the toolchain image needs a C compiler and static libraries.
 	cgo?: bool
-	// Files, directories or glob patterns, relative to `path`, to ship with a Go or Rust program.
+	// Files, directories or glob patterns, relative to `path`, to ship with a Go or Rust program. They keep their relative
+	// paths, and the working directory is `/`.
 	files?: [...#InnerPath]
 	// Build secrets for fetching private packages. `netrc` and `npmrc` become those files; any other becomes a variable, such
 	// as `NPM_TOKEN` for `npm-token`.
@@ -179,13 +181,16 @@ package schema
 	// A file on the node to write the value to. Without it, the value is available only as `${secret.NAME}`.
 	path?: #MachinePath
 	// The file's owner. Requires `path`. By default, the users of the module's containers that mount the file can read it.
+	// Several users need a file system with POSIX ACLs. Set `owner` or `mode` if the image starts as root and reads the file
+	// after switching users.
 	owner?: #Owner
 	// The file's permissions. Requires `path`. Default: `0400`.
 	mode?: #Mode
 	// Do not generate a value. The module is held back until an operator supplies one with `mesh secret give`.
 	given?: bool
-	// Use one value on all nodes, as for a cookie key. The controller stores it encrypted and can read it. Cannot be
-	// combined with `key-pair`.
+	// Use one value on all nodes, as for a cookie key. The controller stores it encrypted and can read it. Cannot be combined
+	// with `key-pair`. When an existing secret becomes shared, a generated one gets a new value, and a given one keeps its
+	// per-node values until you give it again.
 	shared?: bool
 	// Generate a key pair. The secret is the base64 private key, and `${module.nodes}` lists the public keys. Cannot be
 	// combined with `given`.
@@ -227,8 +232,10 @@ package schema
 	strip?: #Count
 	// The archive or bundle artifact to unpack.
 	artifact!: #RepositoryName
-	// A persistent directory that also receives the files, and that containers may write to. An update changes only the files
-	// that changed in the archive.
+	// A persistent directory that also receives the files, and that containers may write to. As with `git pull`, an update
+	// adds, changes or removes only the files that changed in the archive, and a rollback reverses that. Files that a
+	// container created or changed, or that were there before, are kept. If a file changed in both places, the push fails and
+	// names it: move the node's copy away, or commit it.
 	"sync-to"?: #MachinePath
 }
 
@@ -278,11 +285,13 @@ package schema
 	"stop-signal"?: #StopSignal
 	// Seconds between the stop signal and `SIGKILL`. Default: 10.
 	"stop-timeout"?: #Count
-	// The health check. Default: the image's `HEALTHCHECK`, if it has one.
+	// The health check. Default: the image's `HEALTHCHECK`, if it has one. Changing it does not replace the container. The
+	// image's check never rolls back a container whose definition and mounted archives are unchanged. A container with
+	// `routes` must also accept connections on their ports, even with `disable`.
 	health?: #Health
 	// Labels to set on the container.
 	labels?: {[=~"."]: string} @key("a label name")
-	// Files to mount in the container. Changing one replaces the container.
+	// Files to mount in the container. Changing one replaces the container, and a rollback restores both.
 	files?: [...#ModuleContainerFile]
 	// Parse `env-files` with Compose's quotes, comments and interpolation. By default, values are literal.
 	"env-file-format"?: #EnvFileFormat
@@ -295,7 +304,7 @@ package schema
 	"working-dir"?: #MachinePath
 	// The container's host name. Default: chosen by the engine.
 	hostname?: #Text
-	// Additional DNS names on the container's named `networks`.
+	// Additional DNS names on the container's named `networks`. The module's name is one too, unless a container claims it.
 	aliases?: [...#Text]
 	// Entries for `/etc/hosts`. The address `host-gateway` means the node.
 	"extra-hosts"?: [...#ExtraHost]
@@ -321,7 +330,8 @@ package schema
 	tty?: bool
 }
 
-// A container that runs to completion on one node: once per release, on a schedule, or with `mesh run MODULE/JOB`.
+// A container that runs to completion on one node: once per release, on a schedule, or with `mesh run MODULE/JOB`. It has
+// no ports and no network alias, and an image's `VOLUME` is discarded after each run.
 #ModuleJob: {
 	// The resource's name, unique in the module.
 	id!: #ID
@@ -333,15 +343,20 @@ package schema
 	after?: [...#ID]
 	// `release` runs the job once per release, before any replica changes. If it fails, the release stops.
 	when?: #When
-	// A cron expression, such as `30 2 * * *`. Runs never overlap. Cannot be combined with `when`.
+	// A cron expression, `MINUTE HOUR DAY MONTH WEEKDAY`, with lists, ranges, steps and names; or `@hourly`, `@daily`,
+	// `@weekly`, `@monthly` or `@yearly`. If both the day and the weekday are restricted, either one matches. It can refer to
+	// a setting, which should be the same on all replicas; an empty value turns the schedule off. Cannot be combined with
+	// `when`.
 	schedule?: #Text
-	// The IANA time zone of `schedule`, such as `Europe/Paris`. Default: `UTC`.
+	// The IANA time zone of `schedule`, such as `Europe/Paris`, or a setting. If clocks go forward over a run's time, it
+	// starts at the change; if they go back, only the first time. A schedule that matches every hour keeps its rhythm.
+	// Default: `UTC`.
 	"time-zone"?: #Text
-	// Seconds after which a run is stopped and fails. Default: 3600.
+	// Seconds after which a run is stopped and fails, at most 7 days. Default: 3600.
 	timeout?: #Count
 	// Replaces the image's `CMD`.
 	command?: [...string]
-	// Replaces the image's `ENTRYPOINT`.
+	// Replaces the image's `ENTRYPOINT`. A bundle's entrypoint is its start command, so set this to run another program.
 	entrypoint?: [...string]
 	// Environment variables. Values can refer to secrets.
 	env?: {[#Variable]: string} @key("the name of an environment variable")
@@ -394,7 +409,9 @@ package schema
 	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
 }
 
-// A file that is part of a container's definition. Set exactly one of `source` and `content`.
+// A file that is part of a container's definition. Set exactly one of `source` and `content`. It is a bind mount, so the
+// container cannot rename or delete it. It is read-only if the container is, or if `mode` has no write bit. Otherwise,
+// writes last until the container is replaced.
 #ModuleContainerFile: {
 	// The path in the container.
 	target!: #MachinePath

@@ -79,8 +79,11 @@ func (a *app) printCertificates(out api.CertificateListOut) {
 func (a *app) certPutCommand() *cobra.Command {
 	var chainFile, keyFile string
 	command := &cobra.Command{
-		Use:     "put NAME --chain FILE --key FILE",
-		Short:   "Add or replace your own certificate, for all host names that it covers",
+		Use:   "put NAME --chain FILE --key FILE",
+		Short: "Add or replace your own certificate, for all host names that it covers",
+		Long: "Add or replace your own certificate, for all host names that it covers.\n\n" +
+			"If several cover a name, the last to expire wins. Mesh does not renew it; 'mesh doctor' warns up to\n" +
+			"30 days before it expires. The chain and key are limited to 64 KiB together.",
 		Example: "  mesh cert put wildcard --chain fullchain.pem --key privkey.pem",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -106,8 +109,12 @@ func (a *app) certACMECommand() *cobra.Command {
 	var agreed bool
 	in := api.CertificateACMEIn{ACME: &api.ACME{}}
 	command := &cobra.Command{
-		Use:     "acme DIRECTORY-URL|off",
-		Short:   "Set the ACME CA, such as Let's Encrypt, from which to order certificates",
+		Use:   "acme DIRECTORY-URL|off",
+		Short: "Set the ACME CA, such as Let's Encrypt, from which to order certificates",
+		Long: "Set the ACME CA, such as Let's Encrypt, from which to order certificates.\n\n" +
+			"The command replaces the earlier settings, but the CA receives --email only when the account is\n" +
+			"created. A new directory replaces all ACME certificates; after \"off\", they serve until they expire.\n" +
+			"Nothing is ordered for localhost. If you change the ingress's http-port, forward port 80 to it.",
 		Example: "  mesh cert acme https://acme.example.org/directory --email ops@example.org --agree-tos",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -68,8 +68,13 @@ func (a *app) databaseUseCommand() *cobra.Command {
 
 func (a *app) databaseDropCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "drop MODULE",
-		Short:   "Delete an unassigned module's databases permanently",
+		Use:   "drop MODULE",
+		Short: "Delete an unassigned module's databases permanently",
+		Long: "Delete an unassigned module's databases permanently.\n\n" +
+			"Their roles are deleted too. The command is refused while any replica, even a stopped one, has a\n" +
+			"login, so run 'mesh deploy MODULE --replicas 0' first. The provider must be running: if the module\n" +
+			"was its only consumer, assign it with 'mesh assign postgres --node NODE'. The original that 'mesh\n" +
+			"move' leaves on the old server is not deleted.",
 		Example: "  mesh database drop shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

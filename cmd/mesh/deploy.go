@@ -28,7 +28,10 @@ func (a *app) deployCommand() *cobra.Command {
 			"then one replica at a time. A failure returns all replicas to the previous release. Pending changes\n" +
 			"to other modules stay pending. A module that is not assigned to any node gets one replica.\n\n" +
 			"The controller runs the release, so it continues if you interrupt this command. Run the command\n" +
-			"again to follow it. The placement flags are those of 'mesh place'.\n\n" + exitHelp,
+			"again to follow it. The placement flags are those of 'mesh place'.\n\n" +
+			"Later deploys keep the placement, but a declined or refused deploy does not store it. If too few\n" +
+			"nodes fit, the command deploys as many replicas as it can, and warns. With -y, it prints the steps\n" +
+			"without the changed resources. --cancel also cancels a push that is waiting for the module.\n\n" + exitHelp,
 		Example: "  mesh deploy shop --replicas 3 --heal\n  mesh deploy shop -y\n  mesh deploy shop --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -41,7 +41,11 @@ func (a *app) moduleImportCommand() *cobra.Command {
 			"setting is either converted with the same meaning or reported in a warning. The import fails if it\n" +
 			"would lose a service or persistent data. Several files are merged in order. module.json is written\n" +
 			"beside the first file, or in the nearest parent directory that contains all the files that the\n" +
-			"module needs.",
+			"module needs.\n\n" +
+			"A single file with a default name is merged with compose.override.yaml. If .env sets COMPOSE_FILE\n" +
+			"and the list starts with your file, the listed files are merged instead. COMPOSE_PROFILES in .env\n" +
+			"selects profiles. \"include\" and \"extends\" work with local files. Each Compose, env or label file can\n" +
+			"have up to 4 MiB.",
 		Example: "  mesh module import compose.yaml\n  mesh module import compose.yaml compose.prod.yaml --name shop --profile workers",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -26,7 +26,14 @@ func (a *app) moduleInitCommand() *cobra.Command {
 		Short: "Write a module.json for the project in a directory",
 		Long: "Write a module.json from a Docker Compose file, a Dockerfile, or a Go, Node, Python or Rust\n" +
 			"project. Other languages need a Dockerfile. If no project is detected, the new module copies the\n" +
-			"files/ subdirectory to its nodes.",
+			"files/ subdirectory to its nodes.\n\n" +
+			"A Compose file is imported if it builds an image or there is no other project. Otherwise a\n" +
+			"Dockerfile is built, with its final stage's EXPOSE ports published and the first TCP port checked,\n" +
+			"unless that stage has a HEALTHCHECK. Otherwise the project becomes a bundle, with the port from its\n" +
+			"start command or source. \"package\", \"cgo\", \"files\", \"inputs\" and a Flask, FastAPI or Django\n" +
+			"\"entrypoint\" are set where needed, and a program that listens on loopback gets the host network.\n\n" +
+			"The command prints its guesses and unused Dockerfiles as notes, and checks the result. In a\n" +
+			"directory such as v2, the name comes from go.mod.",
 		Example: "  mesh module init\n  mesh module init services/shop --name shop",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(command *cobra.Command, args []string) error {

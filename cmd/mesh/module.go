@@ -26,7 +26,10 @@ func (a *app) moduleCommand() *cobra.Command {
 		Short: "Check a module.json and the files it references for errors, without contacting the mesh",
 		Long: "Check module.json and the files that it names: paths, Dockerfiles and lock files. Files that git\n" +
 			"ignores count as missing. Warnings do not change the exit code. Problems that only a compiler or a\n" +
-			"registry can detect are not reported until the module is built.",
+			"registry can detect are not reported until the module is built.\n\n" +
+			"In a Dockerfile, it finds syntax errors, refused flags, an unknown target, missing COPY sources and\n" +
+			"links that leave the module. It warns about steps that probably need a network, and does not read\n" +
+			"base images.",
 		Example: "  mesh module check apps/shop",
 		RunE:    func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
 	}

@@ -134,7 +134,10 @@ func (a *app) placeCommand() *cobra.Command {
 			"fit are not moved. Requirement flags such as --cpu and --where are replaced as a set: specifying\n" +
 			"one resets the others.\n\n" +
 			"--explain changes nothing. It shows how well each node suits one additional replica. If you also\n" +
-			"change the requirements, it shows how well each node suits the first existing replica.",
+			"change the requirements, it shows how well each node suits the first existing replica.\n\n" +
+			"By default, a replica reserves its containers' limits; a container without limits counts as 0.05\n" +
+			"cores and 64 MiB. --from applies to new replicas, so a future time is refused if all have started. A\n" +
+			"change that fits nowhere is refused too.",
 		Example: "  mesh place shop --replicas 3 --where stage=prod --spread zone\n" +
 			"  mesh place shop --cpu 2 --memory 4G --explain",
 		Args: cobra.ExactArgs(1),

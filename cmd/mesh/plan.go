@@ -17,8 +17,20 @@ func (a *app) planCommand() *cobra.Command {
 	var exitCode, retry bool
 	var module moduleFlag
 	command := &cobra.Command{
-		Use:     "plan [NODE…] | plan MODULE",
-		Short:   "Show what a push would change on nodes, or what deploying a module's last build would do",
+		Use:   "plan [NODE…] | plan MODULE",
+		Short: "Show what a push would change on nodes, or what deploying a module's last build would do",
+		Long: "Show what a push would change on nodes, or what deploying a module's last build would do.\n\n" +
+			"    create, remove  the resource is added or removed\n" +
+			"    update          it changes in place; a service restarts unless only \"health\", \"after\" or\n" +
+			"                    \"restart-on\" changed\n" +
+			"    recreate        the container is replaced: its definition, files or secret values changed\n" +
+			"    restart         an env file, an archive that it uses or a \"restart-on\" resource changed\n" +
+			"    retry           the last push did not apply it, and the host will try again\n\n" +
+			"The line \"interrupts:\" lists the containers and services that the push stops. The plan warns of a\n" +
+			"changed file whose container will not restart, an empty volume whose data stays elsewhere, a release\n" +
+			"job, a switch to another database, and a retry. It compares a rolled-back module with the release\n" +
+			"that still runs. It cannot see changes to files that Mesh does not manage, such as an env file\n" +
+			"edited on the node.",
 		Example: "  mesh plan\n  mesh plan n1 --exit-code\n  mesh plan shop",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := module.checkArgs(args); err != nil {

@@ -25,7 +25,17 @@ func (a *app) pushCommand() *cobra.Command {
 			"shown first, and exactly that plan is pushed. Providers get their new grants first, then\n" +
 			"release jobs run. A version that was rolled back is held back unless you pass --retry.\n\n" +
 			"With --wave, nodes are updated in groups, ordered by name. The push stops if any node in a wave\n" +
-			"does not apply its declaration.\n\n" + exitHelp,
+			"does not apply its declaration.\n\n" +
+			"Each push creates a numbered generation, and reports its result. Any but \"applied\" exits with 4.\n" +
+			"--timeout covers all waves together.\n\n" +
+			"    applied          every resource was applied, and the health checks passed\n" +
+			"    rolled-back      a module failed and was restored; other modules were applied\n" +
+			"    failed           a module failed and was not restored; 'mesh why' lists what remains\n" +
+			"    refused          the host rejected the declaration and changed nothing\n" +
+			"    superseded       a newer generation arrived before the host reported a result\n" +
+			"    conflict         the plan changed after it was shown; nothing was pushed\n" +
+			"    not-pushed       a provider, a release job or an earlier wave failed first\n" +
+			"    pushed, waiting  there is no result yet\n\n" + exitHelp,
 		Example: "  mesh push n1\n  mesh push --behind --wave 10% --detach --soak 5m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {

@@ -20,8 +20,10 @@ const refreshTimeout = 10 * time.Second
 
 func (a *app) repoRefreshCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "refresh [URL…]",
-		Short:   "Poll the given repositories, or all watched repositories, for new commits now",
+		Use:   "refresh [URL…]",
+		Short: "Poll the given repositories, or all watched repositories, for new commits now",
+		Long: "Poll the given repositories, or all watched repositories, for new commits now.\n\n" +
+			"The command waits 10 seconds for the poll, then warns and exits with 0.",
 		Example: "  mesh repo refresh\n  mesh repo refresh https://git.example.org/shop.git",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {

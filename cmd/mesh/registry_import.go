@@ -20,7 +20,15 @@ func (a *app) registryImportCommand() *cobra.Command {
 		Long: `Import an image file into the mesh's registry, so that Dockerfiles (FROM) and upstream artifacts
 can refer to it as NAME. PATH is the output of 'docker save', or an OCI layout in a directory or
 tar file. The image replaces any earlier import of that name, and takes precedence over the public
-image. To use it in a module that is already built, run 'mesh build --no-cache MODULE'.`,
+image. To use it in a module that is already built, run 'mesh build --no-cache MODULE'.
+
+The file must hold one image, and 'docker save' output must be uncompressed. The upload goes through
+the controller, and skips layers that the name's repository has. The permission is
+mesh:registries:import.
+
+An imported name gets no updates from its registry, and the build log notes each use. A module with
+it as an upstream artifact becomes behind at the next check; no node changes. Names under
+local.mesh/ exist only as imports. An upgrade keeps them all.`,
 		Example: "  docker save node:22 -o node.tar\n  mesh registry import node.tar node:22",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -88,8 +96,11 @@ func (a *app) registryMappingsCommand() *cobra.Command {
 
 func (a *app) registryUnmapCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "unmap NAME",
-		Short:   "Remove the mapping from an image name to an imported image, so that later builds pull the public image",
+		Use:   "unmap NAME",
+		Short: "Remove the mapping from an image name to an imported image, so that later builds pull the public image",
+		Long: "Remove the mapping from an image name to an imported image, so that later builds pull the public\n" +
+			"image.\n\n" +
+			"Before you unmap a database image, check that the public one can read the existing data.",
 		Example: "  mesh registry unmap golang:1.26",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

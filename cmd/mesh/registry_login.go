@@ -20,7 +20,12 @@ func (a *app) registryLoginCommand() *cobra.Command {
 		Short: "Store a login for an external registry, so that builds can pull private images from it",
 		Long: `Store a login for an external registry, so that builds can pull private images from it. Builds of
 every repository can use the login. The password or token is read from the terminal, standard input
-or a file.`,
+or a file.
+
+Docker Hub is docker.io. The controller's check of upstream tags uses the login too, but build steps
+never see it. It is stored like a build secret, and is not tested until a build uses it. Use a
+read-only token. Mesh does not renew tokens, so repeat the login from a timer for one that expires,
+as ECR's do. Copied images stay after a logout. The permission is mesh:registries:login.`,
 		Example: "  mesh registry login ghcr.io --user ci < token.txt",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -75,8 +80,12 @@ func (a *app) registryLogoutCommand() *cobra.Command {
 func (a *app) registryMirrorCommand() *cobra.Command {
 	var remove bool
 	command := &cobra.Command{
-		Use:     "mirror HOST MIRROR | mirror HOST --remove",
-		Short:   "Set or remove a mirror for an external registry; builds try the mirror first",
+		Use:   "mirror HOST MIRROR | mirror HOST --remove",
+		Short: "Set or remove a mirror for an external registry; builds try the mirror first",
+		Long: "Set or remove a mirror for an external registry; builds try the mirror first.\n\n" +
+			"In the example, postgres:17 is read from harbor.example.org/hub/library/postgres:17. If that fails,\n" +
+			"Mesh tries the registry itself and notes it in the build log. A private mirror needs its own login.\n" +
+			"The permission is mesh:registries:mirror.",
 		Example: "  mesh registry mirror docker.io harbor.example.org/hub",
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {

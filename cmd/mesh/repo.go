@@ -28,8 +28,16 @@ func (a *app) repoCommand() *cobra.Command {
 		},
 	}
 	show := &cobra.Command{
-		Use:     "show URL",
-		Short:   "Show a repository and its modules",
+		Use:   "show URL",
+		Short: "Show a repository and its modules",
+		Long: "Show a repository and its modules.\n\n" +
+			"Incoming webhooks are counted by outcome. 'mesh repo ls' shows those that matched no repository.\n\n" +
+			"    bad-signature  the secrets differ; run 'mesh repo hook URL --rotate' and enter the new one\n" +
+			"    unsigned       the git server has no secret for the webhook\n" +
+			"    unmatched      the repository is not watched, has no secret, or has another URL in the payload\n" +
+			"    sealed-away    the catalogue's key changed, so it cannot decrypt the secret; rotate it\n" +
+			"    ignored        the events are not pushes\n" +
+			"    too-large      the payload exceeds 4 MiB; the next poll finds the commit",
 		Example: "  mesh repo show https://git.example.org/shop.git",
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return a.showRepository(cmd, args[0]) },

@@ -26,6 +26,11 @@ func (a *app) repoAddCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "add URL [--ref REF] [--env NAME | --previews PATTERN] [--watch DIR] [--state]",
 		Short: "Watch a git repository for modules and new commits",
+		Long: "Watch a git repository for modules and new commits.\n\n" +
+			"Add it again to switch its ref; another spelling of a watched URL is refused. A fetch fails if the\n" +
+			"server sends no data for two minutes.\n\n" +
+			"An environment's name has up to 32 characters. If its repository is not watched yet, HEAD is added\n" +
+			"as production.",
 		Example: "  mesh repo add https://git.example.org/shop.git --ref main\n" +
 			"  mesh repo add https://git.example.org/shop.git --ref staging --env staging\n" +
 			"  mesh repo add https://git.example.org/shop.git --previews 'preview/*'",

@@ -35,7 +35,9 @@ func (a *app) repoCredentialCommand() *cobra.Command {
 		Short: "Set, show or remove the credential for a private repository",
 		Long: "Set, show or remove the credential for a private repository. Without flags, show the kind of\n" +
 			"credential and the builders that can use it. The value is never shown: it is sealed (encrypted)\n" +
-			"so that only the catalogue and the builders can read it.",
+			"so that only the catalogue and the builders can read it.\n\n" +
+			"A new credential replaces the old one and is tried at once. Pass --user if the token belongs to a\n" +
+			"user name, as GitLab's deploy tokens do.",
 		Example: "  mesh repo credential https://git.example.org/shop.git --token-file token.txt\n" +
 			"  mesh repo credential ssh://git@git.example.org/shop.git --ssh-key deploy_key --known-hosts known_hosts",
 		Args: cobra.ExactArgs(1),

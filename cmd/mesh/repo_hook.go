@@ -26,7 +26,9 @@ func (a *app) repoHookCommand() *cobra.Command {
 		Short: "Create an incoming webhook for a repository and print its URL and secret",
 		Long: "Create an incoming webhook, so that Mesh detects a git push immediately instead of at the next\n" +
 			"poll. The webhook's secret is stored encrypted and shown only once. To configure your git server,\n" +
-			"see docs/guides/incoming-webhooks.md.",
+			"see docs/guides/repositories.md#detect-commits-with-webhooks.\n\n" +
+			"A secret of your own has 16 to 256 printable characters. For an organization's webhook, give all its\n" +
+			"repositories the same one. After --rotate, the old secret is rejected within a second.",
 		Example: "  mesh repo hook https://git.example.org/shop.git",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -74,7 +76,7 @@ func (a *app) createIncomingWebhook(cmd *cobra.Command, url, file string, rotate
 			}
 			if output.Secret != "" {
 				fmt.Fprintf(a.stdout, "secret   %s\n", output.Secret)
-				fmt.Fprintln(a.stderr, "the secret is shown only once; see docs/guides/incoming-webhooks.md to configure your git server")
+				fmt.Fprintln(a.stderr, "the secret is shown only once; see docs/guides/repositories.md#detect-commits-with-webhooks to configure your git server")
 			}
 		})
 	})

@@ -51,8 +51,16 @@ func (a *app) repoSecretCommand() *cobra.Command {
 func (a *app) repoSecretSetCommand() *cobra.Command {
 	var file, environment string
 	command := &cobra.Command{
-		Use:     "set URL NAME [--file FILE]",
-		Short:   "Grant a repository's builds access to a secret, whose value is read from standard input or a file",
+		Use:   "set URL NAME [--file FILE]",
+		Short: "Grant a repository's builds access to a secret, whose value is read from standard input or a file",
+		Long: "Grant a repository's builds access to a secret, whose value is read from standard input or a file.\n\n" +
+			"The value is stored byte for byte. The limit is 64 KiB each and 128 KiB per repository. Any ref that\n" +
+			"an operator builds can read it; other repositories and environments cannot. A change applies to\n" +
+			"builds queued afterwards, makes no module behind and invalidates no cached step; use 'mesh build\n" +
+			"--no-cache MODULE'.\n\n" +
+			"The controller encrypts it under a key outside the database, and seals it to the builders with each\n" +
+			"job. Unlike a git credential, the controller can read it, but no command or audit record shows it.\n" +
+			"Backups include it, and 'mesh repo rm' deletes it. The permission is mesh:repositories:secret.",
 		Example: "  mesh repo secret set https://git.example.org/shop.git npmrc --file ~/.npmrc",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {

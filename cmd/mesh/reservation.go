@@ -26,7 +26,8 @@ func (a *app) reservationCommand() *cobra.Command {
 		Short: "Reserve CPU, memory, disk or devices on nodes, now or for a future period",
 		Long: "Reserve capacity, now or for a future period. With MODULE, the module runs on the reserved nodes\n" +
 			"until the reservation ends. Otherwise the capacity is only set aside. A reservation that does\n" +
-			"not fit stays pending.",
+			"not fit stays pending.\n\n" +
+			"Starting or stopping the module still takes a push.",
 		Example: "  mesh reservation create --cpu 2 --memory 4G --from 2h --to 10h\n" +
 			"  mesh reservation create trainer --device gpu=2 --gang 4 --same rack",
 		Args: cobra.MaximumNArgs(1),
@@ -210,8 +211,11 @@ func (a *app) poolCommand() *cobra.Command {
 	var in api.Pool
 	var labels, prewarm, policy []string
 	put := &cobra.Command{
-		Use:     "put POOL [--where LABEL=VALUE] [--class CLASS] [--tenant TENANT] [--prewarm MODULE]",
-		Short:   "Create or replace a pool, a named set of nodes for scheduling",
+		Use:   "put POOL [--where LABEL=VALUE] [--class CLASS] [--tenant TENANT] [--prewarm MODULE]",
+		Short: "Create or replace a pool, a named set of nodes for scheduling",
+		Long: "Create or replace a pool, a named set of nodes for scheduling.\n\n" +
+			"With --prewarm, the pool's nodes pull the images after their next push, even if they do not run the\n" +
+			"module, and a new build makes them behind. An image needs a tag or a registry, such as nginx:1.27.",
 		Example: "  mesh pool put training --where zone=eu --class gpu --prewarm trainer",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

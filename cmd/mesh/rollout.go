@@ -30,8 +30,10 @@ func (a *app) rolloutCommand() *cobra.Command {
 		},
 	}
 	resume := &cobra.Command{
-		Use:     "resume ROLLOUT",
-		Short:   "Resume a paused rollout, after recomputing the changes for its remaining nodes",
+		Use:   "resume ROLLOUT",
+		Short: "Resume a paused rollout, after recomputing the changes for its remaining nodes",
+		Long: "Resume a paused rollout, after recomputing the changes for its remaining nodes.\n\n" +
+			"Versions that were rolled back are tried again, as with 'mesh push --retry'.",
 		Example: "  mesh rollout resume k3v9x2ab",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

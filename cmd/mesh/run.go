@@ -17,7 +17,7 @@ func (a *app) runJobCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "run MODULE/JOB",
 		Short: "Run a deployed job now, print its output and exit with its exit code",
-		Long: "Run a deployed job now, print its output and exit with its exit code.\n\n" +
+		Long: "Run a deployed job now, print its output and exit with its exit code, or with 1 if it has none.\n\n" +
 			"The run continues if you interrupt this command. Stop it with mesh job cancel.",
 		Example: "  mesh run shop/reindex",
 		Args:    cobra.ExactArgs(1),

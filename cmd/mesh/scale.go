@@ -47,7 +47,10 @@ func (a *app) stopCommand() *cobra.Command {
 		Use:   "stop MODULE",
 		Short: "Stop a module on all its nodes, and keep it assigned",
 		Long: "Remove a module's containers and services and pause its scheduled jobs, until 'mesh start'. Its nodes,\n" +
-			"settings, secrets, volumes and database are kept. Pushes and deploys do not start it.\n\n" + exitHelp,
+			"settings, secrets, volumes and database are kept. Pushes and deploys do not start it.\n\n" +
+			"Meanwhile logs, exec, restart and run are refused, and 'mesh job ls' omits its jobs, but 'mesh job\n" +
+			"logs' still prints earlier runs. The controller, the catalogue and the registry in use cannot be\n" +
+			"stopped.\n\n" + exitHelp,
 		Example: "  mesh stop shop",
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return a.setStopped(cmd, args[0], true) },

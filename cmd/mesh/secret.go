@@ -23,8 +23,10 @@ func (a *app) secretCommand() *cobra.Command {
 	in := api.SecretGiveIn{}
 	var file string
 	give := &cobra.Command{
-		Use:     "give MODULE NAME [--node NODE] [--file FILE]",
-		Short:   "Set a module's secret from standard input or a file",
+		Use:   "give MODULE NAME [--node NODE] [--file FILE]",
+		Short: "Set a module's secret from standard input or a file",
+		Long: "Set a module's secret from standard input or a file.\n\n" +
+			"The value is stored byte for byte, so use printf rather than echo, which adds a newline.",
 		Example: "  mesh secret give shop api-key --node n1 --file api-key.txt",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {

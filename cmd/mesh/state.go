@@ -19,7 +19,7 @@ func (a *app) exportCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "export [-o FILE]",
 		Short: "Export the mesh's configuration as a mesh.json document",
-		Long: "Export repositories, node labels, assignments, placements and suspended modules as one document,\n" +
+		Long: "Export repositories, environments, node labels, assignments, placements and policies as one document,\n" +
 			"suitable for git. It contains no derived state and no secrets. Apply it with 'mesh apply'.",
 		Example: "  mesh export -o mesh.json",
 		Args:    cobra.NoArgs,

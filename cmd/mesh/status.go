@@ -20,8 +20,19 @@ import (
 func (a *app) statusCommand() *cobra.Command {
 	var module moduleFlag
 	command := &cobra.Command{
-		Use:     "status [MODULE | NODE]",
-		Short:   "Show the state of the whole mesh, of a module's replicas or of a node",
+		Use:   "status [MODULE | NODE]",
+		Short: "Show the state of the whole mesh, of a module's replicas or of a node",
+		Long: "Show the state of the whole mesh, of a module's replicas or of a node.\n\n" +
+			"A module is \"pending\" until all its nodes run the manifest they should, \"unknown\" while one of them\n" +
+			"is unreachable, \"blocked\" while it is held back, and \"degraded\" if its only problem is too few ready\n" +
+			"replicas. A replica is:\n\n" +
+			"    ready        reported healthy, possibly in the previous version\n" +
+			"    starting     deployed, but has not passed its health check yet\n" +
+			"    failing      crashing, unhealthy or unable to start\n" +
+			"    pending      assigned to the node, but not deployed\n" +
+			"    unreachable  on a node that has not reported for 35 seconds; it may still be serving\n" +
+			"    unplaced     without a node that fits\n" +
+			"    stopped      stopped by an operator",
 		Example: "  mesh status\n  mesh status shop",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

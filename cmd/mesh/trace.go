@@ -20,8 +20,16 @@ func (a *app) traceCommand() *cobra.Command {
 			"manifest, declaration and running state. Commits, digests and build IDs can be abbreviated to four\n" +
 			"characters.\n\n" +
 			"The \"signed\" line shows the build's provenance, checked against the builder's key, the manifest\n" +
-			"digest and the mesh's records. The result is \"verified\", or one of these failure codes with an\n" +
-			"explanation: missing, unreachable, altered, unknown-key, withdrawn, contradicts.",
+			"digest and the mesh's records. The result is \"verified\", or one of these:\n\n" +
+			"    missing      none was recorded, or the registry lost it; check the builder's \"key\" secret\n" +
+			"    unreachable  the controller cannot read the registry; fix that and retry\n" +
+			"    altered      the content differs from what was signed; do not push it, and investigate\n" +
+			"                 write access to the registry\n" +
+			"    unknown-key  the mesh did not issue the key; if you recognise the builder, run\n" +
+			"                 'mesh builder issue --node NODE', and otherwise treat it as altered\n" +
+			"    withdrawn    the key was revoked before the result arrived; rebuild\n" +
+			"    contradicts  the statement disagrees with the mesh's records; do not push it, and\n" +
+			"                 investigate the builder",
 		Example: "  mesh trace c95e3d3f\n  mesh trace shop --sbom",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
