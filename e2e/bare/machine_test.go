@@ -24,7 +24,7 @@ import (
 // waitTimeout limits each wait. It allows for slow machines.
 const waitTimeout = 3 * time.Minute
 
-// Paths on the machine, as in docs/getting-started/air-gapped.md.
+// Paths on the machine, as in docs/getting-started/install.md.
 const (
 	carriedDir   = "/srv/carried"
 	installation = "/srv/mesh"
@@ -96,7 +96,7 @@ func setUpLab(ctx context.Context) (err error) {
 	if err := errors.Join(hidePrograms(ctx, shared.m1), shareGoCache(ctx, shared.m1)); err != nil {
 		return err
 	}
-	command, err := testenv.CodeBlockFrom("../../docs/getting-started/air-gapped.md", carriedDir+"/mesh-genesis install")
+	command, err := testenv.CodeBlockFrom("../../docs/getting-started/install.md", carriedDir+"/mesh-genesis install")
 	if err != nil {
 		return err
 	}
