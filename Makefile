@@ -115,7 +115,7 @@ bench: deps ## Run the benchmarks (ONLY=queue selects by directory)
 generate: ## Regenerate the JSON Schemas, the reference pages and the systemd unit
 	@go test -trimpath -vet=off ./schema ./internal/test/manual ./internal/reasons ./reconcile ./reconcile/host/systemd \
 		./controller $(addprefix ./cmd/,$(PROGRAMS)) \
-		-run '^Test(Manual|ParseErrorsMatchGoldenFiles|JSONSchemasAreUpToDate|PackagedUnitIsUpToDate|ReasonsPage|(Field|Method|Settings)Reference)$$' -update
+		-run '^Test(Manual|ParseErrorsMatchGoldenFiles|JSONSchemasAreUpToDate|PackagedUnitIsUpToDate|ReasonsPage|(Event|Field|Method|Metric|Settings)Reference)$$' -update
 
 .PHONY: verify
 verify: lint test ## Lint and test

@@ -16,7 +16,8 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer) *metrics {
 	m := &metrics{
 		builds: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_builder_builds_total", Help: "Finished builds, by outcome and failure reason.",
+			Name: "mesh_builder_builds_total",
+			Help: "Finished builds, by outcome (built, unchanged, failed, cancelled or refused) and the failure's reason code.",
 		}, []string{"outcome", "reason"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "mesh_builder_build_seconds", Help: "Duration of finished builds, by outcome.",

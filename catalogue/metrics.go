@@ -17,7 +17,7 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer) *metrics {
 	m := &metrics{
 		repositories: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "mesh_catalogue_repositories", Help: "Repositories watched, by state.",
+			Name: "mesh_catalogue_repositories", Help: "Watched repositories. A state that no repository is in has no series.",
 		}, []string{"state"}),
 		parsed: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "mesh_catalogue_parsed_total", Help: "module.json files parsed.",

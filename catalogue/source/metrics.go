@@ -17,10 +17,10 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer) *metrics {
 	m := &metrics{
 		lsRemote: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_git_ls_remote_total", Help: "Git ls-remote requests, by outcome.",
+			Name: "mesh_git_ls_remote_total", Help: "Polls of a repository's refs, by outcome: ok, cancelled or a reason code.",
 		}, []string{"outcome"}),
 		fetch: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_git_fetch_total", Help: "Git fetches, by outcome.",
+			Name: "mesh_git_fetch_total", Help: "Git fetches, by outcome: ok, cancelled or a reason code.",
 		}, []string{"outcome"}),
 		bytes: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "mesh_git_fetch_bytes_total", Help: "Bytes of packs received.",

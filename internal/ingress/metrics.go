@@ -23,10 +23,10 @@ func newMetrics(s *Server) *metrics {
 	m := &metrics{
 		registry: listen.NewMetrics(),
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_ingress_requests_total", Help: "Finished requests.",
+			Name: "mesh_ingress_requests_total", Help: "Finished requests, by HTTP status.",
 		}, []string{"module", "code"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "mesh_ingress_request_seconds", Help: "Duration of requests, except upgraded connections.",
+			Name: "mesh_ingress_request_seconds", Help: "Duration of requests, except upgraded connections such as WebSockets.",
 		}, []string{"module"}),
 		forwarded: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "mesh_ingress_forwarded_total", Help: "Requests sent to another node.",
@@ -40,7 +40,9 @@ func newMetrics(s *Server) *metrics {
 	}
 	m.registry.MustRegister(m.requests, m.duration, m.forwarded, m.droppedLogs,
 		gauge(prometheus.GaugeOpts{Name: "mesh_ingress_connections", Help: "Open client and peer connections."}, s.openConnections),
-		gauge(prometheus.GaugeOpts{Name: "mesh_ingress_active_requests", Help: "Requests in progress."}, s.active.Load),
+		gauge(prometheus.GaugeOpts{
+			Name: "mesh_ingress_active_requests", Help: "Requests in progress, including those from other nodes but not WebSockets.",
+		}, s.active.Load),
 		gauge(prometheus.GaugeOpts{Name: "mesh_ingress_waiting_requests", Help: "Requests waiting for a replica."}, s.waiting.Load),
 	)
 	return m

@@ -16,13 +16,13 @@ func TestRulesFireForFaultsOnly(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), promtest.Program(t, "promtool"), "test", "rules", tests).CombinedOutput(); err != nil {
 		t.Errorf("promtool test rules: %v\n%s", err, out)
 	}
-	tested, manual := golden.Read(t, tests), golden.Read(t, "../../docs/operations/monitoring.md")
+	tested, manual := golden.Read(t, tests), golden.Read(t, "../../docs/reference/metrics.md")
 	for _, alert := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(promconfig.Rules, -1) {
 		if !strings.Contains(tested, "alertname: "+alert[1]+"\n        exp_alerts:\n") {
 			t.Errorf("no test in %s expects %s to fire", tests, alert[1])
 		}
 		if !strings.Contains(manual, "`"+alert[1]+"`") {
-			t.Errorf("docs/operations/monitoring.md does not describe %s", alert[1])
+			t.Errorf("docs/reference/metrics.md does not describe %s", alert[1])
 		}
 	}
 }

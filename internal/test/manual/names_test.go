@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/internal/test/golden"
 )
 
-// These tests check that the non-generated reference pages list the same names as the source code.
+// These tests check that the reference pages list the same names as the source code. For a generated page, they
+// find what its generator does not know of.
 
 func TestEveryMetricIsDocumented(t *testing.T) {
 	lines := sourceLines(t, "mesh_")

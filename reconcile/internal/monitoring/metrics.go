@@ -22,7 +22,7 @@ func counter(name, help string, labels ...string) metric {
 
 var workloadLabels = []string{"module", "node", "resource"}
 
-// Keep these in sync with docs/reference/metrics.md.
+// `make generate` writes docs/reference/metrics.md from these declarations.
 var (
 	collectorSuccess = gauge("mesh_collector_success", "Whether a group of metrics could be read.", "collector")
 
@@ -50,13 +50,15 @@ var (
 	replicasWanted = gauge("mesh_module_replicas_wanted", "Replicas that the module should have.", "module")
 
 	buildsUnfinished  = gauge("mesh_builds_unfinished", "Builds that are queued or running.")
-	buildersConnected = gauge("mesh_builders_connected", "Builders that are connected to the broker.")
+	buildersConnected = gauge("mesh_builders_connected",
+		"Builders that are connected to the broker. Absent while the broker's management API fails.")
 
 	releasesUnfinished = gauge("mesh_releases_unfinished", "Releases that are queued, running or rolling back.", "module")
 	releaseAge         = gauge("mesh_release_unfinished_age_seconds", "Age of the oldest unfinished release, or 0.", "module")
-	releaseSucceeded   = gauge("mesh_release_last_succeeded", "Whether the last finished release succeeded.", "module")
 	releaseFinished    = gauge("mesh_release_last_finished_timestamp_seconds", "When the last release finished.", "module")
 	releaseDuration    = gauge("mesh_release_last_duration_seconds", "Time from the request to the end of the last finished release.", "module")
+	releaseSucceeded   = gauge("mesh_release_last_succeeded",
+		"Whether the last finished release succeeded. A cancelled release counts as failed; pushes of whole nodes are not included.", "module")
 
 	// Prometheus reserves the label "job" for the scrape configuration.
 	jobActive      = gauge("mesh_job_active_runs", "Runs that have not ended.", "module", "name")
@@ -65,7 +67,9 @@ var (
 	jobDuration    = gauge("mesh_job_last_duration_seconds", "Duration of the last run.", "module", "name")
 	jobLastSuccess = gauge("mesh_job_last_success_timestamp_seconds", "When the last successful run ended.", "module", "name")
 
-	certificateExpiry  = gauge("mesh_certificate_expiry_timestamp_seconds", "When the certificate expires.", "name", "source")
+	certificateExpiry = gauge("mesh_certificate_expiry_timestamp_seconds",
+		"When the certificate expires. The source is mesh, acme or supplied for routes, "+
+			"and server for the control plane, which is checked every 10 minutes.", "name", "source")
 	certificateRenewal = gauge("mesh_certificate_renewal_timestamp_seconds", "When Mesh is due to renew a route's certificate.", "name", "source")
 	orderFailed        = gauge("mesh_certificate_order_failed", "Whether the last ACME order for the host name failed.", "name")
 )

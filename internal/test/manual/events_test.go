@@ -1,0 +1,87 @@
+package manual
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/golden"
+)
+
+// eventTypes describes each event that the controller publishes. [TestEveryEventIsDocumented] compares the names
+// with the code. The forms of the subject and the fields of the data are separated by spaces.
+var eventTypes = []struct{ name, subjects, fields, when string }{
+	{"audit.sealed", "audit/POSITION", "hash", "The audit log is sealed up to this position."},
+	{"batch.created", "batch/ID", "by reason size required", "A batch of commands is submitted for approval."},
+	{"batch.approved", "batch/ID", "approvals", "The batch has enough approvals."},
+	{"batch.expired", "batch/ID", "approvals", "The batch was not approved in time."},
+	{"batch.cancelled", "batch/ID", "approvals", "The batch is cancelled."},
+	{"build.published", "module/NAME", "build digest commit", "A build's manifest is recorded."},
+	{"environment.deleted", "repository/URL", "environment modules", "The data of a removed environment or preview has been deleted."},
+	{"job.succeeded", "module/NAME", "job run node trigger state message", "A run of a job exits with code 0."},
+	{"job.failed", "module/NAME", "job run node trigger state message",
+		"A run fails, times out, is cancelled or has an unknown outcome."},
+	{"job.skipped", "module/NAME", "job run node trigger state message", "A scheduled job is due while it is still running."},
+	{"backup.succeeded", "module/NAME", "run kind backup by message",
+		"A backup, restore or move of a module's data succeeds. The mesh's own backup has the name `_mesh`."},
+	{"backup.failed", "module/NAME", "run kind backup by message", "A backup, restore or move fails or is cancelled."},
+	{"certificate.issued", "certificate/HOST", "expires", "An ACME order succeeds."},
+	{"certificate.failed", "certificate/HOST", "error", "An ACME order fails."},
+	{"node.pushed", "node/NAME", "generation hash by", "A push creates a new declaration for the node."},
+	{"node.failing", "node/NAME", "cause", "The host starts to report a failure."},
+	{"node.recovered", "node/NAME", "", "The host no longer reports a failure."},
+	{"resource.repaired", "node/NAME", "resource action cause", "The host restores a stopped, missing, edited or unhealthy resource."},
+	{"node.silent", "node/NAME", "", "No heartbeat has arrived for 90 seconds."},
+	{"node.heard", "node/NAME", "", "A silent node reports again."},
+	{"node.drifted", "node/NAME", "what", "The node keeps differing from its declaration; see `mesh node drift`."},
+	{"node.settled", "node/NAME", "", "The drift has ended."},
+	{"node.cloned", "node/NAME", "", "Several machines report as this node. The data is a list of the machines."},
+	{"registry.moved", "registry/NAME", "", "The mesh switches to this registry."},
+	{"module.stopped", "module/NAME", "", "An operator stops the module."},
+	{"module.started", "module/NAME", "", "An operator starts a stopped module."},
+	{"replica.moved", "module/NAME", "from to release",
+		"The scheduler reassigns a replica that lost its node or a device. With the heal policy, it also starts a release."},
+	{"reservation.pending", "reservation/ID", "module reason nodes", "A reservation waits because no node fits."},
+	{"reservation.booked", "reservation/ID", "module reason nodes", "Capacity is reserved but not yet in use."},
+	{"reservation.bound", "reservation/ID", "module reason nodes",
+		"The module is assigned to the reserved nodes. If that happens at once, no `booked` event precedes it."},
+	{"reservation.ended", "reservation/ID", "module reason nodes", "The reservation is released or expires."},
+	{"resource.exec", "module/NAME", "by node resource program stream",
+		"An operator requests `mesh exec`. Arguments are not included, and `stream` only if it is streamed."},
+	{"resource.port-forward", "module/NAME", "by node resource ports stream", "An operator requests `mesh port-forward`."},
+	{"stream.closed", "module/NAME", "by node resource stream kind seconds bytesToNode bytesFromNode cause",
+		"The stream of a `mesh exec` or `mesh port-forward` ends, or fails to open."},
+	{"resource.restart", "module/NAME", "by node resource", "An operator requests `mesh restart`."},
+	{"release.started", "module/NAME release/ID", "release kind manifest by reason message", "A release gets its turn."},
+	{"release.succeeded", "module/NAME release/ID", "release kind manifest by reason message", "A release's last step has finished."},
+	{"release.rolled-back", "module/NAME release/ID", "release kind manifest by reason message",
+		"A release failed, and its replicas were restored."},
+	{"release.failed", "module/NAME release/ID", "release kind manifest by reason message",
+		"A release failed, and no replica needed restoring or one could not be restored."},
+	{"rollout.started", "rollout/ID", "by", "The controller starts a push in waves."},
+	{"rollout.paused", "rollout/ID", "message", "The rollout is paused."},
+	{"rollout.resumed", "rollout/ID", "message", "The rollout is resumed."},
+	{"rollout.done", "rollout/ID", "message", "The last wave has finished."},
+	{"rollout.cancelled", "rollout/ID", "message", "The rollout is cancelled."},
+	{"tenant.suspended", "tenant/NAME", "by reason", "An operator suspends the tenant."},
+	{"tenant.resumed", "tenant/NAME", "by reason", "An operator resumes the tenant."},
+	{"tenant.deleted", "tenant/NAME", "by reason", "An operator deletes the tenant."},
+	{"tenant.torn-down", "tenant/NAME", "", "The deleted tenant's resources have been removed."},
+	{"volume.remove", "module/NAME", "by node volume", "An operator requests `mesh volume rm`."},
+}
+
+func TestEventReference(t *testing.T) {
+	page := golden.Header("Type", "Subject", "Published when", "Data")
+	for _, event := range eventTypes {
+		subjects, fields := codeList(strings.Fields(event.subjects), " or "), codeList(strings.Fields(event.fields), ", ")
+		page += golden.Row("`"+event.name+"`", subjects, event.when, fields)
+	}
+	golden.CheckPage(t, "../../../docs/reference/events.md", page)
+}
+
+// codeList formats each item as Markdown code, and joins them.
+func codeList(items []string, separator string) string {
+	if len(items) == 0 {
+		return ""
+	}
+	return "`" + strings.Join(items, "`"+separator+"`") + "`"
+}
