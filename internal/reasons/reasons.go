@@ -32,7 +32,7 @@ func (g Group) Remedy(code string) string {
 }
 
 // Groups lists all groups, in pipeline order from commit to deployment.
-var Groups = []Group{Repositories, Sources, Behind, Builds, HeldBack, Nodes, Commands, State, Why}
+var Groups = []Group{Repositories, Sources, Behind, Builds, HeldBack, Nodes, Commands, State, Why, Retention, Findings}
 
 const pageHeader = `# Reasons
 

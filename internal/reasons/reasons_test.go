@@ -4,8 +4,11 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/golden"
@@ -34,6 +37,7 @@ var declared = []struct {
 	{State, []struct{ file, name string }{{"reconcile/state/apply.go", "NodeNotJoined"}}},
 	{Commands, []struct{ file, name string }{{"reconcile/command/answer.go", "Malformed"}}},
 	{Why, []struct{ file, name string }{{"reconcile/api/explain.go", "NotAssigned"}}},
+	{Retention, []struct{ file, name string }{{"reconcile/api/retention.go", "StaysDeclared"}}},
 }
 
 // gitReasons are the codes from package git that a build reports unchanged.
@@ -72,6 +76,24 @@ func TestSourceReasonsAreCatalogueStates(t *testing.T) {
 	}
 }
 
+func TestFindingsAreChecksOfTheController(t *testing.T) {
+	var source strings.Builder
+	err := filepath.WalkDir("../../reconcile", func(path string, _ fs.DirEntry, err error) error {
+		if err == nil && filepath.Ext(path) == ".go" && !strings.HasSuffix(path, "_test.go") {
+			source.WriteString(golden.Read(t, path))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range Findings.Reasons {
+		if !strings.Contains(source.String(), strconv.Quote(r.Code)) {
+			t.Errorf("no file in reconcile names the check %s", r.Code)
+		}
+	}
+}
+
 // constBlockValues returns the string values of the const block that declares name.
 func constBlockValues(t *testing.T, file, name string) []string {
 	t.Helper()
@@ -89,7 +111,7 @@ func constBlockValues(t *testing.T, file, name string) []string {
 		for _, spec := range block.Specs {
 			constant := spec.(*ast.ValueSpec)
 			found = found || constant.Names[0].Name == name
-			if text, ok := constant.Values[0].(*ast.BasicLit); ok { // skip aliases of other constants
+			if text, ok := constant.Values[0].(*ast.BasicLit); ok && text.Kind == token.STRING { // skip numbers and aliases
 				value, err := strconv.Unquote(text.Value)
 				if err != nil {
 					t.Fatal(err)

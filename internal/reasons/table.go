@@ -87,7 +87,7 @@ var Builds = Group{
 		{"ArchiveRefused", "a file has a name or link target that hosts refuse to unpack", "rename or remove the file"},
 		{"DependenciesNotLocked", "a dependency's version is not locked", "commit the lock file that the message names"},
 		{"SourceUnusable", "a bundle's project file, such as go.mod or package.json, cannot be used", "mesh module check, before the next commit"},
-		{"CompileFailed", "compiling or fetching dependencies failed", "mesh builds logs ID"},
+		{"CompileFailed", "compiling or fetching dependencies failed; builds see only committed files", "mesh builds logs ID"},
 		{"RunsCodeOfModule", "compiling would run the module's own code, which this builder allows only in containers",
 			"start the builder with --toolchain container"},
 		{"ImageBuildFailed", "a step of the Dockerfile failed", "mesh builds logs ID"},
