@@ -61,8 +61,17 @@ func checkRequiredFlags(cmd *cobra.Command, args []string) error {
 func installCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
 	cmd := &cobra.Command{
-		Use:     "install --dir DIR",
-		Short:   "Install a mesh on this machine, or resume an interrupted installation",
+		Use:   "install --dir DIR",
+		Short: "Install a mesh on this machine, or resume an interrupted installation",
+		Long: "Install a mesh on this machine, or resume an interrupted installation. On an installed mesh, the\n" +
+			"command recreates only what is missing, and needs neither the broker nor the controller.\n\n" +
+			"Each external server is optional: --database alone uses a managed database, and the other servers\n" +
+			"then run as containers. Their host names must resolve in DNS and match their certificates. A\n" +
+			"database, broker or bucket prefix that another mesh uses is refused. Mesh's source is pushed to the\n" +
+			"branch main of --source-repository, whose history is never rewritten. These options are saved, so\n" +
+			"status, upgrade and a repeated install need none. uninstall leaves the external data in place.\n\n" +
+			"HTTPS_PROXY, HTTP_PROXY, NO_PROXY, SSL_CERT_FILE, GOPROXY, GOPRIVATE and PIP_INDEX_URL give the\n" +
+			"initial values of the corresponding settings.",
 		Example: "  mesh-genesis install --dir /srv/mesh --address 10.0.0.5",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -16,9 +16,17 @@ func restoreCommand() *cobra.Command {
 		Use:   "restore --dir DIR --file BACKUP --key-file KEY",
 		Short: "Restore a mesh from a backup onto a fresh machine",
 		Long: "Restore a mesh from a backup onto a fresh machine.\n\n" +
-			"The backup is verified first: nothing changes if the key is wrong or the file is damaged or\n" +
-			"truncated. To resume an interrupted restore, run the command again with the same file. The mesh\n" +
-			"and its first node keep their names. See docs/operations/backup.md for what a backup excludes.",
+			"The key, the whole file, the directory and the ports are checked before anything changes. To resume\n" +
+			"an interrupted restore, run the command again with the same file. The mesh and its first node keep\n" +
+			"their names, even if that node had been removed. Releases that were unfinished at the backup are\n" +
+			"marked as failed. See docs/operations/backup.md for what a backup excludes.\n\n" +
+			"A mesh on external servers uses those that the backup names, unless you pass others. The database\n" +
+			"must be empty.\n\n" +
+			"If the backup lacks a plugin's migrations, the command stops and asks for --plugin-migrations or\n" +
+			"--discard-plugin. The first reads the files NNNN_slug.sql from DIR. For a migration written in Go,\n" +
+			"supply its DDL as NNNN_slug.func.sql, which may be empty. The first release's backups cover only the\n" +
+			"schemas mesh and catalogue, and have no migration checksums. A wrong file is therefore detected only\n" +
+			"when the controller starts: uninstall, then restore with the right one.",
 		Example: "  mesh-genesis restore --dir /srv/mesh --file mesh.backup --key-file recovery.key",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

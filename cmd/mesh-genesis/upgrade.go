@@ -15,8 +15,21 @@ func upgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade --dir DIR [--apply]",
 		Short: "Upgrade a running mesh to this release of Mesh",
-		Long: "Import this release's images and source into a running mesh. With --apply, also build it, and roll out the\n" +
-			"control plane one node at a time and then the hosts. Without --apply, no node changes until you build and push.",
+		Long: "Import this release's images into a running mesh's registry, and its source into the repository that\n" +
+			"the mesh watches. This changes no node, and is safe to repeat. From a checkout, the first run on a\n" +
+			"machine compiles BuildKit, which takes several minutes.\n\n" +
+			"With --apply, the command continues with these steps. It prints each mesh command that it runs, and\n" +
+			"stops at the first failure; run it again to continue.\n\n" +
+			"1. Stop if a node of the control plane is unreachable or suspended, a module to upgrade is pinned, or\n" +
+			"   a node to push has pending changes to other modules.\n" +
+			"2. If the mesh's Go is older than the release's, give the new one to the builders of this machine's\n" +
+			"   architecture.\n" +
+			"3. Build the controller, catalogue, builder and host, which takes several minutes with an empty cache.\n" +
+			"4. Push the control plane's nodes one at a time. A single controller is briefly unreachable.\n" +
+			"5. Give the module registry, if it is assigned, the release's program.\n" +
+			"6. Give the first node the module host, then push the other nodes that have it in waves of 10%.\n\n" +
+			"It ends with a list of what it left: nodes that are unreachable, suspended or without the module\n" +
+			"host, and modules that applications use, such as postgres and ingress.",
 		Example: "  mesh-genesis upgrade --dir /srv/mesh --apply",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if apply {
