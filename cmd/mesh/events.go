@@ -105,7 +105,7 @@ func (a *app) webhookCommand() *cobra.Command {
 		Use:   "add URL [--type node.*] [--format slack]",
 		Short: "Add a webhook that posts signed events or chat messages to a URL",
 		Long: "Add a webhook that posts events to a URL. The signing secret is shown only once. Signatures\n" +
-			"follow Standard Webhooks; see standardwebhooks.com for verification libraries and docs/operations/events.md\n" +
+			"follow Standard Webhooks; see standardwebhooks.com for verification libraries and docs/operations/monitoring.md\n" +
 			"for details.\n\n" +
 			"With --format slack, it posts messages to an incoming webhook of Slack, Mattermost or Discord. For\n" +
 			"Discord, append /slack to the URL. Mesh never shows the path of such a URL again.",

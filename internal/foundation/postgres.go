@@ -57,7 +57,7 @@ func (p Postgres) programDir() (string, error) {
 	bin := filepath.Join(postgresVersions, major, "bin")
 	if _, err := os.Stat(filepath.Join(bin, "postgres")); err != nil {
 		return "", fmt.Errorf("the data in %s needs PostgreSQL %s, which is not installed; install it with: apt install postgresql-%[2]s "+
-			"(see docs/operations/os-upgrade.md)", p.dataDir(), major)
+			"(see docs/operations/upgrade.md)", p.dataDir(), major)
 	}
 	return bin, nil
 }
