@@ -194,6 +194,22 @@ func (s apiSource) fieldKey(structName, jsonName string) string {
 	return ""
 }
 
+// enumValues returns the sorted values of an enumerated field, or nil for any other field.
+func (s apiSource) enumValues(t *testing.T, field string) (all []string) {
+	t.Helper()
+	for _, entry := range enums[field] {
+		values := s.blocks[entry]
+		if values == nil && strings.Contains(entry, ".") {
+			t.Errorf("enums: there is no constant %s", entry)
+		} else if values == nil {
+			values = []string{entry}
+		}
+		all = append(all, values...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
 // checkEmbeddedDocs checks that docs.json has the current comments of everything in the OpenAPI document.
 func (s apiSource) checkEmbeddedDocs(t *testing.T, operations map[string]operation, schemas map[string]jsonSchema) {
 	t.Helper()
@@ -215,18 +231,8 @@ func (s apiSource) checkEmbeddedDocs(t *testing.T, operations map[string]operati
 		}
 		fields = append(fields, keys...)
 	}
-	for field, entries := range enums {
-		for _, entry := range entries {
-			values := s.blocks[entry]
-			if values == nil && strings.Contains(entry, ".") {
-				t.Errorf("enums: there is no constant %s", entry)
-			} else if values == nil {
-				values = []string{entry}
-			}
-			docs.Enums[field] = append(docs.Enums[field], values...)
-		}
-		slices.Sort(docs.Enums[field])
-		docs.Enums[field] = slices.Compact(docs.Enums[field])
+	for field := range enums {
+		docs.Enums[field] = s.enumValues(t, field)
 	}
 	for _, field := range slices.AppendSeq(slices.Collect(maps.Keys(apidoc.RequiredInRequests)), maps.Keys(enums)) {
 		if !slices.Contains(fields, field) {

@@ -10,25 +10,32 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/golden"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/iam"
 )
 
 // operation is a method as /api/openapi.json describes it.
 type operation struct {
-	Action    string   `json:"x-mesh-action"`
-	Kind      string   `json:"x-mesh-kind"`
-	Owner     string   `json:"x-mesh-owner"`
-	Resources []string `json:"x-mesh-resources"`
-	Validated bool     `json:"x-mesh-validated"`
-	Own       bool     `json:"x-mesh-own"`
-	Security  []any    `json:"security"`
+	Action    string                  `json:"x-mesh-action"`
+	Kind      string                  `json:"x-mesh-kind"`
+	Owner     string                  `json:"x-mesh-owner"`
+	Resources []string                `json:"x-mesh-resources"`
+	Validated bool                    `json:"x-mesh-validated"`
+	Own       bool                    `json:"x-mesh-own"`
+	Security  []any                   `json:"security"`
+	Headers   []struct{ Name string } `json:"parameters"`
 	Body      struct {
 		Content map[string]struct{ Schema jsonSchema }
 	} `json:"requestBody"`
 	Responses map[string]struct {
 		Content map[string]struct{ Schema jsonSchema }
 	}
+}
+
+// refusesIdempotencyKey reports whether op is a mutation that cannot be repeated safely with a key.
+func (op operation) refusesIdempotencyKey() bool {
+	return op.Kind == api.Mutation && !slices.Contains(op.Headers, struct{ Name string }{"Idempotency-Key"})
 }
 
 type jsonSchema struct {
@@ -104,7 +111,11 @@ func (p methodPage) renderMethod(route string, op operation) string {
 	if description := p.source.methods[route]; description != "" {
 		text += "\n" + description + "\n"
 	}
-	text += fmt.Sprintf("\nKind: %s. %s. Returns %s.\n", op.Kind, access, response)
+	kind := op.Kind
+	if op.refusesIdempotencyKey() {
+		kind += ", **no idempotency key**"
+	}
+	text += fmt.Sprintf("\nKind: %s. %s. Returns %s.\n", kind, access, response)
 	if input := op.Body.Content["application/json"].Schema; input.typeName() != "api.None" {
 		text += p.renderStruct(input.typeName())
 	}
@@ -149,11 +160,13 @@ func (p methodPage) linkType(name string) string {
 }
 
 // TestMethodReference checks that methods.txt, docs/reference/methods.md and the OpenAPI document's
-// descriptions match the registered methods.
+// descriptions match the registered methods, and that their fields are described.
 func TestMethodReference(t *testing.T) {
 	t.Parallel()
 	operations, schemas := loadOpenAPI(t)
 	p := methodPage{schemas: schemas, source: parseAPISource(t), linked: map[string]string{}}
+	p.source.addDefaultDescriptions(t, schemas)
+	p.source.checkFieldsAreDescribed(t, operations, schemas)
 	p.source.checkEmbeddedDocs(t, operations, schemas)
 
 	var table, page strings.Builder

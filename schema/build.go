@@ -67,7 +67,7 @@ type RegistryLogin struct {
 
 // RepositoryCredential grants read access to a private repository. Builders only receive it sealed.
 type RepositoryCredential struct {
-	User     string `json:"user,omitempty"`
+	User     string `json:"user,omitempty"`     // user name on the Git server
 	Password string `json:"password,omitempty"` // password, token, or the passphrase of PrivateKey
 	// PrivateKey is an OpenSSH private key (PEM), for ssh addresses.
 	PrivateKey string `json:"privateKey,omitempty"`
@@ -176,7 +176,7 @@ type BuildError struct {
 
 // Progress is one log line of a running build, published with routing key build.progress.<id>.
 type Progress struct {
-	ID       string    `json:"id"`
+	ID       string    `json:"id"` // ID of the build
 	Phase    Phase     `json:"phase,omitempty"`
 	Artifact string    `json:"artifact,omitempty"`
 	Line     string    `json:"line,omitempty"`
@@ -276,7 +276,7 @@ const CapabilityTunnel = "tunnel"
 // ResourceStatus is one resource as the host sees it. Phase is one of applied, running,
 // starting, failing, failed, stopped, removed.
 type ResourceStatus struct {
-	ID       string    `json:"id"`
+	ID       string    `json:"id"` // resource ID in the form "<module>/<id>"
 	Type     string    `json:"type"`
 	Phase    string    `json:"phase"`
 	Digest   string    `json:"digest,omitempty"` // observed digest or image reference

@@ -81,12 +81,12 @@ type SiteSection struct {
 
 // Credential is the JSON content of a credential file. Empty fields are omitted.
 type Credential struct {
-	URL         string `json:"url,omitempty"`
-	Host        string `json:"host,omitempty"`
-	Port        int    `json:"port,omitempty"`
-	User        string `json:"user,omitempty"`
-	Password    string `json:"password,omitempty"`
-	Database    string `json:"database,omitempty"`
+	URL         string `json:"url,omitempty"`         // the server's URL
+	Host        string `json:"host,omitempty"`        // the server's host name or address
+	Port        int    `json:"port,omitempty"`        // the server's TCP port
+	User        string `json:"user,omitempty"`        // user name, or the access key of an S3 bucket
+	Password    string `json:"password,omitempty"`    // password, token, or the secret key of an S3 bucket
+	Database    string `json:"database,omitempty"`    // name of the database
 	CA          string `json:"ca,omitempty"`          // the server's CA certificate, in PEM format
 	Fingerprint string `json:"fingerprint,omitempty"` // sha256:<hex> of the server's public key
 	Addresses   string `json:"addresses,omitempty"`   // host:port of further servers of a broker or registry, separated by spaces

@@ -2,16 +2,13 @@ package api
 
 import "strings"
 
-// AssignIn is a request to assign a module to a node. Each value in Settings is converted to the type that
-// the module declares for it. Bindings maps each required service to its provider, written "module@node".
-// Unset names the settings and bindings to reset to their defaults. Anything that the request omits keeps its
-// current value.
+// AssignIn is a request to assign a module to a node. Anything that the request omits keeps its current value.
 type AssignIn struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
-	Settings map[string]string `json:"settings,omitempty"`
-	Bindings map[string]string `json:"bindings,omitempty"`
-	Unset    []string          `json:"unset,omitempty"`
+	Settings map[string]string `json:"settings,omitempty"` // by name; each value is converted to the type that the module declares
+	Bindings map[string]string `json:"bindings,omitempty"` // chosen provider ("module@node"), keyed by provision name
+	Unset    []string          `json:"unset,omitempty"`    // settings and bindings to reset to their defaults
 	At       string            `json:"at,omitempty"`       // manifest digest, or unique prefix, to pin the module to
 	Latest   bool              `json:"latest,omitempty"`   // remove the pin and follow the newest manifest
 	Cordoned bool              `json:"cordoned,omitempty"` // assign even if the node is cordoned
@@ -19,11 +16,10 @@ type AssignIn struct {
 	Shares map[string]string `json:"shares,omitempty"`
 }
 
-// AssignOut is the response to assigning a module to a node. Notes lists any dependencies that were added and
-// any problems that block deployment.
+// AssignOut is the response to assigning a module to a node.
 type AssignOut struct {
 	Assignment Assignment `json:"assignment"`
-	Notes      []string   `json:"notes,omitempty"`
+	Notes      []string   `json:"notes,omitempty"` // dependencies that were added, and problems that block deployment
 }
 
 // UnassignIn removes a module from a node.
@@ -32,20 +28,19 @@ type UnassignIn struct {
 	Node   string `json:"node"`
 }
 
-// UnassignOut lists the automatically added dependencies that were removed with the module, such as
-// postgres@n1.
+// UnassignOut is the response to removing a module from a node.
 type UnassignOut struct {
-	Dropped []string `json:"dropped"`
+	Dropped []string `json:"dropped"` // automatically added dependencies that were removed too, such as postgres@n1
 }
 
 // Assignment specifies that a module should run on a node.
 type Assignment struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
-	Settings map[string]string `json:"settings,omitempty"`
-	Bindings map[string]string `json:"bindings,omitempty"`
-	Origin   string            `json:"origin"`       // creator: "hand" (operator), "placer" (scheduler), "genesis" (installer) or "brought" (dependency)
-	At       string            `json:"at,omitempty"` // digest of the pinned manifest; empty follows the newest
+	Settings map[string]string `json:"settings,omitempty"` // values that replace the module's defaults, by name
+	Bindings map[string]string `json:"bindings,omitempty"` // chosen provider ("module@node"), keyed by provision name
+	Origin   string            `json:"origin"`             // creator: "hand" (operator), "placer" (scheduler), "genesis" (installer) or "brought" (dependency)
+	At       string            `json:"at,omitempty"`       // digest of the pinned manifest; empty follows the newest
 	// RolledBack is the digest of the manifest that the module was rolled back from. If set, the assignment's
 	// pin is temporary: it ends when a newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`

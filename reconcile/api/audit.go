@@ -2,10 +2,9 @@ package api
 
 import "time"
 
-// AuditListIn requests one page of audit records. The Before field is an exclusive upper bound on the record
-// number; 0 selects the newest records.
+// AuditListIn requests one page of audit records.
 type AuditListIn struct {
-	Before   int64  `json:"before,omitempty"`
+	Before   int64  `json:"before,omitempty"`   // only records with a lower number; 0 selects the newest
 	Caller   string `json:"caller,omitempty"`   // filter by operator
 	Limit    int    `json:"limit,omitempty"`    // default 50, maximum 500
 	Resource string `json:"resource,omitempty"` // filter by resource, such as module/shop
@@ -19,17 +18,17 @@ type AuditListOut struct {
 
 // AuditRecord describes one mutating or forbidden API call.
 type AuditRecord struct {
-	Number    int64     `json:"number"`
-	At        time.Time `json:"at"`
-	Caller    string    `json:"caller"`
-	Method    string    `json:"method"`
-	Resources []string  `json:"resources"`
-	Outcome   string    `json:"outcome"` // DONE, BEGUN or FORBIDDEN
+	Number    int64     `json:"number"`    // increases with each record
+	At        time.Time `json:"at"`        // when the call was made
+	Caller    string    `json:"caller"`    // name of the operator
+	Method    string    `json:"method"`    // route, such as nodes/cordon
+	Resources []string  `json:"resources"` // objects that the call named, such as module/shop
+	Outcome   string    `json:"outcome"`   // DONE, BEGUN or FORBIDDEN
 }
 
-// AuditVerifyIn requests verification of one page of the audit log, starting after the given record number.
+// AuditVerifyIn requests verification of one page of the audit log.
 type AuditVerifyIn struct {
-	After int64 `json:"after,omitempty"`
+	After int64 `json:"after,omitempty"` // record number after which the page starts; 0 for the first page
 }
 
 // AuditVerifyOut is the result of verifying one page of the audit log.
@@ -43,6 +42,6 @@ type AuditVerifyOut struct {
 
 // AuditProblem describes an audit record that failed verification.
 type AuditProblem struct {
-	Record  int64  `json:"record"`
+	Record  int64  `json:"record"` // number of the record
 	Message string `json:"message"`
 }

@@ -19,33 +19,32 @@ func Fetch(ctx context.Context, via Fetcher, call Call[None, File]) (io.ReadClos
 	return via.Fetch(ctx, call.Path(), []byte("{}"))
 }
 
-// RecoveryKeyIn sets the public key that backups are encrypted to. An existing key is overwritten only if
-// Replace is true, because earlier backups can only be decrypted with the old private key.
+// RecoveryKeyIn sets the public key that backups are encrypted to.
 type RecoveryKeyIn struct {
-	Recipient string `json:"recipient"`
-	Replace   bool   `json:"replace,omitempty"`
+	Recipient string `json:"recipient"`         // age public key
+	Replace   bool   `json:"replace,omitempty"` // overwrite a different key; earlier backups still need the old private key
 }
 
 // RecoveryKey is the public key that backups are encrypted to.
 type RecoveryKey struct {
-	Recipient string    `json:"recipient"`
-	MadeBy    string    `json:"madeBy"`
-	Made      time.Time `json:"made"`
+	Recipient string    `json:"recipient"` // age public key
+	MadeBy    string    `json:"madeBy"`    // operator who set the key
+	Made      time.Time `json:"made"`      // when the key was set
 }
 
 // Backups describes the contents of the next backup and lists previous backups.
 type Backups struct {
 	Mesh    string       `json:"mesh"`
-	Key     *RecoveryKey `json:"key,omitempty"`
-	Held    []string     `json:"held"`    // modules whose artifacts are included in a backup
-	Rebuilt []string     `json:"rebuilt"` // modules that must be rebuilt after a restore
-	Backups []Backup     `json:"backups"` // newest first
+	Key     *RecoveryKey `json:"key,omitempty"` // absent until a recovery key is set
+	Held    []string     `json:"held"`          // modules whose artifacts are included in a backup
+	Rebuilt []string     `json:"rebuilt"`       // modules that must be rebuilt after a restore
+	Backups []Backup     `json:"backups"`       // newest first
 }
 
 // Backup describes a completed backup.
 type Backup struct {
 	ID      string    `json:"id"`
 	By      string    `json:"by"`
-	Written time.Time `json:"written"`
-	Bytes   int64     `json:"bytes"`
+	Written time.Time `json:"written"` // when the backup was written
+	Bytes   int64     `json:"bytes"`   // size of the encrypted file
 }

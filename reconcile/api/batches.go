@@ -3,19 +3,17 @@ package api
 import "time"
 
 // Batch is a group of high-impact commands for several nodes, which wait until other operators approve them.
-// The Required field is the number of approvals needed; the requester cannot approve. State is pending,
-// approved, expired or cancelled.
 type Batch struct {
 	ID        string      `json:"id"`
 	Tenant    string      `json:"tenant,omitempty"`
-	Scope     []BatchLeaf `json:"scope"`
-	Reason    string      `json:"reason"`
+	Scope     []BatchLeaf `json:"scope"`  // the commands that the batch may send
+	Reason    string      `json:"reason"` // as given by the requester
 	By        string      `json:"by"`
 	State     string      `json:"state"`
-	Required  int         `json:"required"`
+	Required  int         `json:"required"`  // number of approvals needed; the requester cannot approve
 	Approvals []string    `json:"approvals"` // operators who approved
 	Created   time.Time   `json:"created"`
-	NotAfter  time.Time   `json:"notAfter"`
+	NotAfter  time.Time   `json:"notAfter"` // when the batch expires
 }
 
 // The states of a [Batch].
@@ -26,25 +24,23 @@ const (
 	BatchCancelled = "cancelled"
 )
 
-// BatchLeaf is one command that a batch is allowed to send. Subject is the target node, and Kind is the
-// command kind.
+// BatchLeaf is one command that a batch is allowed to send.
 type BatchLeaf struct {
-	Subject string `json:"subject"`
-	Kind    string `json:"kind"`
+	Subject string `json:"subject"` // the target node
+	Kind    string `json:"kind"`    // kind of command
 }
 
-// BatchOut describes a new batch of node commands. Held is true if the batch is waiting for approval,
-// Required is the number of approvals it needs, and Size is its maximum number of commands.
+// BatchOut describes a new batch of node commands.
 type BatchOut struct {
-	BatchID  string `json:"batchId"`
-	Held     bool   `json:"held"`
-	Required int    `json:"required"`
-	Size     int    `json:"size"`
+	BatchID  string `json:"batchId"`  // ID of the batch
+	Held     bool   `json:"held"`     // the batch is waiting for approval
+	Required int    `json:"required"` // number of approvals needed
+	Size     int    `json:"size"`     // maximum number of commands
 }
 
 // BatchRef names a batch by its id.
 type BatchRef struct {
-	ID string `json:"id"`
+	ID string `json:"id"` // ID of the batch
 }
 
 // BatchListOut lists batches, newest first.

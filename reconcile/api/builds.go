@@ -6,44 +6,40 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BuildRequestIn requests builds of all out-of-date modules (Behind), of named modules (Modules), or of one
-// directory (Repository, Path and Ref). Set Retry to include modules whose current source has already failed
-// to build.
+// BuildRequestIn requests builds. Set exactly one of Behind, Modules and Repository.
 type BuildRequestIn struct {
-	Behind     bool     `json:"behind,omitempty"`
-	Retry      bool     `json:"retry,omitempty"`
-	Modules    []string `json:"modules,omitempty"`
-	Repository string   `json:"repository,omitempty"`
-	Path       string   `json:"path,omitempty"`
-	Ref        string   `json:"ref,omitempty"`
-	Verify     bool     `json:"verify,omitempty"`  // build every artifact twice and compare the results
-	NoCache    bool     `json:"noCache,omitempty"` // rebuild even if the source is unchanged, and do not use cached layers or cache mounts
+	Behind     bool     `json:"behind,omitempty"`     // build all modules that are behind
+	Retry      bool     `json:"retry,omitempty"`      // with Behind, include modules whose current source has failed to build
+	Modules    []string `json:"modules,omitempty"`    // names of the modules to build
+	Repository string   `json:"repository,omitempty"` // URL of the repository from which to build one directory
+	Path       string   `json:"path,omitempty"`       // that directory; empty for the repository's root
+	Ref        string   `json:"ref,omitempty"`        // branch, tag or commit of Repository; the default is the watched ref
+	Verify     bool     `json:"verify,omitempty"`     // build every artifact twice and compare the results
+	NoCache    bool     `json:"noCache,omitempty"`    // rebuild even if the source is unchanged, and do not use cached layers or cache mounts
 }
 
-// BuildRequestOut lists the requested builds. Consumers is the number of builders connected to the build
-// queue.
+// BuildRequestOut lists the requested builds.
 type BuildRequestOut struct {
 	Builds    []Build `json:"builds"`
-	Consumers int     `json:"consumers"`
+	Consumers int     `json:"consumers"` // number of builders connected to the build queue
 }
 
-// Build is a build request and, once finished, its result. State is queued, running, cancelling or a build
-// outcome.
+// Build is a build request and, once finished, its result.
 type Build struct {
 	ID         string             `json:"id"`
 	Repository string             `json:"repository"`
 	Path       string             `json:"path"`
-	Ref        string             `json:"ref,omitempty"`
+	Ref        string             `json:"ref,omitempty"` // branch, tag or commit that was requested
 	Module     string             `json:"module,omitempty"`
 	State      string             `json:"state"`
-	Digest     string             `json:"digest,omitempty"`
+	Digest     string             `json:"digest,omitempty"` // digest of the resulting manifest
 	Commit     string             `json:"commit,omitempty"`
 	Noticed    string             `json:"noticed,omitempty"` // commit known to the catalogue when the build was requested
 	Moved      bool               `json:"moved,omitempty"`   // the module's files changed between the request and the build
-	Error      *schema.BuildError `json:"error,omitempty"`
-	Phases     []schema.PhaseTime `json:"phases,omitempty"`
-	Builder    string             `json:"builder,omitempty"`
-	Requested  time.Time          `json:"requested"`
+	Error      *schema.BuildError `json:"error,omitempty"`   // why the build did not succeed
+	Phases     []schema.PhaseTime `json:"phases,omitempty"`  // duration of each phase
+	Builder    string             `json:"builder,omitempty"` // the builder that took the job
+	Requested  time.Time          `json:"requested"`         // when the build was requested
 	Started    time.Time          `json:"started,omitzero"`
 	Ended      time.Time          `json:"ended,omitzero"`
 	// Joined reports that the request was merged into a build that was already queued.
@@ -53,16 +49,15 @@ type Build struct {
 	Provenance   string                         `json:"provenance,omitempty"` // digest of the builder's signed provenance statement
 }
 
-// BuildCancelIn selects a build by ID, unique ID prefix or module name. A module name selects the module's
-// unfinished build.
+// BuildCancelIn selects a build to cancel.
 type BuildCancelIn struct {
-	ID string `json:"id"`
+	ID string `json:"id"` // ID, unique ID prefix, or the name of a module, which selects its unfinished build
 }
 
-// BuildListIn filters builds. An empty Module matches all modules. Limit defaults to 50.
+// BuildListIn filters builds.
 type BuildListIn struct {
-	Module string `json:"module,omitempty"`
-	Limit  int    `json:"limit,omitempty"`
+	Module string `json:"module,omitempty"` // only this module's builds; empty matches all
+	Limit  int    `json:"limit,omitempty"`  // maximum number of builds; default 50
 	Offset int    `json:"offset,omitempty"` // number of builds to skip
 }
 
@@ -74,32 +69,30 @@ type BuildListOut struct {
 	Commits map[string]Commit `json:"commits,omitempty"`
 }
 
-// BuildShowIn selects a build by ID, unique ID prefix or module name. A module name selects the module's
-// newest build. If Open is true, an unfinished build of the module takes precedence.
+// BuildShowIn selects a build.
 type BuildShowIn struct {
-	ID   string `json:"id"`
-	Open bool   `json:"open,omitempty"`
+	ID   string `json:"id"`             // ID, unique ID prefix, or the name of a module, which selects its newest build
+	Open bool   `json:"open,omitempty"` // with a module's name, prefer an unfinished build
 }
 
 // BuildShowOut is a build with its artifacts and log tail.
 type BuildShowOut struct {
 	Build     Build                   `json:"build"`
-	Artifacts map[string]schema.Built `json:"artifacts,omitempty"`
-	Log       string                  `json:"log,omitempty"`
+	Artifacts map[string]schema.Built `json:"artifacts,omitempty"` // by artifact name
+	Log       string                  `json:"log,omitempty"`       // the end of the build's output
 }
 
-// BuildWatchIn requests the updates to the given builds since Cursor. The call waits up to 10 s for an
-// update.
+// BuildWatchIn requests updates to builds. The call waits up to 10 s for one.
 type BuildWatchIn struct {
+	// IDs of the builds
 	IDs    []string `json:"ids"`
-	Cursor int64    `json:"cursor,omitempty"`
+	Cursor int64    `json:"cursor,omitempty"` // from the previous response; 0 returns all progress that is still buffered
 }
 
-// BuildWatchOut holds the current state of each watched build, and the progress messages received after the
-// position in [BuildWatchIn.Cursor].
+// BuildWatchOut holds the current state of each watched build, and its progress.
 type BuildWatchOut struct {
 	Builds    []Build           `json:"builds"`
-	Progress  []schema.Progress `json:"progress,omitempty"`
-	Cursor    int64             `json:"cursor"`
-	Consumers int               `json:"consumers"`
+	Progress  []schema.Progress `json:"progress,omitempty"` // messages received after [BuildWatchIn.Cursor]
+	Cursor    int64             `json:"cursor"`             // pass it in the next request
+	Consumers int               `json:"consumers"`          // number of builders connected to the build queue
 }

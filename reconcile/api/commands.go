@@ -5,12 +5,11 @@ import (
 	"time"
 )
 
-// Target selects a module's containers and services. By default it selects all of them, on every node that
-// the module was pushed to. Set Resource or Node to narrow the selection.
+// Target selects a module's containers and services.
 type Target struct {
 	Module   string `json:"module"`
-	Resource string `json:"resource,omitempty"`
-	Node     string `json:"node,omitempty"`
+	Resource string `json:"resource,omitempty"` // ID of one container or service within the module; empty selects all
+	Node     string `json:"node,omitempty"`     // empty selects every node that the module was pushed to
 	// Within is the number of seconds after which the command expires if the host has not started it. Set it
 	// to the caller's own timeout, so that the command does not start after the caller has given up. The
 	// default is 15 minutes.
@@ -30,8 +29,8 @@ type NodeResources struct {
 
 // RunningResource is a container or a service.
 type RunningResource struct {
-	ID   string `json:"id"` // resource ID in the form "<module>/<id>"
-	Type string `json:"type"`
+	ID   string `json:"id"`   // resource ID in the form "<module>/<id>"
+	Type string `json:"type"` // container or service
 }
 
 // ResourceLogsIn requests container and service logs.
@@ -47,11 +46,11 @@ type ResourceLogsIn struct {
 	Previous bool `json:"previous,omitempty"`
 }
 
-// ResourceExecIn runs a command in one container.
+// ResourceExecIn runs a command in one container. The target must match exactly one.
 type ResourceExecIn struct {
 	Target
-	Command []string `json:"command"`
-	Input   []byte   `json:"input,omitempty"`
+	Command []string `json:"command"`           // the program and its arguments
+	Input   []byte   `json:"input,omitempty"`   // standard input; `mesh exec` sends at most 1 MiB
 	Seconds int      `json:"seconds,omitempty"` // timeout; the default and maximum is 600
 }
 
@@ -65,37 +64,36 @@ type NodeCommandIn struct {
 type Command struct {
 	ID      string          `json:"id"`
 	Node    string          `json:"node"`
-	Kind    string          `json:"kind"`
-	State   string          `json:"state"` // pending, sent, accepted; succeeded, failed, expired, timed-out, cancelled
-	Ended   bool            `json:"ended"`
+	Kind    string          `json:"kind"`              // such as resource.exec
+	State   string          `json:"state"`             // pending, sent, accepted; succeeded, failed, expired, timed-out, cancelled
+	Ended   bool            `json:"ended"`             // the state is final
 	Note    string          `json:"note,omitempty"`    // why the command is still waiting
 	Reason  string          `json:"reason,omitempty"`  // failure code from docs/reference/reasons.md
 	Message string          `json:"message,omitempty"` // human-readable form of Reason
 	Result  json.RawMessage `json:"result,omitempty"`  // format depends on Kind; retained for ten minutes
 }
 
-// CommandsOut lists host commands by node. The Known field is an opaque token for their current states; pass
-// it to [CommandWatch] to wait for a change.
+// CommandsOut lists host commands by node.
 type CommandsOut struct {
 	Commands []Command `json:"commands"`
-	Known    string    `json:"known,omitempty"`
+	Known    string    `json:"known,omitempty"` // opaque token for the commands' states; pass it to [CommandWatch] to wait for a change
 }
 
 // CommandWatchIn is a long-poll request that waits up to 10 s for one of the listed commands to change state.
-// Known is an opaque cursor: copy it from the previous [CommandsOut] to wait for changes since that response.
-// Callers can watch only the commands that they sent.
 type CommandWatchIn struct {
+	// IDs of commands that the caller sent
 	IDs   []string `json:"ids"`
-	Known string   `json:"known,omitempty"`
+	Known string   `json:"known,omitempty"` // from the previous [CommandsOut], to wait for changes since that response
 }
 
-// CommandRef holds the IDs of one-off node commands, such as a restart, that the caller issued earlier.
+// CommandRef names one-off node commands, such as a restart.
 type CommandRef struct {
+	// IDs of commands that the caller sent
 	IDs []string `json:"ids"`
 }
 
 // NodePruneManyIn requests the removal of unused images and archives from several nodes.
 type NodePruneManyIn struct {
 	Nodes  []string `json:"nodes"`
-	Reason string   `json:"reason"`
+	Reason string   `json:"reason"` // recorded with the batch, for its approvers
 }

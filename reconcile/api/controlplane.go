@@ -21,10 +21,10 @@ type ControlPlaneIn struct {
 
 // ControlPlaneConfigureIn replaces the credentials that are present. They must lead to the same data.
 type ControlPlaneConfigureIn struct {
-	Database    schema.Credential `json:"database,omitzero"`
+	Database    schema.Credential `json:"database,omitzero"`    // the PostgreSQL cluster
 	Broker      schema.Credential `json:"broker,omitzero"`      // addresses and CA, without a login
 	BrokerAdmin schema.Credential `json:"brokerAdmin,omitzero"` // the broker's management API
-	S3          schema.Credential `json:"s3,omitzero"`
+	S3          schema.Credential `json:"s3,omitzero"`          // the registries' bucket, whose address cannot change
 }
 
 // ControlPlane lists the nodes to which the controller is assigned.

@@ -5,15 +5,15 @@ import "slices"
 // NodeCordonIn blocks new assignments to a node.
 type NodeCordonIn struct {
 	Node   string `json:"node"`
-	Reason string `json:"reason,omitempty"`
+	Reason string `json:"reason,omitempty"` // shown with the node; at most 500 bytes
 }
 
-// NodeDrainIn is a request to remove modules from a node. The caller first previews the drain, then sets
-// Modules to the result of [DrainPlan.Off]. The request is rejected if the drain would now remove a different
-// set of modules.
+// NodeDrainIn is a request to remove modules from a node.
 type NodeDrainIn struct {
-	Node    string   `json:"node"`
-	Reason  string   `json:"reason,omitempty"`
+	Node   string `json:"node"`
+	Reason string `json:"reason,omitempty"` // shown with the cordoned node; at most 500 bytes
+	// Modules lists the modules that the previewed drain removes; see [DrainPlan.Off]. The drain is rejected if it would
+	// now remove a different set. A preview ignores this field.
 	Modules []string `json:"modules"`
 	// RelocateStateful lets a stateful module start on another node without its data.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
@@ -74,9 +74,8 @@ type DrainedModule struct {
 	Secrets   []string `json:"secrets,omitempty"`   // operator-supplied secrets that are kept in case the module is assigned to this node again
 }
 
-// NodeUncordonOut is the response to uncordoning a node. Back lists the modules that a drain had removed and
-// that are now assigned to the node again. Notes describes side effects.
+// NodeUncordonOut is the response to uncordoning a node.
 type NodeUncordonOut struct {
-	Back  []string `json:"back"`
-	Notes []string `json:"notes,omitempty"`
+	Back  []string `json:"back"`            // modules that a drain had removed and that are assigned to the node again
+	Notes []string `json:"notes,omitempty"` // side effects
 }

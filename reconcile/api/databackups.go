@@ -41,16 +41,17 @@ const MeshBackups = "_mesh"
 type BackupTarget struct {
 	// Location is a directory that the nodes share, or an S3 URL such as https://s3.example.com/BUCKET/PREFIX.
 	Location  string `json:"location"`
-	AccessKey string `json:"accessKey,omitempty"`
-	SecretKey string `json:"secretKey,omitempty"`
-	Region    string `json:"region,omitempty"`
-	CA        string `json:"ca,omitempty"` // PEM; empty for the node's public CAs
+	AccessKey string `json:"accessKey,omitempty"` // required for S3
+	SecretKey string `json:"secretKey,omitempty"` // required for S3
+	Region    string `json:"region,omitempty"`    // of the S3 bucket
+	CA        string `json:"ca,omitempty"`        // PEM; empty for the node's public CAs
 }
 
 // BackupTargetIn selects the target for all backups.
 type BackupTargetIn struct {
-	Target BackupTarget `json:"target"`
-	// Secret determines the repositories' passwords. The CLI derives it from the recovery key.
+	Target BackupTarget `json:"target"` // where to store the backups
+	// Secret determines the repositories' passwords, and has 32 to 256 characters. The CLI derives it from the recovery
+	// key.
 	Secret    string `json:"secret"`
 	Recipient string `json:"recipient"`      // public key of that recovery key
 	Node      string `json:"node,omitempty"` // stores the mesh's own backups; the default is a controller's node
@@ -58,40 +59,41 @@ type BackupTargetIn struct {
 
 // BackupPolicy specifies when backups are written, and how long they are retained.
 type BackupPolicy struct {
-	Schedule string          `json:"schedule"` // cron expression; empty for no schedule
-	TimeZone string          `json:"timeZone,omitempty"`
-	Keep     BackupRetention `json:"keep"`
-	Exclude  []string        `json:"exclude,omitempty"` // patterns of the module names that the schedule skips, such as shop-pr-*
+	Schedule string          `json:"schedule"`           // cron expression; empty for no schedule
+	TimeZone string          `json:"timeZone,omitempty"` // of the schedule, such as Europe/Paris; the default is UTC
+	Keep     BackupRetention `json:"keep"`               // which backups to retain
+	Exclude  []string        `json:"exclude,omitempty"`  // patterns of the module names that the schedule skips, such as shop-pr-*
 }
 
-// BackupRetention selects the backups to keep: the last few, and the last of each recent UTC day, week and month
-// that has one.
+// BackupRetention selects the backups to keep. Periods are in UTC, and count only if they have a backup.
 type BackupRetention struct {
-	Last    int `json:"last"`
-	Daily   int `json:"daily"`
-	Weekly  int `json:"weekly"`
-	Monthly int `json:"monthly"`
+	Last    int `json:"last"`    // number of newest backups, from 1 to 1000
+	Daily   int `json:"daily"`   // number of days whose last backup is kept, at most 1000
+	Weekly  int `json:"weekly"`  // the same for weeks
+	Monthly int `json:"monthly"` // the same for months
 }
 
 // BackupStatus describes the configuration and health of the backups.
 type BackupStatus struct {
 	Location string          `json:"location,omitempty"` // empty if there is no target
 	Policy   BackupPolicy    `json:"policy"`
-	Next     time.Time       `json:"next,omitzero"`
+	Next     time.Time       `json:"next,omitzero"` // the next scheduled backup
 	Modules  []ModuleBackups `json:"modules"`
 }
 
 // ModuleBackups summarises the backups of a module, or of [MeshBackups].
 type ModuleBackups struct {
 	Module    string     `json:"module"`
-	Scheduled bool       `json:"scheduled"`
-	Count     int        `json:"count"`
-	Newest    time.Time  `json:"newest,omitzero"`
+	Scheduled bool       `json:"scheduled"`       // the schedule covers the module
+	Count     int        `json:"count"`           // number of backups
+	Newest    time.Time  `json:"newest,omitzero"` // time of the newest backup
 	LastRun   *BackupRun `json:"lastRun,omitempty"`
 }
 
 // BackupModuleIn names a module, or [MeshBackups].
 type BackupModuleIn struct {
+	// Module is a module's name, or "_mesh" for the mesh's own backups. Only [BackupStart] accepts none, and then backs up
+	// everything that the schedule covers.
 	Module string `json:"module,omitempty"`
 }
 
@@ -103,7 +105,7 @@ type DataBackups struct {
 // DataBackup is a complete backup of one module.
 type DataBackup struct {
 	ID    string       `json:"id"`
-	Time  time.Time    `json:"time"`
+	Time  time.Time    `json:"time"` // when the backup was taken
 	Parts []BackupPart `json:"parts"`
 }
 
@@ -117,7 +119,7 @@ const (
 
 // BackupPart is one volume, path or database of a module.
 type BackupPart struct {
-	Kind     string `json:"kind"`
+	Kind     string `json:"kind"` // volume, path, database or mesh
 	Name     string `json:"name"` // a path is written as in module.json
 	Node     string `json:"node"`
 	Provider string `json:"provider,omitempty"` // the module that serves a database
@@ -157,8 +159,8 @@ const (
 // RestoreIn selects a backup, and where to restore it.
 type RestoreIn struct {
 	MoveIn
-	Backup string `json:"backup,omitempty"` // the default is the newest
-	Only   string `json:"only,omitempty"`
+	Backup string `json:"backup,omitempty"` // ID of the backup; the default is the newest
+	Only   string `json:"only,omitempty"`   // "files" or "database"; empty restores both
 }
 
 // The kinds of [BackupRun].
@@ -181,10 +183,10 @@ const (
 type BackupRun struct {
 	ID      string       `json:"id"`
 	Module  string       `json:"module"`
-	Kind    string       `json:"kind"`
+	Kind    string       `json:"kind"` // target, backup, scan, restore or move
 	By      string       `json:"by"`
 	Backup  string       `json:"backup,omitempty"` // ID of the backup that it writes or restores
-	State   string       `json:"state"`
+	State   string       `json:"state"`            // running, succeeded or failed
 	Message string       `json:"message,omitempty"`
 	Steps   []BackupStep `json:"steps"` // a failure appends the steps that undo the run
 	Started time.Time    `json:"started"`
@@ -193,8 +195,8 @@ type BackupRun struct {
 
 // BackupStep is one step of a run. It has the states of a [ReleaseStep].
 type BackupStep struct {
-	Description string `json:"description"`
-	State       string `json:"state"`
+	Description string `json:"description"` // the step, for display
+	State       string `json:"state"`       // a value of [ReleaseStep.State]
 }
 
 // BackupRuns lists runs.
@@ -204,11 +206,11 @@ type BackupRuns struct {
 
 // BackupRunRef identifies a run.
 type BackupRunRef struct {
-	Module string `json:"module"`
-	ID     string `json:"id"`
+	Module string `json:"module"` // name of the module, or "_mesh" for the mesh's own backups
+	ID     string `json:"id"`     // ID of the run
 }
 
 // BackupTicket authorises a host to download the mesh's backup during one step of a run.
 type BackupTicket struct {
-	Ticket string `json:"ticket"`
+	Ticket string `json:"ticket"` // from the command that the host received
 }

@@ -12,10 +12,10 @@ var (
 
 // Database is the data that a provider stores for a module.
 type Database struct {
-	Module    string   `json:"module"` // the owner
-	Provision string   `json:"provision"`
-	Provider  string   `json:"provider"` // module@node
-	Name      string   `json:"name"`
+	Module    string   `json:"module"`          // the owner
+	Provision string   `json:"provision"`       // the service, such as postgresql
+	Provider  string   `json:"provider"`        // module@node
+	Name      string   `json:"name"`            // the database's name on its provider
 	Users     []string `json:"users,omitempty"` // replicas that have a login for it, as module@node; set only by [DatabaseList]
 }
 
@@ -43,11 +43,11 @@ type DatabaseUseOut struct {
 
 // DatabaseDropIn names an unassigned module whose own databases are to be deleted.
 type DatabaseDropIn struct {
-	Module string `json:"module"`
+	Module string `json:"module"` // a module whose databases no assigned module uses
 }
 
 // DatabaseDropOut describes the result of [DatabaseDrop].
 type DatabaseDropOut struct {
-	Dropped []Database `json:"dropped,omitempty"`
+	Dropped []Database `json:"dropped,omitempty"` // the databases that were deleted
 	Skipped []Database `json:"skipped,omitempty"` // their provider cannot delete databases, or its node has left the mesh
 }

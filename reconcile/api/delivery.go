@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// PlanIn requests a preview of a push, either for the named nodes or for every node that is behind.
+// PlanIn requests a preview of a push. Set exactly one of Nodes and Behind.
 type PlanIn struct {
-	Nodes  []string `json:"nodes,omitempty"`
-	Behind bool     `json:"behind,omitempty"`
-	Retry  bool     `json:"retry,omitempty"` // see [PushIn.Retry]
+	Nodes  []string `json:"nodes,omitempty"`  // names of the nodes to plan
+	Behind bool     `json:"behind,omitempty"` // plan every node that is behind
+	Retry  bool     `json:"retry,omitempty"`  // see [PushIn.Retry]
 }
 
 // PlanOut holds one plan per node. It is empty if nothing would change.
@@ -29,11 +29,10 @@ func PlanWithRetry(ctx context.Context, caller Caller, nodes ...string) (plan Pl
 	return plan, retry, err
 }
 
-// NodePlan lists the changes that a push would make on a node. Pass Hash in [PushIn] to push exactly this
-// plan.
+// NodePlan lists the changes that a push would make on a node.
 type NodePlan struct {
 	Node      string    `json:"node"`
-	Hash      string    `json:"hash"`
+	Hash      string    `json:"hash"` // pass it in [PushIn] to push exactly this plan
 	Changes   []Change  `json:"changes"`
 	Behind    bool      `json:"behind"` // true if the node needs a push: its declaration has changed or has not been applied
 	Blocked   []Blocked `json:"blocked,omitempty"`
@@ -52,11 +51,11 @@ type PlanWarning struct {
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-// Change is a planned change to one resource. Action is create, update, recreate, restart, retry or remove.
+// Change is a planned change to one resource.
 type Change struct {
-	Resource string `json:"resource"`
-	Type     string `json:"type"`
-	Action   string `json:"action"`
+	Resource string `json:"resource"`         // resource ID in the form "<module>/<id>"
+	Type     string `json:"type"`             // type of the resource, such as container
+	Action   string `json:"action"`           // create, update, recreate, restart, retry or remove
 	Detail   string `json:"detail,omitempty"` // description of the change, with secret values masked
 	// Interrupts is set if the change stops an existing container or service.
 	Interrupts bool `json:"interrupts,omitempty"`
@@ -79,10 +78,9 @@ func Messages(blocked []Blocked) string {
 	return strings.Join(texts, "; ")
 }
 
-// PushIn pushes previously reviewed plans. Plans maps a node name to its plan hash. An outdated hash results
-// in a conflict.
+// PushIn pushes previously reviewed plans.
 type PushIn struct {
-	Plans map[string]string `json:"plans"`
+	Plans map[string]string `json:"plans"` // plan hashes by node name; an outdated hash results in a conflict
 	// Retry tries modules again whose pending version was rolled back.
 	Retry bool `json:"retry,omitempty"`
 }
@@ -92,11 +90,11 @@ type PushOut struct {
 	Nodes []NodePush `json:"nodes"`
 }
 
-// NodePush is the status of a push to one node. State is pushed, applied, failed, refused, rolled-back,
-// waiting, conflict, suspended, superseded or not-pushed.
+// NodePush is the status of a push to one node.
 type NodePush struct {
-	Node       string    `json:"node"`
-	Generation int64     `json:"generation,omitempty"`
+	Node       string `json:"node"`
+	Generation int64  `json:"generation,omitempty"`
+	// State is pushed, applied, failed, refused, rolled-back, waiting, conflict, suspended, superseded or not-pushed.
 	State      string    `json:"state"`
 	Again      bool      `json:"again,omitempty"` // the declaration is unchanged, so the existing generation was resent
 	Message    string    `json:"message,omitempty"`
@@ -115,14 +113,13 @@ const (
 	PushSuperseded = "superseded" // a newer generation replaced it before the node reported a result
 )
 
-// DeliveryWatchIn is a request to wait up to 10 s for each named node to reach the given generation.
+// DeliveryWatchIn is a request to wait up to 10 s for the results of a push.
 type DeliveryWatchIn struct {
-	Generations map[string]int64 `json:"generations"`
+	Generations map[string]int64 `json:"generations"` // by node name, the generation that the push returned
 }
 
-// DeliveryWatchOut holds the current push status of each node. Done is set once every node has a final
-// result.
+// DeliveryWatchOut holds the current push status of each node.
 type DeliveryWatchOut struct {
 	Nodes []NodePush `json:"nodes"`
-	Done  bool       `json:"done"`
+	Done  bool       `json:"done"` // every node has a final result
 }

@@ -22,7 +22,7 @@ type Endpoints struct {
 // EndpointsSetIn replaces the fields of [Endpoints] that are present. Changing Broker reissues the builders' broker
 // credentials, so builders are disconnected until their nodes are pushed.
 type EndpointsSetIn struct {
-	Controllers *[]string      `json:"controllers,omitempty"`
-	Registries  *[]string      `json:"registries,omitempty"`
-	Broker      *schema.Broker `json:"broker,omitempty"`
+	Controllers *[]string      `json:"controllers,omitempty"` // host:port of every controller
+	Registries  *[]string      `json:"registries,omitempty"`  // nodes whose registries share their storage, or "foundation"
+	Broker      *schema.Broker `json:"broker,omitempty"`      // its addresses must include the one that the controller uses
 }

@@ -5,24 +5,22 @@ import (
 	"time"
 )
 
-// EventListIn requests the events after Cursor, or the newest events if Cursor is empty. Types are patterns
-// whose last segment may be *, such as node.*. Wait is the number of seconds, at most 10, to wait for the
-// first event.
+// EventListIn requests a page of events.
 type EventListIn struct {
-	Cursor string   `json:"cursor,omitempty"`
-	Types  []string `json:"types,omitempty"`
-	Limit  int      `json:"limit,omitempty"` // default 100
-	Wait   int      `json:"wait,omitempty"`
+	Cursor string   `json:"cursor,omitempty"` // return the events after this [EventListOut.Cursor]; empty selects the newest
+	Types  []string `json:"types,omitempty"`  // patterns whose last segment may be *, such as node.*; empty matches all
+	Limit  int      `json:"limit,omitempty"`  // default 100, at most 500
+	Wait   int      `json:"wait,omitempty"`   // seconds to wait for the first event, at most 10
 	// Before requests the events that precede an earlier page; see [EventListOut.Older]. It excludes Cursor.
 	Before  string `json:"before,omitempty"`
 	Subject string `json:"subject,omitempty"` // only events with this [Event.Subject]
-	Module  string `json:"module,omitempty"`  // only events about this module, its builds, releases and jobs
+	Module  string `json:"module,omitempty"`  // only events about this module, its builds, releases and jobs; excludes Subject
 }
 
-// EventListOut lists events in order, with the cursor for the next request.
+// EventListOut lists events in order.
 type EventListOut struct {
 	Events []Event `json:"events"`
-	Cursor string  `json:"cursor"`
+	Cursor string  `json:"cursor"` // pass it in the next request to get later events
 	// Older is the value of [EventListIn.Before] for the preceding page. It is empty if there are no older
 	// events, or if the request had a cursor.
 	Older string `json:"older,omitempty"`
@@ -31,30 +29,29 @@ type EventListOut struct {
 // Event records a change in the mesh. Its ID is the same in listings and webhook deliveries.
 type Event struct {
 	ID      string          `json:"id"`
-	Type    string          `json:"type"`
-	At      time.Time       `json:"at"`
+	Type    string          `json:"type"` // listed in docs/reference/events.md
+	At      time.Time       `json:"at"`   // when the event was recorded
 	Tenant  string          `json:"tenant,omitempty"`
-	Subject string          `json:"subject"`
-	Data    json.RawMessage `json:"data"`
+	Subject string          `json:"subject"` // the object of the event, such as module/shop
+	Data    json.RawMessage `json:"data"`    // format depends on Type
 }
 
-// Webhook is a URL that events are posted to. The Waiting field counts the deliveries that will be retried,
-// and the Dead field counts the deliveries that ran out of retries.
+// Webhook is a URL that events are posted to.
 type Webhook struct {
 	ID      string    `json:"id"`
-	URL     string    `json:"url"` // for [WebhookSlack], only the scheme and host
-	Format  string    `json:"format,omitempty"`
-	Types   []string  `json:"types"`
+	URL     string    `json:"url"`              // for [WebhookSlack], only the scheme and host
+	Format  string    `json:"format,omitempty"` // standard or slack
+	Types   []string  `json:"types"`            // patterns of the event types that it receives; empty matches all
 	Created time.Time `json:"created"`
-	Waiting int       `json:"waiting"`
-	Dead    int       `json:"dead"`
+	Waiting int       `json:"waiting"`           // number of deliveries that will be retried
+	Dead    int       `json:"dead"`              // number of deliveries that ran out of retries
 	Problem string    `json:"problem,omitempty"` // error from the last failed attempt
 }
 
-// WebhookAddIn creates a webhook. Types are patterns as in [EventListIn]; an empty list matches every event.
+// WebhookAddIn creates a webhook.
 type WebhookAddIn struct {
-	URL    string   `json:"url"`
-	Types  []string `json:"types,omitempty"`
+	URL    string   `json:"url"`              // HTTP or HTTPS URL to post events to, without credentials
+	Types  []string `json:"types,omitempty"`  // patterns as in [EventListIn.Types]; empty matches every event
 	Format string   `json:"format,omitempty"` // standard (the default) or slack
 }
 
@@ -64,26 +61,25 @@ const (
 	WebhookSlack    = "slack"    // a chat message for Slack, Mattermost or Discord
 )
 
-// WebhookAddOut holds the new webhook and its signing secret (Standard Webhooks). The secret is returned only
-// once.
+// WebhookAddOut holds the new webhook.
 type WebhookAddOut struct {
 	Webhook Webhook `json:"webhook"`
-	Secret  string  `json:"secret"`
+	Secret  string  `json:"secret"` // signing secret (Standard Webhooks); returned only once
 }
 
 // WebhookRef names a webhook by its id.
 type WebhookRef struct {
-	ID string `json:"id"`
+	ID string `json:"id"` // ID of the webhook
 }
 
 // WebhookReplayIn retries a webhook's pending and expired deliveries immediately.
 type WebhookReplayIn struct {
-	ID string `json:"id"`
+	ID string `json:"id"` // ID of the webhook
 }
 
 // WebhookReplayOut reports how many events were queued for redelivery.
 type WebhookReplayOut struct {
-	Events int `json:"events"`
+	Events int `json:"events"` // number of events
 }
 
 // WebhookListOut lists webhooks in the order in which they were added.

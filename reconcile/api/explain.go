@@ -12,32 +12,31 @@ const (
 	ReasonCatalogueAbsent = "CatalogueAbsent"
 )
 
-// WhyIn requests an explanation of a module's deployment status, optionally for one node.
+// WhyIn requests an explanation of a module's deployment status.
 type WhyIn struct {
 	Module string `json:"module"`
-	Node   string `json:"node,omitempty"`
+	Node   string `json:"node,omitempty"` // explain only this node; empty for all
 }
 
-// WhyOut is the response for `mesh why`. It lists what happened to a module on its way to deployment, oldest
-// first, and suggests a command to run next.
+// WhyOut is the response for `mesh why`.
 type WhyOut struct {
-	Facts []Fact `json:"facts"`
-	Next  string `json:"next,omitempty"`
+	Facts []Fact `json:"facts"`          // what happened to the module on its way to deployment, oldest first
+	Next  string `json:"next,omitempty"` // the suggested command
 }
 
-// Fact is one recorded step of a module's deployment. If OK is false, Reason holds a code from
-// docs/reference/reasons.md.
+// Fact is one recorded step of a module's deployment.
 type Fact struct {
-	Fact    string    `json:"fact"` // the deployment step: seen, built, published, behind, declared, pushed or applied
-	Reason  string    `json:"reason,omitempty"`
+	Fact    string    `json:"fact"`             // the deployment step: seen, built, published, behind, declared, pushed or applied
+	Reason  string    `json:"reason,omitempty"` // if OK is false, a code from docs/reference/reasons.md
 	Message string    `json:"message"`
-	At      time.Time `json:"at,omitzero"`
-	OK      bool      `json:"ok"`
+	At      time.Time `json:"at,omitzero"` // when the step happened
+	OK      bool      `json:"ok"`          // the step is not a problem
 }
 
-// TraceIn names the subject to trace: a module, a node, a commit or a manifest digest. Hashes may be
-// abbreviated to four or more digits.
+// TraceIn names the subject to trace.
 type TraceIn struct {
+	// Subject is a node, a module, a commit, a manifest digest or a build ID. Hashes may be abbreviated to four or more
+	// digits.
 	Subject string `json:"subject"`
 	// SBOM requests the software bills of materials of the bundles.
 	SBOM bool `json:"sbom,omitempty"`
@@ -46,8 +45,8 @@ type TraceIn struct {
 // TraceOut is the result of `mesh trace`. It holds one [TraceChain] for each module related to the traced
 // commit, digest, module or node.
 type TraceOut struct {
-	Subject string       `json:"subject"`
-	Kind    string       `json:"kind"` // commit, digest, build, module, node
+	Subject string       `json:"subject"` // as in the request
+	Kind    string       `json:"kind"`    // commit, digest, build, module, node
 	Chains  []TraceChain `json:"chains"`
 	SBOMs   []SBOM       `json:"sboms,omitempty"`
 }
@@ -72,7 +71,7 @@ type ProvenanceCheck struct {
 	Digest   string    `json:"digest,omitempty"`  // digest of the provenance artifact, an OCI referrer in the registry repository modules/<module>
 	Builder  string    `json:"builder,omitempty"` // owner of the signing key
 	Key      string    `json:"key,omitempty"`     // the builder's ed25519 public key, PEM-encoded
-	Build    string    `json:"build,omitempty"`
+	Build    string    `json:"build,omitempty"`   // ID of the build
 	Commit   string    `json:"commit,omitempty"`
 	Started  time.Time `json:"started,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`
@@ -82,18 +81,17 @@ type ProvenanceCheck struct {
 
 // SBOMRef identifies a bundle's SBOM by the digest that the builder signed.
 type SBOMRef struct {
-	Artifact string `json:"artifact"`
-	Digest   string `json:"digest"`
+	Artifact string `json:"artifact"` // name of the bundle
+	Digest   string `json:"digest"`   // digest of the SBOM
 }
 
-// SBOM is a bundle's software bill of materials in CycloneDX format. The Signed field is the result of
-// verifying the build's provenance statement, such as [ProvenanceVerified].
+// SBOM is a bundle's software bill of materials in CycloneDX format.
 type SBOM struct {
 	Module   string `json:"module"`
-	Artifact string `json:"artifact"`
+	Artifact string `json:"artifact"` // name of the bundle
 	Manifest string `json:"manifest"`
-	Digest   string `json:"digest"`
-	Signed   string `json:"signed"`
+	Digest   string `json:"digest"`   // digest of the SBOM
+	Signed   string `json:"signed"`   // result of verifying the build's provenance; see [ProvenanceCheck.State]
 	Document string `json:"document"` // exactly as stored in the registry
 }
 
@@ -110,30 +108,28 @@ type TraceChain struct {
 	Current    bool      `json:"current"`              // whether Digest identifies the module's current manifest
 	Provenance string    `json:"provenance,omitempty"` // digest of the build's provenance statement
 
-	Check  *ProvenanceCheck `json:"check,omitempty"`
+	Check  *ProvenanceCheck `json:"check,omitempty"` // result of verifying the provenance
 	Nodes  []TraceNode      `json:"nodes"`
-	Answer string           `json:"answer"` // one-line summary of the deployment status
-	Next   string           `json:"next,omitempty"`
+	Answer string           `json:"answer"`         // one-line summary of the deployment status
+	Next   string           `json:"next,omitempty"` // the suggested command
 }
 
-// TraceNode is the deployment status of the traced manifest on one node. State is running, failing, pushed,
-// declared, blocked, replaced or absent.
+// TraceNode is the deployment status of the traced manifest on one node.
 type TraceNode struct {
 	Node       string    `json:"node"`
-	State      string    `json:"state"`
+	State      string    `json:"state"`                // running, failing, pushed, declared, blocked, replaced or absent
 	Generation int64     `json:"generation,omitempty"` // sequence number of the first push to the node that included the manifest
 	PushedAt   time.Time `json:"pushedAt,omitzero"`
 	PushedBy   string    `json:"pushedBy,omitempty"`
 	AppliedAt  time.Time `json:"appliedAt,omitzero"`
 	Running    string    `json:"running,omitempty"` // digest of the manifest that the node runs now
-	Note       string    `json:"note,omitempty"`
+	Note       string    `json:"note,omitempty"`    // details of State
 }
 
-// GraphIn limits the graph to a module's dependencies or, with Dependents, to the modules that depend on it.
-// An empty Module selects the whole graph.
+// GraphIn selects a part of the dependency graph.
 type GraphIn struct {
-	Module     string `json:"module,omitempty"`
-	Dependents bool   `json:"dependents,omitempty"`
+	Module     string `json:"module,omitempty"`     // only this module and its dependencies; empty selects the whole graph
+	Dependents bool   `json:"dependents,omitempty"` // show the modules that depend on Module instead
 }
 
 // GraphOut is the module dependency graph, sorted by name.
@@ -146,9 +142,9 @@ type GraphOut struct {
 // GraphModule is a vertex of the dependency graph.
 type GraphModule struct {
 	Module   string   `json:"module"`
-	State    string   `json:"state"`
-	Provides []string `json:"provides,omitempty"`
-	Nodes    []string `json:"nodes,omitempty"`
+	State    string   `json:"state"`              // a value of [ModuleStatus.State]
+	Provides []string `json:"provides,omitempty"` // names of its provisions
+	Nodes    []string `json:"nodes,omitempty"`    // nodes that the module is assigned to
 }
 
 // States of a module's requirement in the dependency graph.
@@ -162,8 +158,8 @@ const (
 // requires.
 type GraphEdge struct {
 	Module    string   `json:"module"`
-	Provision string   `json:"provision"`
-	Optional  bool     `json:"optional,omitempty"`
-	Providers []string `json:"providers"`
+	Provision string   `json:"provision"`          // name of the provision that Module requires
+	Optional  bool     `json:"optional,omitempty"` // the module can run without a provider
+	Providers []string `json:"providers"`          // the candidates that provide it
 	State     string   `json:"state"`
 }

@@ -11,6 +11,6 @@ type FleetDriftOut struct {
 // Drift describes how a node differs from its last pushed declaration, and since when.
 type Drift struct {
 	Node  string    `json:"node"`
-	What  string    `json:"what"`
-	Since time.Time `json:"since"`
+	What  string    `json:"what"`  // how the node differs
+	Since time.Time `json:"since"` // when the difference was first found
 }

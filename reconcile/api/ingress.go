@@ -33,12 +33,12 @@ type RouteListOut struct {
 
 // Route is a deployed route and the nodes that have its container.
 type Route struct {
-	Host        string   `json:"host"`
-	Path        string   `json:"path"`
+	Host        string   `json:"host"`          // host name
+	Path        string   `json:"path"`          // path prefix
 	URL         string   `json:"url,omitempty"` // includes the ingress's port, unless that is 443
 	Module      string   `json:"module"`
-	Port        int      `json:"port,omitempty"`
-	Redirect    string   `json:"redirect,omitempty"`
+	Port        int      `json:"port,omitempty"`     // the container's port
+	Redirect    string   `json:"redirect,omitempty"` // target URL of a route that has no port
 	Nodes       []string `json:"nodes"`
 	Certificate string   `json:"certificate,omitempty"` // the [Certificate.Source] of the certificate in use
 }
@@ -50,10 +50,10 @@ type Ingress struct {
 	Current bool   `json:"current"` // it has confirmed the current routes and certificates
 }
 
-// SharedHost lets the listed modules, and no others, route different paths of a host name. An empty list ends the sharing.
+// SharedHost lets the listed modules, and no others, route different paths of a host name.
 type SharedHost struct {
-	Host    string   `json:"host"`
-	Modules []string `json:"modules"`
+	Host    string   `json:"host"`    // host name
+	Modules []string `json:"modules"` // names of the modules; an empty list ends the sharing
 }
 
 // The values of [Certificate.Source].
@@ -67,16 +67,16 @@ const (
 type Certificate struct {
 	Name    string    `json:"name"` // the host name, or the name under which an operator supplied it
 	Source  string    `json:"source"`
-	Hosts   []string  `json:"hosts"`
+	Hosts   []string  `json:"hosts"` // the DNS names that it covers
 	Expires time.Time `json:"expires"`
 	Renews  time.Time `json:"renews,omitzero"` // zero if Mesh does not renew it
 }
 
 // CertificateOrder is an ACME order that is pending or has failed.
 type CertificateOrder struct {
-	Host  string    `json:"host"`
+	Host  string    `json:"host"`            // host name
 	Error string    `json:"error,omitempty"` // of the last attempt
-	Retry time.Time `json:"retry,omitzero"`
+	Retry time.Time `json:"retry,omitzero"`  // when the order is next attempted
 }
 
 // CertificateListOut lists the certificates in use and all supplied ones.
@@ -88,35 +88,34 @@ type CertificateListOut struct {
 
 // CertificateCAOut holds the CA that issues certificates of source [CertificateFromMesh].
 type CertificateCAOut struct {
-	PEM string `json:"pem"`
+	PEM string `json:"pem"` // the CA's certificate
 }
 
-// CertificateRef identifies a certificate by its [Certificate.Name].
+// CertificateRef identifies a certificate.
 type CertificateRef struct {
-	Name string `json:"name"`
+	Name string `json:"name"` // a host name to renew, or the name of a supplied certificate to remove
 }
 
-// CertificatePutIn supplies a PEM certificate chain, leaf first, and its PEM private key.
+// CertificatePutIn supplies a certificate. Its chain and key may have 64 KiB together.
 type CertificatePutIn struct {
-	Name  string `json:"name"`
-	Chain string `json:"chain"`
-	Key   string `json:"key"`
+	Name  string `json:"name"`  // identifies it, in lower-case letters, digits, dashes and dots
+	Chain string `json:"chain"` // PEM certificates, leaf first
+	Key   string `json:"key"`   // unencrypted PEM private key
 }
 
 // ACME configures the CA from which the controller orders certificates. Setting it accepts that CA's terms of service.
 type ACME struct {
-	Directory string   `json:"directory"`
-	Email     string   `json:"email,omitempty"`
+	Directory string   `json:"directory"`        // https URL of the CA's ACME directory
+	Email     string   `json:"email,omitempty"`  // contact address of the account
 	CA        string   `json:"ca,omitempty"`     // PEM roots of the directory's own HTTPS server; default: the system's
 	Except    []string `json:"except,omitempty"` // domains for which, with their subdomains, nothing is ordered
 }
 
-// CertificateACMEIn replaces the ACME configuration. A nil ACME stops ordering.
+// CertificateACMEIn replaces the ACME configuration.
 type CertificateACMEIn struct {
-	ACME *ACME `json:"acme,omitempty"`
-	// EABKeyID and EABKey (base64url) are the external account binding that some CAs require for registration.
-	EABKeyID string `json:"eabKeyId,omitempty"`
-	EABKey   string `json:"eabKey,omitempty"`
+	ACME     *ACME  `json:"acme,omitempty"`     // nil stops ordering
+	EABKeyID string `json:"eabKeyId,omitempty"` // key ID of the external account binding that some CAs require for registration
+	EABKey   string `json:"eabKey,omitempty"`   // key of that binding, in base64url
 }
 
 // IngressSettings holds the operators' decisions about routes and certificates, without secrets.

@@ -38,25 +38,25 @@ const (
 // Job is a deployed job.
 type Job struct {
 	Module   string    `json:"module"`
-	Name     string    `json:"name"`
+	Name     string    `json:"name"` // name of the job within its module
 	Trigger  string    `json:"trigger"`
-	Schedule string    `json:"schedule,omitempty"`
-	TimeZone string    `json:"timeZone,omitempty"`
-	Next     time.Time `json:"next,omitzero"` // the next scheduled run
-	Last     *JobRun   `json:"last,omitempty"`
+	Schedule string    `json:"schedule,omitempty"` // cron expression
+	TimeZone string    `json:"timeZone,omitempty"` // of the schedule; empty means UTC
+	Next     time.Time `json:"next,omitzero"`      // the next scheduled run
+	Last     *JobRun   `json:"last,omitempty"`     // the latest run
 }
 
 // JobRun is one run of a job.
 type JobRun struct {
 	ID       string    `json:"id"`
 	Module   string    `json:"module"`
-	Job      string    `json:"job"`
+	Job      string    `json:"job"` // name of the job within its module
 	Node     string    `json:"node,omitempty"`
 	Trigger  string    `json:"trigger"`
 	By       string    `json:"by,omitempty"`
 	State    string    `json:"state"`
-	ExitCode *int      `json:"exitCode,omitempty"`
-	Message  string    `json:"message,omitempty"` // why the run is waiting or did not succeed
+	ExitCode *int      `json:"exitCode,omitempty"` // set once the container has exited
+	Message  string    `json:"message,omitempty"`  // why the run is waiting or did not succeed
 	Created  time.Time `json:"created"`
 	Started  time.Time `json:"started,omitzero"`
 	Ended    time.Time `json:"ended,omitzero"`
@@ -65,9 +65,9 @@ type JobRun struct {
 // Done reports whether the run has ended.
 func (r JobRun) Done() bool { return r.State != JobPending && r.State != JobRunning }
 
-// JobListIn selects the jobs of one module, or of all if Module is empty.
+// JobListIn selects jobs.
 type JobListIn struct {
-	Module string `json:"module,omitempty"`
+	Module string `json:"module,omitempty"` // only this module's jobs; empty matches all
 }
 
 // JobListOut lists jobs, sorted by module and name.
@@ -77,9 +77,9 @@ type JobListOut struct {
 
 // JobRunsIn filters runs. An empty field matches all.
 type JobRunsIn struct {
-	Module string `json:"module,omitempty"`
-	Job    string `json:"job,omitempty"`
-	Limit  int    `json:"limit,omitempty"` // default 20, at most 1000
+	Module string `json:"module,omitempty"` // only the runs of this module's jobs
+	Job    string `json:"job,omitempty"`    // only the runs of jobs with this name
+	Limit  int    `json:"limit,omitempty"`  // default 20, at most 1000
 }
 
 // JobRunsOut lists runs, newest first.
@@ -87,18 +87,18 @@ type JobRunsOut struct {
 	Runs []JobRun `json:"runs"`
 }
 
-// JobStartIn starts a deployed job. By default the controller chooses one of the module's nodes.
+// JobStartIn starts a deployed job.
 type JobStartIn struct {
 	Module string `json:"module"`
-	Job    string `json:"job"`
-	Node   string `json:"node,omitempty"`
+	Job    string `json:"job"`            // name of the job within its module
+	Node   string `json:"node,omitempty"` // by default the controller chooses one of the module's nodes
 }
 
-// JobRunRef identifies a run. Without an ID, it means the job's latest run that was not skipped.
+// JobRunRef identifies a run.
 type JobRunRef struct {
 	Module string `json:"module"`
-	Job    string `json:"job,omitempty"`
-	ID     string `json:"id,omitempty"`
+	Job    string `json:"job,omitempty"` // name of the job; empty matches any job of the module
+	ID     string `json:"id,omitempty"`  // ID of the run; empty selects the latest run that was not skipped
 }
 
 // JobLogIn requests a run and its log.
@@ -111,7 +111,7 @@ type JobLogIn struct {
 // JobLogOut holds a run and the requested part of its log.
 type JobLogOut struct {
 	Run  JobRun `json:"run"`
-	Text string `json:"text"`
+	Text string `json:"text"`          // the output from [JobLogIn.From] on
 	Cut  bool   `json:"cut,omitempty"` // some output before Text is no longer stored
-	Next int64  `json:"next"`
+	Next int64  `json:"next"`          // pass it as From in the next request
 }

@@ -14,31 +14,29 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NodeInviteIn requests a single-use token that lets a machine join under the given node name. If Rejoin is
-// true, the machine may replace the node's current machine.
+// NodeInviteIn requests a single-use token, valid for 15 minutes, that lets a machine join.
 type NodeInviteIn struct {
-	Node   string            `json:"node"`
-	Labels map[string]string `json:"labels,omitempty"`
-	Rejoin bool              `json:"rejoin,omitempty"`
+	Node   string            `json:"node"`             // name under which the machine joins
+	Labels map[string]string `json:"labels,omitempty"` // set on the node when it joins; values must not be empty
+	Rejoin bool              `json:"rejoin,omitempty"` // let the machine replace the current machine of an existing node
 }
 
-// NodeInviteOut holds the join command to run on the machine. Notes warn of conditions that may prevent
-// joining.
+// NodeInviteOut holds the join command to run on the machine.
 type NodeInviteOut struct {
 	Node    string    `json:"node"`
 	Command string    `json:"command"` // contains the join token, so treat it as a secret
 	Expires time.Time `json:"expires"`
-	Notes   []string  `json:"notes,omitempty"`
+	Notes   []string  `json:"notes,omitempty"` // conditions that may prevent joining
 }
 
 // NodeJoinIn is a machine's join request, with its public keys and address.
 type NodeJoinIn struct {
-	Node       string `json:"node"`
-	Nonce      string `json:"nonce"`
-	Address    string `json:"address"`  // IP address at which other machines reach the joining machine
-	Identity   []byte `json:"identity"` // ed25519 public key
-	SealingKey []byte `json:"sealingKey"`
-	Proof      []byte `json:"proof"` // signature that proves possession of the identity key; see [NodeJoinIn.Sign]
+	Node       string `json:"node"`       // the name in the join token
+	Nonce      string `json:"nonce"`      // the nonce in the join token
+	Address    string `json:"address"`    // IP address at which other machines reach the joining machine
+	Identity   []byte `json:"identity"`   // ed25519 public key
+	SealingKey []byte `json:"sealingKey"` // X25519 public key, to which the node's secrets are sealed
+	Proof      []byte `json:"proof"`      // signature that proves possession of the identity key; see [NodeJoinIn.Sign]
 }
 
 // NodeJoinOut is the configuration for a joining host. Joining is idempotent: the same machine gets the same
@@ -46,7 +44,7 @@ type NodeJoinIn struct {
 type NodeJoinOut struct {
 	Mesh           string        `json:"mesh"`
 	DeclarationKey []byte        `json:"declarationKey"` // ed25519 public key
-	Epoch          int64         `json:"epoch"`
+	Epoch          int64         `json:"epoch"`          // increases with each restore; the host rejects declarations of an earlier one
 	Broker         schema.Sealed `json:"broker"`         // the node's broker login, as a sealed schema.Credential
 	Heard          time.Time     `json:"heard,omitzero"` // when the node's host last reported
 }

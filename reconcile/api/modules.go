@@ -16,10 +16,10 @@ type ModuleStatus struct {
 	Path       string   `json:"path"`
 	State      string   `json:"state"` // ok, behind, invalid, conflict, removed, failed, suspended
 	Reasons    []Reason `json:"reasons,omitempty"`
-	Commit     string   `json:"commit,omitempty"` // source commit
-	Tree       string   `json:"tree,omitempty"`
-	Digest     string   `json:"digest,omitempty"` // manifest digest
-	BuiltFrom  string   `json:"builtFrom,omitempty"`
+	Commit     string   `json:"commit,omitempty"`    // source commit
+	Tree       string   `json:"tree,omitempty"`      // Git tree hash of the module's directory
+	Digest     string   `json:"digest,omitempty"`    // manifest digest
+	BuiltFrom  string   `json:"builtFrom,omitempty"` // commit that the manifest was built from
 	Error      string   `json:"error,omitempty"`     // validation error in the source, with file:line:column
 	Suspended  string   `json:"suspended,omitempty"` // status message if builds of the module or its repository are suspended
 	Nodes      []string `json:"nodes,omitempty"`     // nodes that the module is assigned to
@@ -38,17 +38,17 @@ type ModuleListOut struct {
 // ModuleSuspendIn suspends or resumes a module. `mesh build --behind` skips suspended modules.
 type ModuleSuspendIn struct {
 	Module    string `json:"module"`
-	Suspended bool   `json:"suspended"`
+	Suspended bool   `json:"suspended"` // true suspends, false resumes
 }
 
-// BehindOut lists the modules and nodes that are behind (out of date). The list may be incomplete if the
-// catalogue is not polling or could not read some repositories. Unread lists those repositories.
+// BehindOut lists the modules and nodes that are behind (out of date). The list may be incomplete if the catalogue is
+// not polling or could not read some repositories.
 type BehindOut struct {
 	Catalogue Catalogue      `json:"catalogue"`
-	Unread    []Repository   `json:"unread,omitempty"`
+	Unread    []Repository   `json:"unread,omitempty"` // repositories that the catalogue could not read
 	Modules   []ModuleStatus `json:"modules"`
 	Nodes     []BehindNode   `json:"nodes"`
-	State     *StateWatched  `json:"state,omitempty"`
+	State     *StateWatched  `json:"state,omitempty"`  // set if a repository's mesh.json is selected
 	Broken    []ModuleStatus `json:"broken,omitempty"` // modules that cannot be built because their source is invalid or conflicting
 }
 

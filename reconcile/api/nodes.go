@@ -6,33 +6,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NodeAddIn registers a node that genesis installed or that has joined. Both keys are public keys.
+// NodeAddIn registers a node that genesis installed or that has joined. For a known node with the same keys, it
+// changes only the address.
 type NodeAddIn struct {
-	Name       string            `json:"name"`
-	Address    string            `json:"address"`
-	Identity   []byte            `json:"identity"` // ed25519 public key
-	SealingKey []byte            `json:"sealingKey"`
-	Labels     map[string]string `json:"labels,omitempty"`
+	Name       string            `json:"name"`             // name of the node
+	Address    string            `json:"address"`          // at which other machines reach the node
+	Identity   []byte            `json:"identity"`         // ed25519 public key
+	SealingKey []byte            `json:"sealingKey"`       // X25519 public key, to which the node's secrets are sealed
+	Labels     map[string]string `json:"labels,omitempty"` // initial labels
 }
 
 // Node is a machine in the mesh. State is one of the node state constants, such as [NodeApplied]. While
 // pushes to the node are suspended, "suspended" replaces the states "applied", "behind" and "pushed".
 type Node struct {
-	Name         string            `json:"name"`
-	Address      string            `json:"address"`
+	Name         string            `json:"name"`    // name of the node
+	Address      string            `json:"address"` // at which other machines reach the node
 	State        string            `json:"state"`
-	Reasons      []Reason          `json:"reasons,omitempty"`
+	Reasons      []Reason          `json:"reasons,omitempty"` // why the node is behind or needs attention
 	Labels       map[string]string `json:"labels,omitempty"`
-	Capabilities []string          `json:"capabilities,omitempty"`
-	DeclaredAt   time.Time         `json:"declaredAt,omitzero"` // when the desired state last changed
-	Pushed       int64             `json:"pushed"`              // generation last pushed
+	Capabilities []string          `json:"capabilities,omitempty"` // features that the node's host reports
+	DeclaredAt   time.Time         `json:"declaredAt,omitzero"`    // when the desired state last changed
+	Pushed       int64             `json:"pushed"`                 // generation last pushed
 	PushedAt     time.Time         `json:"pushedAt,omitzero"`
 	Applied      int64             `json:"applied"`            // generation last applied
 	AppliedAt    time.Time         `json:"appliedAt,omitzero"` // when the node first reported the generation in Applied
 	LastReport   time.Time         `json:"lastReport,omitzero"`
-	Host         string            `json:"host,omitempty"` // mesh-host version
-	Outcome      string            `json:"outcome,omitempty"`
-	Cause        string            `json:"cause,omitempty"`
+	Host         string            `json:"host,omitempty"`      // mesh-host version
+	Outcome      string            `json:"outcome,omitempty"`   // the host's result for the last push; empty until it reports one
+	Cause        string            `json:"cause,omitempty"`     // why that push did not succeed
 	Drift        []string          `json:"drift,omitempty"`     // drift that the host detected and repaired, by resource
 	Suspended    string            `json:"suspended,omitempty"` // who suspended pushes to the node, when and why
 	Cordoned     string            `json:"cordoned,omitempty"`  // who cordoned the node, when and why
@@ -79,9 +80,9 @@ func (n Node) On(module string) *NodeModule {
 // node identity, for example after a VM was cloned.
 type Machine struct {
 	Hostname string    `json:"hostname"`
-	ID       string    `json:"id,omitempty"`
+	ID       string    `json:"id,omitempty"`      // the hardware ID, or else the content of /etc/machine-id
 	Address  string    `json:"address,omitempty"` // address from which the machine connects to the broker
-	Heard    time.Time `json:"heard"`
+	Heard    time.Time `json:"heard"`             // when the machine last reported
 }
 
 // NodeModule is the actual and desired state of a module on a node.
@@ -129,15 +130,15 @@ type NodeShowOut struct {
 	Agent     schema.Agent            `json:"agent"`
 }
 
-// NodeLabelIn sets labels; an empty value removes one.
+// NodeLabelIn changes a node's labels.
 type NodeLabelIn struct {
 	Node   string            `json:"node"`
-	Labels map[string]string `json:"labels"`
+	Labels map[string]string `json:"labels"` // labels to set; an empty value removes one, and others are kept
 }
 
 // NodeSuspendIn suspends or resumes pushes to a node.
 type NodeSuspendIn struct {
 	Node      string `json:"node"`
-	Suspended bool   `json:"suspended"`
-	Reason    string `json:"reason,omitempty"`
+	Suspended bool   `json:"suspended"`        // true suspends, false resumes
+	Reason    string `json:"reason,omitempty"` // shown with the suspended node; at most 500 bytes
 }

@@ -10,11 +10,15 @@ import (
 // The read methods behind the dashboard, `mesh ps` and `mesh module`. Each returns only the modules and nodes
 // that the caller may read.
 var (
+	// ModuleOverview returns a page of modules, each with its health from commit to replicas.
 	ModuleOverview = Call[ModuleOverviewIn, ModuleOverviewOut]{"modules", "overview", "mesh:modules:read", Query}
-	ModuleShow     = Call[ModuleRef, ModuleDetail]{"modules", "show", "mesh:modules:read", Query}
-	NodeOverview   = Call[NodeOverviewIn, NodeOverviewOut]{"nodes", "overview", "mesh:nodes:read", Query}
-	ResourceList   = Call[ResourceListIn, ResourceListOut]{"resources", "list", "mesh:resources:read", Query}
-	// SystemAccess is open to every authenticated caller.
+	// ModuleShow returns one module with its resources, settings and dependencies.
+	ModuleShow = Call[ModuleRef, ModuleDetail]{"modules", "show", "mesh:modules:read", Query}
+	// NodeOverview returns a page of nodes, with the details from their last reports.
+	NodeOverview = Call[NodeOverviewIn, NodeOverviewOut]{"nodes", "overview", "mesh:nodes:read", Query}
+	// ResourceList lists the resources that nodes report.
+	ResourceList = Call[ResourceListIn, ResourceListOut]{"resources", "list", "mesh:resources:read", Query}
+	// SystemAccess returns what the caller may do. It is open to every authenticated caller.
 	SystemAccess = Call[AccessIn, AccessOut]{"system", "access", "mesh:system:read", Query}
 )
 
@@ -41,8 +45,8 @@ type ModuleOverviewIn struct {
 	// Search holds words that must all occur, in any case, in a module's name, repository, environment,
 	// commits, routes or nodes.
 	Search      string `json:"search,omitempty"`
-	Health      string `json:"health,omitempty"` // a value of [ModuleSummary.Health]
-	Environment string `json:"environment,omitempty"`
+	Health      string `json:"health,omitempty"`      // a value of [ModuleSummary.Health]
+	Environment string `json:"environment,omitempty"` // only the modules of this environment
 }
 
 // ModuleOverviewOut is one page of modules, sorted by health with problems first, and then by name.
@@ -94,7 +98,7 @@ type ModuleSummary struct {
 
 // Commit describes a git commit. Only Hash is set if the catalogue did not record the rest.
 type Commit struct {
-	Hash    string    `json:"hash"`
+	Hash    string    `json:"hash"`              // full hash of the commit
 	Subject string    `json:"subject,omitempty"` // first line of the message
 	Author  string    `json:"author,omitempty"`  // name, without the address
 	At      time.Time `json:"at,omitzero"`       // when it was committed
@@ -124,11 +128,11 @@ type Problem struct {
 // ModuleDetail describes one module.
 type ModuleDetail struct {
 	ModuleSummary
-	Description string             `json:"description,omitempty"`
-	Suspended   string             `json:"suspended,omitempty"` // see [ModuleStatus.Suspended]
-	Resources   []DeployedResource `json:"resources"`           // of every type, sorted by node and ID
-	Settings    []ModuleSetting    `json:"settings"`            // sorted by name
-	Provides    []string           `json:"provides,omitempty"`
+	Description string             `json:"description,omitempty"` // from module.json
+	Suspended   string             `json:"suspended,omitempty"`   // see [ModuleStatus.Suspended]
+	Resources   []DeployedResource `json:"resources"`             // of every type, sorted by node and ID
+	Settings    []ModuleSetting    `json:"settings"`              // sorted by name
+	Provides    []string           `json:"provides,omitempty"`    // names of its provisions
 	Requires    []GraphEdge        `json:"requires,omitempty"`
 	Dependents  []string           `json:"dependents,omitempty"` // modules that require one of its provisions
 	// Placed reports whether the scheduler chooses the module's nodes.
@@ -139,7 +143,7 @@ type ModuleDetail struct {
 
 // ModuleSetting is a setting that a module declares, and the values that its assignments set.
 type ModuleSetting struct {
-	Name string `json:"name"`
+	Name string `json:"name"` // name of the setting
 	schema.Setting
 	Values map[string]string `json:"values,omitempty"` // by node; other nodes use the default
 }
@@ -170,9 +174,9 @@ type NodeSummary struct {
 
 // ResourceListIn filters the resources that nodes report. An empty field matches all.
 type ResourceListIn struct {
-	Module string `json:"module,omitempty"`
-	Node   string `json:"node,omitempty"`
-	All    bool   `json:"all,omitempty"` // include types other than containers and services, such as files
+	Module string `json:"module,omitempty"` // only this module's resources
+	Node   string `json:"node,omitempty"`   // only the resources on this node
+	All    bool   `json:"all,omitempty"`    // include types other than containers and services, such as files
 }
 
 // ResourceListOut lists resources, sorted by module, node and ID.
@@ -191,15 +195,15 @@ type DeployedResource struct {
 	Unreachable bool `json:"unreachable,omitempty"`
 }
 
-// AccessIn asks what the caller may do in the whole mesh or, if Module is set, with that module.
+// AccessIn asks what the caller may do.
 type AccessIn struct {
-	Module string `json:"module,omitempty"`
+	Module string `json:"module,omitempty"` // ask about this module; empty for the whole mesh
 }
 
 // AccessOut describes the caller. Use it to hide controls; every method still checks its own permission.
 type AccessOut struct {
-	Name   string  `json:"name"`
-	Grants []Grant `json:"grants"`
+	Name   string  `json:"name"`   // name of the calling operator
+	Grants []Grant `json:"grants"` // its roles
 	// Actions lists the actions that the caller may perform on the requested module or the whole mesh, sorted.
 	Actions []string `json:"actions"`
 	// Limited lists the other actions that the caller may perform on some resources only.

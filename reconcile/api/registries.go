@@ -10,23 +10,22 @@ type Registry struct {
 	// Fingerprint pins the registry's certificate. During rotation it holds several values separated by
 	// spaces.
 	Fingerprint string `json:"fingerprint"`
-	InUse       bool   `json:"inUse"`
+	InUse       bool   `json:"inUse"` // the mesh uses this registry
 	// Told lists the nodes whose last applied declaration tells them to use this registry.
 	Told []string      `json:"told,omitempty"`
 	Copy *RegistryCopy `json:"copy,omitempty"` // most recent copy into this registry
 }
 
-// RegistryCopy is the progress of copying one registry's contents to another. State is "copying", "waiting"
-// or "done". In state "waiting", Message says what stopped the copy, and the controller will retry it.
+// RegistryCopy is the progress of copying one registry's contents to another.
 type RegistryCopy struct {
-	From      string    `json:"from"`
-	Use       bool      `json:"use"` // whether the mesh switches to the destination registry after the copy
+	From      string    `json:"from"` // the source registry
+	Use       bool      `json:"use"`  // whether the mesh switches to the destination registry after the copy
 	State     string    `json:"state"`
-	Done      int       `json:"done"` // manifests copied
-	Total     int       `json:"total"`
-	Bytes     int64     `json:"bytes"` // bytes transferred
-	Message   string    `json:"message,omitempty"`
-	Asked     time.Time `json:"asked"`
+	Done      int       `json:"done"`               // manifests copied
+	Total     int       `json:"total"`              // manifests to copy
+	Bytes     int64     `json:"bytes"`              // bytes transferred
+	Message   string    `json:"message,omitempty"`  // in state "waiting", what stopped the copy; the controller will retry it
+	Asked     time.Time `json:"asked"`              // when the copy was requested
 	Completed time.Time `json:"completed,omitzero"` // when the destination was last fully in sync
 	// Missing lists content that could not be copied because it is no longer in the source registry.
 	Missing []string `json:"missing,omitempty"`
@@ -44,10 +43,9 @@ type RegistryListOut struct {
 	Registries []Registry `json:"registries"`
 }
 
-// RegistryCopyIn requests a copy of the active registry's contents to another registry. The To field is the
-// node that runs the destination registry, or "foundation" for the registry that the installer started.
+// RegistryCopyIn requests a copy of the active registry's contents to another registry.
 type RegistryCopyIn struct {
-	To string `json:"to"`
+	To string `json:"to"` // node that runs the destination registry, or "foundation" for the one that the installer started
 	// Use, if true, switches the mesh to the destination registry once the copy is complete.
 	Use bool `json:"use,omitempty"`
 	// Lost, if true, means that the current registry cannot be recovered, so the mesh switches to the

@@ -8,11 +8,16 @@ import (
 
 // The methods that release one module at a time.
 var (
+	// ReleasePreview returns the steps that a release would take, without changing anything.
 	ReleasePreview = Call[ReleaseIn, ReleasePlan]{"releases", "plan", "mesh:delivery:read", Query}
-	ReleaseStart   = Call[ReleaseIn, Release]{"releases", "start", "mesh:delivery:push", Mutation}
-	ReleaseWatch   = Call[ReleaseWatchIn, Release]{"releases", "watch", "mesh:delivery:read", Query}
-	ReleaseList    = Call[ReleaseListIn, ReleaseListOut]{"releases", "list", "mesh:delivery:read", Query}
-	ReleaseCancel  = Call[ReleaseRef, Release]{"releases", "cancel", "mesh:delivery:push", Mutation}
+	// ReleaseStart starts or queues a release of one module.
+	ReleaseStart = Call[ReleaseIn, Release]{"releases", "start", "mesh:delivery:push", Mutation}
+	// ReleaseWatch waits for progress of a release.
+	ReleaseWatch = Call[ReleaseWatchIn, Release]{"releases", "watch", "mesh:delivery:read", Query}
+	// ReleaseList lists releases, newest first.
+	ReleaseList = Call[ReleaseListIn, ReleaseListOut]{"releases", "list", "mesh:delivery:read", Query}
+	// ReleaseCancel cancels an unfinished release.
+	ReleaseCancel = Call[ReleaseRef, Release]{"releases", "cancel", "mesh:delivery:push", Mutation}
 )
 
 // WorkflowRelease is the kind of workflow that releases a module. Its input is a [ReleaseWorkflow], and its ID
@@ -44,7 +49,7 @@ type ReleaseIn struct {
 	Retry bool `json:"retry,omitempty"`
 	// Hash is the hash of the reviewed plan. If it is set and outdated, the start fails with a conflict.
 	Hash   string `json:"hash,omitempty"`
-	Reason string `json:"reason,omitempty"` // shown in the history, such as "drain n2"
+	Reason string `json:"reason,omitempty"` // shown in the history, such as "drain n2"; at most 500 bytes
 }
 
 // ReleaseWorkflow starts a release from inside the controller. The release is planned when its turn comes, so
@@ -64,7 +69,7 @@ type ReleaseWorkflow struct {
 type ReleasePlan struct {
 	Module   string        `json:"module"`
 	Kind     string        `json:"kind"`
-	Hash     string        `json:"hash"`
+	Hash     string        `json:"hash"`               // pass it as [ReleaseIn.Hash] to start exactly this plan
 	Manifest string        `json:"manifest,omitempty"` // digest of the manifest to release
 	Previous string        `json:"previous,omitempty"` // digest of the manifest deployed now
 	Nodes    []string      `json:"nodes"`              // the nodes that run the module afterwards
@@ -144,9 +149,9 @@ type Release struct {
 	Module   string        `json:"module,omitempty"`
 	Kind     string        `json:"kind"`
 	Manifest string        `json:"manifest,omitempty"`
-	Previous string        `json:"previous,omitempty"`
+	Previous string        `json:"previous,omitempty"` // digest of the manifest that was deployed before
 	By       string        `json:"by"`
-	Reason   string        `json:"reason,omitempty"`
+	Reason   string        `json:"reason,omitempty"` // see [ReleaseIn.Reason]
 	State    string        `json:"state"`
 	Message  string        `json:"message,omitempty"`
 	Steps    []ReleaseStep `json:"steps"`          // empty while queued; a failure appends restore steps
@@ -177,18 +182,18 @@ func (r Release) PushedGenerations() map[string]int64 {
 
 // ReleaseRef identifies a release.
 type ReleaseRef struct {
-	ID int64 `json:"id"`
+	ID int64 `json:"id"` // ID of the release
 }
 
 // ReleaseWatchIn is a request to wait up to 10 s until a release is done or its revision exceeds After.
 type ReleaseWatchIn struct {
-	ID    int64 `json:"id"`
-	After int64 `json:"after,omitempty"`
+	ID    int64 `json:"id"`              // ID of the release
+	After int64 `json:"after,omitempty"` // the last [Release.Revision] that the caller has seen
 }
 
-// ReleaseListIn selects releases. With a module, the list includes the pushes that changed its manifest.
+// ReleaseListIn selects releases.
 type ReleaseListIn struct {
-	Module string `json:"module,omitempty"`
+	Module string `json:"module,omitempty"` // only this module's releases, and the pushes that changed its manifest
 	Active bool   `json:"active,omitempty"` // only unfinished releases
 	Limit  int    `json:"limit,omitempty"`  // 20 by default, at most 1000
 	Offset int    `json:"offset,omitempty"` // number of releases to skip

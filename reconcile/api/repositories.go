@@ -6,13 +6,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// RepositoryAddIn adds a repository to the catalogue. An empty Ref follows the remote's HEAD. If the
-// repository is stored as a bare repository on the catalogue's machine, set Watch to its path to detect
-// changes with fsnotify.
+// RepositoryAddIn adds a repository to the catalogue, or changes the ref of one that is watched.
 type RepositoryAddIn struct {
-	URL   string `json:"url"`
-	Ref   string `json:"ref,omitempty"`
-	Watch string `json:"watch,omitempty"`
+	URL   string `json:"url"`             // URL of the Git repository
+	Ref   string `json:"ref,omitempty"`   // branch, tag or commit; empty follows the remote's HEAD
+	Watch string `json:"watch,omitempty"` // path of the bare repository on the catalogue's machine, to detect changes with fsnotify
 	// Decides, if true, selects this repository's mesh.json as the desired state of the whole mesh, as `mesh
 	// repo state` does.
 	Decides bool `json:"decides,omitempty"`
@@ -20,36 +18,35 @@ type RepositoryAddIn struct {
 
 // RepositoryRef names a repository by URL.
 type RepositoryRef struct {
-	URL string `json:"url"`
+	URL string `json:"url"` // URL of a watched repository
 }
 
 // RepositorySuspendIn suspends or resumes polling of a repository.
 type RepositorySuspendIn struct {
-	URL       string `json:"url"`
-	Suspended bool   `json:"suspended"`
+	URL       string `json:"url"`       // URL of a watched repository
+	Suspended bool   `json:"suspended"` // true suspends, false resumes
 }
 
-// RepositoryStateIn is the request for `mesh repo state`. Set Decides to true to use the repository's
-// mesh.json as the mesh's desired configuration, or to false to stop using it.
+// RepositoryStateIn is the request for `mesh repo state`.
 type RepositoryStateIn struct {
-	URL     string `json:"url"`
-	Decides bool   `json:"decides"`
+	URL     string `json:"url"`     // URL of a watched repository
+	Decides bool   `json:"decides"` // true uses the repository's mesh.json as the mesh's desired configuration; false stops that
 }
 
-// Repository is a repository's status as of the catalogue's last poll. State is "ok", "new", "suspended" or a
-// failure reason such as Unreachable, AuthenticationFailed, RefNotFound, EmptyRepository or TooLarge. Remedy
-// suggests how to fix a failure.
+// Repository is a repository's status as of the catalogue's last poll.
 type Repository struct {
-	URL         string    `json:"url"`
-	Ref         string    `json:"ref"` // "" follows the remote's HEAD
-	Watch       string    `json:"watch,omitempty"`
+	URL   string `json:"url"`             // URL of the repository
+	Ref   string `json:"ref"`             // "" follows the remote's HEAD
+	Watch string `json:"watch,omitempty"` // see [RepositoryAddIn.Watch]
+	// State is "ok", "new", "suspended" or a failure reason such as Unreachable, AuthenticationFailed, RefNotFound,
+	// EmptyRepository or TooLarge.
 	State       string    `json:"state"`
 	Message     string    `json:"message,omitempty"`
 	Remedy      string    `json:"remedy,omitempty"`
 	Commit      string    `json:"commit,omitempty"`
-	Modules     int       `json:"modules"`
+	Modules     int       `json:"modules"`              // number of modules in the repository
 	LastChecked time.Time `json:"lastChecked,omitzero"` // when the last recorded poll started
-	LastSuccess time.Time `json:"lastSuccess,omitzero"`
+	LastSuccess time.Time `json:"lastSuccess,omitzero"` // time of the last recorded poll that succeeded
 	// Pending is true until a poll that started after the last refresh request has finished. It is false
 	// while the repository is suspended.
 	Pending bool `json:"pending,omitempty"`
@@ -70,70 +67,66 @@ const (
 	CredentialSSHKey = "ssh-key"
 )
 
-// RepositoryCredentialIn sets the credential of a private repository: a token for HTTP, or a private key and
-// pinned host keys for SSH. It is sent once, over TLS, and sealed before it is stored.
+// RepositoryCredentialIn sets the credential of a private repository. It is sent once, over TLS, and sealed before it
+// is stored.
 type RepositoryCredentialIn struct {
-	URL        string                      `json:"url"`
-	Credential schema.RepositoryCredential `json:"credential"`
+	URL        string                      `json:"url"`        // URL of the repository
+	Credential schema.RepositoryCredential `json:"credential"` // a token for HTTP, or a private key and pinned host keys for SSH
 }
 
 // RepositoryCredentialOut reports the kind of credential that was stored. It contains no secrets.
 type RepositoryCredentialOut struct {
-	URL  string `json:"url"`
+	URL  string `json:"url"` // URL of the repository
 	Kind string `json:"kind"`
 }
 
-// RepositoryCredentialInfo describes a credential without its value. Builders lists the builders that can
-// decrypt it.
+// RepositoryCredentialInfo describes a credential without its value.
 type RepositoryCredentialInfo struct {
 	Kind     string    `json:"kind"`
-	Given    time.Time `json:"given"`
-	Builders []string  `json:"builders,omitempty"`
+	Given    time.Time `json:"given"`              // when it was stored
+	Builders []string  `json:"builders,omitempty"` // the builders that can decrypt it
 }
 
-// RepositoryHookIn creates a repository's incoming webhook. Secret authenticates the webhook's requests and
-// must be 16 to 256 printable characters, known only to the caller and the Git server. The secret is sent
-// once, over TLS, and sealed before it is stored. An existing webhook is replaced only if Rotate is set.
+// RepositoryHookIn creates a repository's incoming webhook. Its secret is sent once, over TLS, and sealed before it is
+// stored.
 type RepositoryHookIn struct {
-	URL    string `json:"url"`
+	URL string `json:"url"` // URL of a watched repository
+	// Secret authenticates the webhook's requests. It must be 16 to 256 printable characters, known only to the caller and
+	// the Git server.
 	Secret string `json:"secret"`
-	Rotate bool   `json:"rotate,omitempty"`
+	Rotate bool   `json:"rotate,omitempty"` // replace an existing webhook
 }
 
-// RepositoryHookOut lists the webhook URLs to configure on the Git server. Addresses has one URL per running
-// catalogue, and is empty if none accepts webhooks. If no catalogue has a public URL, Addresses holds only
-// the URL path.
+// RepositoryHookOut lists the webhook URLs to configure on the Git server.
 type RepositoryHookOut struct {
-	URL       string   `json:"url"`
+	URL string `json:"url"` // URL of the repository
+	// Addresses has one URL per running catalogue, and is empty if none accepts webhooks. If no catalogue has a public
+	// URL, it holds only the URL path.
 	Addresses []string `json:"addresses"`
 }
 
 // RepositoryHookInfo describes an incoming webhook without its secret.
 type RepositoryHookInfo struct {
-	Given   time.Time     `json:"given"`
+	Given   time.Time     `json:"given"` // when the secret was stored
 	Notices []NoticeCount `json:"notices,omitempty"`
 }
 
 // NoticeCount counts incoming webhook requests with one outcome.
-//
-// Outcome is accepted, ignored (authenticated, but not a push), bad-signature, sealed-away (no running
-// catalogue can decrypt the secret), unsigned, unmatched, malformed, too-large, too-slow or failed. Forge is
-// github, gitlab, gitea or generic. Subject is the repository name in an unmatched request, and otherwise
-// empty.
 type NoticeCount struct {
-	Subject string    `json:"subject,omitempty"`
+	Subject string `json:"subject,omitempty"` // the repository name in an unmatched request; otherwise empty
+	// Outcome is accepted, ignored (authenticated, but not a push), bad-signature, sealed-away (no running catalogue can
+	// decrypt the secret), unsigned, unmatched, malformed, too-large, too-slow or failed.
 	Outcome string    `json:"outcome"`
-	Forge   string    `json:"forge"`
-	Count   int64     `json:"count"`
-	First   time.Time `json:"first"`
-	Last    time.Time `json:"last"`
+	Forge   string    `json:"forge"` // github, gitlab, gitea or generic
+	Count   int64     `json:"count"` // number of requests
+	First   time.Time `json:"first"` // time of the first request
+	Last    time.Time `json:"last"`  // time of the latest request
 }
 
-// RepositoryListOut lists the repositories, sorted by URL. Notices holds counts of incoming webhooks that
-// matched no repository, with the most recent first.
+// RepositoryListOut lists the repositories, sorted by URL.
 type RepositoryListOut struct {
 	Repositories []Repository  `json:"repositories"`
-	Notices      []NoticeCount `json:"notices,omitempty"`
+	Notices      []NoticeCount `json:"notices,omitempty"` // incoming webhooks that matched no repository, most recent first
 }
 
 // The states of the catalogue.
@@ -143,11 +136,11 @@ const (
 	CatalogueAbsent = "absent" // has never polled
 )
 
-// Catalogue is the status of the catalogue service, which polls Git repositories. Spoke is the time of the
-// service's last heartbeat. If State is not "ok", the mesh may have missed commits since then.
+// Catalogue is the status of the catalogue service, which polls Git repositories. If State is not "ok", the mesh may
+// have missed commits since its last heartbeat.
 type Catalogue struct {
 	State   string    `json:"state"`
 	Message string    `json:"message,omitempty"`
-	Spoke   time.Time `json:"spoke,omitzero"`
+	Spoke   time.Time `json:"spoke,omitzero"` // time of the last heartbeat
 	Poll    int       `json:"poll,omitempty"` // poll interval in seconds
 }

@@ -8,10 +8,9 @@ const (
 	DefaultGrace = 7 * 24 * time.Hour
 )
 
-// RegistryPlanIn requests a plan for deleting unreferenced registry content. If ID names an earlier request,
-// the call waits up to 10 s for that plan instead.
+// RegistryPlanIn requests a plan for deleting unreferenced registry content.
 type RegistryPlanIn struct {
-	ID      string `json:"id,omitempty"`
+	ID      string `json:"id,omitempty"`      // ID of an earlier request; the call then waits up to 10 s for that plan instead
 	Keep    int    `json:"keep,omitempty"`    // number of recent manifests to keep per module; at least 1
 	Grace   int64  `json:"grace,omitempty"`   // seconds to keep content after it becomes unreferenced
 	Carried bool   `json:"carried,omitempty"` // also delete imported images that no longer have a tag
@@ -20,7 +19,7 @@ type RegistryPlanIn struct {
 // RegistryRetainIn is a request to carry out a planned registry cleanup. The call starts the cleanup unless
 // it is already running, and then waits up to 10 s for progress.
 type RegistryRetainIn struct {
-	ID string `json:"id"`
+	ID string `json:"id"` // ID of the plan, from [RegistryPlan]
 }
 
 // States of a [Retention].
@@ -37,11 +36,11 @@ const (
 type Retention struct {
 	ID      string         `json:"id"`
 	State   string         `json:"state"`
-	Keep    int            `json:"keep"`
-	Grace   int64          `json:"grace"` // seconds to keep content after it becomes unreferenced
-	Carried bool           `json:"carried,omitempty"`
+	Keep    int            `json:"keep"`              // see [RegistryPlanIn.Keep]
+	Grace   int64          `json:"grace"`             // seconds to keep content after it becomes unreferenced
+	Carried bool           `json:"carried,omitempty"` // see [RegistryPlanIn.Carried]
 	AskedBy string         `json:"askedBy,omitempty"` // empty if the controller started the run
-	AskedAt time.Time      `json:"askedAt"`
+	AskedAt time.Time      `json:"askedAt"`           // when the run was requested
 	Plan    *RetentionPlan `json:"plan,omitempty"`
 	Deleted int            `json:"deleted"`           // number of OCI manifests deleted so far
 	Left    int            `json:"left,omitempty"`    // planned deletions skipped because, since planning, the item came into use or its module was rebuilt
@@ -52,8 +51,8 @@ type Retention struct {
 
 // Freed counts the unreferenced blobs that garbage collection removes.
 type Freed struct {
-	Blobs int   `json:"blobs"`
-	Bytes int64 `json:"bytes"`
+	Blobs int   `json:"blobs"`           // number of blobs
+	Bytes int64 `json:"bytes"`           // their total size
 	Young int   `json:"young,omitempty"` // number of unreferenced blobs that are too recent to remove
 }
 
@@ -88,22 +87,20 @@ const (
 	StaysYoung    = "young"    // unreferenced, but still in the grace period
 )
 
-// RetentionRepository summarises a planned cleanup for one registry repository. Its Why field maps each
-// reason for keeping an OCI manifest to the number of manifests kept for that reason.
+// RetentionRepository summarises a planned cleanup for one registry repository.
 type RetentionRepository struct {
-	Repository string         `json:"repository"`
-	Kept       int            `json:"kept"`  // number of manifests to keep
-	Waits      int            `json:"waits"` // number of unreferenced manifests whose grace period has not ended
-	Goes       int            `json:"goes"`  // number of manifests to delete
-	Bytes      int64          `json:"bytes"`
-	Why        map[string]int `json:"why,omitempty"`
+	Repository string         `json:"repository"`    // name in the registry, such as modules/shop
+	Kept       int            `json:"kept"`          // number of manifests to keep
+	Waits      int            `json:"waits"`         // number of unreferenced manifests whose grace period has not ended
+	Goes       int            `json:"goes"`          // number of manifests to delete
+	Bytes      int64          `json:"bytes"`         // space that the deletions would free
+	Why        map[string]int `json:"why,omitempty"` // number of manifests kept for each reason
 }
 
-// RetentionItem is an OCI manifest or index to delete from the registry. Bytes is the space that deleting it
-// frees. A blob shared by several items counts only towards the first.
+// RetentionItem is an OCI manifest or index to delete from the registry.
 type RetentionItem struct {
-	Repository string    `json:"repository"`
+	Repository string    `json:"repository"` // name in the registry, such as modules/shop
 	Digest     string    `json:"digest"`
-	Bytes      int64     `json:"bytes"`
+	Bytes      int64     `json:"bytes"` // space that deleting it frees; a shared blob counts only towards the first item
 	Since      time.Time `json:"since"` // when the item was first found unreferenced
 }

@@ -7,32 +7,32 @@ import (
 	"time"
 )
 
-// RolloutStartIn starts pushing previously reviewed plans in waves. Plans maps a node name to its plan hash.
+// RolloutStartIn starts pushing previously reviewed plans in waves.
 type RolloutStartIn struct {
-	Plans map[string]string `json:"plans"`
-	Wave  string            `json:"wave"`            // nodes per wave, as a count or a percentage; see [WaveSize]
+	Plans map[string]string `json:"plans"`           // plan hashes by node name; at least one
+	Wave  string            `json:"wave"`            // nodes per wave, as a count or a percentage such as 10%; empty for all
 	Soak  int               `json:"soak,omitempty"`  // seconds that a wave must stay healthy before the next starts
 	Retry bool              `json:"retry,omitempty"` // see [PushIn.Retry]; resuming a rollout sets it
 	First []string          `json:"first,omitempty"` // nodes to push before the others
 }
 
-// Rollout is a push in waves that the controller carries out. State is running, paused, done or cancelled.
+// Rollout is a push in waves that the controller carries out.
 type Rollout struct {
 	ID      string        `json:"id"`
 	By      string        `json:"by"`
 	State   string        `json:"state"`
 	Message string        `json:"message,omitempty"` // why the rollout is paused
-	Soak    int           `json:"soak,omitempty"`
+	Soak    int           `json:"soak,omitempty"`    // see [RolloutStartIn.Soak]
 	Created time.Time     `json:"created"`
 	Nodes   []RolloutNode `json:"nodes"`
 }
 
-// RolloutNode is the progress of a rollout on one node. State is waiting, pushed or applied.
+// RolloutNode is the progress of a rollout on one node.
 type RolloutNode struct {
 	Node       string    `json:"node"`
-	Wave       int       `json:"wave"`
-	Hash       string    `json:"hash"`
-	State      string    `json:"state"`
+	Wave       int       `json:"wave"`  // counted from 1
+	Hash       string    `json:"hash"`  // hash of the reviewed plan
+	State      string    `json:"state"` // waiting, pushed or applied
 	Generation int64     `json:"generation,omitempty"`
 	Since      time.Time `json:"since,omitzero"` // when State last changed
 }
@@ -51,13 +51,14 @@ const RolloutWaiting = "waiting"
 
 // RolloutRef names a rollout by its id.
 type RolloutRef struct {
-	ID string `json:"id"`
+	ID string `json:"id"` // ID of the rollout
 }
 
-// RolloutResumeIn is the request to resume a paused rollout. Plans maps node names to the hashes of newly
-// reviewed plans. An entry is ignored if its node has already applied the rollout's changes.
+// RolloutResumeIn is the request to resume a paused rollout.
 type RolloutResumeIn struct {
-	ID    string            `json:"id"`
+	ID string `json:"id"` // ID of the rollout
+	// Plans holds the hashes of newly reviewed plans, by node name. An entry for a node that has already applied the
+	// rollout's changes is a conflict.
 	Plans map[string]string `json:"plans,omitempty"`
 }
 

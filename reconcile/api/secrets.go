@@ -2,42 +2,37 @@ package api
 
 import "time"
 
-// SecretGiveIn sets the value of a module's secret on a node. The value is sent once, over TLS, and sealed
-// before it is stored. Node is empty for a shared secret.
+// SecretGiveIn sets the value of a module's secret. The value is sent once, over TLS, and sealed before it is stored.
 type SecretGiveIn struct {
 	Module string `json:"module"`
-	Name   string `json:"name"`
-	Node   string `json:"node"`
-	Value  []byte `json:"value"`
+	Name   string `json:"name"`  // a secret that the module declares with "given": true
+	Node   string `json:"node"`  // the node that gets the value; empty for a shared secret
+	Value  []byte `json:"value"` // at most 64 KiB
 }
 
-// SecretRotateIn selects the secret to rotate. Name is one of the module's own secrets, or a service that the
-// module requires, such as postgresql. In the second case, the module's credential for that service is
-// rotated. An empty Node selects all of the module's nodes.
+// SecretRotateIn selects the secret to rotate.
 type SecretRotateIn struct {
 	Module string `json:"module"`
-	Name   string `json:"name"`
-	Node   string `json:"node"`
+	// Name is one of the module's own secrets, or a service that the module requires, such as postgresql. In the second
+	// case, the module's credential for that service is rotated.
+	Name string `json:"name"`
+	Node string `json:"node"` // empty selects all of the module's nodes
 }
 
-// SecretRotateOut lists the nodes that need a push to receive the new value.
+// SecretRotateOut is the result of a rotation.
 type SecretRotateOut struct {
-	Nodes []string `json:"nodes"`
+	Nodes []string `json:"nodes"` // nodes that need a push to receive the new value
 }
 
-// SecretInfo describes a secret without its value. Origin is "generated" or "given" (set by an operator).
-// Node is empty for a shared secret.
-//
-// Provider is set only for a credential to another module's service. It has the form module@node, such as
-// postgres@n1. Name is then the name of the service.
+// SecretInfo describes a secret without its value.
 type SecretInfo struct {
-	Node     string    `json:"node"`
+	Node     string    `json:"node"` // empty for a shared secret
 	Module   string    `json:"module"`
-	Name     string    `json:"name"`
-	Origin   string    `json:"origin"`
-	Made     time.Time `json:"made"`
-	Usable   bool      `json:"usable"` // whether the secret is sealed to the node's current key, so that the node can decrypt it
-	Provider string    `json:"provider,omitempty"`
+	Name     string    `json:"name"`               // name of the secret or, if Provider is set, of the service
+	Origin   string    `json:"origin"`             // "generated", or "given" by an operator
+	Made     time.Time `json:"made"`               // when the value was stored
+	Usable   bool      `json:"usable"`             // whether the secret is sealed to the node's current key, so that the node can decrypt it
+	Provider string    `json:"provider,omitempty"` // for a credential to another module's service, that module@node
 }
 
 // SecretListOut lists secrets by node, module and name.

@@ -63,8 +63,8 @@ type SignInURLIn struct {
 
 // OIDCProvider is an OpenID Connect provider and the client that is registered with it.
 type OIDCProvider struct {
-	Issuer      string   `json:"issuer"` // must equal the issuer in the provider's discovery document
-	ClientID    string   `json:"clientID"`
+	Issuer      string   `json:"issuer"`                // must equal the issuer in the provider's discovery document
+	ClientID    string   `json:"clientID"`              // ID of the client, as registered with the provider
 	CA          string   `json:"ca,omitempty"`          // PEM certificates to trust in addition to the public CAs
 	GroupsClaim string   `json:"groupsClaim,omitempty"` // the claim that lists a user's groups; defaults to groups
 	Scopes      []string `json:"scopes,omitempty"`      // defaults to openid, profile, email and, if the provider lists it, groups
@@ -95,8 +95,8 @@ const (
 
 // Session is a browser that is signed in to the dashboard.
 type Session struct {
-	ID        string    `json:"id"` // identifies the session, but cannot authenticate it
-	Operator  string    `json:"operator"`
+	ID        string    `json:"id"`        // identifies the session, but cannot authenticate it
+	Operator  string    `json:"operator"`  // name of the operator
 	Method    string    `json:"method"`    // how the operator signed in
 	Address   string    `json:"address"`   // IP address of the browser, or of its proxy, at sign-in
 	UserAgent string    `json:"userAgent"` // as sent by the browser at sign-in
@@ -111,11 +111,11 @@ type SessionListOut struct {
 
 // SessionRevokeIn selects sessions by exactly one of its fields.
 type SessionRevokeIn struct {
-	ID       string `json:"id,omitempty"`
-	Operator string `json:"operator,omitempty"`
+	ID       string `json:"id,omitempty"`       // end this session
+	Operator string `json:"operator,omitempty"` // end all sessions and unused links of this operator
 }
 
 // SessionRevokeOut reports how many sessions ended.
 type SessionRevokeOut struct {
-	Revoked int `json:"revoked"`
+	Revoked int `json:"revoked"` // number of sessions
 }

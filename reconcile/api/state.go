@@ -2,7 +2,7 @@ package api
 
 // StateExportOut holds the mesh's configuration as a mesh.json in canonical order.
 type StateExportOut struct {
-	Document []byte `json:"document"`
+	Document []byte `json:"document"` // content of the mesh.json
 }
 
 // StateIn supplies a mesh.json to plan or apply.
@@ -17,31 +17,26 @@ type StateIn struct {
 }
 
 // StateWatched is the status of the mesh.json file that the operator selected with `mesh repo state`.
-//
-// Commit is where the file's current content was first seen. Differences counts the changes that applying the
-// file would make. Error explains why the file cannot be applied, if so. Unused lists other repositories
-// whose mesh.json is ignored.
 type StateWatched struct {
 	Repository  string   `json:"repository"`
-	Commit      string   `json:"commit,omitempty"`
-	Differences int      `json:"differences"`
-	Error       string   `json:"error,omitempty"`
-	Unused      []string `json:"unused,omitempty"`
+	Commit      string   `json:"commit,omitempty"` // where the file's current content was first seen
+	Differences int      `json:"differences"`      // number of changes that applying the file would make
+	Error       string   `json:"error,omitempty"`  // why the file cannot be applied, if so
+	Unused      []string `json:"unused,omitempty"` // other repositories whose mesh.json is ignored
 }
 
-// StateApplyIn is a request to apply a mesh.json. Hash identifies the plan that the operator reviewed. If
-// that plan is out of date, the request fails with a conflict.
+// StateApplyIn is a request to apply a mesh.json.
 type StateApplyIn struct {
 	StateIn
-	Hash string `json:"hash"`
+	Hash string `json:"hash"` // hash of the reviewed plan; an outdated one results in a conflict
 }
 
-// StateOut lists the planned or applied changes for a mesh.json. Nothing is applied unless Missing is empty.
+// StateOut lists the planned or applied changes for a mesh.json.
 type StateOut struct {
-	Hash    string         `json:"hash"`
+	Hash    string         `json:"hash"` // pass it as [StateApplyIn.Hash] to apply exactly these changes
 	Changes []StateChange  `json:"changes"`
-	Missing []StateMissing `json:"missing,omitempty"`
-	Notes   []string       `json:"notes,omitempty"` // side effects, such as modules added as dependencies
+	Missing []StateMissing `json:"missing,omitempty"` // nothing is applied unless this is empty
+	Notes   []string       `json:"notes,omitempty"`   // side effects, such as modules added as dependencies
 }
 
 // The actions of a [StateChange].
@@ -51,14 +46,14 @@ const (
 	StateRemove = "remove"
 )
 
-// StateChange is one difference between a mesh.json and the running mesh. Kind and Name identify the object
-// that differs. Depending on Kind, Name is a repository URL, a node name, "module@node" for an assignment, or
-// a module name for a suspension.
+// StateChange is one difference between a mesh.json and the running mesh.
 type StateChange struct {
 	Action string `json:"action"`
-	Kind   string `json:"kind"`
+	Kind   string `json:"kind"` // type of the object that differs
+	// Name identifies that object. Depending on Kind, it is a repository URL, a node name, "module@node" for an
+	// assignment, or a module name for a suspension.
 	Name   string `json:"name"`
-	Detail string `json:"detail,omitempty"`
+	Detail string `json:"detail,omitempty"` // what differs, for display
 }
 
 // StateMissing describes a node or module that a mesh.json refers to but that does not exist.

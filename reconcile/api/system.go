@@ -3,46 +3,46 @@ package api
 // Status is an overview of the mesh.
 type Status struct {
 	Mesh         string         `json:"mesh"`
-	Version      string         `json:"version"`
+	Version      string         `json:"version"` // the controller's version
 	Catalogue    Catalogue      `json:"catalogue"`
 	Repositories []Repository   `json:"repositories"`
 	Notices      []NoticeCount  `json:"notices,omitempty"` // incoming webhooks that matched no repository
 	Modules      []ModuleStatus `json:"modules"`
 	Nodes        []Node         `json:"nodes"`
 	Builders     []Builder      `json:"builders"`
-	Queue        int            `json:"queue"` // builds waiting or running
-	State        *StateWatched  `json:"state,omitempty"`
+	Queue        int            `json:"queue"`           // builds waiting or running
+	State        *StateWatched  `json:"state,omitempty"` // set if a repository's mesh.json is selected
 	// Replicas holds the ready and wanted replicas of each assigned or placed module, sorted by module.
 	Replicas []ModuleReplicas `json:"replicas,omitempty"`
 	// Limited is set if the caller's role covers only part of the mesh. The lists omit the rest, and all builders.
 	Limited bool `json:"limited,omitempty"`
 }
 
-// SelfCheck is the report that `mesh doctor` prints. OK is false if any finding is an error.
+// SelfCheck is the report that `mesh doctor` prints.
 type SelfCheck struct {
-	OK       bool      `json:"ok"`
+	OK       bool      `json:"ok"` // no finding is an error
 	Findings []Finding `json:"findings"`
 }
 
-// Finding is one result of a self-check. Severity is error, warning or info.
+// Finding is one result of a self-check.
 type Finding struct {
-	Check    string `json:"check"`
+	Check    string `json:"check"` // name of the check, such as builds.no-builder
 	Severity string `json:"severity"`
 	Message  string `json:"message"`
-	Fix      string `json:"fix"`
-	Count    int    `json:"count,omitempty"`
+	Fix      string `json:"fix"`             // suggested fix, often a command
+	Count    int    `json:"count,omitempty"` // number of affected items, if the check counts them
 }
 
 // VersionInfo identifies the controller's version and mesh.
 type VersionInfo struct {
-	Version string `json:"version"`
+	Version string `json:"version"` // the controller's version
 	Mesh    string `json:"mesh"`
 }
 
 // CLICommand is a subcommand that an extension adds to the `mesh` CLI. Running it calls one API method.
 type CLICommand struct {
-	Name    string `json:"name"`
-	Summary string `json:"summary"`
+	Name    string `json:"name"`            // name of the subcommand
+	Summary string `json:"summary"`         // one line of help
 	Group   string `json:"group,omitempty"` // heading in the help output; defaults to Extensions
 	Method  string `json:"method"`          // route relative to the base path, such as plugins/acme/widgets/poke
 }

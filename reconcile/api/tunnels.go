@@ -1,9 +1,11 @@
 package api
 
 // The methods that open streams to nodes. A request must carry the header "Upgrade: mesh-tunnel/1", and a successful
-// response is 101 Switching Protocols; see docs/design/tunnels.md.
+// response is 101 Switching Protocols; see package internal/protocol/stream.
 var (
-	TunnelExec    = Call[TunnelExecIn, None]{"tunnels", "exec", "mesh:resources:exec", Mutation}
+	// TunnelExec opens a stream to a program in a container, for `mesh exec`.
+	TunnelExec = Call[TunnelExecIn, None]{"tunnels", "exec", "mesh:resources:exec", Mutation}
+	// TunnelForward opens a stream to ports of a container or service, for `mesh port-forward`.
 	TunnelForward = Call[TunnelForwardIn, None]{"tunnels", "forward", "mesh:resources:forward", Mutation}
 )
 

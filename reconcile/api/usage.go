@@ -5,9 +5,12 @@ import "time"
 // API methods for reading the CPU, memory and disk that nodes and their workloads use. For the amounts that are
 // reserved, see [CapacityShow].
 var (
-	UsageNodes     = Call[NodeUsageIn, NodeUsageOut]{"usage", "nodes", "mesh:usage:read", Query}
+	// UsageNodes returns the current resource use of nodes.
+	UsageNodes = Call[NodeUsageIn, NodeUsageOut]{"usage", "nodes", "mesh:usage:read", Query}
+	// UsageWorkloads returns the current resource use of containers and services.
 	UsageWorkloads = Call[WorkloadUsageIn, WorkloadUsageOut]{"usage", "workloads", "mesh:usage:read", Query}
-	UsageHistory   = Call[UsageHistoryIn, UsageHistoryOut]{"usage", "history", "mesh:usage:read", Query}
+	// UsageHistory returns a node's resource use over the last hour or day.
+	UsageHistory = Call[UsageHistoryIn, UsageHistoryOut]{"usage", "history", "mesh:usage:read", Query}
 )
 
 // Use holds measured amounts, in the units of capacity. A nil field was not measured.
@@ -17,9 +20,9 @@ type Use struct {
 	Disk   *int64 `json:"disk,omitempty"`   // bytes of the file system that holds the host's state; nodes only
 }
 
-// NodeUsageIn selects nodes, and requires the permission on each. An empty list selects all that the caller may read.
+// NodeUsageIn selects nodes, and requires the permission on each.
 type NodeUsageIn struct {
-	Nodes []string `json:"nodes,omitempty"`
+	Nodes []string `json:"nodes,omitempty"` // empty selects all that the caller may read
 }
 
 // NodeUsageOut lists nodes by name.
@@ -33,14 +36,14 @@ type NodeUsage struct {
 	Node  string    `json:"node"`
 	At    time.Time `json:"at,omitzero"` // when the controller last received a report from the node
 	Used  Use       `json:"used"`
-	Total Use       `json:"total"`
+	Total Use       `json:"total"` // the node's size
 }
 
 // WorkloadUsageIn selects the workloads of a module, of a node, or both. The call requires the permission on Module if
 // it is set, and otherwise on Node. With neither, it selects the workloads of all modules and nodes that the caller may read.
 type WorkloadUsageIn struct {
-	Module string `json:"module,omitempty"`
-	Node   string `json:"node,omitempty"`
+	Module string `json:"module,omitempty"` // only this module's workloads
+	Node   string `json:"node,omitempty"`   // only the workloads on this node
 }
 
 // WorkloadUsageOut lists the workloads on reachable nodes, by module, node and resource.
@@ -54,7 +57,7 @@ type WorkloadUsage struct {
 	Node     string `json:"node"`
 	Resource string `json:"resource"` // ID within the module
 	Type     string `json:"type"`     // container or service
-	Phase    string `json:"phase"`
+	Phase    string `json:"phase"`    // as the host reports it, such as running or failing
 	Restarts int    `json:"restarts,omitempty"`
 	Used     Use    `json:"used"`
 	Limit    Use    `json:"limit"` // a nil field is unlimited
@@ -76,15 +79,15 @@ type UsageHistoryIn struct {
 // node did not report has no point, so a chart should show a gap.
 type UsageHistoryOut struct {
 	Node        string       `json:"node"`
-	From        time.Time    `json:"from"`
-	To          time.Time    `json:"to"`
-	StepSeconds int          `json:"stepSeconds"`
-	Total       Use          `json:"total"` // the node's current size
+	From        time.Time    `json:"from"`        // start of the range
+	To          time.Time    `json:"to"`          // end of the range
+	StepSeconds int          `json:"stepSeconds"` // length of each step
+	Total       Use          `json:"total"`       // the node's current size
 	Points      []UsagePoint `json:"points"`
 }
 
 // UsagePoint is the average use during the step that starts at At.
 type UsagePoint struct {
-	At   time.Time `json:"at"`
+	At   time.Time `json:"at"` // start of the step
 	Used Use       `json:"used"`
 }

@@ -24,8 +24,8 @@ var (
 
 // VolumeListIn filters volumes. An empty field matches all.
 type VolumeListIn struct {
-	Module string `json:"module,omitempty"`
-	Node   string `json:"node,omitempty"`
+	Module string `json:"module,omitempty"` // only this module's volumes
+	Node   string `json:"node,omitempty"`   // only the volumes on this node
 }
 
 // VolumeListOut lists volumes, sorted by module, name and node.
@@ -39,13 +39,13 @@ type VolumeListOut struct {
 type Volume struct {
 	schema.Volume
 	Node     string    `json:"node"`
-	Reported time.Time `json:"reported"`
+	Reported time.Time `json:"reported"` // time of the node's report
 }
 
 // VolumeRemoveIn names a volume to delete.
 type VolumeRemoveIn struct {
 	Module string `json:"module"`
-	Name   string `json:"name"`
+	Name   string `json:"name"` // name of the volume within its module
 	Node   string `json:"node"`
 	Within int    `json:"within,omitempty"` // seconds within which the host must start the deletion; see [Target.Within]
 }

@@ -47,8 +47,8 @@ type Gang struct {
 
 // DeviceRequest asks for devices of one class on one node.
 type DeviceRequest struct {
-	Class    string            `json:"class"`
-	Count    int               `json:"count"`
+	Class    string            `json:"class"`              // such as gpu
+	Count    int               `json:"count"`              // number of devices; at least 1
 	Selector map[string]string `json:"selector,omitempty"` // attributes that the devices must match exactly
 	// Topology requires every pair of the chosen devices to be connected by a given type of link. Its value
 	// is the link type followed by "-all", such as "nvlink-all".
