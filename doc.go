@@ -27,6 +27,26 @@
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a
 // module that fails its health checks. Its report describes the state it observed.
+//
+// # Similar names
+//
+// These names are exported or stored, so they cannot change.
+//
+//   - host.Host is the node agent. extension.Host runs extensions, and toolchain.Host compiles without a container.
+//   - registry is the OCI client. registries copies and moves registries, and extension.Registry looks up what
+//     extensions registered.
+//   - inventory stores nodes and assignments. nodes publishes health events, and fleet scans for drift.
+//   - compose computes declarations. internal/composefile imports Docker Compose files.
+//   - builder is the build worker, and builds is the controller's side of its queue.
+//   - placement is the scheduling algorithm, and capacity books its results.
+//   - command is the protocol for logs, exec and restart. dispatch sends commands, and host/commands runs them.
+//   - builder/archive packs artifacts, and backup/archive is the backup format.
+//   - builder/engine is the builder's Docker client, and host/engine is the host's.
+//   - quorum approves batches. It is unrelated to consensus and to RabbitMQ's quorum queues.
+//
+// Some extensions have a name other than their package's: glance is internal/status, node-controllers is nodes,
+// ingress is internal/routing, commands is dispatch, tunnels is internal/streams, and data-backups is
+// internal/appbackup.
 package mesh
 
 import (

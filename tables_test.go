@@ -15,7 +15,7 @@ type tableLayer struct{ pkg, reads string }
 
 // tableLayers restricts access to database tables. Each entry names a package and the tables that it may read
 // but does not own. The owners of those tables must appear earlier in the list. See
-// docs/development/table-ownership.md.
+// docs/development/packages.md#table-ownership.
 var tableLayers = []tableLayer{
 	{"catalogue", ""},
 	{"reconcile/work", ""},
@@ -69,13 +69,16 @@ var tableExceptions = map[string]string{
 	"reconcile/reconciletest/usage.go writes mesh.reports":            "test fixture that stands in for the hosts",
 }
 
+// The check matches patterns in the string literals and .sql files of all non-test code, including CTEs, CopyFrom and
+// the bodies of SQL functions. It does not follow SQL that is passed between packages. tableExceptions lists each
+// exception with its reason.
 func TestTableOwnership(t *testing.T) {
 	t.Parallel()
 	violations := tableOwnershipViolations(readSQL(t, os.DirFS(".")), tableLayers)
 	for _, violation := range violations {
 		// The fixture of a large mesh names the tables that it fills, which the scanner takes for reads.
 		if tableExceptions[violation] == "" && !strings.HasPrefix(violation, "reconcile/reconciletest/seed.go reads ") {
-			t.Errorf("%s; see docs/development/table-ownership.md", violation)
+			t.Errorf("%s; see docs/development/packages.md#table-ownership", violation)
 		}
 	}
 	for exception := range tableExceptions {

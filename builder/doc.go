@@ -28,12 +28,31 @@
 // # Failures
 //
 // [Builder.Build] returns no error. The result of a failed build has a reason code, a message and a remedy.
-// Cancelling the context produces the outcome "cancelled". [Worker] does not send that result if the cause
-// was a lost delivery, because another builder then has the job.
+// Cancelling the context produces the outcome "cancelled". [Worker] does not send that result if the cause was a lost
+// delivery, because another builder then has the job.
+//
+// A build stops when its working directory or the container engine's disk runs short. In a container, the builder
+// measures the engine's disks through its own root file system and /etc/hostname, so it needs no mount of the
+// engine's data.
 //
 // # Queue
 //
-// [Worker] consumes one job at a time and acknowledges it only after the broker has confirmed the result. If
-// a delivery is lost, its build continues for a grace period and is reused when the job is redelivered. See
-// docs/design/builds.md.
+// [Worker] consumes one job at a time and acknowledges it only after the broker has confirmed the result. A lost
+// connection or the broker's consumer timeout causes a redelivery. Aborting the build then would make long builds
+// impossible, so it continues for a minute. If the same job comes back, it adopts the running build; otherwise the
+// build stops without a result. The delivery limit of three still applies. Package reconcile/builds explains
+// cancellation, and how jobs reach a suitable builder.
+//
+// # Toolchain and base images
+//
+// The first builder that needs a toolchain image copies it to modules/builder/toolchain-<language>, and all builders
+// use that copy. If each resolved the tag itself, a module could become behind depending on which builder ran last.
+// To upgrade, set another reference.
+//
+// An image that the mesh built can be a toolchain or a base. Publishing moves the tag "newest" last, so builders
+// resolve it without a controller, at the start of each build. Bases are recorded in the manifest, because the
+// controller computes the recipe without the Dockerfile. Cycles are refused. Builds are not ordered: one that runs
+// too early fails with BaseNotPublished, and the next `mesh build --behind` retries it.
+//
+// Packages plan, compile, toolchain and internal/buildkit explain how artifacts are built.
 package builder

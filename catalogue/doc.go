@@ -14,6 +14,18 @@
 //
 // A poll that finds no change writes nothing, except to update last_checked every ten intervals.
 //
+// # Leader election
+//
+// The leader holds its lock, a PostgreSQL session lock, on the dedicated connection that it needs for LISTEN anyway.
+// Leadership ends when that connection closes, with no lease to renew. Neither feature works through a
+// transaction-pooling proxy.
+//
+// Unlike the controller's workers, the leader needs no fencing. Every write locks the repository's row, so two
+// leaders would at worst poll a repository twice.
+//
+// The leader writes a heartbeat to catalogue.instances once per interval. Reading pg_locks instead would miss a stuck
+// process that still holds the lock, and could not distinguish a restart from an outage.
+//
 // # Module names
 //
 // A module is identified by its name. A unique index ensures that at most one source row, the
@@ -31,9 +43,10 @@
 //
 // # mesh.json
 //
-// A mesh.json at the root of a repository specifies which modules run on which nodes. Write access
-// to that file controls the mesh, so it is parsed only in the one repository that an operator has
-// selected. The controller compares it with the current state; a commit alone applies nothing.
+// A mesh.json at the root of a repository specifies which modules run on which nodes. Write access to that file
+// controls the mesh, so it is parsed only in the one repository that an operator has selected. Parsing the others
+// could also cost seconds per commit. The controller compares it with the current state; a commit alone applies
+// nothing.
 //
 // # Failures
 //
@@ -47,9 +60,10 @@
 //
 // # Webhooks
 //
-// Every instance, leader or not, can serve [Service.Hooks]. An incoming webhook is matched to
-// watched repositories by URL and authenticated with their secrets (see package notice). It then
-// triggers a poll by the leader through the database. Nothing else in the payload is trusted, so
-// replays are harmless. Webhooks trigger at most one poll of a repository per
-// [minRefreshInterval]. Their outcomes are counted in memory and flushed once a second.
+// Every instance, leader or not, can serve [Service.Hooks]. An incoming webhook is matched to watched repositories by
+// URL and authenticated with their secrets (see package notice). The instance then sets refresh_requested on the
+// repository and sends a notification that names it, so the leader loads one row. A leader that misses the
+// notification finds the flag on its next full read. Nothing else in the payload is trusted, so replays are harmless.
+// Webhooks trigger at most one poll of a repository per [minRefreshInterval]. Their outcomes are counted in memory
+// and flushed once a second.
 package catalogue

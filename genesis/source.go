@@ -21,7 +21,7 @@ import (
 // Each copy must be self-contained, because a build reads only its own directory. In the checkout, however,
 // the controller, catalogue and builder share one go.mod. A Go program without its own go.mod therefore gets
 // copies of go.mod, go.sum and the packages that it imports. Other packages are left out, so changing them
-// causes no rebuild. See docs/design/installer.md.
+// causes no rebuild. See package internal/source.
 //
 // excludedModules lists modules to omit. For example, the broker module is not needed if the broker runs as a
 // plain process, and its base image may be unavailable.

@@ -36,4 +36,10 @@
 //
 // Tests of [Client] run against both the embedded registry and Distribution 2.8; see
 // registrytest.Each.
+//
+// # External images
+//
+// External images share one repository, because builder tokens can push only below modules/. A registry refuses an
+// index whose images it lacks. When platforms are omitted, the original index is stored as a blob and named as the
+// reduced index's OCI subject. Retention keeps both while a manifest records the original digest.
 package registry

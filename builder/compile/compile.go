@@ -1,12 +1,3 @@
-// Package compile plans how a bundle is built: the commands, their network access, the output files and the
-// start command. It only reads the source, so `mesh module check` and the builder get the same result. The
-// commands are run by package toolchain or by BuildKit.
-//
-// Without [Options.Sandbox], a job has two kinds of step. Download steps run no code from the project or its
-// dependencies. Compile steps have no network.
-//
-// If a project cannot be built that way, [Job.NeedsSandbox] gives the reason. The caller must then plan the
-// job again for BuildKit.
 package compile
 
 import (

@@ -1,7 +1,3 @@
-// Package plan determines and validates the inputs of a module's artifacts without building them. The builder
-// uses it on a cloned commit and `mesh module check` on a directory ([Local]), so both report the same
-// errors. [Module.Check] finds the errors that can be detected without a compiler, container engine or
-// registry.
 package plan
 
 import (

@@ -1,9 +1,3 @@
-// Package buildkitd runs BuildKit's daemon with a confined network, a bounded cache and a process limit.
-//
-// The same executable runs in three roles. As the supervisor ([Daemon.Run]), it stays in the machine's
-// namespaces and relays traffic. As the init process of new PID, mount and network namespaces, it is started
-// by the supervisor and runs buildkitd. As a CNI plugin, it is started by buildkitd to set up each build
-// step's network. See docs/design/builds.md.
 package buildkitd
 
 import (

@@ -1,7 +1,3 @@
-// Package ingress is the reverse proxy that serves a mesh's routes on one node. Package control defines its inputs.
-//
-// A request passes through handler.go (routing), headers.go (rewriting) and failover.go (the choice of a replica) to
-// backend.go, or through tunnel.go to another node. docs/design/ingress.md explains why none is lost or repeated.
 package ingress
 
 import (

@@ -19,4 +19,15 @@
 // process that created it exits, and the next Up removes its files and network.
 //
 // An extra machine named git has no engine. It serves and accepts pushes at http://git/NAME.git.
+//
+// # Design
+//
+//   - Namespaces start fast enough for `make test`, whose tests in e2e/lab share one lab. Machines share a kernel, so
+//     power loss never drops unsynced writes.
+//   - Overlays avoid building an image that would go out of date. /var/lib/docker cannot be on an overlay and is
+//     private too.
+//   - Only the lab's network is recorded, so a killed mesh-lab leaves no stale state.
+//   - Time namespaces cannot shift the wall clock, and static programs ignore LD_PRELOAD. The lab instead links its
+//     programs so that package internal/clock reads an offset from a file. Programs in containers keep the real time.
+//     Tests advance mesh_now() along with the offset.
 package lab

@@ -1,12 +1,13 @@
 // Package audit is the extension that makes the audit log tamper-evident.
 //
-// The controller writes a record and its digest for every change. Once an hour, new records are appended to a
-// hash chain, where each hash covers the previous hash and the record's digest. The last hash is signed with
-// the declaration key to form a checkpoint.
+// The controller writes a record and its digest for every change. Once an hour, new records are appended to a hash
+// chain, where each hash covers the previous hash and the record's digest. The last hash is signed with the
+// declaration key to form a checkpoint. A record's position in the chain is stored, because transaction IDs restart
+// after a restore.
 //
-// The digest reveals a modified record. The chain reveals a recomputed digest, a removal or an insertion. The
-// checkpoint signature reveals a rebuilt chain. Truncating the log together with its checkpoints can only be
-// detected externally, so each checkpoint is also published as an event to webhooks and sinks.
+// The digest reveals a modified record, even before the checkpoint. The chain reveals a recomputed digest, a removal
+// or an insertion. The checkpoint signature reveals a rebuilt chain. Truncating the log together with its checkpoints
+// can only be detected externally, so each checkpoint is also published as an event to webhooks and sinks.
 package audit
 
 import (

@@ -13,4 +13,45 @@
 //
 // Progress messages arrive on this process's reply queue and are buffered in memory only. Anything that must
 // persist is part of the result.
+//
+// # Superseding and cancelling
+//
+// A different request for the same source replaces a queued build; an identical one joins it. A running build is
+// superseded only when a later one succeeds, or frequent commits would starve the module.
+//
+// A builder's account can read only the build queue, so the controller cannot send it a message. Instead, the builder
+// publishes a mandatory message to build.progress.<id>.cancelled once a second. The controller cancels by binding the
+// queue builds.cancelled to that key: a returned message means continue, and a routed one means stop. The binding
+// survives restarts, and an outage cancels nothing. A queued build is recorded as cancelled at once, and a running
+// one within a minute; later results are ignored.
+//
+// # Builder features
+//
+// Builders advertise features in their broker connection's name. Older controllers parse results strictly but ignore
+// that name, and a rolled-back builder stops advertising at once. A job with newer fields waits in the database until
+// the broker has listed every consumer. A second queue would let versions work side by side, but would need new
+// permissions for every existing account.
+//
+// # Credentials
+//
+// Git credentials are sealed to the catalogue. The controller needs registry logins for its upstream check, so it
+// encrypts them, and build secrets, under its own key and seals them to the builders with each job. A new builder or
+// a restore then needs no resealing.
+//
+// # Platforms
+//
+// The controller puts the platforms in the job, so the builder's own never decides. In a mesh of one platform the job
+// has no targets, and jobs and manifests are those of earlier releases.
+//
+//   - Only assigned platforms are required. Otherwise one arm64 node would break every Dockerfile in a mesh without
+//     an emulator.
+//   - Platforms are not part of the recipe, which would make every module behind. A module is behind if it lacks an
+//     assigned platform that its last successful build did not require. This ends the cycle for a platform that a
+//     base image rules out.
+//   - Builders decline jobs, because only a builder knows whether a Dockerfile runs foreign code and whether its
+//     kernel can. The controller records the builder in the job and sends it again, until every connected builder has
+//     declined. A listed builder declines without cloning, and the job then waits two seconds. Queues by platform
+//     would need new broker permissions, and that knowledge in advance.
+//   - Composition selects a bundle's variant, because an archive has no index, and because an index's digest changes
+//     with each added platform.
 package builds

@@ -16,7 +16,7 @@ import (
 )
 
 // All builders read one queue. A job reaches a builder that can run its steps because the others decline it,
-// and the controller sends it again. See docs/design/builds.md.
+// and the controller sends it again. The package comment gives the reasons.
 
 // reofferDelay is the pause before a job is sent again after a builder has declined it repeatedly. That happens
 // while the builders that have not declined it are busy.

@@ -1,14 +1,3 @@
-// Package capacity is the extension that tracks node resources and manages reservations.
-//
-// A reservation requests resources for a period of time. It stays pending, with a reason, until a node has
-// room. A reservation for a module also assigns the module to the chosen node.
-//
-// [placement.Plan] chooses nodes from an in-memory cache, which may be stale. So before booking, this package
-// locks the chosen nodes, re-reads them and plans again. A database constraint is the final guard against
-// double booking.
-//
-// A module's devices, such as GPUs, are booked under its reservation, or under its assignment if it has no
-// reservation. [Capacity.Book] updates these bookings when a node's declaration is computed.
 package capacity
 
 import (

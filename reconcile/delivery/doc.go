@@ -1,8 +1,7 @@
 // Package delivery is the extension that composes declarations and pushes them to nodes.
 //
-// The node.compose reconciler computes a node's declaration in one transaction: it assigns dependencies,
-// generates missing secrets, merges in the other extensions' sections, and stores the result with its hash.
-// Nodes that are due together share one read of the mesh.
+// The node.compose reconciler computes a node's declaration in one transaction: it assigns dependencies, generates
+// missing secrets, merges in the other extensions' sections, and stores the result with its hash.
 //
 // Composing sends nothing to the node. A plan compares the result with the last pushed declaration. A push takes a
 // plan's hash, allocates the next generation, and signs and stores the declaration. An outdated hash is a
@@ -19,4 +18,18 @@
 //
 // The pushed generation is recorded here, while the seen and applied generations come from the host's report.
 // [api.Node.State] summarises the three and never assumes unreported progress.
+//
+// # Large meshes
+//
+//   - Nodes that are due together share one read of the mesh (work.ReadShared). Each is still composed in its own
+//     transaction, so batching adds no lock, and one node's failure affects no other. If the shared read fails, each
+//     node reads for itself.
+//   - The last push is read only if a module is blocked. It decides nothing else in a composition.
+//   - A plan reads 50 nodes at a time, on at most half of the database connections.
+//   - A push locks its nodes in name order and reads them with a fixed number of queries. It signs on all processors
+//     and queues its writes. Only nodes with routes or grants need further round trips.
+//   - Watching a push reads no declaration until the end, and pauses for ten times as long as a read takes. Every
+//     report wakes the watcher, which would otherwise compete with the reports that it is waiting for.
+//   - Package schema validates ordinary resource statuses without CUE, which would cost more than storing the report.
+//     A fuzz test checks that both agree.
 package delivery

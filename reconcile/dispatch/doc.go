@@ -2,9 +2,19 @@
 // a container. Desired state is handled by package delivery instead.
 //
 // A command is a database row, written in the caller's transaction. The command.deliver reconciler signs and
-// publishes it only while the host is consuming its queue, because a message waiting in the broker could not
-// be cancelled. The host responds when it accepts the command, and again with the result.
+// publishes it only while the host is consuming its queue, because a message waiting in the broker could not be
+// cancelled, and could run a week later. The host responds when it accepts the command, and again with the result.
 //
 // A periodic sweep expires commands that were not accepted or completed in time, and resends those that were
 // published but not accepted. Hosts deduplicate by command ID, so a command delivered twice runs once.
+//
+// Results are stored for only ten minutes, because they contain program output.
+//
+// A response's signature is a header, which older controllers ignore. Once a host reports the capability
+// signed-answers, unsigned responses of attested kinds are rejected. Only resource.exec, which predates signing, is
+// accepted unsigned from other hosts.
+//
+// `mesh exec` exists because the alternative is SSH access everywhere. It is limited to containers, signed for one
+// node, expires, and emits an event. A host can be configured to refuse it. Its input and output travel in a stream;
+// see package reconcile/internal/streams.
 package dispatch

@@ -20,8 +20,55 @@
 // something changes. The host also runs one-off commands from the controller, such as restarting a
 // resource or reading its log (package commands). Only one pass or command changes the machine at a time.
 //
-// A pass may be interrupted anywhere, even by SIGKILL or a power failure: the next one starts from
-// the observed state and converges. [Points] lists the places at which tests interrupt it.
+// A pass may be interrupted anywhere, even by SIGKILL or a power failure: the next one starts from the observed state
+// and converges. [Points] lists the places at which tests interrupt it.
+//
+// # Updates and rollbacks
+//
+//   - A rollback converges on the previous release. After a successful update, the host stores the module's
+//     resources, with secrets still sealed, in releases/MODULE.json. After a failure it plans against that file until
+//     the module is retried. There is no undo log.
+//   - Old containers are renamed and kept until the update succeeds. A rollback needs no registry, which may be the
+//     module that failed.
+//   - Only a changed resource causes a rollback. Otherwise one broken container would block all updates of its
+//     module. A lost engine connection causes none either.
+//   - A missing release is inferred from the running resources. An older host drops a marker from state.json, which
+//     invalidates releases stored before a downgrade.
+//   - A newer declaration cancels waits, not changes. Engine calls and downloads finish. The interrupted version
+//     never becomes a release, and keeps its health deadline if it is still declared.
+//   - A rollback outlasts unrelated pushes. The host stores a digest of the failed module's resources and its entry
+//     in the declaration's "retries". The entry is a generation, not a flag, so a host that skips a declaration still
+//     sees the request.
+//   - Outcomes and readiness are reported per module, as each update ends. They and the repairs are in the report's
+//     "inventory", where older controllers accept unknown keys.
+//
+// # Containers
+//
+//   - Volumes are the engine's, which copies content and ownership from the image. Labels tie them to a module.
+//     Anonymous volumes cannot be labelled or renamed, so volumes.json records them.
+//   - Container files are bind mounts from disk. Copying fails with a read-only root, and a tmpfs would be empty when
+//     the engine starts containers at boot. The definition hash covers sealed secrets, so it cannot be used to guess
+//     their values.
+//   - The host runs HEALTHCHECK itself. Docker's first result can take a whole interval. Podman needs systemd for
+//     checks and ignores those of OCI images, so there the host reads the image configuration from the registry.
+//   - Redaction is per module, so a weak password cannot garble other logs. It skips `mesh exec`, whose user can read
+//     the secrets anyway, and where it would corrupt a database dump.
+//
+// # Containers with routes
+//
+//   - The ingress's backends file is the only record of which container serves. A host that is killed reads it back,
+//     so there is no second copy to disagree. Every step that stops a container first moves its requests away and
+//     drains it.
+//   - The switch waits for the whole module, or a failing worker would expose a web server that is about to be rolled
+//     back.
+//   - A health check is trusted at once, and an open port is not. Many programs listen before they connect to their
+//     database. In both cases the old container runs until the new one has stayed up, so switching back starts
+//     nothing.
+//   - A pass chooses the container, and a monitor follows it. A pass can spend minutes on a download, but a restarted
+//     container needs its new address published at once. The monitor writes by compare-and-swap, so it cannot undo a
+//     switch.
+//   - Routes are part of the definition hash. A wrong port then fails a health check instead of breaking a working
+//     container's route.
 //
 // # Source layout
 //

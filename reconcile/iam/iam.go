@@ -1,17 +1,3 @@
-// Package iam is the extension that implements role-based access control.
-//
-// An operator is a person or program with a token. A permission is a pattern that matches action names. An
-// operator's own permissions apply everywhere. Permissions granted through a role can be limited to a scope:
-// one resource, tenant or label. An action on several resources needs permission for each.
-//
-// A member is an operator who signs in through an identity provider. Its grants are derived from the roles that
-// are mapped to its groups, so permission checks treat it like any other operator.
-//
-// Permission checks use a stored copy of each resource's tenant and labels, called the authorisation
-// projection. Each extension updates the copy for its own resources, and a reconciler repairs it.
-//
-// Permissions are not cached. Each call costs one extra indexed read, and a revocation takes effect
-// immediately on every controller.
 package iam
 
 import (

@@ -15,4 +15,25 @@
 // rejected. Reports older than the stored one are ignored.
 //
 // [Mesh] loads all the data needed to bind requirements to providers.
+//
+// # Joining
+//
+//   - The method nodes/join needs no operator token. A nonce, stored as its SHA-256, proves the invitation, and a
+//     signature proves possession of the node's keys. The controller's clock decides expiry.
+//   - The response is stored sealed and replayed to the same keys, even after expiry, because the machine may crash
+//     before saving it.
+//   - A new generation exceeds both the last pushed and the last reported one. A machine that rejoins would otherwise
+//     reject it as old.
+//   - Clones are detected by alternating sessions. A restarted host never reuses a session name, but two machines
+//     each keep theirs. It takes three returns to an old session, since a delayed report can cause one or two.
+//     Machine IDs are copied with a disk, and addresses change.
+//   - The controller stores the broker's salted password hashes, so it can recreate lost accounts. It deletes an
+//     unknown account only after ten minutes, because a new one may not be recorded yet.
+//
+// # Private addresses
+//
+// Each node has a number that is never reused. Its private address is that offset in the mesh's range. The default,
+// 100.80.0.0/12, is part of the carrier-grade NAT range (RFC 6598), which local networks rarely use. Hashed IPv4
+// addresses would collide at around 2,000 nodes, and containers on a default bridge have no IPv6. The private network
+// itself consists of two ordinary modules, wireguard and resolver.
 package inventory

@@ -6,4 +6,22 @@
 // [Plan] performs the per-node steps. A [Plugin] can add filters that reject nodes, scorers that rank the
 // remaining ones, and pickers that choose devices. The result is only a proposal: the caller must book it
 // in a way that fails if the resources have been taken in the meantime.
+//
+// A shortlist bounds the work. Scores are exact for all nodes. The best 48 are evaluated fully, then the next 48 if
+// plugins reject them. Cached nodes are immutable, so a repeated request re-evaluates only those that were replaced.
+//
+// Spreading outranks scores. As one score among others, `--spread zone` could put two replicas in one zone.
+//
+// # Plugins
+//
+// Filters, scorers and device pickers see one node at a time. They must not use a database, the clock or the network:
+// pass external facts in as node labels or device attributes. An invalid result, such as a NaN score or another
+// node's device, rejects only that node, and the reason names its source. The database checks every booking, so a
+// faulty plugin cannot book anything twice.
+//
+// A scorer's weight is the configured one, or else its own, or else 1. A scorer with the ID of a built-in one
+// replaces it.
+//
+// [Hooks.Admit] runs once, in the caller's transaction, after the permission check. It does not run again when a
+// replica is rescheduled. docs/development/plugins.md has examples.
 package placement

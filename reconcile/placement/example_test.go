@@ -86,7 +86,7 @@ func TestGangCapLimitsAgents(t *testing.T) {
 // The examples in the manual must match the code compiled here.
 func TestDocsMatchExamples(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/scheduler-plugins.md")
+	page, err := os.ReadFile("../../docs/development/plugins.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestDocsMatchExamples(t *testing.T) {
 		_, example, _ := strings.Cut(string(source), "\nvar "+name+" = ")
 		example, _, _ = strings.Cut(example, "\n})\n")
 		if len(example) < 100 || !strings.Contains(string(page), "var "+name+" = "+example+"\n})\n") {
-			t.Errorf("docs/guides/scheduler-plugins.md does not contain the current source of %s", name)
+			t.Errorf("docs/development/plugins.md does not contain the current source of %s", name)
 		}
 	}
 }

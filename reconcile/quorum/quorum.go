@@ -1,9 +1,10 @@
 // Package quorum is the extension that holds disruptive multi-node commands until other operators approve
 // them.
 //
-// The requester creates a batch with a scope and a reason. Its commands are stored immediately, but are
-// released only after the last required approval. A batch that is not approved in time expires with its
-// commands. Requesters cannot approve their own batches. If no other operator can approve, nothing is held.
+// The requester creates a batch with a scope and a reason. Its commands are stored immediately, but are released only
+// after the last required approval. A batch that is not approved in time expires with its commands. Requesters cannot
+// approve their own batches. If no other operator can approve, nothing is held. Approval depends on scale: pruning
+// one node is immediate, and pruning all nodes is a batch that waits.
 package quorum
 
 import (

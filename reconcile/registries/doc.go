@@ -1,16 +1,21 @@
 // Package registries is the controller extension that copies content between the mesh's
 // registries and switches the active one.
 //
-// The whole mesh uses one registry, which provides artifact-store. Built artifacts exist only
-// there, so assigning a second registry does not switch to it. A new registry is issued a
-// certificate and a token verification key, is assigned and pushed like any module, and starts
-// empty.
+// The whole mesh uses one registry, which provides artifact-store. Built artifacts exist only there, so assigning a
+// second registry does not switch to it. A new registry is issued a certificate and a token verification key, is
+// assigned and pushed like any module, and starts empty. The table mesh.registries marks the one in use, and all
+// bindings and declarations follow that row. Registries that share an S3 bucket have the same content, so clients can
+// fail over to them from the one in use.
+//
+// All registries trust the same token key, so a move changes only address and fingerprint. Each registry module has
+// its own CA, whose key is sealed to its node. It can therefore renew its certificate while clients keep their pin.
 //
 // # Copies
 //
-// A copy transfers content by digest and skips anything the target already has. It is used to
-// back up a registry, replace its disk or machine, and move. It runs as a reconciler and resumes
-// after a registry or controller outage.
+// A copy transfers content by digest and skips anything the target already has. It is used to back up a registry,
+// replace its disk or machine, and move. It runs as a reconciler and resumes after a registry or controller outage.
+// This works between any two registries. Copying the directory would need downtime, and a pull-through cache would
+// miss content that was never requested.
 //
 // # Moves
 //
@@ -27,4 +32,9 @@
 //
 // A node uses the old registry until its next push, and that registry cannot be removed until
 // every node has switched.
+//
+// # Imports
+//
+// Imported images pass through the controller in chunks, so the CLI needs no route or token to the registry. Each
+// chunk carries the upload session, so any controller can accept the next.
 package registries

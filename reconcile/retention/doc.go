@@ -7,20 +7,26 @@
 //
 // # What is retained
 //
-// [Make] computes the plan as a pure function. A digest is needed if it appears in a node's desired, pushed,
-// applied or previous declaration, in a module's current manifest, or in one of the installer's builds. Each
-// module's newest manifests and imported images are retained too. Everything else is deleted once it has been
-// unneeded for a grace period. Registries do not report ages, so a daily scan records in mesh.unneeded when
-// content first became unneeded.
+// [Make] computes the plan as a pure function. A digest is needed if it appears in a node's desired, pushed, applied
+// or previous declaration, in a module's current manifest, or in one of the installer's builds. Each module's newest
+// manifests and imported images are retained too. Everything else is deleted once it has been unneeded for a grace
+// period. Registries do not report ages, so a daily scan records in mesh.unneeded when content first became unneeded.
+//
+// References are found by scanning documents for digests, because a list of fields would become wrong when a field is
+// added. Imported images are deleted only on request, and never while tagged: an air-gapped mesh has no other copy.
 //
 // # Concurrent builds
 //
-// A builder does not push an image that the registry already has, and references it from a manifest moments
-// later. So a module's content must not be deleted during its build. Each batch of deletions blocks new build
-// requests for a few seconds (builds.HoldRequests) and skips modules built since the plan was confirmed.
-// Other new references can only come from a build result or a setting, so each batch also locks assignments
-// and re-reads the references.
+// A builder does not push an image that the registry already has, and references it from a manifest moments later.
+// That image may be old and unreferenced, so a grace period cannot protect it, and a module's content must not be
+// deleted during its build. Each batch of deletions blocks new build requests for about two seconds
+// (builds.HoldRequests) and skips modules built since the plan was confirmed. Other new references can only come from
+// a build result or a setting, so each batch also locks assignments and re-reads the references.
 //
-// Deletion is by digest and idempotent, so an interrupted batch is repeated. A manifest is deleted before the
-// content it references, so every manifest that still resolves is complete.
+// This makes --grace 0 safe, unless the registry stalls: a batch releases the lock after ten seconds, and a deletion
+// that the registry executes later can remove an image that a new build reuses.
+//
+// Deletion is by digest and idempotent, so an interrupted batch is repeated. A manifest is deleted before the content
+// it references, so every manifest that still resolves is complete. A scan that overlaps a deletion is repeated,
+// because it may have seen an index without its platforms.
 package retention

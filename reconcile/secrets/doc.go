@@ -17,4 +17,19 @@
 // [Secrets.Ensure] updates a node's secrets to match its modules and bindings. It runs in the transaction
 // that computes the node's declaration. A provider receives no grant for an unassigned consumer, even if the
 // declaration of the consumer's node has not been recomputed yet.
+//
+// # Rotating a login
+//
+// Rotation creates a role, because a PostgreSQL role has one password. The old grant stays in the provider's
+// declaration until the consumer's node has applied one without the credential. Pushing only the provider is
+// therefore harmless.
+//
+// # Shared secrets
+//
+// The controller's key is derived from the declaration key. Every controller and backup already has that key and the
+// database does not, so an upgrade has nothing to create or distribute. A per-node value stays stored when its secret
+// becomes shared, because a rollback may need it.
+//
+// A replaced value also stays stored, because scaling and healing give a new replica the value that was last pushed.
+// Each change deletes the versions before that one.
 package secrets

@@ -1,16 +1,3 @@
-// Package state is the extension that exports the mesh's configuration as a mesh.json, and applies a
-// mesh.json to the mesh.
-//
-// The file holds only operator decisions, such as watched repositories, assignments, placements and policies.
-// Secrets, previews, automatically added dependencies and modules installed by genesis are not listed, and
-// their absence from the file does not remove them.
-//
-// Planning applies the file in a savepoint and rolls it back, so it fails for the same reasons that a real
-// apply would. Applying runs in one transaction and requires the plan to be unchanged. It pushes nothing, so
-// affected nodes need a push afterwards.
-//
-// An operator can select a watched repository as the source of mesh.json. A commit to that repository is
-// reported as a difference and takes effect only when an operator applies it.
 package state
 
 import (

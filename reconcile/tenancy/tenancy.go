@@ -3,8 +3,9 @@
 // Tenants are not created explicitly: one exists as soon as a role grant or an extension's data names it.
 // Only suspended and deleted tenants have a database row.
 //
-// Suspending a tenant disables the role grants scoped to it. Deleting a tenant asks each extension to remove
-// a batch of the tenant's data. This repeats until all extensions report Done in the same round.
+// Suspending a tenant disables the role grants scoped to it. Deleting a tenant asks each extension to remove a batch
+// of the tenant's data. This repeats, a second apart, until all extensions report Done in the same round. A sweep
+// every 30 seconds resumes lost work.
 package tenancy
 
 import (

@@ -1,4 +1,5 @@
 // Package work implements the PostgreSQL-backed work queue and the workers that run reconcilers.
+// Unlike general job queues, it coalesces repeated requests and fences its workers.
 //
 // Each queued key is one row of mesh.work. Enqueuing it again increments the row's generation. A finished run
 // deletes the row only if the generation is unchanged, so a key that is enqueued during its run is run again.
@@ -17,4 +18,37 @@
 //
 // Workers are woken in-process and by NOTIFY, and poll as a fallback. A lost wake-up costs one poll interval,
 // and a lost row is restored by the periodic resync.
+//
+// # Use of PostgreSQL
+//
+// The table has few rows but leaves a dead one for every run, so its file grows until autovacuum, which checks once a
+// minute, frees the space for reuse. PostgreSQL shrinks the file only when its end is empty.
+//
+// The queue's statements rule out table scans. PostgreSQL plans them while the queue is almost empty, and keeps the
+// plans when thousands of keys arrive.
+//
+// All of the controller's deadlines use mesh_now. Tests replace that function, so they need not wait and the code
+// need not pass a clock around. Advisory locks are scoped to a transaction, because a connection pooler can strand
+// session locks.
+//
+// # Transactions
+//
+// The round trip dominates the cost of a short statement, so the pgx.Tx that extensions receive batches statements in
+// two ways:
+//
+//   - BEGIN is sent with the first statement. A transaction without statements sends nothing.
+//   - [QueueExec] holds a write until the next statement or the commit. [QueueQueryRow] does the same for a row that
+//     is needed later. Plain Exec and Query are never delayed, and send the queue first, so order is preserved.
+//
+// This has consequences for every extension:
+//
+//   - A queued write's error is returned by a later statement or the commit, prefixed with the name of the write's
+//     operation. The transaction then cannot commit.
+//   - The arguments of a queued write must not be modified until it is sent.
+//   - Side effects belong in [AfterCommit]. Its hooks are dropped if their transaction or savepoint rolls back.
+//
+// # Shared reads
+//
+// Keys that are due together can share one read ([ReadShared]). The queue detects a stale one: a change enqueues the
+// keys that it affects, and a key whose generation has grown since the shared read repeats the read.
 package work

@@ -1,6 +1,7 @@
-// Package staticbase generates the default base layer for statically linked programs: CA roots,
-// time zones, /tmp and /etc/passwd. All of its data is linked into the calling program, so the
-// layer is the same on every machine and needs no registry.
+// Package staticbase generates the default base layer for statically linked programs: CA roots, time zones, /tmp and
+// /etc/passwd. All of its data is linked into the calling program, so the layer is the same on every builder of a
+// release and needs no registry, and a machine's private CAs never enter an image. The data comes from x509roots and
+// time/tzdata, so updating Go and x509roots updates the layer.
 package staticbase
 
 import (

@@ -18,7 +18,7 @@ import (
 
 // Assemble creates a Git repository from which Mesh's own modules can be built. It copies each module from
 // checkout, together with the Go source it needs, and skips excludedModules. It commits the copies to
-// bareRepo and returns the head commit. See docs/design/installer.md.
+// bareRepo and returns the head commit.
 func Assemble(ctx context.Context, checkout, bareRepo string, excludedModules ...string) (string, error) {
 	bareRepo, err := filepath.Abs(bareRepo)
 	if err != nil {

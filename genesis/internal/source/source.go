@@ -1,4 +1,3 @@
-// Package source creates the Git repository from which a mesh builds Mesh's own modules.
 package source
 
 import (

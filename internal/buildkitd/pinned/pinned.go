@@ -1,7 +1,3 @@
-// Package pinned compiles the release of BuildKit that Mesh uses, once per machine.
-//
-// The daemon links about 200 modules that Mesh does not need, so it has its own go.mod and go.sum:
-// buildkit.mod and buildkit.sum. docs/development/dependencies.md describes how to update them.
 package pinned
 
 import (

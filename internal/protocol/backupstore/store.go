@@ -1,8 +1,3 @@
-// Package backupstore stores a module's backups in a restic repository.
-//
-// Each part of a backup is a snapshot. A last snapshot, the index, lists them, and the backup exists only once its
-// index does. A failed or interrupted backup is therefore never listed or restored, and does not count for retention.
-// The index is also a tag of its snapshot, so one call to restic lists all backups.
 package backupstore
 
 import (

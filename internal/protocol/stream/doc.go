@@ -1,11 +1,25 @@
 // Package stream is the wire protocol of `mesh exec` and `mesh port-forward`.
 //
 // The client and the host each [Dial] the controller, which joins the two connections with a [Relay]. The client
-// ([Session]) then speaks HTTP/2 to the host ([Serve]) through the relay. Each program or forwarded connection is
-// one request, so it has its own flow control, and HTTP/2 pings detect a silent network from both ends.
+// ([Session]) then speaks HTTP/2 to the host ([Serve]) through the relay. Each program, resize or forwarded
+// connection is one request, so it has its own flow control, and HTTP/2 pings detect a silent network from both ends.
 //
 // A request's body is the raw input. A response is a sequence of frames, of which the last carries the result.
 // A response without that frame is an error, however the connection ended.
+//
+// # Design
+//
+//   - A request's flow control window is 512 KiB. Both ends always read the connection, so a stalled reader blocks
+//     neither pings, resizes nor other connections. With backpressure from TCP alone, as in a WebSocket, a stalled
+//     reader would look like a dead peer.
+//   - Each end pings after 15 silent seconds and gives up 30 seconds later. The relay gives up after a minute.
+//   - A frame has a type, a length and up to 32 KiB. Frames separate stdout, stderr and a half-close.
+//   - The relay uses the same frames towards the client, so that it can report why it closes a stream. It does not
+//     parse the traffic, so the byte counts in events include the framing. It could read the traffic, as it could any
+//     secret.
+//   - Package net/http provides all of HTTP/2, so the host links no further library.
+//
+// Package reconcile/internal/streams explains how a stream is opened and authorised.
 package stream
 
 import (

@@ -1,24 +1,3 @@
-// Command provisioner creates a PostgreSQL role and database for each module that Mesh grants access.
-//
-// Mesh writes one file per login to the grants directory, and removes it when the login is no longer
-// used. Each pass reconciles the server with that directory:
-//
-//   - For each grant, the role exists, can log in and has the grant's password. The role of a per-node
-//     grant owns its database. That of a shared grant acts as the owner, a role with the database's name.
-//     No other role may connect to the database.
-//   - Each shared grant gets a receipt, for which the host waits.
-//   - When a grant disappears, its role loses LOGIN. The role and database are kept, because the grant
-//     may have been revoked by mistake. Only a drop request deletes them.
-//
-// Before it applies the grants, it installs the server's TLS certificate, if --tls asks for that.
-//
-// The provisioner recognises its roles by their comment and never modifies others: a grant for such
-// a role is rejected and logged. It retries while the server is unreachable. If the directory does
-// not change, it checks the server every 30 intervals to repair external changes.
-//
-// PostgreSQL reads the superuser's password file only when it initialises its data directory. If the
-// file changes later, after a secret rotation or a rejoin, the provisioner sets the new password over
-// the server's Unix socket, which only root can access and which requires no password.
 package main
 
 import (

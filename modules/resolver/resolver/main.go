@@ -1,12 +1,3 @@
-// Command resolver provides DNS names for the nodes of a mesh. For example, n2.mesh and *.n2.mesh resolve to
-// node n2. The answer is n2's private address if both n2 and the local node are on the private network.
-// Queries for other names are forwarded to the machine's name servers.
-//
-// The resolver listens on a dedicated address that it adds to the loopback interface. Containers can reach
-// that address.
-//
-// The machine's own lookups keep working if the resolver crashes. The machine still uses its usual name
-// servers, and reads node names from a marked block in /etc/hosts.
 package main
 
 import (

@@ -1,11 +1,3 @@
-// Command tunnel connects this machine to the mesh's private network. It creates a WireGuard interface with
-// the node's private address, and adds every other node that has one as a peer.
-//
-// Mesh writes the node list to a file on each push, and tunnel polls that file every second. It uses kernel
-// WireGuard if available, and a userspace implementation otherwise. A node without a private address gets no
-// interface and uses the unencrypted network, which the log and the health check report.
-//
-// With --check, it prints the status of a running tunnel's interface and exits.
 package main
 
 import (

@@ -8,4 +8,7 @@
 //
 // Each lane (group of command kinds) has its own concurrency limit. A response is resent until the broker
 // confirms it.
+//
+// Commands that are safe to retry are journalled too, because one path is simpler than two. An entry drops its input
+// when the command ends, and its result when the broker has it.
 package commands

@@ -7,6 +7,10 @@
 //
 // Joining is idempotent, so an interrupted join is resumed by running the same command again. Keys are
 // generated once, and a machine that is already a node cannot join as a different one.
+//
+// The token pins the CA, and the machine requires the name controller.mesh. The certificate can be renewed meanwhile,
+// and no other server of the mesh is accepted. Nodes get no client certificate: the broker uses an account and the
+// registry a token. Package reconcile/inventory has the controller's side.
 package join
 
 import (

@@ -6,4 +6,12 @@
 //
 // No service can start without a record. Its process begins as a launcher, a copy of mesh-host. The launcher
 // waits until the record is saved, and only then executes the service's program.
+//
+// The host supervises services itself, even under systemd. Machines without systemd need a supervisor anyway, and a
+// second implementation of health windows, rollback, crash-loop detection and adoption would make a declaration's
+// meaning depend on PID 1.
+//
+// In a handover, the new process's record lists its predecessors, and none is stopped until it is healthy. A rollback
+// is one more handover. Reinstating a predecessor would be unsafe, because a host that was killed may already have
+// signalled it.
 package services

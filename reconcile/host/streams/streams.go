@@ -1,5 +1,3 @@
-// Package streams is the host's side of `mesh exec` and `mesh port-forward`. On a signed command, it connects to the
-// controller and serves one program, or some ports of one container or service. It never listens.
 package streams
 
 import (

@@ -1,5 +1,3 @@
-// Package systemd installs the host as a systemd service, and puts each service that the host runs in its own
-// scope unit. It connects directly to systemd, so it needs neither a D-Bus daemon nor systemctl.
 package systemd
 
 import (

@@ -1,8 +1,3 @@
-// Package appbackup is the extension that backs up modules' data with restic, and restores and moves it.
-//
-// Every operation is a run: a stored list of steps, each of which is a command to a host or a release. A step is
-// recorded in the transaction that starts it, so a controller that takes over neither loses nor repeats it. If a step
-// fails, the steps that undo the run are appended. See docs/design/backups.md.
 package appbackup
 
 import (

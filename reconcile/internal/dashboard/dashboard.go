@@ -1,8 +1,3 @@
-// Package dashboard serves the controller's web pages.
-//
-// It has no database access. A page calls API methods as the signed-in operator, so the CLI's permissions and
-// audit log apply. Pages are rendered on the server; stream.go keeps an open page current, and action.go ties
-// each change to the plan that the operator saw.
 package dashboard
 
 import (

@@ -1,5 +1,3 @@
-// Package environments acts on what the catalogue finds in repositories. It builds and deploys new commits where
-// an operator has asked for that, and removes the modules and data of removed environments.
 package environments
 
 import (

@@ -1,5 +1,3 @@
-// Package isolation decides what the modules of an environment may use. Anyone who can push to the
-// environment's branch writes those modules, so every field is refused unless this package lists it.
 package isolation
 
 import (

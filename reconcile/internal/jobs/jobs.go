@@ -1,8 +1,3 @@
-// Package jobs runs the jobs of modules and keeps their history.
-//
-// A run is a row that a release, a schedule or an operator creates. The controller sends it to one node as a
-// command, and the host reports its output and outcome. No run is ever retried or sent to a second node.
-// See docs/design/jobs.md.
 package jobs
 
 import (

@@ -1,5 +1,3 @@
-// Package routing is the controller's side of the ingress. It obtains a certificate for every pushed route, and sends
-// each ingress a table of the mesh's routes, peers and certificates. See docs/design/https.md.
 package routing
 
 import (

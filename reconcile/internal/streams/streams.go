@@ -1,8 +1,3 @@
-// Package streams is the extension that connects operators to nodes for `mesh exec` and `mesh port-forward`.
-//
-// One request authorises a stream and becomes its client's connection. The controller that holds this connection sends
-// the node a command with its own address and a ticket, so the host arrives at the same process, and a stream needs no
-// row in the database. Package internal/protocol/stream has the wire protocol.
 package streams
 
 import (

@@ -1,7 +1,3 @@
-// Package appdata runs the commands that back up and restore modules' volumes, paths and databases on a node.
-//
-// A restore has three steps, each of which can be repeated. Staging downloads a part next to the present data. The swap
-// renames both. The commit deletes the replaced data; until then, a revert returns to it.
 package appdata
 
 import (

@@ -1,0 +1,33 @@
+// Package compile plans how a bundle is built: the commands, their network access, the output files and the
+// start command. It only reads the source, so `mesh module check` and the builder get the same result. The
+// commands are run by package toolchain or by BuildKit.
+//
+// Without [Options.Sandbox], a job has two kinds of step. Download steps run no code from the project or its
+// dependencies. Compile steps have no network.
+//
+// If a project cannot be built that way, [Job.NeedsSandbox] gives the reason. The caller must then plan the
+// job again for BuildKit.
+//
+// # Download steps
+//
+// Outside the sandbox, download steps have an unconfined network, which is why they must run no project code.
+//
+//   - Tools run outside the source, where they would load files such as .cargo/config.toml. npm runs inside it, with
+//     scripts off and the program settings of .npmrc overridden.
+//   - pip downloads only wheels, by version and hash. npm ignores hashes for git dependencies, so those count as
+//     unlocked.
+//
+// # Bundles
+//
+//   - A bundle is one tar, which archive resources use too. Interpreted projects are under app/, so the tar fits on
+//     any base.
+//   - uv and Poetry locks become pip requirements. This needs no extra tool and works air-gapped. A Poetry 1 lock
+//     with two versions of one package is refused.
+//   - pnpm and Yarn come from the npm registry, so mirrors and credentials apply and Corepack is not needed.
+//   - A Python build backend runs only if nothing else lists the dependencies, because it is unlocked code. pip's
+//     RECORD files are dropped and its scripts rewritten, because they depend on the installation path.
+//   - Node and Python run on their toolchain image. It is large, but already pinned, and has the libraries that
+//     native code linked against. Static programs run on the layer of package staticbase.
+//   - The start command depends only on the source. Projects with a "base" and a strict lock file keep the first
+//     release's precedence.
+package compile

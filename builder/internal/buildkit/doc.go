@@ -1,0 +1,34 @@
+// Package buildkit builds Dockerfiles on a BuildKit daemon.
+//
+// [Prepare] converts a Dockerfile to BuildKit's build graph (LLB) in this process and applies Mesh's policy to every
+// operation, so no Dockerfile directive or build argument can override it. [Build.Image] and [Build.Files] run the
+// graph. The daemon never contacts a registry: base images and results travel over the client's session.
+//
+// # Editing the graph
+//
+// Frontend options could not do the following:
+//
+//   - Separate caches by repository. A cache key covers neither secret values nor cache mount contents, so copying
+//     another repository's Dockerfile would return its results. Each step gets an optional, absent secret named after
+//     the repository, which changes the key. Cache mount IDs get the same prefix. Copies stay shared, because their
+//     key is their content.
+//   - Supply a CA bundle and mirrors. They are added as secrets, which enter neither layers nor history.
+//   - Resolve exactly the images in use, including those named by ONBUILD.
+//
+// # Timestamps
+//
+// BuildKit's rewrite-timestamp recompresses every non-base layer in every build and only logs failures. The builder
+// instead exports uncompressed layers, resets their times and compresses them in one pass, and skips layers that the
+// registry has. This costs cache space.
+//
+// The timestamp is a constant, because the commit's time would change every layer. A build with a network keeps its
+// file times: it is not reproducible anyway, and web servers derive cache validators from them. With a network or a
+// cache mount, steps see the context with the current time, or cargo and make would consider changed sources older
+// than their cached output.
+//
+// # Image format
+//
+// Images record their format as the toolchain "buildkit-1", which older releases ignore. A new recipe version would
+// stop an old builder from building its successor, and an old controller would report those modules as behind
+// forever.
+package buildkit

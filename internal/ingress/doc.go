@@ -1,0 +1,39 @@
+// Package ingress is the reverse proxy that serves a mesh's routes on one node. Package control defines its inputs.
+//
+// A request passes through handler.go (routing), headers.go (rewriting) and failover.go (the choice of a replica) to
+// backend.go, or through tunnel.go to another node.
+//
+// The proxy is [net/http/httputil.ReverseProxy] with an atomically replaced routing table, so a change touches no
+// listener or client connection. Mesh has its own because a deploy must know when the old backend has drained.
+//
+// # Inputs
+//
+//   - The host writes the input files, then notifies every ingress process. The same call works before the ingress
+//     starts and while two overlap, and no state is transferred in an upgrade. A process creates its control socket
+//     before it reads the files, so it misses no change.
+//   - A backend is tied to its container's process, by boot and start time. The engine reuses addresses, and a stale
+//     one could lead to another application. The check runs for each new connection.
+//   - Idle backend connections last one second. If the application closed one first, a POST could be lost with no way
+//     to tell whether it had arrived.
+//
+// # Forwarding
+//
+// A forwarded request travels through a tunnel: an HTTP/2 stream that the peer joins to a new connection to its
+// replica. The peer confirms that connection before the request is sent. A dead peer, a stale table and a draining
+// replica are thus all failures to connect, after which any request can go elsewhere without being buffered. Ordinary
+// proxying could not tell whether a silent peer had received a POST.
+//
+// The price is a round trip and a backend connection for each request; see docs/reference/performance.md. A peer
+// never forwards again, so there are no loops.
+//
+// # Upgrades
+//
+//   - The successor receives the listening sockets over the control socket. SO_REUSEPORT would reset the connections
+//     queued on the socket that closes. Both processes accept until the host stops one, so a failed successor needs
+//     no handover back.
+//   - The old process asks clients to leave. HTTP/1.1 responses carry "Connection: close". Idle connections are
+//     closed only after five seconds without any request. A request sent at that very moment can fail, as with any
+//     idle timeout.
+//   - HTTP/2 clients get a GOAWAY with the highest stream ID, which refuses nothing already sent. Package net/http
+//     cannot send one, so the ingress inserts it between that server's frames.
+package ingress

@@ -1,0 +1,17 @@
+// Package appdata runs the commands that back up and restore modules' volumes, paths and databases on a node.
+//
+// A restore has three steps, each of which can be repeated. Staging downloads a part next to the present data. The swap
+// renames both. The commit deletes the replaced data; until then, a revert returns to it.
+//
+// The host keeps no record: the names of the directories and databases show how far a swap has come. A new command
+// interrupts the module's previous one on that host, which is how a cancellation reaches restic.
+//
+// # Databases
+//
+//   - The programs run in the server's container, so they have its version and need no password.
+//   - A dump is loaded into a new database, by a temporary login with the owner's permissions. It contains the
+//     application's functions, which a superuser's session would run with its own. One transaction then renames both
+//     databases, so grants and logins are unaffected.
+//   - ALTER DATABASE … SET is not restored. pg_restore applies it only with --create, to a database of the original
+//     name, which is still in use. Some settings also need a superuser, and could make the server load a library.
+package appdata

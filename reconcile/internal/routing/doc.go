@@ -1,0 +1,34 @@
+// Package routing is the controller's side of the ingress. It obtains a certificate for every pushed route, and sends
+// each ingress a table of the mesh's routes, peers and certificates.
+//
+// # Routing table
+//
+//   - The table is a command, not part of a declaration. Otherwise a renewal or a moved replica would need a push to
+//     every node. It is signed, sealed to the node and always complete. The broker limits it to 11 MiB.
+//   - Hosts confirm it in their reports. The controller resends until the reported version matches, which covers lost
+//     commands, deleted files and restored databases alike.
+//   - It lists pushed routes, recorded in the transaction of the push. A dropped route stays until its node has
+//     applied the change, so a failed release that renames a host does not take the old name's certificate away.
+//   - A release waits for confirmation before it removes a replica and before it finishes. Most releases do not
+//     change the table, and wait for nothing. A node that does not report within 15 seconds of a table is skipped, or
+//     a dead node would block its own replacement. So is one that `mesh doctor` reports as ingress.outdated, or one
+//     full disk would fail every deploy in the mesh.
+//   - Host names are checked three times by one function: when assigning, when composing, and under a lock when
+//     pushing.
+//
+// # Certificates
+//
+//   - The controller orders them, with acmez. Running certmagic in each ingress would need shared storage and locks
+//     that nodes can write. The work queue's lease already gives one order per name, and nodes need neither the
+//     account key nor outbound access.
+//   - Challenges are stateless. An HTTP-01 response is the token plus the account key's thumbprint, so nothing is
+//     distributed per order.
+//   - An order waits up to five minutes for a newly assigned node's ingress. DNS may point there already, and CAs
+//     limit failed validations.
+//   - There are three unrelated roots: for Mesh's servers, for routes, and for ingresses calling each other. A module
+//     chooses its host names and could ask for controller.mesh, so no Mesh component trusts the route CA. The last
+//     two roots are created on first use, which also works in an upgraded mesh.
+//   - Ingresses share one peer identity, since each already holds every route's key. Mesh does not revoke it when a
+//     node leaves.
+//   - Private keys are in the controller's secret store, encrypted, and so are part of backups.
+package routing
