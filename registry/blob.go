@@ -112,21 +112,23 @@ const abortTimeout = 2 * time.Second
 func (c *Client) abortUpload(ctx context.Context, location *url.URL) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	for attempt, delay := 1, 10*time.Millisecond; ; attempt, delay = attempt+1, 2*delay {
-		_, err := c.fetchResponseHeader(ctx, http.MethodDelete, location.RequestURI(), http.StatusNoContent, http.StatusNotFound)
-		if err == nil || attempt >= c.attempts || !backoff.Sleep(ctx, delay) {
-			return
-		}
-		header, err := c.fetchResponseHeader(ctx, http.MethodGet, location.RequestURI(), http.StatusNoContent)
-		if NotFound(err) {
-			return
-		}
-		if err == nil {
-			if moved, err := c.uploadLocation(header); err == nil {
-				location = moved
+	retrying := false
+	_ = backoff.Retry(ctx, backoff.Policy{Delay: 10 * time.Millisecond, MaxDelay: abortTimeout, Attempts: c.attempts}, func() error {
+		if retrying {
+			header, err := c.fetchResponseHeader(ctx, http.MethodGet, location.RequestURI(), http.StatusNoContent)
+			if NotFound(err) {
+				return nil
+			}
+			if err == nil {
+				if moved, err := c.uploadLocation(header); err == nil {
+					location = moved
+				}
 			}
 		}
-	}
+		retrying = true
+		_, err := c.fetchResponseHeader(ctx, http.MethodDelete, location.RequestURI(), http.StatusNoContent, http.StatusNotFound)
+		return err
+	})
 }
 
 // fetchResponseHeader sends a request without retries and returns only the response header.

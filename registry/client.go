@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -88,7 +87,7 @@ func NewClient(config Config) (*Client, error) {
 	if config.Idle == 0 {
 		config.Idle = DefaultIdle
 	}
-	client := &Client{idle: config.Idle, log: config.Log, attempts: config.Attempts, delay: config.Delay}
+	client := &Client{idle: config.Idle, log: config.Log, attempts: max(config.Attempts, 1), delay: config.Delay}
 	if err := client.Update(config); err != nil {
 		return nil, err
 	}
@@ -327,23 +326,25 @@ func parseRetryAfter(header string, now time.Time) time.Duration {
 // retry calls f with exponential backoff until f succeeds or fails permanently, the attempts run out, or ctx
 // is done. It returns f's last error. If ctx ends between attempts, the result also wraps ctx's error.
 func (c *Client) retry(ctx context.Context, f func() error) error {
-	delay := c.delay
-	for attempt := 1; ; attempt++ {
-		err := f()
-		if err == nil || !isRetryableError(err) || ctx.Err() != nil || attempt >= c.attempts {
-			return err
-		}
-		wait := delay/2 + rand.N(delay/2)
-		var status *StatusError
-		if errors.As(err, &status) && status.retryAfter > wait {
-			wait = status.retryAfter
-		}
-		c.log.Debug("registry request failed, trying again", "attempt", attempt, "wait", wait, "error", err)
-		if !backoff.Sleep(ctx, wait) {
-			return fmt.Errorf("%w (%w)", err, context.Cause(ctx))
-		}
-		delay = min(2*delay, maxDelay)
+	err := backoff.Retry(ctx, backoff.Policy{
+		Delay: c.delay, MaxDelay: maxDelay, Attempts: c.attempts, Retryable: isRetryableError, AdjustDelay: jitterOrRetryAfter,
+		OnRetry: func(err error, wait time.Duration) {
+			c.log.Debug("registry request failed, trying again", "wait", wait, "error", err)
+		},
+	}, f)
+	if cause := context.Cause(ctx); err != nil && cause != nil && isRetryableError(err) && !errors.Is(err, cause) {
+		return fmt.Errorf("%w (%w)", err, cause)
 	}
+	return err
+}
+
+// jitterOrRetryAfter shortens delay by up to half, but not below the delay that the server requested.
+func jitterOrRetryAfter(err error, delay time.Duration) time.Duration {
+	delay = backoff.Jitter(delay, 0.5, 1)
+	if status := (*StatusError)(nil); errors.As(err, &status) {
+		return max(delay, status.retryAfter)
+	}
+	return delay
 }
 
 // permanentError marks an error that must not be retried.

@@ -225,12 +225,9 @@ func (e *Engine) removeContainers(ctx context.Context) (int, error) {
 // Remove removes a tag, and the image if it has no other tags. It retries while the image is in use, because
 // a cancelled build takes a moment to stop.
 func (e *Engine) Remove(ctx context.Context, image string) error {
-	for {
-		err := e.removeImage(ctx, image)
-		if !errdefs.IsConflict(err) || !backoff.Sleep(ctx, retryInterval) {
-			return err
-		}
-	}
+	return backoff.Retry(ctx, backoff.Policy{Delay: retryInterval, Retryable: errdefs.IsConflict}, func() error {
+		return e.removeImage(ctx, image)
+	})
 }
 
 // trimDefaultRegistry removes the prefix that Podman adds to unqualified names: "docker.io/" for built images

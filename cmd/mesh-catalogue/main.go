@@ -164,22 +164,19 @@ func publicWebhookURL(o options) (string, error) {
 
 // openDatabase waits for the database and migrates it. It retries if the connection is lost during migration.
 func openDatabase(ctx context.Context, database string, log *slog.Logger) (*store.Pool, error) {
-	for {
+	return backoff.RetryValue(ctx, backoff.Policy{
+		Delay:     time.Second,
+		Retryable: func(err error) bool { return store.Unreachable(err) && !store.LoginRefused(err) },
+		OnRetry:   func(err error, _ time.Duration) { log.Warn("database migration failed; retrying", "error", err) },
+	}, func() (*store.Pool, error) {
 		pool, err := store.WaitOpen(ctx, database)
 		if err != nil {
 			return nil, err
 		}
-		err = catalogue.Migrate(ctx, pool)
-		if err == nil {
-			return pool, nil
-		}
-		pool.Close()
-		if !store.Unreachable(err) || store.LoginRefused(err) || ctx.Err() != nil {
+		if err := catalogue.Migrate(ctx, pool); err != nil {
+			pool.Close()
 			return nil, err
 		}
-		log.Warn("database migration failed; retrying", "error", err)
-		if !backoff.Sleep(ctx, time.Second) {
-			return nil, ctx.Err()
-		}
-	}
+		return pool, nil
+	})
 }

@@ -1,4 +1,4 @@
-// Package backoff computes retry delays and waits for them.
+// Package backoff retries failed calls, and computes and waits for the delays between attempts.
 package backoff
 
 import (

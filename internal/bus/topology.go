@@ -143,20 +143,18 @@ func Declare(ctx context.Context, c *Conn, t Topology) error {
 // that cannot start without its queues. It returns false if ctx is done or c is closed first.
 func DeclareWithRetry(ctx context.Context, c *Conn, topologies ...Topology) bool {
 	throttle := logThrottle{}
-	for _, t := range topologies {
-		for attempt := 0; ; attempt++ {
-			err := Declare(ctx, c, t)
-			if err == nil {
-				break
-			}
-			if ctx.Err() != nil || errors.Is(err, ErrClosed) {
-				return false
-			}
-			delay := backoff.Exponential(firstBackoff, c.config.MaxBackoff, attempt)
+	policy := backoff.Policy{
+		Delay: firstBackoff, MaxDelay: c.config.MaxBackoff,
+		Retryable: func(err error) bool { return !errors.Is(err, ErrClosed) },
+		OnRetry: func(err error, delay time.Duration) {
 			if throttle.shouldLog(err, time.Now()) {
 				c.log.Error("failed to declare queues", "error", err, "retry", delay)
 			}
-			backoff.Sleep(ctx, delay)
+		},
+	}
+	for _, t := range topologies {
+		if backoff.Retry(ctx, policy, func() error { return Declare(ctx, c, t) }) != nil {
+			return false
 		}
 	}
 	return true

@@ -31,10 +31,5 @@ func Image[Option, Result any](ctx context.Context, inspect func(context.Context
 }
 
 func retry[Result any](ctx context.Context, retries int, read func() (Result, error)) (Result, error) {
-	for ; ; retries-- {
-		result, err := read()
-		if !errdefs.IsInternal(err) || retries == 0 || !backoff.Sleep(ctx, retryDelay) {
-			return result, err
-		}
-	}
+	return backoff.RetryValue(ctx, backoff.Policy{Delay: retryDelay, Attempts: 1 + retries, Retryable: errdefs.IsInternal}, read)
 }

@@ -1,9 +1,12 @@
 package files
 
 import (
+	"context"
 	"errors"
 	"syscall"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // busyTimeout is how long to keep retrying a newly written binary that fails to start with ETXTBSY.
@@ -16,9 +19,7 @@ const busyTimeout = 5 * time.Second
 // RetryWhileTextBusy calls run, which executes a binary that may just have been written. It retries for up to five
 // seconds while the binary is still open for writing (ETXTBSY).
 func RetryWhileTextBusy(run func() error) error {
-	for until := time.Now().Add(busyTimeout); ; time.Sleep(5 * time.Millisecond) {
-		if err := run(); !errors.Is(err, syscall.ETXTBSY) || time.Now().After(until) {
-			return err
-		}
-	}
+	return backoff.Retry(context.Background(), backoff.Policy{
+		Delay: 5 * time.Millisecond, Timeout: busyTimeout, Retryable: func(err error) bool { return errors.Is(err, syscall.ETXTBSY) },
+	}, run)
 }

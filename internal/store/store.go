@@ -57,15 +57,9 @@ func addressWithoutPassword(config *pgxpool.Config) string {
 
 // WaitOpen is like Open, but retries every second while the database is unreachable, until ctx is done.
 func WaitOpen(ctx context.Context, url string) (*Pool, error) {
-	for {
-		pool, err := Open(ctx, url)
-		if err == nil || !Unreachable(err) || LoginRefused(err) {
-			return pool, err
-		}
-		if !backoff.Sleep(ctx, time.Second) {
-			return nil, err
-		}
-	}
+	return backoff.RetryValue(ctx, backoff.Policy{
+		Delay: time.Second, Retryable: func(err error) bool { return Unreachable(err) && !LoginRefused(err) },
+	}, func() (*Pool, error) { return Open(ctx, url) })
 }
 
 // LoginRefused reports whether the server rejected the user or the password.

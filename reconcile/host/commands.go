@@ -73,17 +73,16 @@ func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
 // openCommandRunner retries until the runner's journal opens, which a full disk can prevent. It returns nil if
 // ctx is done first.
 func openCommandRunner(ctx context.Context, config commands.Config) *commands.Runner {
-	for attempt := 0; ; attempt++ {
-		runner, err := commands.Open(config)
-		if err == nil {
-			return runner
-		}
-		delay := backoff.Exponential(time.Second, time.Minute, attempt)
-		config.Log.Error("failed to start the command runner", "error", err, "retry", delay)
-		if !backoff.Sleep(ctx, delay) {
-			return nil
-		}
+	runner, err := backoff.RetryValue(ctx, backoff.Policy{
+		Delay: time.Second, MaxDelay: time.Minute,
+		OnRetry: func(err error, delay time.Duration) {
+			config.Log.Error("failed to start the command runner", "error", err, "retry", delay)
+		},
+	}, func() (*commands.Runner, error) { return commands.Open(config) })
+	if err != nil {
+		return nil
 	}
+	return runner
 }
 
 func (h *Host) publishSigned(ctx context.Context, conn *bus.Conn, topic, id string, message any) error {

@@ -65,15 +65,12 @@ func (j *jobRun) complete(ctx context.Context) {
 
 // retry calls step until it succeeds. It returns false if ctx is done first.
 func (j *jobRun) retry(ctx context.Context, step func() error) bool {
-	for ctx.Err() == nil {
-		err := step()
-		if err == nil {
-			return true
-		}
-		j.log.Debug("retrying a step of a job", "job", j.in.Job.ID, "error", err)
-		backoff.Sleep(ctx, time.Second)
-	}
-	return false
+	return ctx.Err() == nil && backoff.Retry(ctx, backoff.Policy{
+		Delay: time.Second,
+		OnRetry: func(err error, _ time.Duration) {
+			j.log.Debug("retrying a step of a job", "job", j.in.Job.ID, "error", err)
+		},
+	}, step) == nil
 }
 
 // execute starts the container unless an earlier host process may have, and waits for the outcome.

@@ -286,14 +286,10 @@ func (r *Runner) deliverResult(ctx context.Context, e Entry) {
 
 // sendWithRetry sends a response until the broker confirms it. It returns false if ctx is done first.
 func (r *Runner) sendWithRetry(ctx context.Context, answer command.Answer) bool {
-	for {
-		err := r.config.Say(ctx, answer)
-		if err == nil {
-			return true
-		}
-		r.config.Log.Debug("failed to send command response", "command", answer.ID, "error", err)
-		if !backoff.Sleep(ctx, time.Second) {
-			return false
-		}
-	}
+	return backoff.Retry(ctx, backoff.Policy{
+		Delay: time.Second,
+		OnRetry: func(err error, _ time.Duration) {
+			r.config.Log.Debug("failed to send command response", "command", answer.ID, "error", err)
+		},
+	}, func() error { return r.config.Say(ctx, answer) }) == nil
 }

@@ -8,6 +8,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -284,14 +285,13 @@ func (e *Engine) Restart(ctx context.Context, id string) error {
 	}))
 }
 
+// conflictRetryDelay is the pause after the engine has refused a call because of a container's state.
+const conflictRetryDelay = 50 * time.Millisecond
+
 // retryExitRace repeats an idempotent call for about a second while it fails with an error that retryable
 // accepts. An engine can refuse a call if the container exits during it, as a crash-looping one often does.
 func retryExitRace(ctx context.Context, retryable func(error) bool, call func() error) error {
-	err := call()
-	for tries := 0; retryable(err) && tries < 20 && backoff.Sleep(ctx, 50*time.Millisecond); tries++ {
-		err = call()
-	}
-	return err
+	return backoff.Retry(ctx, backoff.Policy{Delay: conflictRetryDelay, Attempts: 21, Retryable: retryable}, call)
 }
 
 // Remove removes a container even if it is running, and keeps its anonymous volumes. It succeeds if the
@@ -312,19 +312,18 @@ const removeTimeout = 20 * time.Second
 // reports a conflict if a removal is already in progress, and Podman if the container exits or restarts
 // during the call.
 func (e *Engine) removeContainer(ctx context.Context, id string, removeVolumes bool) error {
-	for deadline := time.Now().Add(removeTimeout); ; {
+	err := backoff.Retry(ctx, backoff.Policy{
+		Delay: conflictRetryDelay, Timeout: removeTimeout, Retryable: isStateConflict,
+		// Stop a container that keeps restarting. If that fails, the next attempt reports the problem.
+		OnRetry: func(error, time.Duration) { _ = e.Stop(ctx, id) },
+	}, func() error {
 		_, err := e.cli.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: removeVolumes})
-		if err == nil || cerrdefs.IsNotFound(err) {
-			return nil
-		}
-		if !isStateConflict(err) || time.Now().After(deadline) {
-			return wrapEngineError("remove container", id, err)
-		}
-		_ = e.Stop(ctx, id) // stop a container that keeps restarting; if this fails, the next removal attempt reports the problem
-		if !backoff.Sleep(ctx, 50*time.Millisecond) {
-			return wrapEngineError("remove container", id, ctx.Err())
-		}
+		return err
+	})
+	if err == nil || cerrdefs.IsNotFound(err) {
+		return nil
 	}
+	return wrapEngineError("remove container", id, cmp.Or(ctx.Err(), err))
 }
 
 // isStateConflict reports whether the engine refused a call because of the container's current state.
