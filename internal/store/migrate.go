@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // Migration is one schema change. Exactly one of SQL and Func must be set. Never edit a released migration:
@@ -172,21 +171,12 @@ CREATE TRIGGER no_truncate BEFORE TRUNCATE ON `+s+`.mesh_migrations
 	return err
 }
 
-const (
-	deadlockDetected     = "40P01" // SQLSTATE
-	maxMigrationAttempts = 5
-)
+const maxMigrationAttempts = 5
 
 // applyMigrationWithRetries retries after a deadlock. During an upgrade, a running controller may lock the
 // migration's tables in another order.
 func applyMigrationWithRetries(ctx context.Context, pool *Pool, schema string, m Migration) error {
-	for attempt := 1; ; attempt++ {
-		err := applyMigration(ctx, pool, schema, m)
-		var pg *pgconn.PgError
-		if !errors.As(err, &pg) || pg.Code != deadlockDetected || attempt == maxMigrationAttempts {
-			return err
-		}
-	}
+	return RetryTx(maxMigrationAttempts, func() error { return applyMigration(ctx, pool, schema, m) })
 }
 
 func applyMigration(ctx context.Context, pool *Pool, schema string, m Migration) error {

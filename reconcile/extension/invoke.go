@@ -91,17 +91,16 @@ func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (any, error) {
 		}
 	}
 	transact = callContext.forbidAPICallsInTransactions(transact)
-	for try := 1; ; try++ {
-		var out any
-		err := transact(ctx, func(tx pgx.Tx) (err error) {
+	var out any
+	err := store.RetryTx(maxAttempts, func() error {
+		out = nil
+		return transact(ctx, func(tx pgx.Tx) (err error) {
 			m.Tx = tx
 			out, err = c.runHandlerInTx(ctx, m)
 			return err
 		})
-		if err == nil || !isRetryableTxError(err) || try == maxAttempts {
-			return out, err
-		}
-	}
+	})
+	return out, err
 }
 
 // decodeAndCheckRequest decodes, authorises and validates the call's input.
@@ -196,12 +195,6 @@ func asInvalidInputError(err error) error {
 		return err
 	}
 	return &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
-}
-
-// isRetryableTxError reports whether err is a serialisation failure or a deadlock.
-func isRetryableTxError(err error) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && (pg.Code == "40001" || pg.Code == "40P01")
 }
 
 // callHandler runs the handler and converts a panic into an error with a stack trace.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -21,7 +21,6 @@ const (
 	watchTimeout      = 10 * time.Second
 	watchPollInterval = 250 * time.Millisecond // to notice changes that another controller made
 	draftAttempts     = 3
-	deadlockDetected  = "40P01" // SQLSTATE
 )
 
 // errDryRun aborts a transaction that was run only to compute a plan.
@@ -130,24 +129,20 @@ type drafted struct {
 
 // withDraft applies a request to the module's assignments, plans the release, and calls fn, all in one transaction.
 func (s *service) withDraft(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn, fn func(pgx.Tx, drafted) error) error {
-	for attempt := 1; ; attempt++ {
+	// Drafting locks several nodes, so it can deadlock with the composition of one.
+	return store.RetryTx(draftAttempts, func() error {
 		sections, err := s.awaitSections(ctx, in.Module)
 		if err != nil {
 			return err
 		}
-		err = c.Transact(ctx, func(tx pgx.Tx) error {
+		return c.Transact(ctx, func(tx pgx.Tx) error {
 			d, err := s.draftRequest(ctx, &extension.MethodContext{Context: c.Context, Caller: c.Caller, Tx: tx}, in, sections)
 			if err != nil {
 				return err
 			}
 			return fn(tx, d)
 		})
-		// Drafting locks several nodes, so it can deadlock with the composition of one.
-		var failure *pgconn.PgError
-		if !errors.As(err, &failure) || failure.Code != deadlockDetected || attempt == draftAttempts {
-			return err
-		}
-	}
+	})
 }
 
 // awaitSections waits for pending placements and compositions, then collects the sections that drafting needs.
