@@ -59,6 +59,7 @@ type Controller struct {
 	log        *slog.Logger
 	pool       *store.Pool
 	bus        *bus.Conn
+	declaring  sync.WaitGroup // the declaration of the shared queues, which ends when bus is closed
 	server     *http.Server
 	monitoring *monitoring.Monitoring
 	signIn     *signin.Service
@@ -162,8 +163,10 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	})
 }
 
-// Start migrates and starts the extensions and their workers.
+// Start migrates and starts the extensions and their workers. It declares the shared queues in the background, so
+// that the controller also starts while the broker is down. The extensions' consumers wait for that declaration.
 func (c *Controller) Start(ctx context.Context) error {
+	c.declaring.Go(func() { bus.DeclareShared(context.WithoutCancel(ctx), c.bus) })
 	err := c.Host.Initialize(ctx)
 	// Record the SQL of the applied plugin migrations, which backups need. Do so even if Initialize failed,
 	// because it may have committed some migrations first. Those remain even if the controller is rolled
@@ -223,5 +226,6 @@ func (c *Controller) Serve(ctx context.Context) error {
 // Close closes the broker and database connections. Call it after Serve or Host.Stop.
 func (c *Controller) Close() {
 	c.bus.Close()
+	c.declaring.Wait()
 	c.pool.Close()
 }

@@ -143,6 +143,9 @@ type Conn struct {
 	cancel     context.CancelFunc
 	done       sync.WaitGroup
 
+	declaringShared chan struct{} // semaphore held by the DeclareShared call that is declaring
+	sharedDeclared  bool          // guarded by declaringShared
+
 	mu            sync.Mutex
 	topologies    []Topology
 	subscriptions map[*subscription]bool // one entry per running Consume call; true while it is subscribed to its queue
@@ -158,7 +161,9 @@ func Dial(ctx context.Context, config Config) *Conn {
 		config.MaxBackoff = DefaultMaxBackoff
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	c := &Conn{config: config, log: config.Log, cancel: cancel, subscriptions: map[*subscription]bool{}}
+	c := &Conn{
+		config: config, log: config.Log, cancel: cancel, declaringShared: make(chan struct{}, 1), subscriptions: map[*subscription]bool{},
+	}
 	if u, err := url.Parse(config.URL); err == nil && u.User != nil {
 		c.user = u.User.Username()
 	}

@@ -160,6 +160,21 @@ func DeclareWithRetry(ctx context.Context, c *Conn, topologies ...Topology) bool
 	return true
 }
 
+// DeclareShared waits until [MeshTopology] has been declared on c. Only the first caller declares it; if that caller
+// gives up, the next one takes over. It returns false if ctx is done or c is closed first.
+func DeclareShared(ctx context.Context, c *Conn) bool {
+	select {
+	case c.declaringShared <- struct{}{}:
+		defer func() { <-c.declaringShared }()
+	case <-ctx.Done():
+		return false
+	}
+	if !c.sharedDeclared {
+		c.sharedDeclared = DeclareWithRetry(ctx, c, MeshTopology())
+	}
+	return c.sharedDeclared
+}
+
 // DeclareNode declares a node's queues. It first declares the shared exchanges and queues, in case the broker
 // has lost its data.
 func DeclareNode(ctx context.Context, c *Conn, node string) error {

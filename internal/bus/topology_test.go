@@ -1,6 +1,7 @@
 package bus_test
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
@@ -41,4 +42,31 @@ func TestDeclareWithRetryOutlastsAnError(t *testing.T) {
 	if bus.DeclareWithRetry(t.Context(), conn, wanted) {
 		t.Error("DeclareWithRetry = true on a closed connection")
 	}
+}
+
+func TestDeclareSharedDeclaresOnce(t *testing.T) {
+	t.Parallel()
+	m := meshOnSharedBroker(t)
+	conn, relay := dialThroughRelay(t, m)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	relay.Cut()
+	if bus.DeclareShared(cancelled, conn) {
+		t.Error("DeclareShared = true without a broker")
+	}
+	relay.Restore()
+	if !bus.DeclareShared(timeoutContext(t), conn) {
+		t.Fatal("DeclareShared = false after an earlier caller gave up")
+	}
+	relay.Cut()
+	if !bus.DeclareShared(timeoutContext(t), conn) {
+		t.Error("DeclareShared = false, want a later call not to need the broker")
+	}
+}
+
+// dialThroughRelay connects as the administrator through a relay that can interrupt the connection.
+func dialThroughRelay(t *testing.T, m mesh) (*bus.Conn, *testenv.Relay) {
+	t.Helper()
+	relay := testenv.StartRelay(t, "127.0.0.1:0", m.Host)
+	return dial(t, m.BrokerInfo, strings.Replace(m.URL, m.Host, relay.Address, 1)), relay
 }

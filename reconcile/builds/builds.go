@@ -183,7 +183,7 @@ func requestedModules(in api.BuildRequestIn) []string {
 	return in.Modules
 }
 
-// startBuildQueueConsumers declares and consumes the build queues in the background. It does not wait for the broker,
+// startBuildQueueConsumers consumes the build queues in the background. It does not wait for the broker,
 // so builds can still be read from the database during a broker outage.
 func (b *Builds) startBuildQueueConsumers(_ context.Context, c *extension.Context) error {
 	b.host = c
@@ -192,7 +192,7 @@ func (b *Builds) startBuildQueueConsumers(_ context.Context, c *extension.Contex
 	reply := bus.ReplyTopology(b.config.Client)
 	reply.Queues[0].Bindings = append(reply.Queues[0].Bindings, bus.Binding{Exchange: bus.Answers, Key: bus.KeyBuildProgress("*")})
 	b.running.Go(func() {
-		if !bus.DeclareWithRetry(ctx, b.config.Bus, bus.MeshTopology(), reply) {
+		if !bus.DeclareShared(ctx, b.config.Bus) || !bus.DeclareWithRetry(ctx, b.config.Bus, reply) {
 			return
 		}
 		for queue, handle := range map[string]func(context.Context, bus.Delivery) error{

@@ -128,7 +128,7 @@ func (d *Delivery) startCreatingNodeQueues(_ context.Context, c *extension.Conte
 	ctx, cancel := context.WithCancel(context.Background())
 	d.stop = cancel
 	d.running.Go(func() {
-		if !bus.DeclareWithRetry(ctx, d.config.Bus, bus.MeshTopology()) {
+		if !bus.DeclareShared(ctx, d.config.Bus) {
 			return
 		}
 		names, err := inventory.NodeNames(ctx, c.Store)

@@ -184,7 +184,7 @@ func (i *Inventory) startReportConsumer(_ context.Context, c *extension.Context)
 	ctx, cancel := context.WithCancel(context.Background())
 	i.stop = cancel
 	i.running.Go(func() {
-		if !bus.DeclareWithRetry(ctx, i.config.Bus, bus.MeshTopology()) {
+		if !bus.DeclareShared(ctx, i.config.Bus) {
 			return
 		}
 		if err := i.config.Bus.Consume(ctx, bus.Reports, 16, i.handleHostMessage); err != nil && ctx.Err() == nil {
