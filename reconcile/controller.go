@@ -56,6 +56,7 @@ import (
 type Controller struct {
 	Host       *extension.Host
 	config     Config
+	id         string // unique among running controllers
 	log        *slog.Logger
 	pool       *store.Pool
 	bus        *bus.Conn
@@ -82,7 +83,7 @@ func New(ctx context.Context, config Config, log *slog.Logger) (*Controller, err
 		pool.Close()
 		return nil, err
 	}
-	c := &Controller{config: config, log: log, pool: pool}
+	c := &Controller{config: config, id: "controller-" + strings.ToLower(rand.Text()[:12]), log: log, pool: pool}
 	broker := config.Broker
 	broker.Log = log
 	c.bus = bus.Dial(context.WithoutCancel(ctx), broker)
@@ -95,7 +96,6 @@ func New(ctx context.Context, config Config, log *slog.Logger) (*Controller, err
 
 func (c *Controller) registerExtensions() (*extension.Host, error) {
 	config, secretStore := c.config, c.config.newSecretStore()
-	id := "controller-" + strings.ToLower(rand.Text()[:12])
 	inventoryExt := inventory.New(inventory.Config{
 		Bus: c.bus, Admin: config.Admin, Account: config.brokerAccount(), Joining: config.joinInfo(), Log: c.log,
 		Topics: map[string]inventory.Topic{command.Topic: dispatch.HandleResponse, command.JobTopic: jobs.HandleStatus},
@@ -106,7 +106,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	}
 	registriesExt := registries.New(registries.Config{Key: config.RegistryKey, Secrets: secretStore, Log: c.log})
 	buildsExt := builds.New(builds.Config{
-		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Client: id, Toolchains: config.toolchainVersions(),
+		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Client: c.id, Toolchains: config.toolchainVersions(),
 		BrokerAddress: config.brokerAddress(), Fingerprint: strings.Join(config.Broker.Fingerprints, " "), BrokerCA: config.Broker.CA,
 		// Resolve upstream image tags through the mesh's registry, so that imported images override external
 		// ones.
@@ -153,7 +153,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		builtIn = append(builtIn, auditsinks.Extension(sinks))
 	}
 	return extension.New(extension.Config{
-		Store: c.pool, Log: c.log, ID: id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
+		Store: c.pool, Log: c.log, ID: c.id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(), c.monitoring.Extension(),
 			exposure.Extension(), c.signIn.Extension(), audit.New(config.DeclarationKey),
@@ -182,7 +182,8 @@ func (c *Controller) Start(ctx context.Context) error {
 func (c *Controller) Handler() http.Handler {
 	pages := dashboard.Config{Mesh: c.config.Mesh, Host: c.Host, SignIn: c.signIn, Log: c.log}
 	operators := extension.Operators{Store: c.pool}
-	return c.streams.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, c.endpoints.Handler(c.Host.Handler(operators)))))
+	methods := c.endpoints.Handler(c.withConsumerReadiness(c.Host.Handler(operators)))
+	return c.streams.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, methods)))
 }
 
 // Serve starts the controller and serves HTTPS on every configured address. When ctx is done, it waits for

@@ -186,7 +186,7 @@ func checkReadiness(broker bus.State, images string) (string, error) {
 		return "", fmt.Errorf("no connection to the broker: %s", broker.LastError)
 	case broker.Blocked != "":
 		return "", fmt.Errorf("the broker is blocking publishers: %s", broker.Blocked)
-	case !broker.Publishing || !broker.Consuming || broker.Waiting > 0:
+	case !broker.Publishing || !broker.Consuming || broker.Waiting > 0 || !slices.Contains(broker.Started, bus.Builds):
 		return "", errors.New("the builder is not yet receiving build jobs from the broker")
 	}
 	if images != "" {

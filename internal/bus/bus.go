@@ -38,6 +38,7 @@ import (
 	"log/slog"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -149,6 +150,7 @@ type Conn struct {
 	mu            sync.Mutex
 	topologies    []Topology
 	subscriptions map[*subscription]bool // one entry per running Consume call; true while it is subscribed to its queue
+	started       []string               // see State.Started
 }
 
 // Dial returns immediately and keeps connecting in the background until ctx is done or Close is called. An
@@ -202,6 +204,9 @@ type State struct {
 	Cause      error  // the publishing connection's last error, for errors.Is; nil when connected
 	Session    string // ID of the publishing connection; changes on reconnect, "" when disconnected
 	Address    string // local IP address of the publishing connection
+	// Started lists the queues that a consumer has subscribed to at least once. Waiting cannot show a consumer that has
+	// yet to call Consume.
+	Started []string
 }
 
 // State returns the current status.
@@ -218,6 +223,7 @@ func (c *Conn) State() State {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	s.Started = slices.Clone(c.started)
 	for _, subscribed := range c.subscriptions {
 		if !subscribed {
 			s.Waiting++

@@ -98,6 +98,9 @@ func (c *Conn) setSubscribed(sub *subscription, subscribed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.subscriptions[sub] = subscribed
+	if subscribed && !slices.Contains(c.started, sub.queue) {
+		c.started = append(c.started, sub.queue)
+	}
 }
 
 // runSubscription consumes on one channel until it fails or ctx is done.

@@ -65,6 +65,11 @@ func CommandQueue(node string) string { return "node." + node + ".command" }
 // ReplyQueue returns the name of a client's reply queue.
 func ReplyQueue(client string) string { return "reply." + client }
 
+// ControllerQueues returns the queues that a controller consumes. client is the name of its reply queue's client.
+func ControllerQueues(client string) []string {
+	return []string{Reports, BuildResults, BuildsDead, ReplyQueue(client)}
+}
+
 // Topology is a set of exchanges and queues. It is safe to declare the same topology repeatedly.
 type Topology struct {
 	Exchanges []string
