@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -124,6 +125,57 @@ func TestExpiredCommandIsNotDelivered(t *testing.T) {
 	waitUntil(t, "the unexpired command succeeds", func() bool { return commandState(m, taken) == command.StateSucceeded })
 	if order := seen.Load(); order.Node != "n1" || order.By != "anna" || len(order.Signature) == 0 {
 		t.Errorf("order = %+v, want a signed order for n1 by anna", order)
+	}
+}
+
+func TestCommandCancelledDuringDeliveryIsNotPublished(t *testing.T) {
+	m := newMesh(t)
+	m.Join("n1")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	enqueue := func() string {
+		id, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
+		must(err)
+		return id
+	}
+	first, cancelled, last := enqueue(), enqueue(), enqueue()
+	waitUntil(t, "the commands wait for the host", func() bool {
+		var waiting int
+		must(m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.commands WHERE note <> ''`).Scan(&waiting))
+		return waiting == 3
+	})
+
+	// The lock stops the delivery after it has read all commands and published the first.
+	lock, err := m.Pool.Begin(t.Context())
+	must(err)
+	defer func() { _ = lock.Rollback(context.Background()) }()
+	_, err = lock.Exec(t.Context(), `SELECT FROM mesh.commands WHERE id = $1 FOR UPDATE`, first)
+	must(err)
+	conn := m.Dial("n1", bus.NodeAccount)
+	var received sync.Map
+	var consuming sync.WaitGroup
+	t.Cleanup(consuming.Wait)
+	consuming.Go(func() {
+		_ = conn.Consume(t.Context(), bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error {
+			received.Store(d.CorrelationID, true)
+			return nil
+		})
+	})
+	hasReceived := func(id string) bool {
+		_, found := received.Load(id)
+		return found
+	}
+	waitUntil(t, "the first command arrives", func() bool { return hasReceived(first) })
+	m.Transact(func(tx pgx.Tx) error { return m.Host.Context().Commands.Cancel(t.Context(), tx, cancelled) })
+	must(lock.Rollback(t.Context()))
+
+	waitUntil(t, "the last command arrives", func() bool { return hasReceived(last) })
+	if hasReceived(cancelled) {
+		t.Error("the host received the cancelled command")
 	}
 }
 

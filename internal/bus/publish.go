@@ -33,6 +33,12 @@ type Message struct {
 // have been delivered. ErrUnrouted, ErrRefused, ErrNotFound, ErrNacked, ErrTooLarge and ErrClosed are not
 // retried.
 func (c *Conn) Publish(ctx context.Context, m Message) error {
+	return c.PublishChecked(ctx, m, func() error { return nil })
+}
+
+// PublishChecked is like [Conn.Publish] for a message that can become obsolete while it waits for the broker. It calls
+// check immediately before each attempt to send. If check fails, it sends nothing more and returns that error.
+func (c *Conn) PublishChecked(ctx context.Context, m Message, check func() error) error {
 	if len(m.Body) > MaxBody {
 		return fmt.Errorf("publish to exchange %s with routing key %s: %w: %d bytes, %d allowed", m.Exchange, m.Key, ErrTooLarge, len(m.Body), MaxBody)
 	}
@@ -44,13 +50,17 @@ func (c *Conn) Publish(ctx context.Context, m Message) error {
 		CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo, MessageId: m.MessageID, Type: m.Type,
 		Timestamp: time.Now(), UserId: c.user, AppId: c.config.Name, Body: m.Body,
 	}
+	var checkErr error
 	err := c.publishing.withRetry(ctx, true, func(s *session) error {
+		if checkErr = check(); checkErr != nil {
+			return nil // ends the retries
+		}
 		return s.publish(ctx, m.Exchange, m.Key, publishing)
 	})
 	if err != nil {
 		return fmt.Errorf("publish to exchange %s with routing key %s: %w", m.Exchange, m.Key, err)
 	}
-	return nil
+	return checkErr
 }
 
 // publisher is an AMQP channel that sends one message at a time. That way, when the broker reports an

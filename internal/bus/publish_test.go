@@ -28,3 +28,28 @@ func TestPublishSendsNothingAfterCancellation(t *testing.T) {
 		}
 	}
 }
+
+func TestPublishCheckedDoesNotResendAnObsoleteMessage(t *testing.T) {
+	t.Parallel()
+	m := meshOnSharedBroker(t)
+	queue := bus.CommandQueue(m.addNode(t))
+	arrived := startConsumer(t, m.controller, queue)
+	conn, relay := dialThroughRelay(t, m)
+	errObsolete, checked := errors.New("obsolete"), false
+	err := conn.PublishChecked(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: queue, Body: []byte("obsolete")}, func() error {
+		if checked {
+			return errObsolete
+		}
+		checked = true
+		relay.Cut() // fails the first attempt
+		relay.Restore()
+		return nil
+	})
+	if !errors.Is(err, errObsolete) {
+		t.Errorf("PublishChecked = %v, want %v", err, errObsolete)
+	}
+	must(t, conn.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: queue, Body: []byte("wanted")}))
+	if d := mustReceive(t, arrived); string(d.Body) != "wanted" {
+		t.Errorf("received %q, want only the later message", d.Body)
+	}
+}

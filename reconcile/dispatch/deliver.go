@@ -40,10 +40,14 @@ func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node
 		})
 	}
 	for _, order := range orders {
-		if err := d.signAndPublishCommand(ctx, order); err != nil {
+		err := d.signAndPublishCommand(ctx, run.Context, order)
+		if errors.Is(err, errNotPending) {
+			continue
+		}
+		if err != nil {
 			return "", err
 		}
-		err := run.Tx(ctx, func(tx pgx.Tx) error {
+		err = run.Tx(ctx, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, `UPDATE mesh.commands SET state = $2, note = '', sent_at = mesh.mesh_now() WHERE id = $1 AND state = $3`,
 				order.ID, command.StateSent, command.StatePending)
 			return err
@@ -74,7 +78,26 @@ WHERE node = $1 AND state = $2 AND not_after > mesh.mesh_now() ORDER BY asked_at
 	return orders, nil
 }
 
-func (d *Dispatch) signAndPublishCommand(ctx context.Context, order command.Order) error {
+var errNotPending = errors.New("the command is no longer pending")
+
+// checkStillPending returns errNotPending if a command has been cancelled, has expired or has reached its host.
+//
+// It does not lock the row: a cancellation and a database connection would then wait for as long as the broker does.
+func checkStillPending(ctx context.Context, c *extension.Context, id string) error {
+	var pending bool
+	err := c.Store.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.commands WHERE id = $1 AND state = $2 AND not_after > mesh.mesh_now())`,
+		id, command.StatePending).Scan(&pending)
+	if err != nil {
+		return fmt.Errorf("read the state of command %s: %w", id, err)
+	}
+	if !pending {
+		return errNotPending
+	}
+	return nil
+}
+
+// signAndPublishCommand returns errNotPending if the command ended while it waited for earlier ones or for the broker.
+func (d *Dispatch) signAndPublishCommand(ctx context.Context, c *extension.Context, order command.Order) error {
 	order.Epoch = d.config.Epoch
 	if err := order.Sign(d.config.Key); err != nil {
 		return err
@@ -83,7 +106,7 @@ func (d *Dispatch) signAndPublishCommand(ctx context.Context, order command.Orde
 	if err != nil {
 		return fmt.Errorf("encode command %s: %w", order.ID, err)
 	}
-	return d.config.Bus.Publish(ctx, bus.Message{
+	return d.config.Bus.PublishChecked(ctx, bus.Message{
 		Exchange: bus.Orders, Key: bus.CommandQueue(order.Node), CorrelationID: order.ID, Type: "command", Body: body,
-	})
+	}, func() error { return checkStillPending(ctx, c, order.ID) })
 }

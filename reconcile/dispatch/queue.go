@@ -57,7 +57,7 @@ func unknownKindError(name string) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: "unknown node command kind " + name}
 }
 
-// Cancel cancels a command. A command that the host has already accepted still runs, but its result is
+// Cancel cancels a command. A command that has already been sent to the broker may still run, but its result is
 // discarded.
 func (d *Dispatch) Cancel(ctx context.Context, tx pgx.Tx, id string) error {
 	return cancelCommands(ctx, tx, []string{id}, "")
