@@ -1,6 +1,7 @@
 package modules_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto/ecdh"
@@ -37,10 +38,12 @@ type privateNode struct {
 // tunnelPort returns a port that does not collide with a real mesh on this machine.
 func tunnelPort() string { return fmt.Sprint(20000 + os.Getpid()%10000) }
 
+func (n *privateNode) interfaceName() string { return fmt.Sprintf("%s%d", n.name, os.Getpid()) }
+
 func (n *privateNode) tunnelArgs() []string {
 	return []string{
 		"--node", n.name, "--nodes", filepath.Join(n.dir, "nodes.json"), "--key", filepath.Join(n.dir, "key"),
-		"--interface", fmt.Sprintf("%s%d", n.name, os.Getpid()), "--port", tunnelPort(),
+		"--interface", n.interfaceName(), "--port", tunnelPort(),
 	}
 }
 
@@ -76,7 +79,8 @@ func (n *privateNode) writeNodeList(nodes ...schema.ModuleNode) {
 
 func (n *privateNode) logPath() string { return filepath.Join(n.dir, "log") }
 
-func (n *privateNode) startTunnel() {
+// startTunnel runs the tunnel program until the test ends, and returns its process ID.
+func (n *privateNode) startTunnel() int {
 	n.t.Helper()
 	run := n.command(context.Background(), testenv.Program(n.t, "wireguard/tunnel"), n.tunnelArgs()...)
 	log, err := os.Create(n.logPath())
@@ -97,6 +101,7 @@ func (n *privateNode) startTunnel() {
 			n.t.Logf("%s:\n%s", n.name, text)
 		}
 	})
+	return run.Process.Pid
 }
 
 // runHealthCheck runs the module's health check and returns its output.
@@ -249,4 +254,49 @@ func TestTunnelReportsUnencryptedFallback(t *testing.T) {
 	if _, err := net.InterfaceByName(n.tunnelArgs()[7]); err == nil {
 		t.Error("an interface was created, want none")
 	}
+}
+
+func TestTunnelOutlastsAShortageOfDescriptors(t *testing.T) {
+	t.Parallel()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	machine := testenv.StartNeighbour(t)
+	n := newPrivateNode(t, "wf", machine.RemoteAddress, 9, machine.Command)
+	n.writeNodeList(n.listed)
+	pid := n.startTunnel()
+	eventually(t, "the interface is up", n.healthOutputChecker("has 0 peers"))
+	logged := func(text string) func() error {
+		return func() error {
+			if log, err := os.ReadFile(n.logPath()); !bytes.Contains(log, []byte(text)) {
+				return fmt.Errorf("log = %q, %v; want it to contain %q", log, err, text)
+			}
+			return nil
+		}
+	}
+	var limit unix.Rlimit
+	must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &limit))
+	// The standard streams use up this limit. A lower one would also make poll(2) fail.
+	must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 3, Max: limit.Max}, nil))
+	eventually(t, "the node list cannot be opened", logged("nodes.json: too many open files"))
+
+	// Only the userspace implementation has a control socket.
+	if logged("using the userspace implementation")() == nil {
+		control, err := net.Dial("unix", "/var/run/wireguard/"+n.interfaceName()+".sock")
+		must(err)
+		defer control.Close()
+		eventually(t, "the connection cannot be accepted", logged("accept4: too many open files"))
+		must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, &limit, nil))
+		must(control.SetDeadline(time.Now().Add(testenv.Timeout)))
+		_, err = io.WriteString(control, "get=1\n\n")
+		must(err)
+		if line, err := bufio.NewReader(control).ReadString('='); line != "private_key=" {
+			t.Fatalf("response on the control socket = %q, %v; want the device's configuration", line, err)
+		}
+	}
+	must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, &limit, nil))
+	eventually(t, "the interface is still up", n.healthOutputChecker("has 0 peers"))
 }

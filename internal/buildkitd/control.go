@@ -2,16 +2,15 @@ package buildkitd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/buildkitd/relay"
 )
 
@@ -65,13 +64,9 @@ func startControlServer(ctx context.Context, r *relay.Relay) (io.Closer, error) 
 
 func (s controlServer) serve(ctx context.Context, listener *net.UnixListener) {
 	for {
-		conn, err := listener.AcceptUnix()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
+		conn, err := backoff.Accept(s.relay.Log, listener.AcceptUnix)
 		if err != nil {
-			time.Sleep(50 * time.Millisecond) // probably out of file descriptors; retry shortly
-			continue
+			return
 		}
 		response := controlOK
 		if err := s.handleRequest(ctx, conn); err != nil {

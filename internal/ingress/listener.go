@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"slices"
@@ -12,18 +13,22 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/ingress/control"
 )
 
 // listener counts its open connections, and closes new ones above the limit.
 type listener struct {
 	*net.TCPListener
+	log  *slog.Logger
 	open atomic.Int64
 }
 
+// Accept fails only if the listener is closed. [http.Server.Serve] would return after an error such as ENOBUFS, and leave
+// a running ingress that accepts nothing.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
-		conn, err := l.AcceptTCP()
+		conn, err := backoff.Accept(l.log, l.AcceptTCP)
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +78,7 @@ func (s *Server) openListeners(ctx context.Context) error {
 		} else if socket, err = s.bind(ctx, address); err != nil {
 			return err
 		}
-		s.listeners = append(s.listeners, &listener{TCPListener: socket.(*net.TCPListener)})
+		s.listeners = append(s.listeners, &listener{TCPListener: socket.(*net.TCPListener), log: s.config.Log})
 	}
 	s.http, s.https = s.listeners[0], s.listeners[1]
 	return nil

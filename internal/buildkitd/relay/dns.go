@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 const (
@@ -57,23 +59,28 @@ func (r *Relay) serveDNS(ctx context.Context) error {
 		return err
 	}
 	context.AfterFunc(ctx, func() { _ = socket.Close() })
-	go r.forwardDNSQueries(ctx, socket)
-	_, err = serveTCP(ctx, at, r.forwardDNSConnection)
+	go r.answerDNSQueries(ctx, socket, r.resolveDNSQuery)
+	_, err = r.serveTCP(ctx, at, r.forwardDNSConnection)
 	return err
 }
 
-func (r *Relay) forwardDNSQueries(ctx context.Context, socket *net.UDPConn) {
+// answerDNSQueries responds to each query with the result of resolve, until socket is closed.
+func (r *Relay) answerDNSQueries(ctx context.Context, socket *net.UDPConn, resolve func(context.Context, []byte) []byte) {
 	var queries errgroup.Group
 	queries.SetLimit(maxInFlight)
 	buffer := make([]byte, maxDNSMessage)
 	for {
-		n, client, err := socket.ReadFromUDPAddrPort(buffer)
+		var client netip.AddrPort
+		n, err := backoff.Accept(r.Log, func() (n int, err error) {
+			n, client, err = socket.ReadFromUDPAddrPort(buffer)
+			return n, err
+		})
 		if err != nil {
 			return
 		}
 		query := slices.Clone(buffer[:n])
 		queries.Go(func() error {
-			_, _ = socket.WriteToUDPAddrPort(r.resolveDNSQuery(ctx, query), client) // if the write fails, the DNS client repeats its query
+			_, _ = socket.WriteToUDPAddrPort(resolve(ctx, query), client) // if the write fails, the DNS client repeats its query
 			return nil
 		})
 	}

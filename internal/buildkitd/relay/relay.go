@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 const (
@@ -43,11 +45,11 @@ func (r *Relay) Attach(ctx context.Context, namespace *os.File) error {
 			return err
 		}
 		for _, server := range r.Policy.loopbackServers() {
-			if _, err := serveTCP(ctx, server, r.forwardConnection); err != nil {
+			if _, err := r.serveTCP(ctx, server, r.forwardConnection); err != nil {
 				return err
 			}
 		}
-		port, err := serveTCP(ctx, netip.MustParseAddrPort("127.0.0.1:0"), r.forwardConnection)
+		port, err := r.serveTCP(ctx, netip.MustParseAddrPort("127.0.0.1:0"), r.forwardConnection)
 		if err != nil {
 			return err
 		}
@@ -57,7 +59,7 @@ func (r *Relay) Attach(ctx context.Context, namespace *os.File) error {
 
 // serveTCP starts a TCP server in the calling thread's network namespace, and returns its port. Only the
 // listener is in that namespace: outgoing connections made by handle use the machine's normal network.
-func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Context, *net.TCPConn)) (port uint16, err error) {
+func (r *Relay) serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Context, *net.TCPConn)) (port uint16, err error) {
 	listener, err := net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(at))
 	if err != nil {
 		return 0, err
@@ -67,10 +69,9 @@ func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Contex
 		var handlers errgroup.Group
 		handlers.SetLimit(maxInFlight)
 		for ctx.Err() == nil {
-			client, err := listener.AcceptTCP()
+			client, err := backoff.Accept(r.Log, listener.AcceptTCP)
 			if err != nil {
-				time.Sleep(50 * time.Millisecond) // the listener is closed, or the process is out of file descriptors
-				continue
+				return
 			}
 			handlers.Go(func() error {
 				defer client.Close()

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // Each ingress process has its own socket in socketDir. A connection carries one request and one response.
@@ -171,14 +173,11 @@ func Serve(ingressDir string, handle func(Request) Response) (stop func(), err e
 
 func acceptRequests(listener *net.UnixListener, handle func(Request) Response) {
 	for {
-		switch conn, err := listener.AcceptUnix(); {
-		case errors.Is(err, net.ErrClosed):
+		conn, err := backoff.Accept(nil, listener.AcceptUnix)
+		if err != nil {
 			return
-		case err != nil:
-			time.Sleep(100 * time.Millisecond) // out of file descriptors
-		default:
-			go respond(conn, handle)
 		}
+		go respond(conn, handle)
 	}
 }
 

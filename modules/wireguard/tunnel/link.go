@@ -66,13 +66,14 @@ func (l *link) close() {
 }
 
 // isIntact reports whether the network interface still exists; another program may have removed it. A nil
-// link has no interface to lose, so it counts as intact.
+// link has no interface to lose, so it counts as intact. So does an interface that cannot be looked up,
+// for example for lack of file descriptors.
 func (l *link) isIntact() bool {
 	if l == nil {
 		return true
 	}
 	_, err := netlink.LinkByIndex(l.Attrs().Index)
-	return err == nil
+	return !errors.As(err, new(netlink.LinkNotFoundError))
 }
 
 // configure sets the interface's address and peers, and exactly one route per peer. It does not interrupt

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"time"
 
 	"golang.zx2c4.com/wireguard/conn"
 	"golang.zx2c4.com/wireguard/device"
@@ -28,11 +29,7 @@ func startUserspaceDevice(name string, log *slog.Logger) (*userspace, error) {
 		Verbosef: device.DiscardLogf,
 		Errorf:   func(format string, args ...any) { log.Warn("wireguard", "error", fmt.Sprintf(format, args...)) },
 	})}
-	file, err := ipc.UAPIOpen(name)
-	if err == nil {
-		u.control, err = ipc.UAPIListen(name, file)
-	}
-	if err != nil {
+	if u.control, err = listenOnControlSocket(name); err != nil {
 		u.device.Close()
 		return nil, err
 	}
@@ -40,17 +37,35 @@ func startUserspaceDevice(name string, log *slog.Logger) (*userspace, error) {
 	return u, nil
 }
 
+// listenOnControlSocket does not use ipc.UAPIListen, whose listener blocks forever after its first error.
+func listenOnControlSocket(name string) (net.Listener, error) {
+	file, err := ipc.UAPIOpen(name)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	listener, err := net.FileListener(file)
+	if socket, ok := listener.(*net.UnixListener); ok {
+		socket.SetUnlinkOnClose(true)
+	}
+	return listener, err
+}
+
+// acceptRetryDelay is the pause after a failed accept, which usually means that descriptors or memory are short.
+const acceptRetryDelay = time.Second
+
+// serveControlSocket serves the control socket until it is closed.
 func (u *userspace) serveControlSocket(log *slog.Logger) {
 	for {
-		client, err := u.control.Accept()
-		if errors.Is(err, net.ErrClosed) {
+		switch client, err := u.control.Accept(); {
+		case errors.Is(err, net.ErrClosed):
 			return
+		case err != nil:
+			log.Warn("failed to accept a connection on the control socket", "error", err)
+			time.Sleep(acceptRetryDelay)
+		default:
+			go u.device.IpcHandle(client)
 		}
-		if err != nil {
-			log.Warn("wireguard", "error", err)
-			return
-		}
-		go u.device.IpcHandle(client)
 	}
 }
 
