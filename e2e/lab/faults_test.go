@@ -187,16 +187,22 @@ func TestPushCompletesAfterBrokerFreeze(t *testing.T) {
 	f := sharedFleet(t)
 	f.deployModule(f.m3, "page", "text=before")
 	f.waitAllApplied()
+	before := f.getNode("m3").Pushed
 	f.must(f.m1.Signal(t.Context(), "STOP", lab.Broker))
 	t.Cleanup(func() { f.must(f.m1.Signal(context.Background(), "CONT", lab.Broker)) }) // in case the test fails early
 	f.runMesh("assign", "page", "--node", "m3", "--set", "text=pushed during freeze")
 	push := f.startMeshCommand("push", "m3", "-y")
+	// The controller may notice the freeze before or after it records the push.
+	f.waitFor("the push is recorded", func() bool { return f.getNode("m3").Pushed > before })
+	if n := f.getNode("m3"); n.State != api.NodePushed {
+		t.Errorf("state = %s, want pushed", n.State)
+	}
 	f.waitFor("mesh doctor reports the broker", func() bool {
 		output, _ := f.tryRun(f.m1, "mesh", "doctor")
 		return strings.Contains(output, "the broker is not usable")
 	})
-	if n := f.getNode("m3"); n.State != api.NodePushed {
-		t.Errorf("state = %s, want pushed", n.State)
+	if n := f.getNode("m3"); n.Applied != before {
+		t.Errorf("applied generation during the freeze = %d, want %d", n.Applied, before)
 	}
 	if got := f.mustGet(f.m3, f.m2, 8095); got != "before" {
 		t.Errorf("page during the freeze = %q, want before", got)
