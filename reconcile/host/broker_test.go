@@ -99,6 +99,7 @@ func (n *node) runHost() (stop func()) {
 	n.t.Helper()
 	h, err := host.Open(n.config, n.layout, testLog(n.t))
 	check(n.t, err)
+	h.UseWaits(&n.waits)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {

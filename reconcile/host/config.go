@@ -56,8 +56,6 @@ type Config struct {
 const (
 	defaultProxyPort      = 5055
 	defaultReportInterval = 15 * time.Second
-	// pollInterval is how often the host checks the machine when no event signals a change.
-	pollInterval = 10 * time.Second
 )
 
 // LoadConfig reads and validates a configuration file.

@@ -112,7 +112,7 @@ func (h *Host) refreshStatusesPeriodically(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for backoff.Sleep(ctx, pollInterval/2) {
+		for backoff.Sleep(ctx, h.waits.Poll/2) {
 			h.refreshStatuses(ctx)
 		}
 	})

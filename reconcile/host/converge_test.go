@@ -249,8 +249,8 @@ func TestRestartLoopIsAFailure(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	outcome, cause := n.apply(
-		n.appContainer("m/c", "exit", "3"),
-		schema.Resource{ID: "m/once", Type: schema.TypeContainer, Image: n.image, Command: []string{"exit", "0"}, Restart: "no"},
+		expectExit(n.appContainer("m/c", "exit", "3")),
+		expectExit(schema.Resource{ID: "m/once", Type: schema.TypeContainer, Image: n.image, Command: []string{"exit", "0"}, Restart: "no"}),
 		n.appContainer("m/well", "run"),
 		schema.Resource{ID: "m/next", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, After: []string{"m/c"}},
 	)

@@ -119,7 +119,7 @@ func TestContainerLifecycleOnDockerAndPodman(t *testing.T) {
 			t.Errorf("container before = %+v, after = %+v; want a new one with policy always", first, second)
 		}
 		server.Command = []string{"exit", "3"}
-		if outcome, cause := n.apply(server); outcome != host.OutcomeRolledBack || !strings.Contains(cause, "words before the end") {
+		if outcome, cause := n.apply(expectExit(server)); outcome != host.OutcomeRolledBack || !strings.Contains(cause, "words before the end") {
 			t.Errorf("outcome = %s (%s), want rolled-back with the container's output", outcome, cause)
 		}
 		if now := n.inspectContainer("m/c"); now.ID != second.ID || !now.Running() || now.Policy != "always" {

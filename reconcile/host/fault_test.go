@@ -60,7 +60,7 @@ func (n *node) crashHostDuringApply(point host.Point, d schema.Declaration) {
 	config, declaration := filepath.Join(dir, "config.json"), filepath.Join(dir, "declaration.json")
 	check(n.t, host.SaveConfig(config, n.config))
 	check(n.t, os.WriteFile(declaration, encodeJSON(n.t, d), 0o600))
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], faultHostArg, n.root, config, declaration, string(point))
 	// Write to a file: with a pipe, Run would wait for processes that outlive the host.
@@ -131,6 +131,7 @@ func TestConvergeResumesAfterKillAtEachPoint(t *testing.T) {
 		t.Run(string(point), func(t *testing.T) {
 			t.Parallel()
 			n := newNode(t)
+			n.waits.Uptime = uptimeUnlessExiting(100 * time.Millisecond) // the health checks decide
 			secondCommand, want, wantVersion := "", host.OutcomeApplied, "2"
 			if point == host.PointRollingBack || point == host.PointRolledBack {
 				secondCommand, want, wantVersion = "exit", host.OutcomeRolledBack, "1"
@@ -188,10 +189,13 @@ func TestServiceRollsBackAfterKillDuringUpdate(t *testing.T) {
 			n := newNodeOn(t, "")
 			version := func(v, word string) []schema.Resource {
 				source, digest := n.pushArchive(map[string]string{"app*": appBinary(t), "version": v})
-				return []schema.Resource{
-					{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
-					{ID: "m/daemon", Type: schema.TypeService, Exec: "/srv/tree/app", After: []string{"m/tree"}, Args: []string{word, "3"}},
+				daemon := schema.Resource{
+					ID: "m/daemon", Type: schema.TypeService, Exec: "/srv/tree/app", After: []string{"m/tree"}, Args: []string{word, "3"},
 				}
+				if word == "exit" {
+					daemon = expectExit(daemon)
+				}
+				return []schema.Resource{{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest}, daemon}
 			}
 			n.mustApply(version("1", "run")...)
 			n.crashHostDuringApply(c.point, n.nextDeclaration(version("2", "exit")...))

@@ -47,7 +47,7 @@ func (u *moduleUpdate) awaitGrants(ctx context.Context) {
 	if len(u.steps) > 0 { // a provider that does not run as root cannot read a new grant yet
 		u.logResourceSaveError(u.shareSecretsWithContainers(ctx))
 	}
-	wait, cancel := context.WithTimeout(u.active, loginWindow)
+	wait, cancel := context.WithTimeout(u.active, u.waits.LoginWindow)
 	defer cancel()
 	if u.snapshotState().Outcome != "" || u.anyStepFailed() {
 		cancel() // check without waiting, so that a broken provider does not delay every pass
@@ -155,7 +155,7 @@ func (h *Host) handleDropDatabase(ctx context.Context, order command.Order) (any
 	if strings.Contains(in.Database, "/") {
 		return nil, fmt.Errorf("invalid database name %q", in.Database)
 	}
-	expires := time.Now().Add(loginWindow)
+	expires := time.Now().Add(h.waits.LoginWindow)
 	ctx, cancel := context.WithDeadline(ctx, expires)
 	defer cancel()
 	content, err := json.Marshal(schema.DropRequest{Owner: in.Owner, Database: in.Database, Expires: expires.Unix()})

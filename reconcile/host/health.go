@@ -17,11 +17,11 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/schema"
 )
 
 const (
-	probeTimeout    = 3 * time.Second
 	defaultWindow   = 30 * time.Second
 	defaultInterval = 10 * time.Second
 )
@@ -29,6 +29,7 @@ const (
 // prober runs health checks.
 type prober struct {
 	engine     *engine.Engine
+	waits      *timing.Waits
 	httpClient *http.Client
 	h2c        *http.Transport // for containers that speak HTTP/2 without TLS
 }
@@ -37,7 +38,7 @@ type prober struct {
 func newProber(e *engine.Engine) *prober {
 	h2c := &http.Transport{DisableKeepAlives: true, Protocols: new(http.Protocols)}
 	h2c.Protocols.SetUnencryptedHTTP2(true)
-	return &prober{engine: e, h2c: h2c, httpClient: &http.Client{
+	return &prober{engine: e, waits: &timing.Default, h2c: h2c, httpClient: &http.Client{
 		//nolint:gosec // health probes send nothing confidential
 		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
 	}}
@@ -45,7 +46,7 @@ func newProber(e *engine.Engine) *prober {
 
 // runCheck runs a health check once. container is the container's id, or "" for a service.
 func (p *prober) runCheck(ctx context.Context, health *healthCheck, container string) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(health.Timeout), probeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(health.Timeout), p.waits.ProbeTimeout))
 	defer cancel()
 	if err := p.probeRoutePorts(ctx, health, container); err != nil {
 		return err

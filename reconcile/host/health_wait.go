@@ -15,9 +15,8 @@ import (
 
 const (
 	// A new container or service counts as started once requiredSamples consecutive polls, over at least
-	// requiredUptime, have found it running.
+	// its required uptime, have found it running.
 	requiredSamples = 5
-	requiredUptime  = (requiredSamples - 1) * sampleInterval
 	sampleInterval  = 300 * time.Millisecond
 )
 
@@ -44,6 +43,7 @@ type healthWait struct {
 	inspect   func(context.Context) (runState, error)
 	since     time.Time     // when the host began waiting
 	grace     time.Duration // how long crashes are tolerated
+	uptime    time.Duration // how long the process must run without interruption
 	// mustStayUp counts the required uptime from the passed check, and tolerates no crash after it. It is for a
 	// process that takes over from one that still works.
 	mustStayUp bool
@@ -59,7 +59,10 @@ func (p *reconcilePass) newHealthWait(w DesiredResource, c engine.Container) hea
 		}
 		return p.inspectContainerState(ctx, c.ID)
 	}
-	return healthWait{check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect, since: time.Now(), mustStayUp: w.Handover}
+	return healthWait{
+		check: p.paths.healthCheckFor(w, c), container: c.ID, inspect: inspect,
+		since: time.Now(), uptime: p.waits.Uptime(w.Resource), mustStayUp: w.Handover,
+	}
 }
 
 // uptime tracks how long a process has run without interruption.
@@ -70,8 +73,8 @@ type uptime struct {
 	healthy  bool
 }
 
-func (u uptime) stable() bool {
-	return u.samples >= requiredSamples && time.Since(u.since) >= requiredUptime
+func (u uptime) stable(required time.Duration) bool {
+	return u.samples >= requiredSamples && time.Since(u.since) >= required
 }
 
 // waitHealthy waits until a process has stayed up and passed its health check, if it has one.
@@ -96,13 +99,13 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		if wait.check != nil && now.running && !up.healthy {
 			probeErr = p.probeStartingProcess(ctx, wait, now.pid, &up)
 		}
-		pause := sampleInterval
+		pause := min(sampleInterval, wait.uptime/(requiredSamples-1))
 		if wait.check != nil && !up.healthy {
 			if limit := max(wait.check.startupTimeout(), wait.grace); time.Since(wait.since) > limit {
 				return fmt.Errorf("not healthy within %s: %w", limit, cmp.Or(probeErr, errors.New("process does not stay up")))
 			}
 			pause = startupPollInterval(time.Since(wait.since))
-		} else if up.stable() {
+		} else if up.stable(wait.uptime) {
 			return nil
 		}
 		if !backoff.Sleep(ctx, pause) {

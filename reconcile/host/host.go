@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/lock"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/registry"
@@ -29,6 +30,7 @@ import (
 type Host struct {
 	cfg            Config
 	layout         Layout
+	waits          *timing.Waits
 	log            *slog.Logger
 	identity       Identity
 	lock           *os.File
@@ -96,7 +98,8 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		return nil, fmt.Errorf("lock host state directory: %w", err)
 	}
 	h := &Host{
-		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
+		cfg: cfg, layout: layout, waits: &timing.Default, log: log, lock: lockFile,
+		owned: openOwnedResourceStore(layout), adopted: loadAnonymousVolumeRecords(layout),
 		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
 		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1),
 		monitorDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1),
@@ -304,14 +307,8 @@ func (h *Host) Run(ctx context.Context) error {
 	return h.reconcileLoop(ctx)
 }
 
-// Bounds of the exponential backoff after a failed reconcile pass.
-const (
-	firstRetry = 3 * time.Second
-	maxRetry   = time.Minute
-)
-
 func (h *Host) reconcileLoop(ctx context.Context) error {
-	retry := firstRetry
+	retry := h.waits.FirstRetry
 	var pruner autoPruner
 	defer h.prefetcher.stopStalePrefetch(nil)
 	for ctx.Err() == nil {
@@ -338,12 +335,12 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 		pruner.pruneIfDue(ctx, h, outcome)
 		switch {
 		case err == nil && outcome != OutcomeFailed:
-			h.waitForNextReconcile(ctx, pollInterval, false)
-			retry = firstRetry
+			h.waitForNextReconcile(ctx, h.waits.Poll, false)
+			retry = h.waits.FirstRetry
 		case h.waitForNextReconcile(ctx, retry, true):
-			retry = firstRetry
+			retry = h.waits.FirstRetry
 		default:
-			retry = min(2*retry, maxRetry)
+			retry = min(2*retry, h.waits.MaxRetry)
 		}
 	}
 	return nil
@@ -366,18 +363,13 @@ func (h *Host) waitForNextReconcile(ctx context.Context, maxWait time.Duration, 
 		case <-h.passDue:
 			return true
 		case <-h.machineChanged:
-			debounceEvents(ctx)
+			backoff.Sleep(ctx, h.waits.Debounce)
 			if !lastFailed {
 				return false
 			}
 			h.refreshStatuses(ctx)
 		}
 	}
-}
-
-// debounceEvents waits briefly, so that a burst of events causes only one reconcile pass.
-func debounceEvents(ctx context.Context) {
-	backoff.Sleep(ctx, 100*time.Millisecond)
 }
 
 // watchEngineEvents wakes the main loop and the monitors whenever one of the host's containers starts or stops.
@@ -395,7 +387,7 @@ func (h *Host) watchEngineEvents(ctx context.Context) {
 		}
 		h.log.Debug("engine event stream closed", "error", err)
 		trySignal(h.passDue)
-		backoff.Sleep(ctx, 2*time.Second)
+		backoff.Sleep(ctx, h.waits.EngineReconnect)
 	}
 }
 

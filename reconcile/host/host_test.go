@@ -23,12 +23,14 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )
 
 func TestMain(m *testing.M) {
+	extendTimeouts()
 	if len(os.Args) > 1 && os.Args[1] == faultHostArg {
 		applyAndCrashAtFaultPoint(os.Args[2:])
 		return
@@ -63,6 +65,7 @@ type node struct {
 	root         string
 	config       host.Config
 	layout       host.Layout
+	waits        timing.Waits // used by every host that the node opens in this process
 	key          ed25519.PrivateKey
 	registry     *registrytest.Registry
 	front        *registrytest.Front // optional proxy in front of the registry
@@ -96,7 +99,7 @@ func newNodeOn(t testing.TB, address string) *node {
 	nodeNames.Unlock()
 	public, key, err := ed25519.GenerateKey(nil)
 	check(t, err)
-	n := &node{t: t, name: name, root: t.TempDir(), key: key, registry: registrytest.Start(t)}
+	n := &node{t: t, name: name, root: t.TempDir(), key: key, waits: timing.Default, registry: registrytest.Start(t)}
 	n.client = n.registry.Client(t)
 	n.layout = host.NewLayout(n.root)
 	n.config = host.Config{
@@ -119,6 +122,7 @@ func (n *node) openHost() {
 	n.t.Helper()
 	h, err := host.Open(n.config, n.layout, testLog(n.t))
 	check(n.t, err)
+	h.UseWaits(&n.waits)
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan struct{})
 	go func() { defer close(served); h.Serve(ctx) }()

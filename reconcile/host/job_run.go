@@ -21,9 +21,6 @@ const (
 	pointJobEnded    Point = "job-ended" // the outcome is recorded, but not reported
 )
 
-// startGrace is how long the engine gets to finish a start that a killed host may have requested.
-const startGrace = 5 * time.Second
-
 // jobRun takes one run from its record to its reported outcome.
 type jobRun struct {
 	*Host
@@ -126,7 +123,7 @@ func (j *jobRun) await(ctx context.Context) command.JobStatus {
 				continue
 			}
 			j.unobserved = true
-		case time.Since(since) > startGrace:
+		case time.Since(since) > j.waits.JobStartGrace:
 			return command.JobStatus{State: api.JobUnknown, Message: "the host or the container engine stopped while starting the container"}
 		}
 		backoff.Sleep(ctx, time.Second)

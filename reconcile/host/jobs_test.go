@@ -143,6 +143,7 @@ func TestJobOutcomesOnEachEngine(t *testing.T) {
 func TestJobIsNeverRepeatedAfterHostCrash(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
+	n.waits.JobStartGrace = 0 // no start is in progress at these points
 	for _, c := range []struct{ point, state, work string }{
 		{"created", api.JobSucceeded, "ran\n"},
 		{"starting", api.JobUnknown, ""},

@@ -26,14 +26,16 @@ func TestFlappingProgramIsNeverHealthy(t *testing.T) {
 		switch two[i].ID {
 		case "m/web":
 			two[i].Command[0] = "blink"
+			two[i] = expectExit(two[i])
 		case "m/daemon":
 			two[i].Args = append([]string{"blink"}, two[i].Args[1:]...)
+			two[i] = expectExit(two[i])
 		}
 	}
-	standalone := schema.Resource{
+	standalone := expectExit(schema.Resource{
 		ID: "other/alone", Type: schema.TypeContainer, Image: n.image, Command: []string{"blink", ":80", "/etc/hostname"},
 		Health: &schema.Health{Path: "/", Port: 80},
-	}
+	})
 	if outcome, cause := n.apply(append(two, standalone)...); outcome != host.OutcomeFailed || !strings.Contains(cause, "keeps restarting") {
 		t.Errorf("outcome = %s (%s), want failed with a crash loop", outcome, cause)
 	}

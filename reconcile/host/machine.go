@@ -33,7 +33,7 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 		command.CapabilityStreams, command.CapabilityBackups,
 	}
 	if h.engine != nil {
-		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)
 		defer cancel()
 		if h.engine.Ping(ctx) == nil {
 			found = append(found, schema.CapabilityContainers)

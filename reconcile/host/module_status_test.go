@@ -26,7 +26,7 @@ func TestRolledBackModuleIsRetriedOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
 	n.mustApply(shellService("m/s", "exec sleep 3600"))
-	broken := shellService("m/s", "printf x >> "+n.localPath("/attempts")+"; exit 1")
+	broken := expectExit(shellService("m/s", "printf x >> "+n.localPath("/attempts")+"; exit 1"))
 	var retries map[string]int64
 	push := func(content string, retry ...string) {
 		d := n.nextDeclaration(broken, schema.Resource{ID: "other/f", Type: schema.TypeFile, Path: "/etc/mesh/f", Content: &content})

@@ -14,12 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-const (
-	// failuresToWithdraw is how many checks in a row must fail before a container gets no more requests.
-	failuresToWithdraw = 3
-	// recheckInterval is the time between the checks of a container whose last check failed.
-	recheckInterval = time.Second
-)
+// failuresToWithdraw is how many checks in a row must fail before a container gets no more requests.
+const failuresToWithdraw = 3
 
 // monitorContainers runs a containerMonitor for each resource that needs one, until ctx is done.
 func (h *Host) monitorContainers(ctx context.Context) {
@@ -106,12 +102,12 @@ func (p *processHealth) needsRestart(check *healthCheck) bool {
 		p.at.Sub(p.failingSince)/check.interval() >= time.Duration(check.RestartAfter-1)
 }
 
-func (p *processHealth) nextCheck(check *healthCheck) time.Time {
+func (p *processHealth) nextCheck(check *healthCheck, recheck time.Duration) time.Time {
 	switch {
 	case p.starting(check):
 		return p.at.Add(startupPollInterval(p.at.Sub(p.started)))
 	case p.failures > 0:
-		return p.at.Add(recheckInterval)
+		return p.at.Add(recheck)
 	}
 	return p.at.Add(check.interval())
 }
@@ -132,13 +128,13 @@ func (m *containerMonitor) poll(ctx context.Context) time.Duration {
 	backend := m.backends()[m.id]
 	c, err := m.engine.Inspect(ctx, cmp.Or(backend.Container, engine.Name(m.cfg.Node, m.id)))
 	if err != nil && !errors.Is(err, engine.ErrNotFound) {
-		return recheckInterval // containers can outlive their engine, so leave the backend alone
+		return m.waits.Recheck // containers can outlive their engine, so leave the backend alone
 	}
 	check := m.checkFor(c)
 	if !c.Running() || !c.Carries(m.ownerLabels()) {
 		m.process = processHealth{}
 		m.updateBackend(ctx, backend, c, check)
-		return recheckInterval
+		return m.waits.Recheck
 	}
 	if !c.Started.Equal(m.process.started) {
 		m.process = processHealth{started: c.Started}
@@ -146,14 +142,14 @@ func (m *containerMonitor) poll(ctx context.Context) time.Duration {
 	if !m.process.passed && isServing(backend) && backend.PID == c.PID {
 		m.process.record(nil) // a reconcile pass or an earlier host process has checked it
 	}
-	if !time.Now().Before(m.process.nextCheck(check)) {
+	if !time.Now().Before(m.process.nextCheck(check, m.waits.Recheck)) {
 		m.runCheck(ctx, c, check)
 	}
 	m.updateBackend(ctx, backend, c, check)
 	if m.process.needsRestart(check) {
 		m.restartUnhealthy(ctx, c, check)
 	}
-	return time.Until(m.process.nextCheck(check))
+	return time.Until(m.process.nextCheck(check, m.waits.Recheck))
 }
 
 // checkFor returns the health check of the version that c runs. It is empty, and always passes, if there is none.

@@ -4,15 +4,10 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/schema"
 )
-
-// prefetchInterval is how often the host checks that cached images still exist, since other tools may remove
-// them. It also caps the backoff after a failed pull.
-const prefetchInterval = 10 * time.Minute
 
 // imagePrefetcher pulls images in the background, before any container needs them. The node's declaration
 // lists them in site.cacheImages. The host applies the declaration without waiting for these pulls.
@@ -51,13 +46,13 @@ func (p *imagePrefetcher) stopStalePrefetch(d *schema.Declaration) {
 }
 
 func (h *Host) prefetchImages(ctx context.Context, images []string) {
-	retry := firstRetry
+	retry := h.waits.FirstRetry
 	for ctx.Err() == nil {
-		pause := prefetchInterval
+		pause := h.waits.Prefetch
 		if h.pullMissingImages(ctx, images) {
-			retry = firstRetry
+			retry = h.waits.FirstRetry
 		} else {
-			pause, retry = retry, min(2*retry, prefetchInterval)
+			pause, retry = retry, min(2*retry, h.waits.Prefetch)
 		}
 		backoff.Sleep(ctx, pause)
 	}
@@ -97,7 +92,7 @@ func (h *Host) lookupImage(ctx context.Context, declared string) (reference stri
 
 // pulledImages returns the declared images that the engine has, or nil if the engine is unreachable.
 func (h *Host) pulledImages(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, h.waits.ProbeTimeout)
 	defer cancel()
 	ready := []string{}
 	if d := h.currentDeclaration(); d != nil {

@@ -110,6 +110,7 @@ func TestPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
 	n.proxyRegistryWithFaults(registry)
 	c := n.connectToBroker(testenv.Broker(t))
 	n.config.ReportSeconds = 3600 // so that only changes trigger reports
+	n.waits.FirstRetry = 300 * time.Millisecond
 	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
 	c.push(n.declarationWithCache([]string{cached}, server))
 	defer n.runHost()()

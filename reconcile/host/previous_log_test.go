@@ -65,7 +65,7 @@ func TestPreviousContainerLogOnEachEngine(t *testing.T) {
 			t.Errorf("after two crashes, the previous log = %+v, want %q", log, run)
 		}
 
-		broken := n.appContainer("m/c", "exit", "3")
+		broken := expectExit(n.appContainer("m/c", "exit", "3"))
 		if outcome, cause := n.apply(secret, broken); outcome != host.OutcomeRolledBack {
 			t.Fatalf("outcome = %s (%s), want rolled-back", outcome, cause)
 		}
@@ -110,7 +110,7 @@ func TestPreviousServiceLog(t *testing.T) {
 		t.Errorf("times = %v, want the last to be %d", times, want)
 	}
 
-	broken := script(`echo cannot start; exit 1`)
+	broken := expectExit(script(`echo cannot start; exit 1`))
 	broken.Restart = "no"
 	if outcome, cause := n.apply(broken); outcome != host.OutcomeRolledBack {
 		t.Fatalf("outcome = %s (%s), want rolled-back", outcome, cause)

@@ -15,12 +15,14 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -378,6 +380,7 @@ func TestUnresponsiveContainerIsReportedFailing(t *testing.T) {
 	id := n.inspectContainer("m/c").ID
 	_, err = cli.ContainerKill(context.Background(), id, client.ContainerKillOptions{Signal: "STOP"})
 	check(t, err)
+	n.waits.ProbeTimeout = 500 * time.Millisecond
 	eventually(t, "a stopped process is reported as failing", func() bool {
 		r := n.resourceStatus("m/c")
 		return r.Phase == host.PhaseFailing && r.Message != ""
@@ -387,5 +390,6 @@ func TestUnresponsiveContainerIsReportedFailing(t *testing.T) {
 	}
 	_, err = cli.ContainerKill(context.Background(), id, client.ContainerKillOptions{Signal: "CONT"})
 	check(t, err)
+	n.waits.ProbeTimeout = timing.Default.ProbeTimeout
 	eventually(t, "the container is healthy again", func() bool { return n.resourceStatus("m/c").Phase == host.PhaseRunning })
 }

@@ -41,7 +41,7 @@ func (h *Host) observeRunOnceContainer(w DesiredResource, s machineSnapshot) Ite
 // awaitRunOnceExit waits until a run-once container exits, and records the result. During the startup grace
 // period, a failed run is retried with exponential backoff.
 func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, id string) error {
-	retryUntil, delay := time.Now().Add(u.startupGrace(w)), 2*time.Second
+	retryUntil, delay := time.Now().Add(u.startupGrace(w)), u.waits.FirstRunOnceRetry
 	for {
 		c, err := u.engine.Inspect(ctx, id)
 		switch {
@@ -56,7 +56,7 @@ func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w DesiredResource, 
 			return fmt.Errorf("exited with code %d", c.ExitCode)
 		case time.Since(c.Finished) >= delay:
 			u.log.Info("retrying a failed run-once container, because its provider may not have created its account yet", "resource", w.ID, "code", c.ExitCode)
-			delay = min(2*delay, 15*time.Second)
+			delay = min(2*delay, u.waits.MaxRunOnceRetry)
 			if err := u.startContainer(ctx, id); err != nil {
 				return err
 			}
@@ -95,7 +95,7 @@ func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 		for !u.finished.fired() {
 			select {
 			case <-u.finished.done:
-			case <-time.After(pollInterval):
+			case <-time.After(p.waits.Poll):
 				p.repairDriftInFinishedModules(ctx)
 				p.supervisor.TrimLogs()
 			}

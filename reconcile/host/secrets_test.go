@@ -35,7 +35,7 @@ func TestSecretsReachEnvAndFilesAndNothingElseOnEachEngine(t *testing.T) {
 		c.Secrets["secret.key"] = *n.sealSecret("m", "secret.key", "good-canary-2")
 		n.mustApply(c)
 		c.Secrets["secret.key"] = *n.sealSecret("m", "secret.key", "broken-canary")
-		n.applyExpecting(host.OutcomeRolledBack, "bad configuration: [redacted]", c)
+		n.applyExpecting(host.OutcomeRolledBack, "bad configuration: [redacted]", expectExit(c))
 		assertEqual(t, "the file after the rollback", n.execApp("m/c", "cat", "/run/secrets/key"), "good-canary-2")
 		if report := encodeJSON(t, n.host.Observe(t.Context())); bytes.Contains(report, []byte("canary")) {
 			t.Errorf("the report contains a secret: %s", report)

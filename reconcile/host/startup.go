@@ -11,10 +11,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// loginWindow is how long a provider, such as a database on another node, may take to create the account for
-// a newly issued credential.
-const loginWindow = time.Minute
-
 // startupGrace returns the grace period for a newly started container or service. During that period, a crash
 // does not fail the update: many applications exit when their database is not ready, and rely on being
 // restarted.
@@ -26,9 +22,9 @@ func (u *moduleUpdate) startupGrace(w DesiredResource) time.Duration {
 	switch {
 	case u.snapshotState().Outcome != "": // the host has already tried this declaration; only the first attempt gets a grace period
 	case !u.restoring && u.usesNewCredential(w):
-		return cmp.Or(declared, loginWindow)
+		return cmp.Or(declared, u.waits.LoginWindow)
 	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer DesiredResource) bool { return u.mayStartBeforePeer(w, peer) }):
-		return cmp.Or(declared, defaultWindow)
+		return cmp.Or(declared, u.waits.PeerGrace)
 	}
 	return 0
 }

@@ -43,9 +43,10 @@ func TestBadReleasesGetNoRequest(t *testing.T) {
 	wrongPort.Routes[0].Port, wrongPort.Health = 3001, &schema.Health{Window: 1}
 	s.applyExpecting(host.OutcomeRolledBack, "keeps restarting", s.with(crashing)...)
 	s.applyExpecting(host.OutcomeRolledBack, "not healthy", s.with(s.server("bad", "unhealthy"))...)
-	s.applyExpecting(host.OutcomeRolledBack, "shop/server: process", s.with(brief)...)
+	s.applyExpecting(host.OutcomeRolledBack, "shop/server: process", s.with(expectExit(brief))...)
 	s.applyExpecting(host.OutcomeRolledBack, "must listen on 0.0.0.0:3001", s.with(wrongPort)...)
-	s.applyExpecting(host.OutcomeRolledBack, "shop/worker", s.with(s.server("bad", "healthy"), s.appContainer("shop/worker", "exit", "3"))...)
+	worker := expectExit(s.appContainer("shop/worker", "exit", "3"))
+	s.applyExpecting(host.OutcomeRolledBack, "shop/worker", s.with(s.server("bad", "healthy"), worker)...)
 	s.assertSettled("1")
 	assertEqual(t, "start of the working container", s.inspectContainer(siteServer).Started, before.Started)
 	assertEqual(t, "repairs", string(s.host.Report(t.Context()).Inventory[schema.InventoryRepairs]), "")

@@ -211,16 +211,12 @@ func (u *moduleUpdate) awaitDependencies(w DesiredResource) error {
 	return nil
 }
 
-// yieldAfter is how long a module's update may wait for a run-once container before the next module's update
-// is allowed to start.
-const yieldAfter = 10 * time.Second
-
 func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id string) {
 	if dependencyUpdate.position > u.position {
 		u.yielded.fire()
 	}
-	if u.hasRunOnceStep() { // this module has a run-once container, which may be slow; unblock the next module's update after yieldAfter
-		defer time.AfterFunc(yieldAfter, u.yielded.fire).Stop()
+	if u.hasRunOnceStep() { // this module has a run-once container, which may be slow; unblock the next module's update after a while
+		defer time.AfterFunc(u.waits.YieldAfter, u.yielded.fire).Stop()
 	}
 	select {
 	case <-dependencyUpdate.ready[id].done:

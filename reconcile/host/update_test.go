@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
@@ -25,7 +26,7 @@ func (n *node) archiveResource(id, path string, files map[string]string) schema.
 }
 
 func failingService(id string) schema.Resource {
-	return schema.Resource{ID: id, Type: schema.TypeService, Exec: "/bin/false"}
+	return expectExit(schema.Resource{ID: id, Type: schema.TypeService, Exec: "/bin/false"})
 }
 
 func TestArchiveThatFailsTheHealthPathIsRolledBack(t *testing.T) {
@@ -165,6 +166,7 @@ func TestRunOnceContinuesAcrossAHostKill(t *testing.T) {
 func TestOtherModulesAreRepairedWhileARunOnceContainerHangs(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
+	n.waits.Poll, n.waits.YieldAfter = 500*time.Millisecond, 500*time.Millisecond
 	other := fileResource("other/f", "/srv/f", "1")
 	check(t, n.host.Accept("first", encodeJSON(t, n.nextDeclaration(n.migrationContainer("run", "/d/go", "0"), other))))
 	outcome := make(chan string, 1)
@@ -196,7 +198,7 @@ func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
 	stuck := n.appContainer("m/c", "run", "2")
 	stuck.Health = &schema.Health{HTTP: server.URL, Window: 3600}
 	check(t, n.host.Accept("second", encodeJSON(t, n.nextDeclaration(stuck))))
-	next <- encodeJSON(t, n.nextDeclaration(n.appContainer("m/c", "exit", "3")))
+	next <- encodeJSON(t, n.nextDeclaration(expectExit(n.appContainer("m/c", "exit", "3"))))
 	outcome, cause := n.converge()
 	assertEqual(t, "outcome", outcome, host.OutcomeRolledBack)
 	assertContains(t, "cause", cause, "started [exit 3]")
@@ -231,6 +233,7 @@ func TestReportNeverCarriesAnOlderGenerationsOutcome(t *testing.T) {
 func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
+	n.waits.FirstRunOnceRetry, n.waits.MaxRunOnceRetry = 500*time.Millisecond, time.Second
 	server := n.appContainer("m/app", "require", "/d/login", "ready")
 	server.Mounts = []schema.Mount{{Source: "/var/lib/mesh/m", Target: "/d", Create: true}}
 	server.Secrets = map[string]schema.Sealed{"provision.db": *n.sealSecret("m", "credential.db", `{"user":"u"}`)}

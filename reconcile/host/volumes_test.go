@@ -18,6 +18,9 @@ func TestVolumesSurviveUpdateRollbackAndUnassignmentOnEachEngine(t *testing.T) {
 			named.Mounts = []schema.Mount{{Volume: "data", Target: "/state"}}
 			implied := n.appContainer("m/implied", append([]string{"append", "/state/log"}, args...)...)
 			implied.Restart, implied.After = "no", []string{named.ID}
+			if len(args) > 1 {
+				implied = expectExit(implied)
+			}
 			return []schema.Resource{named, implied}
 		}
 		n.mustApply(version("one")...)

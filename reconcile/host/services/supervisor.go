@@ -17,15 +17,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/internal/timing"
 	"github.com/mesh-control/mesh/reconcile/host/systemd"
-)
-
-// Limits for restart backoff.
-const (
-	firstBackoff = 200 * time.Millisecond
-	maxBackoff   = 30 * time.Second
-	// stableAfter is how long a process must run for its backoff to be reset.
-	stableAfter = 10 * time.Second
 )
 
 // A service or container that restarts LoopRestarts times within LoopWindow is in a crash loop, which counts
@@ -51,6 +44,7 @@ type Config struct {
 // processes are recorded on disk, so that mesh-host can resume supervising them after it restarts.
 type Supervisor struct {
 	config        Config
+	waits         *timing.Waits
 	records, logs string // directories for the services' state files and log files
 
 	ctx     context.Context
@@ -131,7 +125,7 @@ func Open(config Config) (*Supervisor, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Supervisor{
 		config: config, records: filepath.Join(config.State, "services"), logs: filepath.Join(config.State, "logs"),
-		ctx: ctx, cancel: cancel, units: map[string]*supervisedService{},
+		waits: &timing.Default, ctx: ctx, cancel: cancel, units: map[string]*supervisedService{},
 	}
 	if err := os.MkdirAll(s.records, 0o700); err != nil {
 		return nil, err
@@ -280,7 +274,7 @@ func serviceFileName(id string) string { return strings.ReplaceAll(id, "/", ".")
 // superviseService restarts a service according to its restart policy, until ctx is done.
 func (s *Supervisor) superviseService(ctx context.Context, u *supervisedService, started time.Time) {
 	defer close(u.stopped)
-	delay := firstBackoff
+	delay := s.waits.FirstRestart
 	for {
 		s.mu.Lock()
 		proc := u.proc
@@ -295,14 +289,14 @@ func (s *Supervisor) superviseService(ctx context.Context, u *supervisedService,
 			}
 		}
 		s.config.Changed()
-		if time.Since(started) >= stableAfter {
-			delay = firstBackoff
+		if time.Since(started) >= s.waits.StableAfter {
+			delay = s.waits.FirstRestart
 		}
 		for retry := true; retry; {
 			if !backoff.Sleep(ctx, delay) {
 				return
 			}
-			delay = min(2*delay, maxBackoff)
+			delay = min(2*delay, s.waits.MaxRestart)
 			started = time.Now()
 			s.mu.Lock()
 			u.recordRestart(started)
