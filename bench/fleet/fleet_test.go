@@ -33,18 +33,18 @@ const (
 // BenchmarkFleet rebuilds every module of a mesh that has as many modules as nodes, and pushes the result. It fails
 // if this checkout is not fast enough beside the last release, or if the cost of a node grows with the mesh.
 func BenchmarkFleet(b *testing.B) {
-	release := filepath.Join(testenv.ReleasedCheckout(b, "mesh-controller"), "bin", "mesh-controller")
+	release := filepath.Join(testenv.ReleasedCheckout(b, testenv.Version1, "mesh-controller"), "bin", "mesh-controller")
 	current := testenv.Program(b, "../../cmd/mesh-controller")
 	hosts := newHosts(b)
 	small := measure(b, "this checkout", current, hosts, *fleetSize/5, 5)
-	before := measure(b, testenv.ReleaseCommit, release, hosts, *fleetSize, 1)
+	before := measure(b, testenv.Version1, release, hosts, *fleetSize, 1)
 	after := measure(b, "this checkout", current, hosts, *fleetSize, 3)
 	large := measure(b, "this checkout", current, hosts, *fleetSize*2, 3)
 
 	speedup := func(name string, ratio, target float64) {
-		b.ReportMetric(ratio, name+"-speed-of-"+testenv.ReleaseCommit)
+		b.ReportMetric(ratio, name+"-speed-of-"+testenv.Version1)
 		if ratio < target {
-			b.Errorf("%s is %.1f times as fast as in %s, want at least %g", name, ratio, testenv.ReleaseCommit, target)
+			b.Errorf("%s is %.1f times as fast as in %s, want at least %g", name, ratio, testenv.Version1, target)
 		}
 	}
 	speedup("composition", before.compose/after.compose, 5)

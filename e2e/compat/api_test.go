@@ -3,59 +3,116 @@
 package compat
 
 import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/exp/apidiff"
-	"golang.org/x/tools/go/packages"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestExportedGoAPIIsCompatible(t *testing.T) {
-	report := apidiff.ModuleChanges(exportedPackages(t, string(releasedCheckout(t))), exportedPackages(t, repositoryRoot(t)))
-	for _, change := range report.Changes {
-		if !change.Compatible {
-			t.Error(change.Message)
+func TestReleasedGoAPIIsCompatible(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, _, dir string) {
+		released := &apidiff.Module{Path: modulePath, Packages: loadSource(t, dir).public}
+		current := &apidiff.Module{Path: modulePath, Packages: loadSource(t, repositoryRoot(t)).public}
+		for _, change := range apidiff.ModuleChanges(released, current).Changes {
+			if !change.Compatible {
+				t.Error(change.Message)
+			}
 		}
-	}
+	})
 }
 
-// exportedPackages loads the packages that other Go modules can import.
-func exportedPackages(t *testing.T, dir string) *apidiff.Module {
+// assertNothingRemoved checks that the items that list finds in each release are also in this checkout.
+func assertNothingRemoved(t *testing.T, list func(t *testing.T, dir string) []string) {
 	t.Helper()
-	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedTypes}, "./...")
-	must(t, err)
-	if len(loaded) == 0 || packages.PrintErrors(loaded) > 0 {
-		t.Fatalf("failed to load the packages in %s", dir)
-	}
-	module := &apidiff.Module{Path: "github.com/mesh-control/mesh"}
-	for _, p := range loaded {
-		if p.Name != "main" && !slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
-			module.Packages = append(module.Packages, p.Types)
+	current := slices.Sorted(slices.Values(list(t, repositoryRoot(t))))
+	forEachRelease(t, func(t *testing.T, _, dir string) {
+		released := slices.Compact(slices.Sorted(slices.Values(list(t, dir))))
+		if len(released) == 0 {
+			t.Fatalf("found nothing to compare in %s", dir)
 		}
-	}
-	return module
+		t.Logf("comparing %d items", len(released))
+		for _, item := range released {
+			if _, found := slices.BinarySearch(current, item); !found {
+				t.Errorf("removed or changed: %s", item)
+			}
+		}
+	})
+}
+
+// Each line of methods.txt is a method's route and the permission that it requires. The controller checks its
+// methods against that file.
+func TestReleasedAPIMethodsRemain(t *testing.T) {
+	assertNothingRemoved(t, func(t *testing.T, dir string) []string {
+		return strings.Split(strings.TrimSpace(readFile(t, dir, "reconcile/methods.txt")), "\n")
+	})
+}
+
+var (
+	routePattern = regexp.MustCompile(`^(GET|HEAD|POST|PUT|PATCH|DELETE) /\S*$`)
+	wildcard     = regexp.MustCompile(`\{\w+`)
+)
+
+// The test finds the routes outside the API by their http.ServeMux patterns, such as "GET /healthz". Several servers
+// have the same patterns, so it tells them apart by the public package that contains the code. A path that a handler
+// compares itself is covered only if it is an exported constant, and so part of the Go API.
+func TestReleasedHTTPRoutesRemain(t *testing.T) {
+	assertNothingRemoved(t, func(t *testing.T, dir string) (routes []string) {
+		for p, values := range loadSource(t, dir).constants {
+			owner, _, _ := strings.Cut(p.Path(), "/internal/")
+			for _, value := range values {
+				if routePattern.MatchString(value) {
+					routes = append(routes, wildcard.ReplaceAllString(value, "{name")+" in "+owner)
+				}
+			}
+		}
+		return routes
+	})
 }
 
 // Released migrations must not change, even in a comment: the controller rejects an applied migration whose
-// checksum differs.
-func TestShippedMigrationsAreUnchanged(t *testing.T) {
-	releasedCheckout(t)
-	changed := mustRun(t, repositoryRoot(t), "git", "diff", "--name-only", "--no-renames", "--diff-filter=MD", releaseCommit, "--", "*/migrations/*.sql")
-	assertEqual(t, "changed migrations", changed, "")
+// checksum differs. They can move with their package.
+func TestReleasedMigrationsAreUnchanged(t *testing.T) {
+	assertNothingRemoved(t, func(t *testing.T, dir string) (migrations []string) {
+		for _, file := range listFiles(t, dir, "*/migrations/*.sql") {
+			migrations = append(migrations, fmt.Sprintf("%s with SHA-256 %x", filepath.Base(file), sha256.Sum256([]byte(readFile(t, dir, file)))))
+		}
+		return migrations
+	})
 }
 
 func TestReleasedModulesStillParse(t *testing.T) {
-	old := string(releasedCheckout(t))
-	for file := range strings.SplitSeq(mustRun(t, old, "git", "ls-files", "modules/*/module.json", "examples/*/module.json"), "\n") {
-		text, err := os.ReadFile(filepath.Join(old, file))
-		must(t, err)
-		module, err := schema.ParseModule(file, text)
-		must(t, err)
-		assertEqual(t, "new fields in "+file, strings.Join(module.NewFields(), ", "), "")
+	forEachRelease(t, func(t *testing.T, commit, dir string) {
+		for _, file := range listFiles(t, dir, "*/module.json") {
+			module, err := schema.ParseModule(file, []byte(readFile(t, dir, file)))
+			must(t, err)
+			if commit == testenv.Version1 { // NewFields compares with the first release
+				assertEqual(t, "new fields in "+file, strings.Join(module.NewFields(), ", "), "")
+			}
+		}
+	})
+}
+
+// listFiles returns the files in a git work tree that match a pathspec, and fails if there are none.
+func listFiles(t *testing.T, dir, pathspec string) []string {
+	t.Helper()
+	files := strings.Fields(mustRun(t, dir, "git", "ls-files", "--cached", "--others", "--exclude-standard", pathspec))
+	files = slices.DeleteFunc(files, func(file string) bool { // git also lists a deleted file until that change is staged
+		_, err := os.Stat(filepath.Join(dir, file))
+		return errors.Is(err, fs.ErrNotExist)
+	})
+	if len(files) == 0 {
+		t.Fatalf("no file in %s matches %s", dir, pathspec)
 	}
+	return files
 }

@@ -1,4 +1,8 @@
-// Package compat tests this checkout against the last release: its Go API, its stored data,
-// and meshes that run both versions at once. The tests have the build tag "compat" and run
-// with "make test-compat".
+// Package compat tests this checkout against every release. The tests have the build tag "compat", and are
+// selected by name:
+//
+//   - TestReleased* compare the interfaces of each release with this checkout. They need no mesh, and compile no release.
+//   - *Version1 and *Version2 install a mesh of that release, and upgrade it.
+//
+// A test with any other name would never run.
 package compat

@@ -24,10 +24,11 @@ type installation struct {
 	tools  checkout // the version of the command-line programs in use
 }
 
-// installRelease installs the released version and uninstalls it when the test ends.
-func installRelease(t *testing.T) *installation {
+// installRelease installs a release, has it watch the modules of testdata/FIXTURE.txtar, and uninstalls it when the
+// test ends.
+func installRelease(t *testing.T, commit, fixture string) *installation {
 	t.Helper()
-	old := releasedCheckout(t)
+	old := releasedCheckout(t, commit)
 	if os.Getuid() != 0 {
 		t.Skip("installing a mesh requires root")
 	}
@@ -47,7 +48,7 @@ func installRelease(t *testing.T) *installation {
 	in.shareGoCache()
 	mustRun(t, in.apps, "git", "init", "--quiet", "--initial-branch=main")
 	in.serveAppsRepository()
-	in.commitFixture("released")
+	in.commitFixture(fixture)
 	in.runMesh("repo", "add", in.runShell(`. "$DIR/addresses.sh" && echo "$git_url/apps.git"`))
 	return in
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// The test runs every command with the CLI of the last release.
-func TestMixedVersionsWorkTogether(t *testing.T) {
-	in := installRelease(t)
+// The test runs every command with the CLI of the first release.
+func TestMixedVersionsWorkTogetherVersion1(t *testing.T) {
+	in := installRelease(t, testenv.Version1, "released")
 	in.runMesh("build", "notes")
 	in.assignNotesModule()
 	in.runMesh("push", node)

@@ -4,6 +4,7 @@ package compat
 
 import (
 	"bytes"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -12,8 +13,6 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-const releaseCommit = testenv.ReleaseCommit
-
 func TestMain(m *testing.M) { testenv.Run(m) }
 
 // checkout is a source directory of Mesh with its programs in bin/.
@@ -21,10 +20,18 @@ type checkout string
 
 func (c checkout) program(name string) string { return filepath.Join(string(c), "bin", name) }
 
-// releasedCheckout returns a checkout of the last release, built once and stored in the user's cache directory.
-func releasedCheckout(t *testing.T) checkout {
+// releasedCheckout returns a checkout of a release, built once and stored in the user's cache directory.
+func releasedCheckout(t *testing.T, commit string) checkout {
 	t.Helper()
-	return checkout(testenv.ReleasedCheckout(t, "mesh", "mesh-genesis", "mesh-host", "mesh-registry"))
+	return checkout(testenv.ReleasedCheckout(t, commit, "mesh", "mesh-genesis", "mesh-host", "mesh-registry"))
+}
+
+// forEachRelease runs a subtest with the source directory of each release. It compiles nothing.
+func forEachRelease(t *testing.T, test func(t *testing.T, commit, dir string)) {
+	t.Helper()
+	for _, commit := range testenv.Releases {
+		t.Run(commit, func(t *testing.T) { test(t, commit, testenv.ReleasedCheckout(t, commit)) })
+	}
 }
 
 // buildCurrentCheckout runs `make build` in the source tree under test and returns that tree.
@@ -52,6 +59,13 @@ func mustRun(t *testing.T, dir, name string, args ...string) string {
 		t.Fatalf("%s: %v\n%s%s", cmd, err, out, &stderr)
 	}
 	return strings.TrimSpace(string(out))
+}
+
+func readFile(t *testing.T, path ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	must(t, err)
+	return string(text)
 }
 
 func must(t *testing.T, err error) {

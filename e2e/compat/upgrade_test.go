@@ -17,8 +17,8 @@ import (
 // applications are the modules that an upgrade must not restart.
 var applications = []string{"notes", "pinned", "placed", "postgres"}
 
-func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
-	in := installRelease(t)
+func TestUpgradeAndRestoreKeepReleasedStateVersion1(t *testing.T) {
+	in := installRelease(t, testenv.Version1, "released")
 	in.deploySampleApplications()
 	ledger := in.createPerNodeDatabase()
 	containers, state, secrets := in.containerIDsAndStartTimes(applications...), in.runMesh("export"), in.applicationSecrets()

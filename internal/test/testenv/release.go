@@ -9,12 +9,18 @@ import (
 	"testing"
 )
 
-// ReleaseCommit is the release that this checkout must stay compatible with.
-const ReleaseCommit = "6ae49ab"
+// The commits of the releases that this checkout must stay compatible with.
+const (
+	Version1 = "6ae49ab"
+	Version2 = "3d9fd597"
+)
 
-// ReleasedCheckout returns a checkout of [ReleaseCommit] with the named programs in bin/. The checkout and the
-// programs are cached in the user's cache directory. The test is skipped if the clone lacks the commit.
-func ReleasedCheckout(t testing.TB, programs ...string) string {
+// Releases lists the commits of all releases, oldest first.
+var Releases = []string{Version1, Version2}
+
+// ReleasedCheckout returns a checkout of a release's commit with the named programs in bin/. The checkout and
+// the programs are cached in the user's cache directory. The test is skipped if the clone lacks the commit.
+func ReleasedCheckout(t testing.TB, commit string, programs ...string) string {
 	t.Helper()
 	run := func(dir, name string, args ...string) string {
 		t.Helper()
@@ -26,17 +32,17 @@ func ReleasedCheckout(t testing.TB, programs ...string) string {
 		}
 		return strings.TrimSpace(string(out))
 	}
-	if exec.Command("git", "cat-file", "-e", ReleaseCommit+"^{commit}").Run() != nil {
-		t.Skipf("this clone lacks commit %s; run git fetch --unshallow", ReleaseCommit)
+	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skipf("this clone lacks commit %s; run git fetch --unshallow", commit)
 	}
 	cache, err := os.UserCacheDir()
 	must(t, err)
-	dir := filepath.Join(cache, "mesh", "release-"+ReleaseCommit)
+	dir := filepath.Join(cache, "mesh", "release-"+commit)
 	if _, err := os.Stat(dir); err != nil {
 		partial := dir + ".partial"
 		must(t, os.RemoveAll(partial))
 		run(".", "git", "clone", "--quiet", "--no-checkout", run(".", "git", "rev-parse", "--show-toplevel"), partial)
-		run(partial, "git", "checkout", "--quiet", ReleaseCommit)
+		run(partial, "git", "checkout", "--quiet", commit)
 		must(t, os.Rename(partial, dir))
 	}
 	missing := slices.DeleteFunc(slices.Clone(programs), func(program string) bool {
@@ -44,7 +50,7 @@ func ReleasedCheckout(t testing.TB, programs ...string) string {
 		return err == nil
 	})
 	if len(missing) > 0 {
-		t.Logf("building %s of release %s in %s", strings.Join(missing, ", "), ReleaseCommit, dir)
+		t.Logf("building %s of release %s in %s", strings.Join(missing, ", "), commit, dir)
 		run(dir, "make", "build", "PROGRAMS="+strings.Join(missing, " "))
 	}
 	return dir
