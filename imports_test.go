@@ -98,7 +98,7 @@ func listPackages(t *testing.T) map[string]goPackage {
 }
 
 func matchesPattern(name, pattern string) bool {
-	return name == strings.TrimSuffix(pattern, "/") || strings.HasSuffix(pattern, "/") && strings.HasPrefix(name, pattern)
+	return name == strings.TrimSuffix(pattern, "/") || (strings.HasSuffix(pattern, "/") && strings.HasPrefix(name, pattern))
 }
 
 func matchesAny(name string, patterns []string) bool {

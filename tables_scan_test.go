@@ -86,9 +86,9 @@ func readSQL(t *testing.T, tree fs.FS) (texts []sqlText) {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && (entry.Name() == "testdata" || name != "." && entry.Name()[0] == '.'):
+		case entry.IsDir() && (entry.Name() == "testdata" || (name != "." && entry.Name()[0] == '.')):
 			return fs.SkipDir
-		case entry.IsDir() || strings.HasSuffix(name, "_test.go") || path.Ext(name) != ".go" && path.Ext(name) != ".sql":
+		case entry.IsDir() || strings.HasSuffix(name, "_test.go") || (path.Ext(name) != ".go" && path.Ext(name) != ".sql"):
 			return nil
 		}
 		found, err := stringExpressionsInGoFile(tree, name)

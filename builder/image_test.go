@@ -67,7 +67,7 @@ ENV STAGE=tools
 		t.Errorf("bases = %v, want %v", got, want)
 	}
 	for i, layer := range image.manifest.Layers {
-		if i < len(base.Layers) && layer.Digest.String() != base.Layers[i].Digest || i >= len(base.Layers) && layer.MediaType != types.OCILayer {
+		if (i < len(base.Layers) && layer.Digest.String() != base.Layers[i].Digest) || (i >= len(base.Layers) && layer.MediaType != types.OCILayer) {
 			t.Errorf("layer %d = %+v, want the base's layer or a compressed one", i, layer)
 		}
 	}

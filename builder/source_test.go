@@ -76,7 +76,7 @@ func TestBuildReadsOnlyModuleDirectory(t *testing.T) {
 	url := repo.URL()
 	for _, name := range []string{"up", "abs", "docker", "ctx", "bundle"} {
 		result := r.build(schema.Job{Repository: url, Path: "modules/" + name})
-		if result.Outcome != schema.OutcomeFailed || result.Error.Reason != builder.ReasonInvalidModule && result.Error.Reason != builder.ReasonPathOutside {
+		if result.Outcome != schema.OutcomeFailed || (result.Error.Reason != builder.ReasonInvalidModule && result.Error.Reason != builder.ReasonPathOutside) {
 			t.Errorf("%s: outcome = %s (%+v), want InvalidModule or PathOutsideModule", name, result.Outcome, result.Error)
 		}
 	}

@@ -126,7 +126,7 @@ func TestUpstreamWithoutTagOrDigestIsInvalid(t *testing.T) {
 	r.waitForCommit(repo.URL(), hash)
 	for _, s := range r.listSources() {
 		want := map[bool]string{true: "ok", false: "invalid"}[s.Path == "pinned"]
-		if s.State != want || want == "invalid" && !strings.Contains(s.Error, "with a tag or a digest") {
+		if s.State != want || (want == "invalid" && !strings.Contains(s.Error, "with a tag or a digest")) {
 			t.Errorf("%s: state = %s, error = %q, want %s", s.Path, s.State, s.Error, want)
 		}
 	}

@@ -49,7 +49,7 @@ func GitServerAddresses(ctx context.Context, q rowQueryer) (addresses []string, 
 // NeedsGitServerCredential reports whether a repository is on a built-in git server and must be read with TLS.
 func NeedsGitServerCredential(ctx context.Context, q rowQueryer, repository string) (needed bool, err error) {
 	u, err := url.Parse(repository)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") {
 		return false, nil //nolint:nilerr // an scp-style SSH address is not a URL
 	}
 	err = q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM catalogue.git_servers WHERE address = $1 AND ($2 OR NOT anonymous))`,

@@ -91,7 +91,7 @@ func (w *watcher) run(ctx context.Context) {
 }
 
 func (w *watcher) handleFileSystemEvent(event fsnotify.Event) {
-	if strings.HasSuffix(event.Name, ".lock") || event.Has(fsnotify.Chmod) && event.Op == fsnotify.Chmod {
+	if strings.HasSuffix(event.Name, ".lock") || (event.Has(fsnotify.Chmod) && event.Op == fsnotify.Chmod) {
 		return
 	}
 	layoutChanged := event.Has(fsnotify.Create) || event.Has(fsnotify.Remove) || event.Has(fsnotify.Rename)

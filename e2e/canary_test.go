@@ -128,7 +128,7 @@ func (l testMesh) collectLogs() string {
 	output := shared.output.String()
 	files := 0
 	err := filepath.WalkDir(shared.dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() || !strings.Contains(entry.Name(), ".log") && !strings.HasSuffix(entry.Name(), "journal.jsonl") {
+		if err != nil || !entry.Type().IsRegular() || (!strings.Contains(entry.Name(), ".log") && !strings.HasSuffix(entry.Name(), "journal.jsonl")) {
 			return nil //nolint:nilerr // files may disappear during the walk
 		}
 		text, err := os.ReadFile(path)

@@ -90,8 +90,8 @@ func TestPreflightRejectsInvalidOptions(t *testing.T) {
 		}
 		failing, _, _ := strings.Cut(name, " ")
 		for _, check := range checks {
-			if slices.Contains([]string{"address", "node", "source"}, check.Name) && (check.Level == Fail) != (check.Name == failing) ||
-				check.Name == failing && check.Level != Fail {
+			if (slices.Contains([]string{"address", "node", "source"}, check.Name) && (check.Level == Fail) != (check.Name == failing)) ||
+				(check.Name == failing && check.Level != Fail) {
 				t.Errorf("%q: unexpected level in check %+v", name, check)
 			}
 		}
@@ -111,7 +111,7 @@ func TestPreflightChangesNothing(t *testing.T) {
 		t.Fatalf("got %d checks, %v; want at least 10", len(checks), err)
 	}
 	for _, check := range checks {
-		if check.Name == "" || check.Message == "" || check.Level != OK && check.Fix == "" {
+		if check.Name == "" || check.Message == "" || (check.Level != OK && check.Fix == "") {
 			t.Errorf("check lacks a name, message or fix: %+v", check)
 		}
 	}

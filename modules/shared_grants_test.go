@@ -49,7 +49,7 @@ func (p *provisioner) request(file string, document any, refusal string) {
 		content, _ := os.ReadFile(filepath.Join(schema.ReceiptsDirectory(p.grants), file))
 		return json.Unmarshal(content, &receipt) == nil && receipt.Digest == schema.Digest(text)
 	})
-	if !strings.Contains(receipt.Error, refusal) || refusal == "" && receipt.Error != "" {
+	if !strings.Contains(receipt.Error, refusal) || (refusal == "" && receipt.Error != "") {
 		p.t.Fatalf("error for %s = %q, want %q", file, receipt.Error, refusal)
 	}
 }

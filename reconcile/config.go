@@ -174,7 +174,7 @@ func Load(pathOrJSON string) (Config, error) {
 	}
 	c.RetentionInterval, c.UpstreamInterval = defaultRetentionInterval, defaultUpstreamInterval
 	if file.UpstreamInterval != "" {
-		if c.UpstreamInterval, err = time.ParseDuration(file.UpstreamInterval); err != nil || c.UpstreamInterval != 0 && c.UpstreamInterval < time.Second {
+		if c.UpstreamInterval, err = time.ParseDuration(file.UpstreamInterval); err != nil || (c.UpstreamInterval != 0 && c.UpstreamInterval < time.Second) {
 			return c, fmt.Errorf("configuration: upstreamInterval: %q must be a duration of at least 1s, such as 30m, or 0 to disable polling",
 				file.UpstreamInterval)
 		}

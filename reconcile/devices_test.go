@@ -46,7 +46,7 @@ func (m *mesh) pushAndExpectDevices(module, wantDevices, wantBlockedMessage stri
 	m.t.Helper()
 	blocked := m.planAndPush("n1").Blocked
 	if (len(blocked) > 0) != (wantBlockedMessage != "") || !strings.Contains(api.Messages(blocked), wantBlockedMessage) ||
-		len(blocked) > 0 && blocked[0].Reason != compose.DeviceUnavailable {
+		(len(blocked) > 0 && blocked[0].Reason != compose.DeviceUnavailable) {
 		m.t.Errorf("blocked = %+v, want the shortage %q", blocked, wantBlockedMessage)
 	}
 	pushed, err := delivery.LastPushed(m.t.Context(), m.Pool, "n1")

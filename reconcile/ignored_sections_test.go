@@ -46,7 +46,7 @@ func TestSectionsThatNoHostReadsProduceWarnings(t *testing.T) {
 			"doctor":    mustCall(m, api.SystemSelfCheck, api.None{}),
 		} {
 			_, warning, warned := strings.Cut(fmt.Sprint(output), "mesh-host ignores: ")
-			if warned != (name == "unread") || warned && !strings.HasPrefix(warning, "instances, daemon, host.telemetry, host.access") {
+			if warned != (name == "unread") || (warned && !strings.HasPrefix(warning, "instances, daemon, host.telemetry, host.access")) {
 				t.Errorf("%s for node %s = %v, want a warning for exactly the unread sections", command, name, output)
 			}
 		}

@@ -232,7 +232,7 @@ func TestBuiltInExtensionOrderMatchesDocs(t *testing.T) {
 			t.Errorf("extensions = %v\nwant %v", got, c.want)
 		}
 		var ticks int
-		if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'audit-sinks'`).Scan(&ticks); err != nil || ticks > 0 && c.parts == nil {
+		if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'audit-sinks'`).Scan(&ticks); err != nil || (ticks > 0 && c.parts == nil) {
 			t.Errorf("audit-sinks work items = %d, %v; want none without a sink", ticks, err)
 		}
 		m.Stop()

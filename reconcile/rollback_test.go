@@ -191,7 +191,7 @@ func TestRapidPushesConvergeOnNewest(t *testing.T) {
 		if at > 0 {
 			want.From = digests[at-1]
 		}
-		if g.Generation != int64(at+1) || g.PushedBy != "anna" || len(g.Changes) != 1 || g.Changes[0] != want || g.State != "applied" && g.State != "superseded" {
+		if g.Generation != int64(at+1) || g.PushedBy != "anna" || len(g.Changes) != 1 || g.Changes[0] != want || (g.State != "applied" && g.State != "superseded") {
 			t.Errorf("generation %d: %+v, want %+v", at+1, g, want)
 		}
 	}

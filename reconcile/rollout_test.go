@@ -63,7 +63,7 @@ func TestRolloutWaitsForPreviousWave(t *testing.T) {
 	}
 	r := m.waitForRolloutState(id, api.RolloutDone)
 	for i, n := range r.Nodes {
-		if n.State != api.NodeApplied || n.Wave != i+1 || i > 0 && n.Since.Sub(r.Nodes[i-1].Since) < time.Second {
+		if n.State != api.NodeApplied || n.Wave != i+1 || (i > 0 && n.Since.Sub(r.Nodes[i-1].Since) < time.Second) {
 			t.Errorf("nodes = %+v, want one applied per wave, at least 1s apart", r.Nodes)
 		}
 	}

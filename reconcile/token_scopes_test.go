@@ -60,7 +60,7 @@ func TestRegistryTokenScopes(t *testing.T) {
 			t.Helper()
 			var status *registry.StatusError
 			forbidden := errors.As(err, &status) && status.Status == http.StatusForbidden
-			if want && err != nil || !want && !forbidden {
+			if (want && err != nil) || (!want && !forbidden) {
 				t.Errorf("%s: %s: want allowed = %v, got error %v", who, operation, want, err)
 			}
 		}

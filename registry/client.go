@@ -356,7 +356,7 @@ func isRetryableError(err error) bool {
 	var status *StatusError
 	if errors.As(err, &status) {
 		return status.Status == http.StatusTooManyRequests ||
-			status.Status >= 500 && status.Status != http.StatusNotImplemented
+			(status.Status >= 500 && status.Status != http.StatusNotImplemented)
 	}
 	var certificate *tls.CertificateVerificationError
 	var marked permanentError

@@ -29,7 +29,7 @@ type externalClient struct {
 // ParseHost returns the canonical form of a registry host, which is the key for logins and mirrors.
 func ParseHost(text string) (string, error) {
 	host := strings.ToLower(text)
-	if _, err := name.NewRegistry(host, name.StrictValidation); err != nil || !strings.ContainsAny(host, ".:") && host != "localhost" {
+	if _, err := name.NewRegistry(host, name.StrictValidation); err != nil || (!strings.ContainsAny(host, ".:") && host != "localhost") {
 		return "", errors.New("a registry is named by HOST or HOST:PORT, such as ghcr.io, without a scheme, user or path")
 	}
 	if host == name.DefaultRegistry || host == "registry-1.docker.io" {
@@ -96,7 +96,7 @@ func (e externalRepository) resolveTag(ctx context.Context, tag string) (string,
 	err = e.toStatusError(err)
 	var status *StatusError
 	var network net.Error
-	if errors.As(err, &network) || errors.As(err, &status) && status.Status != http.StatusMethodNotAllowed {
+	if errors.As(err, &network) || (errors.As(err, &status) && status.Status != http.StatusMethodNotAllowed) {
 		return "", err
 	}
 	found, err := e.getRawManifest(ctx, tag)

@@ -255,7 +255,7 @@ func (r *replicator) missingTags(ctx context.Context, content Content, destTags 
 // push will fail and report that cause.
 func isMissingOrBrokenTag(err error) bool {
 	var status *StatusError
-	return NotFound(err) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
+	return NotFound(err) || (errors.As(err, &status) && status.Status == http.StatusInternalServerError)
 }
 
 // shouldPushTag reports whether a mutable tag must be pushed to the destination registry.

@@ -149,7 +149,7 @@ func TestLoginIsSentOnlyToItsHostOverTLS(t *testing.T) {
 	} {
 		access := schema.BuildAccess{Registries: map[string]schema.RegistryLogin{c.host: {User: "ci", Password: c.password}}}
 		_, err := client.KeepBase(registry.WithUpstream(t.Context(), registry.UpstreamOptions{Access: access}), c.image, onlyAMD64)
-		if (err == nil) != (c.want == "") || err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "canary")) {
+		if (err == nil) != (c.want == "") || (err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "canary"))) {
 			t.Errorf("%s with a login for %s: error = %v, want %q", c.image, c.host, err, c.want)
 		}
 	}

@@ -275,7 +275,7 @@ func closestName(name string, candidates []string) string {
 		return best
 	}
 	for _, candidate := range candidates {
-		if len(candidate) >= 4 && strings.HasPrefix(folded, candidate+"-") || len(folded) >= 4 && strings.HasPrefix(candidate, folded) {
+		if (len(candidate) >= 4 && strings.HasPrefix(folded, candidate+"-")) || (len(folded) >= 4 && strings.HasPrefix(candidate, folded)) {
 			return candidate
 		}
 	}

@@ -57,7 +57,7 @@ func parseInvalid(t *testing.T, doc, name string, data []byte) string {
 			t.Errorf("%s %s: two errors for %q", doc, name, e.Path)
 		}
 		paths[e.Path] = true
-		if i > 0 && (e.Line < list[i-1].Line || e.Line == list[i-1].Line && e.Column < list[i-1].Column) {
+		if i > 0 && (e.Line < list[i-1].Line || (e.Line == list[i-1].Line && e.Column < list[i-1].Column)) {
 			t.Errorf("%s %s: error is not in source order: %v", doc, name, e)
 		}
 	}

@@ -146,7 +146,7 @@ func (p *fieldPage) describeNamedType(name string) string {
 // field's type already lists them.
 func allowedValues(field *ast.Field) string {
 	_, isLiteral := field.Value.(*ast.BasicLit)
-	if e, ok := field.Value.(*ast.BinaryExpr); isLiteral || ok && e.Op == token.OR {
+	if e, ok := field.Value.(*ast.BinaryExpr); isLiteral || (ok && e.Op == token.OR) {
 		return ""
 	}
 	for _, attribute := range field.Attrs {

@@ -85,7 +85,7 @@ func describePathConflict(outer, inner OwnedPath) string {
 
 // isWithin reports whether path is dir or a descendant of it.
 func isWithin(path, dir string) bool {
-	return path == dir || dir == "/" || strings.HasPrefix(path, dir) && path[len(dir)] == '/'
+	return path == dir || dir == "/" || (strings.HasPrefix(path, dir) && path[len(dir)] == '/')
 }
 
 func comparePathsBySegment(a, b string) int {

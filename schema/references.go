@@ -60,7 +60,7 @@ var credentialFields = []string{"url", "user", "password", "database"}
 // secret value. A module's own secret has the key "secret.NAME". A provider's [Credential] is stored as JSON
 // under "provision.NAME".
 func (r Reference) SecretKey() string {
-	if r.Kind == RefSecret && r.Field == "" || r.Kind == RefProvision && slices.Contains(credentialFields, r.Field) {
+	if (r.Kind == RefSecret && r.Field == "") || (r.Kind == RefProvision && slices.Contains(credentialFields, r.Field)) {
 		return string(r.Kind) + "." + r.Name
 	}
 	return ""

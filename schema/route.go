@@ -51,7 +51,7 @@ func invalidDNSLabel(label string) bool {
 
 func checkRoutePath(prefix string) error {
 	clean := path.Clean("/" + prefix)
-	if prefix != "" && prefix != clean && prefix != clean+"/" ||
+	if (prefix != "" && prefix != clean && prefix != clean+"/") ||
 		strings.ContainsAny(prefix, " ?#*%") || strings.ContainsFunc(prefix, unicode.IsControl) {
 		return fmt.Errorf("%s is not a valid path prefix: use a plain path such as /api, without wildcards or a query", quote(prefix))
 	}
@@ -63,7 +63,7 @@ func checkRedirect(target string) error {
 		return nil
 	}
 	u, err := url.Parse(target)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(target, "?#") {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || strings.ContainsAny(target, "?#") {
 		return fmt.Errorf("%s is not a valid redirect: use a URL such as https://example.org, without a query", quote(target))
 	}
 	return nil

@@ -28,7 +28,7 @@ func TestParseModuleChecksRoutes(t *testing.T) {
 		_, err := ParseModule("module.json", []byte(`{"name": "shop", "settings": {"domain": {"type": "string"}},
 			"artifacts": {"app": {"kind": "image", "dockerfile": "Dockerfile"}},
 			"resources": [{"id": "web", "type": "container", "artifact": "app", "routes": [`+routes+`]}]}`))
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: err = %v, want %q", routes, err, want)
 		}
 	}

@@ -75,7 +75,7 @@ func TestParseModuleChecksJobs(t *testing.T) {
 			"artifacts": {"app": {"kind": "image", "dockerfile": "Dockerfile"}},
 			"resources": [{"id": "job", "type": "job", "artifact": "app", `+fields+`},
 				{"id": "web", "type": "container", "artifact": "app"}, {"id": "manual", "type": "job", "artifact": "app"}]}`))
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: err = %v, want %q", fields, err, want)
 		}
 	}

@@ -24,7 +24,7 @@ const maxSuggestionBytes = 300
 // suggestValue returns an example of valid JSON to show in an error message. It builds the example by
 // converting the user's value n to the expected structure s. It returns "" if it has no suggestion.
 func (c *checker) suggestValue(n *jsonNode, s *jsonShape) string {
-	if c.document != documentModule || s == nil || matchesShape(n, s) && n.key != "test" {
+	if c.document != documentModule || s == nil || (matchesShape(n, s) && n.key != "test") {
 		return ""
 	}
 	if form := formatSuggestedValueAsJSON(c.convertComposeValue(n, s)); form != "" {

@@ -41,7 +41,7 @@ func (c *checker) validateHealthCheck(at jsonPath, r Resource) {
 	}
 	// A health check has at most one type. Only a container may set timings (interval, window, timeout)
 	// without a type: the timings then apply to the image's HEALTHCHECK.
-	if checks > 1 || checks == 0 && r.Type != TypeContainer && (h.Interval != 0 || h.Window != 0 || h.Timeout != 0) {
+	if checks > 1 || (checks == 0 && r.Type != TypeContainer && (h.Interval != 0 || h.Window != 0 || h.Timeout != 0)) {
 		c.addError(at, `a health check needs exactly one of "path", "http", "tcp", "exec" and "disable"; this has %d of them`, checks)
 	}
 	if r.Type == TypeService && (h.Path != "" || h.Disable) {

@@ -146,8 +146,8 @@ func TestUpstreamRequiresTagOrDigest(t *testing.T) {
 	} {
 		text := fmt.Sprintf("{\"name\": \"web\",\n \"artifacts\": {\"db\": {\"kind\": \"upstream\", \"reference\": %q}}}", reference)
 		_, err := ParseModule("module.json", []byte(text))
-		if ok && err != nil ||
-			!ok && (err == nil || !strings.HasPrefix(err.Error(), "module.json:2:56: artifacts.db.reference: must be an image with a tag or a digest")) {
+		if (ok && err != nil) ||
+			(!ok && (err == nil || !strings.HasPrefix(err.Error(), "module.json:2:56: artifacts.db.reference: must be an image with a tag or a digest"))) {
 			t.Errorf("%q: %v, want accepted: %v", reference, err, ok)
 		}
 	}

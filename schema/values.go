@@ -246,7 +246,7 @@ func isIntendedAsField(child *jsonNode, name string) bool {
 	}
 	payload := []string{"artifact", "source", "digest", "image", "sealed", "content"}
 	return child.rejected && (closestName(child.key, []string{name}) != "" ||
-		slices.Contains(payload, child.key) && slices.Contains(payload, name))
+		(slices.Contains(payload, child.key) && slices.Contains(payload, name)))
 }
 
 // toCUEExpr converts the JSON value n to a CUE expression. It omits values that have already failed

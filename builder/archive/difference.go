@@ -23,7 +23,7 @@ func Difference(first, second io.Reader) (string, error) {
 		switch {
 		case ha == nil && hb == nil:
 			return "", nil
-		case hb == nil || ha != nil && ha.Name < hb.Name:
+		case hb == nil || (ha != nil && ha.Name < hb.Name):
 			return fmt.Sprintf("%s is only in the first", ha.Name), nil
 		case ha == nil || ha.Name > hb.Name:
 			return fmt.Sprintf("%s is only in the second", hb.Name), nil

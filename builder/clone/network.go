@@ -62,5 +62,5 @@ func isGitHostOf(repository, server string) bool {
 	if urlErr != nil || err != nil || u.Scheme == giturl.File || !strings.EqualFold(host, u.Host) {
 		return false
 	}
-	return port == u.EffectivePort() || port == "443" && (u.Scheme == giturl.SSH || u.Port == "")
+	return port == u.EffectivePort() || (port == "443" && (u.Scheme == giturl.SSH || u.Port == ""))
 }

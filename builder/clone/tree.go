@@ -72,7 +72,7 @@ func (c *Clone) resolveEntry(r *repository, fullPath string, entry object.TreeEn
 // findDirectory looks up a path in the cloned commit, and fails unless it is a directory.
 func (c *Clone) findDirectory(dir string) (treeNode, error) {
 	found, err := c.findTreeNode(dir)
-	if errors.Is(err, ErrNotFound) || err == nil && found.mode != filemode.Dir {
+	if errors.Is(err, ErrNotFound) || (err == nil && found.mode != filemode.Dir) {
 		return found, fault.Failed(ReasonPath, "", "no directory %s at commit %s", dir, c.Commit)
 	}
 	return found, err

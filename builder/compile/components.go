@@ -125,7 +125,7 @@ func listNPMLockDependencies(src sourceFiles, _ Product) ([]Component, error) {
 	for _, at := range slices.Sorted(maps.Keys(lock.Packages)) {
 		entry := lock.Packages[at]
 		_, full, dependency := cutLast(at, "node_modules/")
-		if !dependency || entry.Link || entry.Development && p.Scripts["build"] == "" {
+		if !dependency || entry.Link || (entry.Development && p.Scripts["build"] == "") {
 			continue
 		}
 		if entry.Name != "" { // the package is installed under an alias, so use its real name

@@ -95,7 +95,7 @@ func GoPrograms(files []archive.Entry) []string {
 // isExcludedFromGoWildcard reports whether the pattern "./..." leaves out a directory.
 func isExcludedFromGoWildcard(dir string) bool {
 	return slices.ContainsFunc(strings.Split(dir, "/"), func(part string) bool {
-		return part == "vendor" || part == "testdata" || strings.HasPrefix(part, "_") || part != "." && strings.HasPrefix(part, ".")
+		return part == "vendor" || part == "testdata" || strings.HasPrefix(part, "_") || (part != "." && strings.HasPrefix(part, "."))
 	})
 }
 
@@ -140,18 +140,18 @@ func (p *goProject) recordMainPackages(files map[string][]string, dir, pattern s
 		return nil // only a trailing "/..." is checked here; other wildcards are left to the go command
 	}
 	root = path.Join(dir, root)
-	if !recursive && (!p.tree.hasFileOrDir(root) || pattern != "." && !p.isDirInLocalModule(root)) {
+	if !recursive && (!p.tree.hasFileOrDir(root) || (pattern != "." && !p.isDirInLocalModule(root))) {
 		return fault.Failed(ReasonSource, remedyMain, "there is no package %s", pattern)
 	}
 	module, inModule := p.tree.nearestDirWith(root, "go.mod")
 	for _, at := range slices.Sorted(maps.Keys(files)) {
 		if at != root {
 			owner, _ := p.tree.nearestDirWith(at, "go.mod")
-			if !recursive || !slices.Contains(pathAndAncestors(at), root) || isExcludedFromGoWildcard(strings.TrimPrefix(at, root+"/")) || inModule && owner != module {
+			if !recursive || !slices.Contains(pathAndAncestors(at), root) || isExcludedFromGoWildcard(strings.TrimPrefix(at, root+"/")) || (inModule && owner != module) {
 				continue
 			}
 		}
-		if pkg := readGoPackage(p.tree, p.arch, files[at], cgo); pkg.name == "main" || pkg.opaque && !recursive {
+		if pkg := readGoPackage(p.tree, p.arch, files[at], cgo); pkg.name == "main" || (pkg.opaque && !recursive) {
 			p.mains = append(p.mains, at)
 		}
 	}
@@ -179,8 +179,8 @@ func (p *goProject) checkCompilesWithoutCGO(pkg goPackage) error {
 	called["main"] = pkg.name == "main"
 	needed, fallback := len(pkg.plain) == 0, false
 	for name := range skipped {
-		needed = needed || called[name] && !declared[name]
-		fallback = fallback || declared[name] && name != "init"
+		needed = needed || (called[name] && !declared[name])
+		fallback = fallback || (declared[name] && name != "init")
 	}
 	if needed {
 		return fault.Failed(ReasonCompile, remedyCGO, `%s imports "C", and %w`, pkg.cgo[0], ErrNeedsCGO)

@@ -145,7 +145,7 @@ func (p *goProject) addReplaceDirectives(file string, replacements []*modfile.Re
 		switch {
 		case r.New.Version != "":
 			p.known = append(p.known, r.Old.Path)
-		case path.IsAbs(dir) || strings.HasPrefix(dir+"/", "../") || strings.HasPrefix(r.New.Path, "..") && !p.tree.hasFileOrDir(dir):
+		case path.IsAbs(dir) || strings.HasPrefix(dir+"/", "../") || (strings.HasPrefix(r.New.Path, "..") && !p.tree.hasFileOrDir(dir)):
 			return missingInputError(dir, remedyInputs+"; or run go mod vendor and commit vendor/",
 				"%s replaces %s by %s, which is outside of the bundle's path", file, r.Old.Path, r.New.Path)
 		default:

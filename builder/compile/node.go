@@ -183,7 +183,7 @@ func findUncompiledNativeAddon(app sourceFiles) string {
 	for _, e := range app.entries() {
 		dir := path.Dir(e.Name)
 		var p packageJSON
-		if path.Base(e.Name) != "binding.gyp" || dir != "." && !installedPackage.MatchString(dir+"/package.json") ||
+		if path.Base(e.Name) != "binding.gyp" || (dir != "." && !installedPackage.MatchString(dir+"/package.json")) ||
 			readRequiredJSONFile(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
 			continue
 		}

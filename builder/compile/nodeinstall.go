@@ -40,7 +40,7 @@ func (n *nodeProject) detectPackageManager() string {
 }
 
 func (n *nodeProject) needsDependencyInstall() bool {
-	return n.hasNPMLock() || (len(n.pkg.allDependencies()) > 0 || n.inWorkspace()) && !n.isVendored()
+	return n.hasNPMLock() || ((len(n.pkg.allDependencies()) > 0 || n.inWorkspace()) && !n.isVendored())
 }
 
 var gitHooks = regexp.MustCompile(`husky|lefthook|git-hooks|\bgit\s`)
@@ -130,7 +130,7 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	}
 	env, unlocked, builds := n.npmEnvironment(at), j.NeedsSandbox != nil, n.pkg.Scripts["build"] != ""
 	n.preferMain = !n.usesDefaultBaseImage() && !unlocked && n.Dir == ""
-	development := builds || n.needsDevDependencies() || n.Sandbox && n.hasInstallScript()
+	development := builds || n.needsDevDependencies() || (n.Sandbox && n.hasInstallScript())
 	if n.needsDependencyInstall() {
 		fetch := Step{What: "fetch dependencies", Dir: n.root, Env: env, Network: unlocked || lock.needsDownload(), Caches: true, Secrets: true}
 		fetch.Args = []string{"npm", "ci", "--ignore-scripts", "--omit=dev"}

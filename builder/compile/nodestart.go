@@ -73,7 +73,7 @@ func (n *nodeProject) needsDevDependencies() bool {
 	}
 	for part := range strings.SplitSeq(n.command, "&&") {
 		for i, word := range strings.Fields(assignments.ReplaceAllString(strings.TrimSpace(part), "")) {
-			if n.refersToDevPackage(word) || i == 0 && word != "node" && n.pkg.Dependencies[word] == "" {
+			if n.refersToDevPackage(word) || (i == 0 && word != "node" && n.pkg.Dependencies[word] == "") {
 				return true
 			}
 		}

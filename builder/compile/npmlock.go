@@ -86,12 +86,12 @@ func (l packageLock) checkHashes(src sourceFiles) error {
 		entry := l.Packages[packagePath]
 		fetched := webAddress.MatchString(entry.Resolved)
 		workspace, _, _ := strings.Cut(packagePath, "node_modules/")
-		if !fetched && !localDependencyExists(src, entry.Resolved) || !localDependencyExists(src, workspace) ||
-			packagePath != "" && path.Clean(packagePath) != packagePath {
+		if (!fetched && !localDependencyExists(src, entry.Resolved)) || !localDependencyExists(src, workspace) ||
+			(packagePath != "" && path.Clean(packagePath) != packagePath) {
 			return fault.Failed(ReasonNotLocked, remedyNPM, "%s: package %s points to %s, which is neither a source path nor an HTTP URL",
 				name, packagePath, cmp.Or(entry.Resolved, packagePath))
 		}
-		if l.isInstalledFromTarball(packagePath) && (!hasStrongHash(entry.Integrity) || fetched && isGitURL(entry.Resolved)) {
+		if l.isInstalledFromTarball(packagePath) && (!hasStrongHash(entry.Integrity) || (fetched && isGitURL(entry.Resolved))) {
 			return fault.Failed(ReasonNotLocked, remedyNPM, "%s does not pin %s with a SHA-256 or stronger hash", name, packagePath)
 		}
 	}

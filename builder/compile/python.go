@@ -193,7 +193,7 @@ func (p *pythonProject) needsBuildBackend() bool {
 			return true
 		}
 	}
-	return len(p.required) > 0 || len(p.Tool.Poetry.Dependencies) > 1 || slices.Contains(p.Project.Dynamic, "dependencies") && !p.src.hasFile(requirements)
+	return len(p.required) > 0 || len(p.Tool.Poetry.Dependencies) > 1 || (slices.Contains(p.Project.Dynamic, "dependencies") && !p.src.hasFile(requirements))
 }
 
 // addPipSteps adds the steps that download or build all dependencies as wheels and then unpack them.

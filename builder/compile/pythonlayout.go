@@ -29,7 +29,7 @@ func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
 	projectFiles := maps.Clone(p.src)
 	maps.DeleteFunc(projectFiles, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
 	plainLock := p.unhashed == nil && !strings.HasPrefix(p.hashed, generatedDirectory)
-	if !p.Container || p.OwnBase && plainLock {
+	if !p.Container || (p.OwnBase && plainLock) {
 		product, err := p.layOutAsRunnableDirectory(maps.Clone(projectFiles))
 		if err != nil || !p.Container || p.OwnStart || product.Unclear == "" {
 			if command := procfileCommand(projectFiles); p.Container && !p.OwnStart && command != "" {
@@ -211,7 +211,7 @@ func (p *pythonProject) addPipPackagesToBundle(product Product, installed source
 // isNonReproduciblePipFile reports whether an installed file must be left out of the bundle, because its
 // content depends on the build environment.
 func (p *pythonProject) isNonReproduciblePipFile(name string) bool {
-	return name == wheelReport || p.zipapp && strings.HasPrefix(name, "bin/") || strings.HasSuffix(name, ".dist-info/RECORD") ||
+	return name == wheelReport || (p.zipapp && strings.HasPrefix(name, "bin/")) || strings.HasSuffix(name, ".dist-info/RECORD") ||
 		strings.Contains("/"+name, "/__pycache__/")
 }
 

@@ -160,7 +160,7 @@ func (p *pythonProject) requirementLine(j *Job, at Place, file string, d *locked
 		return "", fault.Failed(ReasonSource, "generate the lock file again",
 			"%s: package %q has an invalid name, version, URL, marker or hash", file, d.name)
 	}
-	if !d.hasWheel && marker == "" || len(d.hashes) == 0 || d.url != "" {
+	if (!d.hasWheel && marker == "") || len(d.hashes) == 0 || d.url != "" {
 		j.markNeedsBuildKit(ReasonSource, "depend on a published wheel", "%s: %s is not a wheel with a hash, so fetching it can run its code", file, d.name)
 		p.offline = false
 	}

@@ -26,7 +26,7 @@ func checkRequirementsPinned(data []byte) error {
 		line = strings.TrimSuffix(line, "\r")
 		comment := strings.HasPrefix(strings.TrimSpace(line), "#")
 		encoding := encodingName.FindStringSubmatch(line)
-		if strings.ContainsFunc(line, isPossibleLineBreak) || comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8") {
+		if strings.ContainsFunc(line, isPossibleLineBreak) || (comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8")) {
 			return notPinnedError(number, line)
 		}
 		if joined == "" {
@@ -53,7 +53,7 @@ func notPinnedError(number int, line string) error {
 // isPossibleLineBreak reports whether pip might treat r as a line break. Such a character could hide a second
 // requirement from checkRequirementsPinned.
 func isPossibleLineBreak(r rune) bool {
-	return r != '\t' && unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
+	return (r != '\t' && unicode.IsControl(r)) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
 }
 
 // encodingName matches a comment that makes pip decode the file with another encoding.

@@ -139,7 +139,7 @@ func checkCrate(tree sourceFiles, crate string) (root string, err error) {
 		return "", err
 	}
 	if src := tree.subtree(crate); manifest.Package == nil ||
-		len(manifest.Bin) == 0 && len(src.matchingFiles("src/main.rs", "src/bin")) == 0 && !src.hasFile("src") {
+		(len(manifest.Bin) == 0 && len(src.matchingFiles("src/main.rs", "src/bin")) == 0 && !src.hasFile("src")) {
 		return "", fault.Failed(ReasonSource, remedyCrate, "%s defines no program", file)
 	}
 	for _, name := range slices.Sorted(maps.Keys(manifest.Dependencies)) {

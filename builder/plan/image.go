@@ -129,7 +129,7 @@ func (m Module) checkImage(s Step) error {
 func (i *Image) copySourceMayExist(source string) bool {
 	name := path.Join("/", source)[1:]
 	return name == "" || strings.ContainsAny(name, `*?[\`) || slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
-		return isWithinDir(e.Name, name) || e.Kind == archive.Link && isWithinDir(name, e.Name)
+		return isWithinDir(e.Name, name) || (e.Kind == archive.Link && isWithinDir(name, e.Name))
 	})
 }
 

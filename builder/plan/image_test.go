@@ -52,7 +52,7 @@ func assertErrorsOrWarningsContain(t *testing.T, name string, m plan.Module, wan
 	for _, warning := range m.Warnings() {
 		got += "warning: " + warning + "\n"
 	}
-	if got = strings.ReplaceAll(got, "artifact i: ", ""); !strings.Contains(got, want) || want == "" && got != "" {
+	if got = strings.ReplaceAll(got, "artifact i: ", ""); !strings.Contains(got, want) || (want == "" && got != "") {
 		t.Errorf("%q: verdict = %q, want %q", name, got, want)
 	}
 }

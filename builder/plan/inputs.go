@@ -57,7 +57,7 @@ func (m Module) isVisibleToBuild(name string) bool {
 // isOrContainsBuildInput reports whether name is a path that the build may read. If module.json lists
 // "inputs", it also returns true for a directory that contains such a path.
 func (m Module) isOrContainsBuildInput(name string) bool {
-	return m.isVisibleToBuild(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(root, name) })
+	return m.isVisibleToBuild(name) || (len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(root, name) }))
 }
 
 // resolveToRepoPath converts a module-relative path from module.json to a repository-relative path.

@@ -61,7 +61,7 @@ func (d *Dockerfile) newVariableExpander(env variables) instructions.SingleWordE
 		value, unmatched, err := d.lexer.ProcessWord(word, env)
 		// ${NAME:?} fails if NAME is unset. The base image may set NAME, so report the value as unknown
 		// instead of failing.
-		if len(unmatched) > 0 || err != nil && strings.Contains(word, "?") {
+		if len(unmatched) > 0 || (err != nil && strings.Contains(word, "?")) {
 			return value, errUnknownValue
 		}
 		return value, err

@@ -88,7 +88,7 @@ func TestUnlockedDependenciesAreRefusedOutsideTheSandbox(t *testing.T) {
 			_, err := h.Compile(t.Context(), toolchain.Compilation{Source: toEntries(c.files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
 			var failure *fault.Error
 			var outside *compile.MissingInputError
-			if !errors.As(err, &failure) || failure.Reason != compile.ReasonNotLocked && !errors.As(err, &outside) || failure.Remedy == "" {
+			if !errors.As(err, &failure) || (failure.Reason != compile.ReasonNotLocked && !errors.As(err, &outside)) || failure.Remedy == "" {
 				t.Fatalf("error = %v, want an unlocked or missing dependency with a remedy", err)
 			}
 			if !strings.Contains(err.Error(), c.want) {

@@ -60,7 +60,7 @@ func TestProvedByRejectsTamperedRequest(t *testing.T) {
 			t.Errorf("%s: altered body was accepted", name)
 		}
 		for header := range d.Header {
-			if !strings.Contains(header, "ignature") && !strings.HasPrefix(header, "Webhook-") || header == "X-Gogs-Signature" {
+			if (!strings.Contains(header, "ignature") && !strings.HasPrefix(header, "Webhook-")) || header == "X-Gogs-Signature" {
 				continue
 			}
 			wrong := noticetest.Delivery{Header: d.Header.Clone(), Body: d.Body}

@@ -173,7 +173,7 @@ func TestBuildIsRetriedAfterKillInEachPhase(t *testing.T) {
 		}
 		first.kill()
 		left, err := os.ReadDir(filepath.Join(work, "builds"))
-		if err != nil || len(left) != 1 && phase != schema.PhaseAnnounce {
+		if err != nil || (len(left) != 1 && phase != schema.PhaseAnnounce) {
 			t.Errorf("killed in %s: build directories = %v, %v, want one", phase, left, err)
 		}
 		if phase != schema.PhaseAnnounce && hasManifest(t, l.registry, name) {

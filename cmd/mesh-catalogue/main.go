@@ -153,7 +153,7 @@ func publicWebhookURL(o options) (string, error) {
 		return "", nil
 	}
 	u, err := url.Parse(o.hooksURL)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.User != nil {
 		return "", errors.New("--hooks-url must be an http or https URL without a user name or password")
 	}
 	if u.Path == "" || u.Path == "/" {

@@ -153,7 +153,7 @@ func TestJoinTokenSources(t *testing.T) {
 			args = []string{c.argument}
 		}
 		got, err := (&options{tokenFile: c.flag}).readJoinToken(strings.NewReader(c.input), args)
-		if strings.TrimSpace(got) != c.want || (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+		if strings.TrimSpace(got) != c.want || (err == nil) != (c.wantErr == "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
 			t.Errorf("%s: token = %q, %v, want %q and error %q", c.name, got, err, c.want, c.wantErr)
 		}
 	}

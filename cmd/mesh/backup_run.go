@@ -39,7 +39,7 @@ func (a *app) awaitBackupRun(ctx context.Context, client *apiclient.Client, run 
 	for {
 		for i, step := range run.Steps {
 			first, started := printed[i].IsZero(), step.State != api.StepPending && step.State != api.StepSkipped
-			if started && (first || step.State == api.StepRunning && time.Since(printed[i]) > stillRunningInterval) {
+			if started && (first || (step.State == api.StepRunning && time.Since(printed[i]) > stillRunningInterval)) {
 				printed[i] = time.Now()
 				fmt.Fprintf(a.stderr, "  %s  %s: %s\n", printed[i].Format(time.TimeOnly), run.Module, step.Description)
 			}

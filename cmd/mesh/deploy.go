@@ -94,7 +94,7 @@ func completePlacement(ctx context.Context, client *apiclient.Client, module str
 		return nil, err
 	}
 	assigned := slices.IndexFunc(assignments.Assignments, func(a api.Assignment) bool { return a.Module == module })
-	if place == nil && assigned >= 0 || place != nil && place.Pool != "" {
+	if (place == nil && assigned >= 0) || (place != nil && place.Pool != "") {
 		return place, nil
 	}
 	list, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{Module: module})

@@ -89,7 +89,7 @@ func (a *app) discoverModule(ctx context.Context, client *apiclient.Client, name
 		if polls == 1 && unread {
 			fmt.Fprintln(a.stderr, "waiting for the catalogue to read a new repository")
 		}
-		if polls > 0 && !unread || polls == maxDiscoveryPolls || !a.tryRefreshAllRepositories(ctx, client) {
+		if (polls > 0 && !unread) || polls == maxDiscoveryPolls || !a.tryRefreshAllRepositories(ctx, client) {
 			return nil, noModuleError(name)
 		}
 	}
@@ -147,7 +147,7 @@ func unbuiltDependencies(name string, edges []api.GraphEdge, modules map[string]
 	}
 	for _, provider := range needed[1:] {
 		m := modules[provider]
-		if m.State == "behind" && len(m.Nodes) == 0 || m.Digest == "" && (m.State == "behind" || m.State == "failed") {
+		if (m.State == "behind" && len(m.Nodes) == 0) || (m.Digest == "" && (m.State == "behind" || m.State == "failed")) {
 			unbuilt = append(unbuilt, provider)
 		}
 	}

@@ -75,7 +75,7 @@ func (a *app) execFlagError(cmd *cobra.Command, err error) error {
 
 // needsStream reports whether the user will type input, which the bounded exec cannot forward.
 func (a *app) needsStream(flags execFlags) bool {
-	return flags.tty || flags.interactive && a.isInteractive()
+	return flags.tty || (flags.interactive && a.isInteractive())
 }
 
 // exec runs a command over a stream if possible. ctx ends after --timeout.

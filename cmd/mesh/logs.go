@@ -137,7 +137,7 @@ func (a *app) awaitLogs(ctx context.Context, client *apiclient.Client, submitted
 func onlyUnreachableRemain(commands []api.Command, waited time.Duration) bool {
 	expected := func(c api.Command) bool {
 		disconnected := c.Note != ""
-		return c.State == command.StateAccepted || !c.Ended && !disconnected && waited < acceptTimeout
+		return c.State == command.StateAccepted || (!c.Ended && !disconnected && waited < acceptTimeout)
 	}
 	return slices.ContainsFunc(commands, func(c api.Command) bool { return c.Ended }) && !slices.ContainsFunc(commands, expected)
 }

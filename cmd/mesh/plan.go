@@ -80,7 +80,7 @@ func (a *app) planModule(ctx context.Context, client *apiclient.Client, module s
 // enough: nodes that the user named are listed even if they are up to date.
 func pushWouldChangeNodes(plan api.PlanOut, nodesNamedByUser bool) bool {
 	for _, node := range plan.Nodes {
-		if !nodesNamedByUser && node.Suspended == "" || nodesNamedByUser && len(node.Changes)+len(node.Blocked) > 0 {
+		if (!nodesNamedByUser && node.Suspended == "") || (nodesNamedByUser && len(node.Changes)+len(node.Blocked) > 0) {
 			return true
 		}
 	}

@@ -111,7 +111,7 @@ func commonRunningDigest(nodes []api.Node, module, label string) (digest string,
 		name := instance.node.Name
 		unknown := slices.Contains([]string{api.NodeSilent, api.NodeNeverHeard, api.NodePushed}, instance.node.State)
 		if unknown || api.ApplyFailed(instance.node.State) || instance.module.Running == "" ||
-			instance.module.State != api.NodeModuleRunning && instance.module.State != api.NodeModuleBehind {
+			(instance.module.State != api.NodeModuleRunning && instance.module.State != api.NodeModuleBehind) {
 			return "", nil, &exitError{
 				code: exitBlocked, message: fmt.Sprintf("%s is not healthy on %s: the node is %s, the module is %s",
 					module, name, instance.node.State, instance.module.State),

@@ -43,7 +43,7 @@ func TestCommandsSupportJSONOutput(t *testing.T) {
 		t.Errorf("repo show = %+v, want the repository with module web", shown)
 	}
 	check := m.run("doctor", "-o", "json")
-	if ok := decodeOutput[api.SelfCheck](check).OK; ok != (check.code == exitDone) || !ok && check.code != exitFailed {
+	if ok := decodeOutput[api.SelfCheck](check).OK; ok != (check.code == exitDone) || (!ok && check.code != exitFailed) {
 		t.Errorf("doctor reports ok=%v, but exits %d", ok, check.code)
 	}
 }

@@ -76,7 +76,7 @@ func misspeltCommands(parent *cobra.Command, name string) (paths []string) {
 	near := parent.SuggestionsFor(name)
 	sorted := func(word string) []byte { return slices.Sorted(slices.Values([]byte(word))) }
 	for _, cmd := range parent.Commands() {
-		if slices.Contains(near, cmd.Name()) || cmd.IsAvailableCommand() && slices.Equal(sorted(cmd.Name()), sorted(name)) {
+		if slices.Contains(near, cmd.Name()) || (cmd.IsAvailableCommand() && slices.Equal(sorted(cmd.Name()), sorted(name))) {
 			paths = append(paths, cmd.CommandPath())
 		}
 	}

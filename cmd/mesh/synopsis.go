@@ -80,7 +80,7 @@ func parseParameter(word string) parameter {
 // placeholdersAt returns what the argument at the given position may be, in any form of the command.
 func (s synopsis) placeholdersAt(position int) (placeholders []string) {
 	for _, form := range s.forms {
-		if last := len(form) - 1; position <= last || last >= 0 && form[last].repeats {
+		if last := len(form) - 1; position <= last || (last >= 0 && form[last].repeats) {
 			placeholders = append(placeholders, form[min(position, last)].placeholders...)
 		}
 	}

@@ -143,7 +143,7 @@ func (f fleet) waitAllApplied() {
 	f.Helper()
 	f.waitFor("every node has applied its last push", func() bool {
 		for _, name := range []string{"m1", "m2", "m3"} {
-			if n := f.getNode(name); n.State != api.NodeApplied && n.State != api.NodeBehind || n.Applied != n.Pushed {
+			if n := f.getNode(name); (n.State != api.NodeApplied && n.State != api.NodeBehind) || n.Applied != n.Pushed {
 				return false
 			}
 		}

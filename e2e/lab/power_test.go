@@ -92,7 +92,7 @@ func TestLabRecoversFromKilledUpAndLeavesNothing(t *testing.T) {
 	} {
 		out, _ := exec.Command("sh", "-c", command).CombinedOutput()
 		if strings.Contains(string(out), subnet+".") || strings.Contains(string(out), lab.Root+"/"+name) ||
-			kind == "files" && strings.Contains(string(out), name) || kind == "control groups" && len(out) > 0 {
+			(kind == "files" && strings.Contains(string(out), name)) || (kind == "control groups" && len(out) > 0) {
 			t.Errorf("%s remain after Down:\n%s", kind, out)
 		}
 	}

@@ -144,7 +144,7 @@ func TestSelfCheckWarnsAboveOneMillionWidgets(t *testing.T) {
 			t.Fatal(err)
 		}
 		found := s.Hosts[0].SelfCheck(t.Context()).Findings
-		if len(found) != want || want == 1 && (found[0].Check != "acme.widgets" || found[0].Severity != extension.SeverityWarning || found[0].Fix == "") {
+		if len(found) != want || (want == 1 && (found[0].Check != "acme.widgets" || found[0].Severity != extension.SeverityWarning || found[0].Fix == "")) {
 			t.Errorf("%d widgets: findings = %+v, want %d acme.widgets warnings", widgets, found, want)
 		}
 	}

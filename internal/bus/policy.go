@@ -28,7 +28,7 @@ func (a Admin) EnsurePolicy(ctx context.Context) error {
 	want.Definition.DeliveryLimit = unlimitedDeliveries
 	var got policy
 	err := a.doRequest(ctx, http.MethodGet, policyPath, nil, &got)
-	if errors.Is(err, ErrNotFound) || err == nil && got != want { // a needless PUT would reconfigure every queue
+	if errors.Is(err, ErrNotFound) || (err == nil && got != want) { // a needless PUT would reconfigure every queue
 		err = a.doRequest(ctx, http.MethodPut, policyPath, want, nil)
 	}
 	if err != nil {

@@ -71,7 +71,7 @@ func (c *containerConverter) importEnvFiles() {
 	r, formats := &c.resource, map[bool]bool{}
 	for _, file := range c.service.EnvFiles {
 		info, err := os.Stat(file.Path)
-		if err != nil && !bool(file.Required) || err == nil && info.Size() == 0 {
+		if (err != nil && !bool(file.Required)) || (err == nil && info.Size() == 0) {
 			c.addWarning(c.keyPath("env_file"), "%s is not imported: it is empty, or optional and missing", displayPath(file.Path))
 			continue
 		}

@@ -104,7 +104,7 @@ func (c *containerConverter) importHealthCheck() {
 	if h == nil {
 		return
 	}
-	if h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE" {
+	if h.Disable || (len(h.Test) > 0 && h.Test[0] == "NONE") {
 		c.resource.Health = &schema.Health{Disable: true}
 		return
 	}

@@ -43,7 +43,7 @@ func (c *converter) referencedLocalPaths() []string {
 			list = append(list, c.Configs[config.Source].File)
 		}
 		for _, v := range s.Volumes {
-			if slices.Contains(c.parentPaths, v.Source) || c.repository != "" && isWithinDir(v.Source, string(c.repository)) {
+			if slices.Contains(c.parentPaths, v.Source) || (c.repository != "" && isWithinDir(v.Source, string(c.repository))) {
 				list = append(list, v.Source)
 			}
 		}

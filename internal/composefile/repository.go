@@ -44,7 +44,7 @@ func (r repository) hasCommittableContent(ctx context.Context, path string) bool
 		}
 	}
 	return slices.ContainsFunc(content, func(file string) bool {
-		return file == pathspec || file != "" && !slices.Contains(placeholders, file)
+		return file == pathspec || (file != "" && !slices.Contains(placeholders, file))
 	})
 }
 

@@ -40,7 +40,7 @@ var (
 )
 
 func variableLooksSecret(name, value string) bool {
-	return value != "" && sensitiveName.MatchString(name) || urlPassword.MatchString(value)
+	return (value != "" && sensitiveName.MatchString(name)) || urlPassword.MatchString(value)
 }
 
 func (p *project) loadInterpolationVariables(ctx context.Context, module string) error {

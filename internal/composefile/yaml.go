@@ -130,7 +130,7 @@ func mappingEntries(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
 
 func walkYAMLKeyValuePairs(n *yaml.Node, yield func(key, value *yaml.Node) bool) bool {
 	for i, child := range n.Content {
-		if n.Kind == yaml.MappingNode && i%2 == 1 && !yield(n.Content[i-1], child) || !walkYAMLKeyValuePairs(child, yield) {
+		if (n.Kind == yaml.MappingNode && i%2 == 1 && !yield(n.Content[i-1], child)) || !walkYAMLKeyValuePairs(child, yield) {
 			return false
 		}
 	}

@@ -67,7 +67,7 @@ func TestReadsRetryOnlyInternalErrors(t *testing.T) {
 				if engine.calls != c.calls[name] {
 					t.Errorf("%s after %q: %d requests, want %d", name, c.message, engine.calls, c.calls[name])
 				}
-				if recovers := c.calls[name] > c.failures; recovers != (err == nil) || !recovers && !strings.Contains(err.Error(), c.message) {
+				if recovers := c.calls[name] > c.failures; recovers != (err == nil) || (!recovers && !strings.Contains(err.Error(), c.message)) {
 					t.Errorf("%s after %q: error = %v, want recovery: %t", name, c.message, err, recovers)
 				}
 			})

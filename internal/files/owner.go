@@ -83,5 +83,5 @@ func FormatMode(mode fs.FileMode) string {
 // Owns reports whether a file has o's user and group. A UID or GID of -1 matches any value.
 func (o Owner) Owns(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	return !ok || (o.UID < 0 || int(stat.Uid) == o.UID) && (o.GID < 0 || int(stat.Gid) == o.GID)
+	return !ok || ((o.UID < 0 || int(stat.Uid) == o.UID) && (o.GID < 0 || int(stat.Gid) == o.GID))
 }

@@ -22,7 +22,7 @@ func TestFetchFromServerThatRequiresMultiACK(t *testing.T) {
 	served := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		body, _ := io.ReadAll(r.Body)
 		rest, found := strings.CutPrefix(r.URL.Path, project)
-		if !found || r.Method == http.MethodPost && !bytes.Contains(body, []byte("multi_ack")) {
+		if !found || (r.Method == http.MethodPost && !bytes.Contains(body, []byte("multi_ack"))) {
 			http.Error(w, "TF401041: Clients must support multi-ack.", http.StatusBadRequest)
 			return nil
 		}

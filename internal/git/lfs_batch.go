@@ -222,7 +222,7 @@ func (t lfsTransport) RoundTrip(request *http.Request) (*http.Response, error) {
 func checkLFSLink(from, to string) error {
 	u, err := url.Parse(to)
 	switch {
-	case err != nil || u.Host == "" || u.Scheme != giturl.HTTP && u.Scheme != giturl.HTTPS:
+	case err != nil || u.Host == "" || (u.Scheme != giturl.HTTP && u.Scheme != giturl.HTTPS):
 		return errors.New("the server's link is not an http:// or https:// URL")
 	case u.Scheme == giturl.HTTP && strings.HasPrefix(strings.ToLower(from), giturl.HTTPS+":"):
 		return errors.New("the server's link leads from HTTPS to plain HTTP")

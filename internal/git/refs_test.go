@@ -31,7 +31,7 @@ func (s refChecker) expectRef(step, ref, name, commit string) {
 	want := git.Head{Ref: name, Commit: commit}
 	for _, r := range s.remotes {
 		head, err := s.client.LsRemote(s.Context(), r.URL, ref, r.Credential)
-		if err != nil || head.Commit != commit || head.Ref != "" && head.Ref != name {
+		if err != nil || head.Commit != commit || (head.Ref != "" && head.Ref != name) {
 			s.Errorf("%s, %s: ref %q is %+v, %v; want %+v", step, r.Name, ref, head, err, want)
 		}
 		got, err := s.client.Fetch(s.Context(), r.URL, ref, r.Credential)

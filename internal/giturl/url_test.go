@@ -119,7 +119,7 @@ func TestResolveRelativeURL(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := parent.Resolve(x.address)
-		if x.want == "" && err == nil || x.want != "" && (err != nil || got.String() != x.want) {
+		if (x.want == "" && err == nil) || (x.want != "" && (err != nil || got.String() != x.want)) {
 			t.Errorf("%s from %s: %s, %v, want %s", x.address, x.parent, got, err, x.want)
 		}
 	}

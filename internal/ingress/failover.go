@@ -58,7 +58,7 @@ func (x *exchange) outdated() bool { return x.snapshot != x.server.inputs.curren
 func (x *exchange) tryReplicas(out *http.Request) (*http.Response, error) {
 	var refusal error
 	tryNext := func(err error) bool {
-		if refusal == nil || errors.Is(err, errHeld) || errors.Is(err, errCrashed) && !errors.Is(refusal, errHeld) {
+		if refusal == nil || errors.Is(err, errHeld) || (errors.Is(err, errCrashed) && !errors.Is(refusal, errHeld)) {
 			refusal = err
 		}
 		return errors.Is(err, errNoReplica) && !x.outdated()

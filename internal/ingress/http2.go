@@ -125,7 +125,7 @@ func (t *frameTracker) advance(p []byte) {
 		if t.filled == frameHeaderSize {
 			kind, flags := t.header[3], t.header[4]
 			t.filled, t.remaining = 0, int(t.header[0])<<16|int(t.header[1])<<8|int(t.header[2])
-			t.complete = kind != frameHeaders && kind != frameContinuation || flags&flagEndHeaders != 0
+			t.complete = (kind != frameHeaders && kind != frameContinuation) || flags&flagEndHeaders != 0
 			t.goneAway = t.goneAway || kind == frameGoAway
 		}
 	}

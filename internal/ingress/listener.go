@@ -90,7 +90,7 @@ func listensOn(l net.Listener, address string) bool {
 	if err != nil || want.Port != have.Port {
 		return false
 	}
-	return want.IP.Equal(have.IP) || have.IP.IsUnspecified() && (want.IP == nil || want.IP.IsUnspecified())
+	return want.IP.Equal(have.IP) || (have.IP.IsUnspecified() && (want.IP == nil || want.IP.IsUnspecified()))
 }
 
 func (s *Server) bind(ctx context.Context, address string) (net.Listener, error) {

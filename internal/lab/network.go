@@ -55,7 +55,7 @@ func (n network) macAddress(host int) string {
 func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 	n, err := readNetwork(dir)
 	netns, found := n.findNamespace()
-	if errors.Is(err, os.ErrNotExist) || err == nil && !found {
+	if errors.Is(err, os.ErrNotExist) || (err == nil && !found) {
 		n, err = allocateNetwork(ctx, dir, name)
 		netns = selfNamespace
 	}
@@ -122,7 +122,7 @@ func chooseSubnet(name string) (network, error) {
 	for _, name := range listLabs() {
 		if other, err := readNetwork(filepath.Join(Root, name)); err == nil {
 			taken[other.Number] = true
-			closed = closed || other.Closed && other.Home == netns
+			closed = closed || (other.Closed && other.Home == netns)
 		}
 	}
 	addresses, err := net.InterfaceAddrs()

@@ -34,7 +34,7 @@ type Bucket struct {
 // New validates a credential, without connecting. proxy is as in [http.Transport]. The caller must close the bucket.
 func New(credential schema.Credential, proxy func(*http.Request) (*url.URL, error)) (*Bucket, error) {
 	u, err := url.Parse(credential.URL)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") == "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") == "" {
 		return nil, errors.New("S3 credential: url must have the form https://HOST/BUCKET[/PREFIX][?region=REGION]")
 	}
 	if credential.User == "" || credential.Password == "" {

@@ -63,7 +63,7 @@ func (p *project) publishExposedPort(spec string) {
 	numbers, protocol, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(spec), "/tcp"), "/")
 	from, to, _ := strings.Cut(numbers[strings.LastIndex(numbers, ":")+1:], "-")
 	first, last := parsePortOrZero(from), parsePortOrZero(cmp.Or(to, from))
-	if first == 0 || last < first || last-first >= maxPortRange || protocol != "" && protocol != "udp" {
+	if first == 0 || last < first || last-first >= maxPortRange || (protocol != "" && protocol != "udp") {
 		p.addWarning(`EXPOSE %s is not published; add the ports that you need to "ports"`, spec)
 		return
 	}

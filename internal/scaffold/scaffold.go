@@ -173,7 +173,7 @@ var (
 // vendored code.
 func (p *project) sourceFiles(language string) []string {
 	names := slices.DeleteFunc(p.fileNames(), func(name string) bool {
-		return auxiliary.MatchString(name) || !slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www"
+		return auxiliary.MatchString(name) || (!slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www")
 	})
 	slices.SortStableFunc(names, func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") })
 	return names

@@ -76,7 +76,7 @@ func WaveSize(text string, totalNodes int) (int, error) {
 	share, percent := strings.CutSuffix(text, "%")
 	n, err := strconv.Atoi(share)
 	switch {
-	case err != nil || n < 1 || percent && n > 100:
+	case err != nil || n < 1 || (percent && n > 100):
 		return 0, &Error{Code: CodeInvalidInput, Message: fmt.Sprintf("invalid wave size %s: expected a number of nodes or a percentage such as 10%%", text)}
 	case percent:
 		return max(1, (totalNodes*n+99)/100), nil

@@ -145,7 +145,7 @@ func (c *Client) retry(ctx context.Context, call call, request func(context.Cont
 	for start, notified := time.Now(), false; ; {
 		started, err := c.tryOnce(ctx, request)
 		canRepeat := call.repeatable && c.canFailOver() && isUnavailable(err)
-		if err == nil || started && !canRepeat {
+		if err == nil || (started && !canRepeat) {
 			return err
 		}
 		if started {
@@ -180,7 +180,7 @@ func (c *Client) tryOnce(ctx context.Context, request func(context.Context) erro
 	case errors.As(err, &problem):
 		started = !problem.Later
 	case err != nil:
-		notDelivered := isControllerRestartError(err) || c.canFailOver() && errors.Is(err, ErrUnreachable)
+		notDelivered := isControllerRestartError(err) || (c.canFailOver() && errors.Is(err, ErrUnreachable))
 		started = sent.Load() || !notDelivered
 	}
 	return started, err

@@ -170,7 +170,7 @@ func TestSelfCheckWarnsAboutOldUnchainedRecords(t *testing.T) {
 	}{{2*time.Hour + 59*time.Minute, 0}, {2 * time.Minute, 1}} {
 		l.Advance(c.after)
 		found := l.Hosts[0].SelfCheck(t.Context()).Findings
-		if len(found) != c.want || c.want == 1 && (found[0].Check != "audit.unsealed" || found[0].Count != 2 || found[0].Severity != extension.SeverityWarning) {
+		if len(found) != c.want || (c.want == 1 && (found[0].Check != "audit.unsealed" || found[0].Count != 2 || found[0].Severity != extension.SeverityWarning)) {
 			t.Errorf("after another %s: findings = %+v, want %d audit.unsealed warnings", c.after, found, c.want)
 		}
 	}

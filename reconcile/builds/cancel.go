@@ -106,7 +106,7 @@ func (b *Builds) syncCancellationSignal(ctx context.Context, run *extension.Run,
 	var outcome string
 	err := run.Store.QueryRow(ctx, `SELECT cancelled_at, answered_at, cancel_bound, outcome FROM mesh.builds WHERE id = $1`, id).
 		Scan(&cancelled, &answered, &bound, &outcome)
-	if errors.Is(err, pgx.ErrNoRows) || err == nil && cancelled == nil {
+	if errors.Is(err, pgx.ErrNoRows) || (err == nil && cancelled == nil) {
 		return extension.Done, nil
 	}
 	if err != nil {

@@ -106,7 +106,7 @@ func requireEnvironmentSupport(ctx context.Context, q inventory.Queryer) error {
 // matchingEnvironments returns the environments with the given name. An empty url matches every repository.
 func matchingEnvironments(ctx context.Context, q inventory.Queryer, url, name string) ([]api.Environment, error) {
 	all, err := inventory.Environments(ctx, q)
-	return slices.DeleteFunc(all, func(e api.Environment) bool { return e.Name != name || url != "" && e.URL != url }), err
+	return slices.DeleteFunc(all, func(e api.Environment) bool { return e.Name != name || (url != "" && e.URL != url) }), err
 }
 
 func findEnvironment(ctx context.Context, q inventory.Queryer, url, name string) (none api.Environment, _ error) {

@@ -104,7 +104,7 @@ func setRegistryMirror(ctx context.Context, c *extension.MethodContext, in api.R
 		return out, err
 	}
 	mirrorHost, prefix, hasPrefix := strings.Cut(in.Mirror, "/")
-	if _, err := parseExternalRegistryHostname(mirrorHost); err != nil || hasPrefix && !registry.IsRepository(prefix) {
+	if _, err := parseExternalRegistryHostname(mirrorHost); err != nil || (hasPrefix && !registry.IsRepository(prefix)) {
 		return out, invalidInputError("a mirror must have the form HOST[:PORT][/PREFIX], such as harbor.example.org/hub, without a scheme")
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.registry_mirrors (host, mirror) VALUES ($1, $2) ON CONFLICT (host) DO UPDATE SET mirror = $2`, host, in.Mirror)

@@ -215,7 +215,7 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 	var targets []string
 	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets}, func() error {
 		build := last
-		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated ||
+		build.Failed = (outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated) ||
 			outcome == string(schema.OutcomeRefused)
 		m := index.getOrCreate(name)
 		m.last, m.lastTargets = &build, slices.Clone(targets)

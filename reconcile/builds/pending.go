@@ -68,7 +68,7 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 	for _, other := range pending {
 		same := other.job.Verify == job.Verify && (other.job.NoCache || !job.NoCache) && other.job.Recipe == job.Recipe &&
 			slices.Equal(requiredPlatforms(other.job), requiredPlatforms(job.Job))
-		current := other.started.IsZero() || !job.seen.IsZero() && other.started.After(job.seen)
+		current := other.started.IsZero() || (!job.seen.IsZero() && other.started.After(job.seen))
 		switch {
 		case same && current:
 			build, err := findBuild(ctx, tx, extension.Scope{}, other.id, false)

@@ -22,7 +22,7 @@ func (b *Builds) publishJob(ctx context.Context, run *extension.Run, id string) 
 	var published *time.Time
 	err := run.Store.QueryRow(ctx, `
 SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcome = ''`, id).Scan(&document, &requested, &published)
-	if errors.Is(err, pgx.ErrNoRows) || err == nil && published != nil {
+	if errors.Is(err, pgx.ErrNoRows) || (err == nil && published != nil) {
 		return extension.Done, nil
 	}
 	if err != nil {

@@ -395,7 +395,7 @@ func TestPoolLeasePlacesEachReservationOnce(t *testing.T) {
 	m.setInventory(gone.Node, schema.InventoryDevices, []schema.Device{})
 	m.sendReports(gone.Node)
 	m.advanceClockWithHeartbeats(7 * time.Minute)
-	if now := m.getReservation(created[0].ID); now.State == api.ReservationQueued || now.State == api.ReservationBooked && now.Allocations[0].Node == gone.Node {
+	if now := m.getReservation(created[0].ID); now.State == api.ReservationQueued || (now.State == api.ReservationBooked && now.Allocations[0].Node == gone.Node) {
 		t.Errorf("reservation that lost its device is %s on %v, want it moved or pending", now.State, reservedNodes(now))
 	}
 	m.advanceClockWithHeartbeats(55 * time.Minute)

@@ -383,7 +383,7 @@ func (in replicaSpec) applyToAssignment(a api.Assignment) api.Assignment {
 // there if the node meets the new requirements. Updating such a replica fails if no node meets them.
 func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext, r *reservation, wanted api.Wanted, in replicaSpec) error {
 	assignment, starts := in.applyToAssignment(r.assignment), r.starts
-	if now := m.Clock.Now(); starts.After(now) || r.State != api.ReservationBound && wanted.From.After(now) { // not started yet, so the start time can change
+	if now := m.Clock.Now(); starts.After(now) || (r.State != api.ReservationBound && wanted.From.After(now)) { // not started yet, so the start time can change
 		next := reservation{Reservation: api.Reservation{Wanted: wanted}}
 		next.setStartTime(now)
 		starts = next.starts

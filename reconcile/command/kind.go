@@ -53,7 +53,7 @@ type Kind struct {
 
 // For reports whether agents with the given role may run this kind of command.
 func (k Kind) For(role string) bool {
-	return slices.Contains(k.Roles, role) || len(k.Roles) == 0 && role == RoleNode
+	return slices.Contains(k.Roles, role) || (len(k.Roles) == 0 && role == RoleNode)
 }
 
 // Check returns an error unless payload decodes strictly into the kind's payload type.

@@ -103,7 +103,7 @@ func diffFields(before, after schema.Resource) []string {
 	x, y := reflect.ValueOf(&before).Elem(), reflect.ValueOf(&after).Elem()
 	for _, field := range resourceFields() {
 		a, b := x.Field(field.index), y.Field(field.index)
-		if isEmptyField(a) && isEmptyField(b) || reflect.DeepEqual(a.Addr().Interface(), b.Addr().Interface()) {
+		if (isEmptyField(a) && isEmptyField(b)) || reflect.DeepEqual(a.Addr().Interface(), b.Addr().Interface()) {
 			continue
 		}
 		encodedA, encodedB := encodeField(a), encodeField(b)
@@ -187,7 +187,7 @@ var resourceFields = sync.OnceValue(func() (fields []resourceField) {
 
 // isEmptyField reports whether a resource's JSON omits the field.
 func isEmptyField(v reflect.Value) bool {
-	return v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+	return v.IsZero() || ((v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0)
 }
 
 func encodeField(v reflect.Value) json.RawMessage {

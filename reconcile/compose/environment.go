@@ -30,7 +30,7 @@ func (m Mesh) Scope(module string) string {
 // serves only that environment, where it replaces production's.
 func (m Mesh) mayProvide(provider, consumer, provision string) bool {
 	inScope := func(module string) bool { return m.Scope(module) == m.Scope(consumer) }
-	return inScope(provider) || m.Scope(provider) == "" && !slices.ContainsFunc(m.index.possibleProviders[provision], inScope)
+	return inScope(provider) || (m.Scope(provider) == "" && !slices.ContainsFunc(m.index.possibleProviders[provision], inScope))
 }
 
 // possibleProvidersFor returns the modules, assigned or not, that may serve consumer.

@@ -87,7 +87,7 @@ func UnseenFileChanges(oldDecl, newDecl *schema.Declaration) []api.PlanWarning {
 		}
 		for _, container := range newDecl.Resources {
 			mounts := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return containsPath(m.Source, file.Path) })
-			if change := changes[container.ID]; !mounts || change.Action != "" && change.Action != actionUpdate {
+			if change := changes[container.ID]; !mounts || (change.Action != "" && change.Action != actionUpdate) {
 				continue
 			}
 			module := schema.ModuleOf(container.ID)

@@ -211,7 +211,7 @@ func StopFirstWarnings(before, after *schema.Declaration) []api.PlanWarning {
 
 // startsFirst reports whether the host moves traffic to a resource's new version before it stops the old one.
 func startsFirst(old, updated schema.Resource) bool {
-	canOverlap := func(r schema.Resource) bool { return r.Handover || len(r.Routes) > 0 && stopFirstReason(r) == "" }
+	canOverlap := func(r schema.Resource) bool { return r.Handover || (len(r.Routes) > 0 && stopFirstReason(r) == "") }
 	return old.Type == updated.Type && canOverlap(old) && canOverlap(updated)
 }
 

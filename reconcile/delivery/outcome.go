@@ -99,7 +99,7 @@ func (f nodeStatus) describeFailedUpdate(module string, hostRollsBackWholeModule
 		case schema.ModuleOf(status.ID) != module:
 		case f.failures.IsRolledBack(status.ID):
 			outcome = api.NodeRolledBack
-		case slices.Contains(f.Changed, status.ID) && (status.Phase == "failing" || status.Message == "" && !status.Failing()):
+		case slices.Contains(f.Changed, status.ID) && (status.Phase == "failing" || (status.Message == "" && !status.Failing())):
 			updatedResourceIDs = append(updatedResourceIDs, status.ID)
 		}
 	}

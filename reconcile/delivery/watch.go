@@ -141,7 +141,7 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 			push.Message = "as of its last report at " + f.received.UTC().Format(time.RFC3339) + "; the node is unreachable now"
 		}
 		return push, true
-	case max(f.report.Seen, f.report.Applied) > generation || f.Pushed > generation && f.report.Refused == f.Pushed:
+	case max(f.report.Seen, f.report.Applied) > generation || (f.Pushed > generation && f.report.Refused == f.Pushed):
 		push.State = api.PushSuperseded
 		push.Message = fmt.Sprintf("generation %d replaced it before the node reported a result; see mesh node history %s", max(f.report.Seen, f.Pushed), f.Name)
 		return push, true

@@ -29,7 +29,7 @@ WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Modul
 	_, err = pgx.ForEachRow(rows, []any{&node, &id, &kind}, func() error {
 		runs := kind == schema.TypeContainer || kind == schema.TypeService
 		_, name, _ := strings.Cut(id, "/")
-		if !runs || t.Resource != "" && name != t.Resource {
+		if !runs || (t.Resource != "" && name != t.Resource) {
 			others[name] = kind
 			return nil
 		}

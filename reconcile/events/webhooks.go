@@ -23,7 +23,7 @@ func signingSecretRef(id string) extension.Secret { return extension.Secret{Name
 // validateWebhookURL does not quote the URL in its errors, because its path can be a credential.
 func validateWebhookURL(in api.WebhookAddIn) error {
 	u, err := url.Parse(in.URL)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
+	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
 		return &api.Error{Code: api.CodeInvalidInput, Message: "invalid webhook URL", Remedy: "use an https or http URL"}
 	}
 	if u.User != nil {
@@ -213,6 +213,6 @@ func (e *events) pruneDeadLetters(ctx context.Context, run *extension.Run, _ str
 func matchesEventType(patterns []string, event string) bool {
 	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(pattern string) bool {
 		prefix, wildcard := strings.CutSuffix(pattern, "*")
-		return pattern == event || wildcard && strings.HasPrefix(event, prefix)
+		return pattern == event || (wildcard && strings.HasPrefix(event, prefix))
 	})
 }

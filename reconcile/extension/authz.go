@@ -112,7 +112,7 @@ func (h *Host) refreshAuthzTable(ctx context.Context, tx pgx.Tx, extensions ...s
 		return err
 	}
 	for _, e := range h.extensions {
-		if e.Projected == nil || len(extensions) > 0 && !slices.Contains(extensions, e.Name) {
+		if e.Projected == nil || (len(extensions) > 0 && !slices.Contains(extensions, e.Name)) {
 			continue
 		}
 		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshExtensionAuthzRows(ctx, savepoint, e) })

@@ -216,7 +216,7 @@ func databaseUnreachableError(isQuery, singleTx bool, err error) *api.Error {
 	var connect *pgconn.ConnectError
 	return &api.Error{
 		Code: api.CodeUnavailable, Message: "the database is unreachable", Remedy: "try again; if the error persists, check PostgreSQL",
-		Later: isQuery || singleTx && errors.As(err, &connect),
+		Later: isQuery || (singleTx && errors.As(err, &connect)),
 	}
 }
 

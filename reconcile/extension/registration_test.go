@@ -358,7 +358,7 @@ func TestRegistrationValidatesCommandLane(t *testing.T) {
 		kind := command.Logs
 		kind.Lane = lane
 		text := registrationError(t, Config{Extensions: []Extension{{Name: "one", CommandKinds: []command.Kind{kind}}}})
-		if known := slices.Contains(command.Lanes, lane); known != (text == "") || !known && !strings.Contains(text, "control, provision, bulk") {
+		if known := slices.Contains(command.Lanes, lane); known != (text == "") || (!known && !strings.Contains(text, "control, provision, bulk")) {
 			t.Errorf("lane %q: error = %q, want only unknown lanes rejected, with a list of valid ones", lane, text)
 		}
 	}

@@ -136,7 +136,7 @@ func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 		archive := other.Type == schema.TypeArchive
 		switch w.Type {
 		case schema.TypeService:
-			if containsResourceID(w.RestartOn, w.ID, other.ID) || archive && isWithinDir(path.Clean(w.Exec), path.Clean(other.Path)) {
+			if containsResourceID(w.RestartOn, w.ID, other.ID) || (archive && isWithinDir(path.Clean(w.Exec), path.Clean(other.Path))) {
 				specs[other.ID] = other.Spec
 			}
 		case schema.TypeContainer:
@@ -144,7 +144,7 @@ func hashRestartTriggers(w DesiredResource, all []DesiredResource) string {
 			// when the container starts, so the container must restart when a mounted archive changes.
 			if archive && slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool {
 				source := path.Clean(m.Source)
-				return isWithinDir(source, path.Clean(other.Path)) || other.SyncTo != "" && isWithinDir(source, path.Clean(other.SyncTo))
+				return isWithinDir(source, path.Clean(other.Path)) || (other.SyncTo != "" && isWithinDir(source, path.Clean(other.SyncTo)))
 			}) {
 				specs[other.ID] = other.Spec
 			}

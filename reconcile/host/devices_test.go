@@ -91,7 +91,7 @@ func TestMergeDevicesFile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			all, err := mergeDevicesFile(root, found, []byte(c.text))
-			if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+			if (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 				t.Errorf("error = %v, want %q", err, c.problem)
 			}
 			if got, err := json.Marshal(all); err != nil || string(got) != c.want {

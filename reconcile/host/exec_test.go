@@ -60,7 +60,7 @@ func TestRunProcessOnEachEngine(t *testing.T) {
 			// Unread input resets Podman's connection to its container monitor. Podman may then drop the end of
 			// the output, and reports the reset on stderr. Docker has no such connection.
 			lossReported := strings.Contains(stderr.String(), "unixpacket") && strings.Contains(stderr.String(), "connection reset by peer")
-			if code != 3 || !strings.Contains(out.String(), "words before the end") && !lossReported {
+			if code != 3 || (!strings.Contains(out.String(), "words before the end") && !lossReported) {
 				t.Errorf("exit code = %d, stdout = %q, stderr = %q; want 3 and the last words", code, &out, &stderr)
 			}
 		})

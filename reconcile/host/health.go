@@ -211,7 +211,7 @@ func (p *prober) probePath(ctx context.Context, health *healthCheck, address str
 		return fmt.Errorf("health check: GET %s: %w", health.Path, err)
 	}
 	response.Body.Close()
-	if slices.Contains(health.Status, response.StatusCode) || len(health.Status) == 0 && response.StatusCode < http.StatusBadRequest {
+	if slices.Contains(health.Status, response.StatusCode) || (len(health.Status) == 0 && response.StatusCode < http.StatusBadRequest) {
 		return nil
 	}
 	err = fmt.Errorf("health check: GET %s on port %s returned %s", health.Path, port, response.Status)

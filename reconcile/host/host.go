@@ -129,7 +129,7 @@ func (h *Host) loadStateAndOpenSubsystems() error {
 	if h.declaration, err = loadDeclaration(h.layout); err != nil {
 		h.log.Warn("stored declaration is damaged; making no changes until the next one arrives", "error", err)
 	}
-	if d := h.declaration; d != nil && (d.Epoch > h.state.Epoch || d.Epoch == h.state.Epoch && d.Generation > h.state.Seen) {
+	if d := h.declaration; d != nil && (d.Epoch > h.state.Epoch || (d.Epoch == h.state.Epoch && d.Generation > h.state.Seen)) {
 		h.state.startGeneration(*d)
 	}
 	if h.cfg.Epoch > h.state.Epoch {

@@ -36,7 +36,7 @@ func findCrashLine(text string) string {
 	nodeCrashed := strings.HasPrefix(last, "Node.js v") // Node.js ends a crash report with its version
 	found := ""
 	for line := range strings.Lines(text) {
-		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || nodeCrashed && nodeErrorLine.MatchString(line) {
+		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || (nodeCrashed && nodeErrorLine.MatchString(line)) {
 			found = strings.TrimSpace(line)
 		}
 	}

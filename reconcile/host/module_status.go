@@ -54,7 +54,7 @@ func (h *Host) moduleReadiness(d schema.Declaration, statuses []observedStatus, 
 		module := schema.ModuleOf(status.ID)
 		release := h.releases.get(module)
 		released := release.findResource(status.ID).Resource
-		counts := release == nil || len(release.Resources) == 0 || isContainerOrService(released.Type) && !released.RunOnce
+		counts := release == nil || len(release.Resources) == 0 || (isContainerOrService(released.Type) && !released.RunOnce)
 		if counts && !status.Ready() && !isServing(backends[status.ID]) && !s.services[status.ID].HandingOver {
 			ready[module] = false
 		}

@@ -135,13 +135,13 @@ func (h *Host) observeContainers(ctx context.Context, s *machineSnapshot) error 
 // hasFinished reports whether a container has exited and its restart policy does not restart it.
 func hasFinished(c engine.Container) bool {
 	policy := c.Labels[engine.LabelRestart]
-	return c.Status == "exited" && (policy == "no" || policy == "on-failure" && c.ExitCode == 0)
+	return c.Status == "exited" && (policy == "no" || (policy == "on-failure" && c.ExitCode == 0))
 }
 
 // stoppedManually reports whether a user stopped the container, and when. If the restart policy should have
 // restarted an exited container, a user must have stopped it. Exits from before the last boot do not count.
 func stoppedManually(c engine.Container) (when time.Time, manual bool) {
-	wouldRestart := c.Policy == "always" || c.Policy == "on-failure" && c.ExitCode != 0
+	wouldRestart := c.Policy == "always" || (c.Policy == "on-failure" && c.ExitCode != 0)
 	var machine unix.Sysinfo_t
 	if err := unix.Sysinfo(&machine); err != nil {
 		return time.Time{}, false

@@ -20,7 +20,7 @@ func (u *moduleUpdate) isRepair(step Step, w DesiredResource) bool {
 		_, setAside := u.snapshot.previous[w.ID]
 		return !setAside && (!u.restoring || u.snapshotState().Outcome != "")
 	}
-	return step.Action == Start || step.Action == Update && item.Drift != ""
+	return step.Action == Start || (step.Action == Update && item.Drift != "")
 }
 
 // recordRepair adds a completed step to the repairs in the host's reports.

@@ -298,7 +298,7 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	if h.volumes != nil {
 		setInventory(&r, schema.InventoryVolumes, h.volumes)
 	}
-	if manifests := h.releases.manifestDigests(h.state.Held); len(manifests) > 0 || h.state.Outcome != "" && h.statuses != nil {
+	if manifests := h.releases.manifestDigests(h.state.Held); len(manifests) > 0 || (h.state.Outcome != "" && h.statuses != nil) {
 		setInventory(&r, schema.InventoryReleases, manifests)
 	}
 	setInventory(&r, schema.InventoryModules, h.moduleStatuses())

@@ -142,7 +142,7 @@ func TestSecretFileIsNeverExposed(t *testing.T) {
 		}
 	}()
 	var last string
-	for i := 0; i < 20 || samples.Load() < 100 && i < 2000; i++ { // continues if the sampler has had too little CPU time
+	for i := 0; i < 20 || (samples.Load() < 100 && i < 2000); i++ { // continues if the sampler has had too little CPU time
 		last = fmt.Sprint(plain, i)
 		file.Sealed = n.sealSecret("m", "broker", last)
 		n.mustApply(file)

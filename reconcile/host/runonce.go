@@ -111,7 +111,7 @@ func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 func (p *reconcilePass) repairDriftInFinishedModules(ctx context.Context) {
 	modules := slices.DeleteFunc(p.orderedModules(), func(module string) bool {
 		u := p.updates[module]
-		return u == nil || !u.finished.fired() || u.anyStepFailed() && p.rolledBackModules(p.declaration)[module] == rollbackReason{}
+		return u == nil || !u.finished.fired() || (u.anyStepFailed() && p.rolledBackModules(p.declaration)[module] == rollbackReason{})
 	})
 	repair, err := p.planReconcilePass(ctx, p.declaration)
 	if err != nil {

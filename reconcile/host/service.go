@@ -17,7 +17,7 @@ func (u *moduleUpdate) applyServiceStep(step Step, w DesiredResource) error {
 	// Check the status again to avoid a needless restart: the supervisor may have restarted the service since
 	// the snapshot was taken.
 	before, now := u.snapshot.services[w.ID], u.supervisor.Status()[w.ID]
-	if step.Action != Start || !before.Running && !before.Ended && !now.Running {
+	if step.Action != Start || (!before.Running && !before.Ended && !now.Running) {
 		if err := u.startService(w, u.serviceProgram(w.Resource)); err != nil {
 			return err
 		}

@@ -76,8 +76,8 @@ func TestUnsafeArchivesAreRejectedWithoutLeftovers(t *testing.T) {
 	}
 	for name, c := range corpus {
 		r := n.resourceStatus("m/" + name)
-		if c.wantError == "" && r.Phase != host.PhaseApplied ||
-			c.wantError != "" && (r.Phase != host.PhaseFailed || !strings.Contains(r.Message, c.wantError)) {
+		if (c.wantError == "" && r.Phase != host.PhaseApplied) ||
+			(c.wantError != "" && (r.Phase != host.PhaseFailed || !strings.Contains(r.Message, c.wantError))) {
 			t.Errorf("%s: status = %+v, want error %q", name, r, c.wantError)
 		}
 	}

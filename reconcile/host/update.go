@@ -184,7 +184,7 @@ func (u *moduleUpdate) applyStepAfterDependencies(ctx context.Context, step Step
 		return
 	}
 	if err == nil || step.Action == Start || u.restoring {
-		u.touched = u.touched || isContainerOrService(w.Type) && !u.release.hasIdenticalResource(w)
+		u.touched = u.touched || (isContainerOrService(w.Type) && !u.release.hasIdenticalResource(w))
 		err = u.applyResourceStep(ctx, step, w)
 	}
 	if err != nil {

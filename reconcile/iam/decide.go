@@ -34,7 +34,7 @@ func (i *iam) Decide(ctx context.Context, caller extension.Caller, action string
 		return err
 	}
 	scope := scopes[action]
-	if scope.Denied() || scope.Limited && len(resources) == 0 {
+	if scope.Denied() || (scope.Limited && len(resources) == 0) {
 		return extension.Forbidden(caller, action, resources...)
 	}
 	for _, resource := range resources {

@@ -82,7 +82,7 @@ func (i *iam) listEnvironmentModules(ctx context.Context, selector string) (modu
 		if environment.Preview {
 			environment.Name = api.Previews
 		}
-		if environment.Name != name || oneRepository && environment.URL != url {
+		if environment.Name != name || (oneRepository && environment.URL != url) {
 			continue
 		}
 		for _, module := range environment.Modules {

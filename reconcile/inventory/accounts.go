@@ -114,7 +114,7 @@ func (i *Inventory) recreateAccount(ctx context.Context, run *extension.Run, nam
 			return fmt.Errorf("read broker account %s from the database: %w", name, err)
 		}
 		account, err := pgx.CollectExactlyOneRow(rows, pgx.RowToStructByPos[accountRow])
-		if errors.Is(err, pgx.ErrNoRows) || err == nil && account.Hash == nil {
+		if errors.Is(err, pgx.ErrNoRows) || (err == nil && account.Hash == nil) {
 			return nil
 		}
 		if err != nil {

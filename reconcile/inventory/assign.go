@@ -187,7 +187,7 @@ func mergeAssignment(
 			maps.Copy(out.Settings, before.Settings)
 			maps.Copy(out.Bindings, before.Bindings)
 			out.At, out.RolledBack = before.At, before.RolledBack
-			if before.Origin == OriginPlacer || origin == OriginPlacer && before.Origin != OriginBrought {
+			if before.Origin == OriginPlacer || (origin == OriginPlacer && before.Origin != OriginBrought) {
 				out.Origin = before.Origin // reassigning does not change whether the scheduler manages the assignment
 			}
 		}

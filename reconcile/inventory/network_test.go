@@ -97,7 +97,7 @@ func TestSetPrivateRangeReachesCompositionOrChangesNothing(t *testing.T) {
 		{"172.28.0.0/14", "", "172.28.0.0/14"},
 	} {
 		refusal := &api.Error{}
-		if _, err := api.NetworkSet.Do(t.Context(), f, api.Network{Range: c.set}); err != nil && !errors.As(err, &refusal) || refusal.Code != c.code {
+		if _, err := api.NetworkSet.Do(t.Context(), f, api.Network{Range: c.set}); (err != nil && !errors.As(err, &refusal)) || refusal.Code != c.code {
 			t.Errorf("set %s: error = %v, want code %q", c.set, err, c.code)
 		}
 		shown, err := api.NetworkShow.Do(t.Context(), f, api.None{})

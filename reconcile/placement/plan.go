@@ -165,7 +165,7 @@ func (p *planner) topCandidates(nodes []*Node, lastSeen *candidateNode, maxCount
 	top := make([]candidateNode, 0, maxCount+1)
 	for _, node := range nodes {
 		r := candidateNode{node, p.replicasInSpreadGroup(node), p.totalScore(node)}
-		if lastSeen != nil && r.compare(lastSeen) <= 0 || len(top) == maxCount && r.compare(&top[maxCount-1]) > 0 {
+		if (lastSeen != nil && r.compare(lastSeen) <= 0) || (len(top) == maxCount && r.compare(&top[maxCount-1]) > 0) {
 			continue
 		}
 		if !fits(node) { // checked last, because it is more expensive than ranking

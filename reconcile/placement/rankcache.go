@@ -143,7 +143,7 @@ func (s *cachedRanking) rerankChangedNodes(p *planner, nodes []*Node) bool {
 		s.top = slices.DeleteFunc(s.top, func(r candidateNode) bool { return r.node == m.node })
 		*m = rankingEntry{n, rankValidityAround(n, from, to)}
 		r := candidateNode{node: n, total: p.totalScore(n)}
-		if s.truncated && r.compare(&s.cutoff) > 0 || !p.requestFitsNode(n) {
+		if (s.truncated && r.compare(&s.cutoff) > 0) || !p.requestFitsNode(n) {
 			continue
 		}
 		s.top = insertSorted(s.top, r)

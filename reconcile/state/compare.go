@@ -186,7 +186,7 @@ func (d *changeSet) recordAssignmentChanges(current []api.Assignment, wanted []s
 		d.assign = append(d.assign, put)
 		detail := joinNonEmpty(describeFieldChanges(a.Settings, w.Settings), describeFieldChanges(a.Bindings, w.Bindings),
 			describeFieldChanges(pinnedDigestToMap(explicitPin(a)), pinnedDigestToMap(w.At)))
-		d.replicaTakenOver[w.Module] = d.replicaTakenOver[w.Module] || known && a.Origin == inventory.OriginPlacer
+		d.replicaTakenOver[w.Module] = d.replicaTakenOver[w.Module] || (known && a.Origin == inventory.OriginPlacer)
 		switch {
 		case !known:
 			d.addChangeToSummary(api.StateAdd, "assignment", name, detail)

@@ -67,7 +67,7 @@ func (r replicaConfigs) align(current, wanted schema.MeshPlacement) (before, aft
 		}
 		planned[node], keepsBase = override, keepsBase || sameConfig(config, baseOf(wanted))
 	}
-	if keepsBase || len(r) > 0 && maps.EqualFunc(r, planned, sameConfig) {
+	if keepsBase || (len(r) > 0 && maps.EqualFunc(r, planned, sameConfig)) {
 		current = r.describe(current, baseOf(wanted))
 	}
 	return current, planned.describe(wanted, baseOf(wanted))

@@ -71,7 +71,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		p = toMeshPlacement(toPlaceRequest(current.withImpliedOverrides(p))) // round CPUs to millicores, as they are stored
 		before, known := existing[p.Name()]
 		delete(existing, p.Name())
-		if !p.From.After(current.readAt) || known && before.From.IsZero() { // a placement's start time is not stored once it has started, so do not compare it
+		if !p.From.After(current.readAt) || (known && before.From.IsZero()) { // a placement's start time is not stored once it has started, so do not compare it
 			p.From = time.Time{}
 		}
 		before, after := current.replicas[p.Name()].align(before, p)

@@ -233,7 +233,7 @@ func Owner(workers []string, shard int) string {
 		h.Write([]byte(worker))
 		h.Write([]byte{0, byte(shard)})
 		rank := mixHashBits(h.Sum64())
-		if owner == "" || rank > best || rank == best && worker < owner {
+		if owner == "" || rank > best || (rank == best && worker < owner) {
 			owner, best = worker, rank
 		}
 	}

@@ -46,7 +46,7 @@ func (r *Runner) reconcileItem(ctx context.Context, l *reconcilerState, c queueI
 	outcome, err := callReconciler(runCtx, l, run, c.key)
 	// A run interrupted by shutdown or a lost lease does not count as a failure. Its key stays in the queue
 	// and is retried without backoff.
-	if err != nil && runCtx.Err() != nil || errors.Is(err, ErrFenced) {
+	if (err != nil && runCtx.Err() != nil) || errors.Is(err, ErrFenced) {
 		r.config.Observe(l.Name, "fenced", time.Since(started))
 		if errors.Is(err, ErrFenced) {
 			r.member.dropLease(c.lease, c.held)

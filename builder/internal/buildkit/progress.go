@@ -71,7 +71,7 @@ func (p *progressLogger) logStepStartAndEnd(vertex *client.Vertex) {
 		step.started = true
 		p.logStepLine(step, vertex.Name)
 	}
-	step.failed = step.failed || vertex.Error != "" && !strings.HasSuffix(vertex.Error, context.Canceled.Error())
+	step.failed = step.failed || (vertex.Error != "" && !strings.HasSuffix(vertex.Error, context.Canceled.Error()))
 	if vertex.Completed == nil || vertex.Error != "" || step.done {
 		return
 	}

@@ -30,7 +30,7 @@ type Importer struct {
 // airGapped makes a new mesh offline, and has no effect on a running one.
 func (im Importer) Import(ctx context.Context, client *registry.Client, images []carried.Image, airGapped bool) error {
 	running := im.Layout.HandedOver()
-	record, err := im.updateImageRecord(images, im.Offline || airGapped && !running)
+	record, err := im.updateImageRecord(images, im.Offline || (airGapped && !running))
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (im Importer) Import(ctx context.Context, client *registry.Client, images [
 		if err := client.PushLayoutPlatform(ctx, image.Dir, image.LocalName()); err != nil {
 			return err
 		}
-		if im.Offline || record.PublicNames && !running {
+		if im.Offline || (record.PublicNames && !running) {
 			if _, err := addAliasIfUnused(ctx, client, image.LocalName(), image.Reference); err != nil {
 				return err
 			}

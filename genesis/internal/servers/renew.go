@@ -63,7 +63,7 @@ func tlsServers(l layout.Layout) ([]tlsServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if services, err := l.ReadExternal(); err != nil || services.HasDatabase() && services.HasBroker() {
+	if services, err := l.ReadExternal(); err != nil || (services.HasDatabase() && services.HasBroker()) {
 		return nil, err // the files of earlier servers may remain, and the registry module renews its own certificate
 	}
 	broker, postgres := baseBrokerConfig(l, p), basePostgresConfig(l)

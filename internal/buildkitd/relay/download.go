@@ -24,7 +24,7 @@ func forwardDownload(ctx context.Context, client io.ReadWriter, to netip.AddrPor
 	}
 	name := path.Clean(request.URL.Path)
 	below := slices.ContainsFunc(allowedPaths, func(dir string) bool { return strings.HasPrefix(name, dir+"/") })
-	if !below || request.Method != http.MethodGet && request.Method != http.MethodHead {
+	if !below || (request.Method != http.MethodGet && request.Method != http.MethodHead) {
 		fail(http.StatusForbidden)
 		return
 	}

@@ -52,7 +52,7 @@ func TestPolicyClassifiesDestinations(t *testing.T) {
 		"127.0.0.1:80": "loopback", "0.0.0.0:80": "loopback", "169.254.7.7:80": "link-local", "100.80.0.2:80": "private network",
 	} {
 		_, err := Policy{Allow: allow}.checkDestination(t.Context(), netip.MustParseAddrPort(to))
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("check(%s) = %v, want %q", to, err, want)
 		}
 	}
@@ -135,7 +135,7 @@ func FuzzMirrorRulesNameOneServer(f *testing.F) {
 	f.Add("sparse+http://[::1]:8080/index/ 10.0.0.0/8 localhost:3128")
 	f.Fuzz(func(t *testing.T, list string) {
 		for _, rule := range GoProxyRules(list) {
-			if rule.port == 0 || rule.name == "" && !rule.network.IsSingleIP() {
+			if rule.port == 0 || (rule.name == "" && !rule.network.IsSingleIP()) {
 				t.Errorf("rule = %+v, want one host and one port", rule)
 			}
 		}

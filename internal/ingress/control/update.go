@@ -12,7 +12,7 @@ func (c Client) Switch(ctx context.Context, b Backend) error {
 func (c Client) SwitchIf(ctx context.Context, b Backend, ok func(stored Backend) bool) error {
 	b.Incarnation = incarnation(b.PID)
 	err := c.storeBackend(b.ID, func(stored *Backend) *Backend {
-		if stored == nil && ok(Backend{}) || stored != nil && ok(*stored) {
+		if (stored == nil && ok(Backend{})) || (stored != nil && ok(*stored)) {
 			return &b
 		}
 		return stored

@@ -49,7 +49,7 @@ func CheckTarget(target Target) error {
 	}
 	// These errors omit the location, which may contain a password.
 	switch u, err := url.Parse(target.Location); {
-	case err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.Trim(u.Path, "/") == "":
+	case err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || strings.Trim(u.Path, "/") == "":
 		return errors.New("invalid backup target: " + expected)
 	case u.User != nil || strings.ContainsAny(target.Location, "?#"):
 		return errors.New("the S3 URL must have no user, password or query; use --s3-credentials-file and --s3-region")

@@ -32,7 +32,7 @@ func TestValidateHelp(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			newRoot := func() *cobra.Command { return newTestTree(tt.short, tt.example) }
 			err := validateHelp(newRoot(), newRoot)
-			if (err == nil) != (tt.wantErr == "") || err != nil && !strings.Contains(err.Error(), tt.wantErr) {
+			if (err == nil) != (tt.wantErr == "") || (err != nil && !strings.Contains(err.Error(), tt.wantErr)) {
 				t.Errorf("validateHelp = %v, want error %q", err, tt.wantErr)
 			}
 		})

@@ -38,7 +38,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "provisioner: --password-file and --grants are required, and positional arguments are not allowed")
 		os.Exit(2)
 	}
-	if o.tls != tlsOff && (o.tls != tlsOn && o.tls != tlsRequired || o.tlsFile == "" || o.data == "") {
+	if o.tls != tlsOff && ((o.tls != tlsOn && o.tls != tlsRequired) || o.tlsFile == "" || o.data == "") {
 		fmt.Fprintln(os.Stderr, "provisioner: --tls must be off, on or required, and the last two need --tls-file and --data")
 		os.Exit(2)
 	}

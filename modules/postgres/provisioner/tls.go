@@ -60,7 +60,7 @@ func (s *server) enableTLS(ctx context.Context, o options) error {
 	}
 	var enabled bool
 	const query = `SELECT current_setting('ssl')::boolean AND current_setting('ssl_cert_file') = $1 AND current_setting('ssl_key_file') = $1`
-	if err := s.conn.QueryRow(ctx, query, keyPairFile).Scan(&enabled); err != nil || enabled && !changed {
+	if err := s.conn.QueryRow(ctx, query, keyPairFile).Scan(&enabled); err != nil || (enabled && !changed) {
 		return err
 	}
 	for _, setting := range []string{"ssl_cert_file = " + quoteLiteral(keyPairFile), "ssl_key_file = " + quoteLiteral(keyPairFile), "ssl = on"} {

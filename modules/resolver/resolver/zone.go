@@ -38,7 +38,7 @@ func (z *zone) loadNodes(text []byte, localNode string) error {
 	}
 	private := false
 	for _, n := range list {
-		private = private || n.Node == localNode && n.Private != ""
+		private = private || (n.Node == localNode && n.Private != "")
 	}
 	nodes, problems := map[string]net.IP{}, []error{}
 	for _, n := range list {

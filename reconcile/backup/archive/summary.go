@@ -71,7 +71,7 @@ type Module struct {
 func (r *Reader) ReadSummary() (Summary, error) {
 	var summary Summary
 	name, _, err := r.Next()
-	if errors.Is(err, io.EOF) || err == nil && name != SummaryName {
+	if errors.Is(err, io.EOF) || (err == nil && name != SummaryName) {
 		return summary, ErrNoBackup
 	}
 	if err != nil {

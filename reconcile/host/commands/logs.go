@@ -80,7 +80,7 @@ func (m *Machine) readContainerLog(ctx context.Context, id string, in command.Lo
 	}
 	from, skip := last, seen
 	err := m.Engine.Logs(ctx, id, since, tail, func(at time.Time, line string) {
-		if cursor != "" && (at.Before(from) || at.Equal(from) && skip > 0) {
+		if cursor != "" && (at.Before(from) || (at.Equal(from) && skip > 0)) {
 			skip--
 			return
 		}

@@ -33,7 +33,7 @@ func (m *Machine) findContainer(ctx context.Context, resource string) (engine.Co
 		return engine.Container{}, command.Refuse(command.NotRunning, "node %s has no container engine", m.Node)
 	}
 	c, err := m.Engine.Inspect(ctx, engine.Name(m.Node, resource))
-	if errors.Is(err, engine.ErrNotFound) || err == nil && !c.Carries(m.Labels) {
+	if errors.Is(err, engine.ErrNotFound) || (err == nil && !c.Carries(m.Labels)) {
 		return c, command.Refuse(command.NotRunning, "there is no container %s on %s", resource, m.Node)
 	}
 	return c, err

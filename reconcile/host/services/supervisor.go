@@ -258,7 +258,7 @@ func (s *Supervisor) Proved(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.units[id]
-	if u == nil || u.record.Fallback == nil && u.record.Predecessors == nil {
+	if u == nil || (u.record.Fallback == nil && u.record.Predecessors == nil) {
 		return nil
 	}
 	u.record.Fallback, u.record.Predecessors = nil, nil
@@ -322,7 +322,7 @@ func (s *Supervisor) recordExitAndDecideRestart(u *supervisedService, code int) 
 		u.record.LastExit = &code
 	}
 	policy, known := u.record.Program.Restart, u.record.Program.Exec != ""
-	u.record.Ended = policy == "no" || policy == "on-failure" && code == 0
+	u.record.Ended = policy == "no" || (policy == "on-failure" && code == 0)
 	if err := s.saveServiceRecord(u); err != nil {
 		s.config.Log.Warn("failed to record service exit", "resource", u.record.ID, "error", err)
 	}

@@ -31,7 +31,7 @@ func (l listener) reachableAt() []netip.Addr {
 
 // accepts reports whether the kernel may pass a connection to address to this socket.
 func (l listener) accepts(address netip.Addr) bool {
-	return l.address == address || l.address == netip.IPv6Unspecified() || l.address == netip.IPv4Unspecified() && address.Is4()
+	return l.address == address || l.address == netip.IPv6Unspecified() || (l.address == netip.IPv4Unspecified() && address.Is4())
 }
 
 // readListeners returns the sockets that listen on a port. The kernel's tables start with the listening sockets, so it

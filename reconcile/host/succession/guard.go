@@ -42,7 +42,7 @@ func (w Watch) Guard(ctx context.Context) error {
 		switch {
 		case trial == nil && r.Failed == nil: // the upgrade succeeded, or an operator stopped the host
 			return nil
-		case w.Runs() || trial != nil && trial.Process.Pid != 0 && trial.Process.Alive():
+		case w.Runs() || (trial != nil && trial.Process.Pid != 0 && trial.Process.Alive()):
 			lastAlive = time.Now()
 			if trial == nil {
 				return nil

@@ -22,7 +22,7 @@ func TestCheckServicesTriesANewS3Key(t *testing.T) {
 	fake := gofakes3.New(backend, gofakes3.WithTimeSkewLimit(0)).Server()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		signedBy := func(key string) bool { return strings.Contains(r.Header.Get("Authorization"), "Credential="+key+"/") }
-		if signedBy("right") || signedBy("read-only") && r.Method == http.MethodGet || signedBy("no-list") && r.Method != http.MethodGet {
+		if signedBy("right") || (signedBy("read-only") && r.Method == http.MethodGet) || (signedBy("no-list") && r.Method != http.MethodGet) {
 			fake.ServeHTTP(w, r)
 		} else {
 			w.WriteHeader(http.StatusForbidden)

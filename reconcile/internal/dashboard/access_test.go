@@ -60,7 +60,7 @@ func TestModuleLimitedOperatorCannotReachOtherModules(t *testing.T) {
 		}
 		for _, path := range paths {
 			page := limited.get(path)
-			if page.Code == http.StatusOK && !strings.Contains(r.Pattern, "{") || r.Pattern == "GET /{$}" {
+			if (page.Code == http.StatusOK && !strings.Contains(r.Pattern, "{")) || r.Pattern == "GET /{$}" {
 				page.wantNoText(rolledBackModule, unbuiltModule, reconciletest.SeededModule(reconciletest.SeededScheduled))
 			} else if page.Code != http.StatusForbidden && page.Code != http.StatusNotFound {
 				t.Errorf("GET %s: status = %d, want 403 or 404", path, page.Code)

@@ -110,7 +110,7 @@ func (a action) confirm(r *request, w http.ResponseWriter) error {
 		return err
 	}
 	current, planErr := a.plan(r)
-	if planErr != nil || !errors.Is(err, errStalePlan) && current.Hash() == hash {
+	if planErr != nil || (!errors.Is(err, errStalePlan) && current.Hash() == hash) {
 		return cmp.Or(planErr, err)
 	}
 	r.writePage(w, a.planPage(r, current, true))

@@ -99,7 +99,7 @@ func (f *logFollower) poll(r *request, nodes []string, timeout time.Duration) er
 
 func (f *logFollower) request(r *request, node string) error {
 	cursors, resumed := f.cursors[node]
-	if f.pending[node] != "" || resumed && f.previous || time.Now().Before(f.retryAt[node]) {
+	if f.pending[node] != "" || (resumed && f.previous) || time.Now().Before(f.retryAt[node]) {
 		return nil
 	}
 	in := api.ResourceLogsIn{Target: api.Target{Module: f.module, Node: node, Within: logCommandSeconds}, Tail: logTailLines, Previous: f.previous}

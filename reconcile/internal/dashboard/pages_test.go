@@ -167,7 +167,7 @@ func TestQueryCountDoesNotGrowWithTheMesh(t *testing.T) {
 		root := signIn(m.Mesh, "root", admin)
 		for _, r := range m.measuredPages() {
 			got := root.countQueries(r.path)
-			if small, measured := counts[r.Pattern]; measured && got > small || got == 0 {
+			if small, measured := counts[r.Pattern]; (measured && got > small) || got == 0 {
 				t.Errorf("%s: %d queries with %d nodes and modules, and %d with fewer", r.Pattern, got, size, small)
 			}
 			counts[r.Pattern] = got

@@ -154,7 +154,7 @@ func (r *request) Sections() []link {
 	)
 	first, _, _ := strings.Cut(r.http.URL.Path[1:], "/")
 	for i, section := range sections {
-		sections[i].Current = section.URL == "/"+first || section.URL == "/" && first == "modules"
+		sections[i].Current = section.URL == "/"+first || (section.URL == "/" && first == "modules")
 	}
 	return sections
 }

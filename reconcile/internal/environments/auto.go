@@ -73,7 +73,7 @@ func applyPolicies(ctx context.Context, run *extension.Run, _ string) (string, e
 		}
 	}
 	err = tried.forget(ctx, func(t task) bool {
-		return t.action == actionBuild && modes[t.module] == "" || t.action == actionDeploy && modes[t.module] != api.AutoDeploy
+		return (t.action == actionBuild && modes[t.module] == "") || (t.action == actionDeploy && modes[t.module] != api.AutoDeploy)
 	})
 	if err != nil || !hasPolicy {
 		return extension.Done, err
@@ -107,7 +107,7 @@ func deploy(ctx context.Context, run *extension.Run, s source) error {
 		return err
 	}
 	pushed, err := isPushed(ctx, run.Store, s.Module)
-	if err != nil || !s.Place && (!pushed || len(assignments) == 0) {
+	if err != nil || (!s.Place && (!pushed || len(assignments) == 0)) {
 		return err
 	}
 	if len(assignments) == 0 {

@@ -41,7 +41,7 @@ func HandleStatus(ctx context.Context, c *extension.Context, node string, d bus.
 
 func isValidStatus(s command.JobStatus) bool {
 	return slices.Contains(reportedStates, s.State) && len(s.Log) <= command.MaxJobLog && s.Dropped >= 0 &&
-		(s.ExitCode == nil || *s.ExitCode >= -1 && *s.ExitCode <= 255)
+		(s.ExitCode == nil || (*s.ExitCode >= -1 && *s.ExitCode <= 255))
 }
 
 // RecordStatus stores a node's report on one of its runs, and ignores reports on other runs. The first outcome

@@ -39,8 +39,8 @@ func TestModuleLimitedDeployerCannotGetRootOnNodes(t *testing.T) {
 			_, err = api.ReleaseCancel.Do(t.Context(), caller, api.ReleaseRef{ID: release.ID})
 		}
 		var refused *api.Error
-		if forbidden := errors.As(err, &refused) && refused.Code == api.CodeForbidden; refusal == "" && err != nil ||
-			refusal != "" && (!forbidden || !strings.Contains(refused.Message, refusal)) {
+		if forbidden := errors.As(err, &refused) && refused.Code == api.CodeForbidden; (refusal == "" && err != nil) ||
+			(refusal != "" && (!forbidden || !strings.Contains(refused.Message, refusal))) {
 			t.Errorf("release %+v: error = %v, want refusal %q", in, err, refusal)
 		}
 	}

@@ -216,7 +216,7 @@ func (l *lab) runUntil(id int64, step int) api.Release {
 	var r api.Release
 	for deadline := time.Now().Add(testenv.Timeout); time.Now().Before(deadline); {
 		r = reconciletest.Do(l.Mesh, api.ReleaseWatch, api.ReleaseWatchIn{ID: id, After: r.Revision})
-		if r.Done() || step >= 0 && step < len(r.Steps) && r.Steps[step].State != api.StepPending {
+		if r.Done() || (step >= 0 && step < len(r.Steps) && r.Steps[step].State != api.StepPending) {
 			return r
 		}
 		if r.State != api.ReleaseQueued {

@@ -28,7 +28,7 @@ func (s *meshState) certificatesToIssue() []certificateKey {
 		due = append(due, peerIdentity)
 	}
 	for _, host := range s.hosts() {
-		if c := s.certificateFor(host); c.id == "" || c.source == api.CertificateFromMesh && !s.now.Before(c.renewAt) {
+		if c := s.certificateFor(host); c.id == "" || (c.source == api.CertificateFromMesh && !s.now.Before(c.renewAt)) {
 			due = append(due, certificateKey{api.CertificateFromMesh, host})
 		}
 	}

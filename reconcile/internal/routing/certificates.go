@@ -125,7 +125,7 @@ UPDATE mesh.ingress_certificates SET renew_at = mesh.mesh_now() WHERE name = $1 
 
 // renews reports whether Mesh replaces the certificate by itself.
 func (s *meshState) renews(c certificate) bool {
-	return c.source == api.CertificateFromMesh || c.source == api.CertificateFromACME && s.account.covers(c.name)
+	return c.source == api.CertificateFromMesh || (c.source == api.CertificateFromACME && s.account.covers(c.name))
 }
 
 // pruneCertificates deletes what was issued for hosts that no longer have a route. ACME certificates stay until they

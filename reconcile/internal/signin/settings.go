@@ -64,7 +64,7 @@ func (s *Service) Settings(ctx context.Context) (api.SignInSettings, error) {
 // isSecure reports whether traffic to u is encrypted, or stays on one machine.
 func isSecure(u *url.URL) bool {
 	address, _ := netip.ParseAddr(u.Hostname())
-	return u.Scheme == "https" || u.Scheme == "http" && (address.IsLoopback() || u.Hostname() == "localhost")
+	return u.Scheme == "https" || (u.Scheme == "http" && (address.IsLoopback() || u.Hostname() == "localhost"))
 }
 
 // parseBaseURL parses a secure URL to which paths can be appended.
@@ -86,7 +86,7 @@ func parseOrigin(text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if u.Path != "" && u.Path != "/" || !hostPattern.MatchString(u.Host) {
+	if (u.Path != "" && u.Path != "/") || !hostPattern.MatchString(u.Host) {
 		return "", &api.Error{
 			Code: api.CodeInvalidInput, Message: "the public URL must have an ASCII host name and no path",
 			Remedy: "give the dashboard a host name of its own, such as https://mesh.example.com",

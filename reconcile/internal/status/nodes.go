@@ -117,7 +117,7 @@ func reportedResources(nodes []delivery.ObservedNode, filter api.ResourceListIn,
 	for _, node := range nodes {
 		for _, status := range node.Report.Resources {
 			module := schema.ModuleOf(status.ID)
-			if filter.Module != "" && filter.Module != module || !filter.All && !isWorkload(status) {
+			if (filter.Module != "" && filter.Module != module) || (!filter.All && !isWorkload(status)) {
 				continue
 			}
 			resource := api.DeployedResource{ResourceStatus: status, Module: module, Node: node.Name, Unreachable: isUnreachable(node.Node, now)}

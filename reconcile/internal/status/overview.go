@@ -155,7 +155,7 @@ func (s *statusService) moduleOverview(ctx context.Context, c *extension.MethodC
 	for _, module := range snap.modules {
 		out.Environments = append(out.Environments, module.Environment)
 		summary := snap.summarize(module)
-		if in.Environment != "" && in.Environment != module.Environment || !search.matches(func() []string { return moduleSearchText(summary) }) {
+		if (in.Environment != "" && in.Environment != module.Environment) || !search.matches(func() []string { return moduleSearchText(summary) }) {
 			continue
 		}
 		if out.Totals[summary.Health]++; in.Health == "" || in.Health == summary.Health {

@@ -201,7 +201,7 @@ func TestWhyReasonsAndNextStep(t *testing.T) {
 			if !slices.Equal(reasons, c.reasons) {
 				t.Errorf("reasons %q, want %q", reasons, c.reasons)
 			}
-			if !strings.HasPrefix(why.Next, c.next) || c.next == "" && why.Next != "" {
+			if !strings.HasPrefix(why.Next, c.next) || (c.next == "" && why.Next != "") {
 				t.Errorf("next %q, want %q", why.Next, c.next)
 			}
 		})

@@ -54,7 +54,7 @@ func measureProcessTree(root fs.FS, pid int) (cpu *time.Duration, memory *int64)
 			memoryKey = "VmRSS:"
 		}
 		used, kiB := processCPU(readText(root, dir+"/stat")), findCount(readText(root, dir+"/status"), memoryKey)
-		if i == 0 && (used == nil || kiB == nil) || len(pids) > maxProcesses {
+		if (i == 0 && (used == nil || kiB == nil)) || len(pids) > maxProcesses {
 			return nil, nil
 		}
 		if used != nil {
