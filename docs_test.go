@@ -28,9 +28,10 @@ var (
 func TestDocsLinksResolve(t *testing.T) {
 	t.Parallel()
 	pages := readSourceFiles(t, ".md")
+	anchors := anchorsByPage(pages)
 	for name, text := range pages {
 		for _, target := range relativeLinks(name, text) {
-			if err := checkLink(pages, target); err != nil {
+			if err := checkLink(anchors, target); err != nil {
 				t.Errorf("%s links to %s: %v", name, target, err)
 			}
 		}
@@ -39,10 +40,10 @@ func TestDocsLinksResolve(t *testing.T) {
 
 func TestDocsNamedInGoCodeExist(t *testing.T) {
 	t.Parallel()
-	pages := readSourceFiles(t, ".md")
+	anchors := anchorsByPage(readSourceFiles(t, ".md"))
 	for name, text := range readSourceFiles(t, ".go") {
 		for _, target := range pageMention.FindAllString(text, -1) {
-			if err := checkLink(pages, target); err != nil {
+			if err := checkLink(anchors, target); err != nil {
 				t.Errorf("%s mentions %s: %v", name, target, err)
 			}
 		}
@@ -134,12 +135,20 @@ func relativeLinks(page, text string) (targets []string) {
 	return targets
 }
 
-func checkLink(pages map[string]string, target string) error {
+func anchorsByPage(pages map[string]string) map[string][]string {
+	anchors := map[string][]string{}
+	for name, text := range pages {
+		anchors[name] = headingAnchors(text)
+	}
+	return anchors
+}
+
+func checkLink(anchors map[string][]string, target string) error {
 	name, anchor, _ := strings.Cut(target, "#")
 	if _, err := os.Stat(name); err != nil {
 		return err
 	}
-	if anchor != "" && !slices.Contains(headingAnchors(pages[name]), anchor) {
+	if anchor != "" && !slices.Contains(anchors[name], anchor) {
 		return errors.New("no such heading")
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 )
 
 // The broker's acknowledgement timeout is two seconds, and the build blocks until the job is redelivered.
-func TestRedeliveredJobIsBuiltAndPublishedOnce(t *testing.T) {
+func TestLongRedeliveredJobIsBuiltAndPublishedOnce(t *testing.T) {
 	broker := testenv.NewPrivateBroker(t)
 	// RabbitMQ reads these settings when an AMQP channel opens, and checks consumer_timeout once per
 	// channel_tick_interval.

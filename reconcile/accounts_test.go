@@ -24,7 +24,7 @@ func (m *mesh) triggerReconciler(kind, key string) {
 	m.Transact(func(tx pgx.Tx) error { return m.Host.Context().Work.Enqueue(m.t.Context(), tx, kind, key, time.Time{}) })
 }
 
-func TestBrokerAccountsAreRecreatedAndRevoked(t *testing.T) {
+func TestLongBrokerAccountsAreRecreatedAndRevoked(t *testing.T) {
 	broker := testenv.NewPrivateBroker(t)
 	admin := bus.Admin{URL: broker.AdminURL, User: broker.User, Password: broker.Password}
 	if err := admin.PutAccount(t.Context(), bus.ControllerAccount("secret")); err != nil {

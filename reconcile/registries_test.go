@@ -338,7 +338,7 @@ func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
 // The mesh switches registries twice, but the builder's node gets no new declaration. The builder therefore
 // still publishes to the original registry. The built artifacts must be copied from the original registry to
 // the active one.
-func TestBuildIsCopiedAfterTwoRegistryMoves(t *testing.T) {
+func TestLongBuildIsCopiedAfterTwoRegistryMoves(t *testing.T) {
 	m := newRegistryMesh(t)
 	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")
 	m.assign("builder", "n2")

@@ -107,7 +107,7 @@ func (m *registryMesh) publishModuleVersion(module, version string) schema.Resul
 	return r
 }
 
-func TestRegistryMoveRecoversFromFaults(t *testing.T) {
+func TestLongRegistryMoveRecoversFromFaults(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
 	web := m.publishModuleVersion("web", "1")
@@ -185,7 +185,7 @@ func TestRegistryMoveRecoversFromFaults(t *testing.T) {
 
 // The test repeats a registry move, restarting the controller after a different number of registry requests
 // each time.
-func TestRegistryMoveResumesAfterRestart(t *testing.T) {
+func TestLongRegistryMoveResumesAfterRestart(t *testing.T) {
 	m := newRegistryMesh(t)
 	m.addLoopbackNode("n1")
 	web := m.publishModuleVersion("web", "1")

@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-func TestConfirmedMessagesSurviveBrokerCrash(t *testing.T) {
+func TestLongConfirmedMessagesSurviveBrokerCrash(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	m := newMesh(t, broker.BrokerInfo)
@@ -116,7 +116,7 @@ func TestConfirmedMessagesSurviveBrokerCrash(t *testing.T) {
 	})
 }
 
-func TestQueuesAreRedeclaredAfterBrokerDataLoss(t *testing.T) {
+func TestLongQueuesAreRedeclaredAfterBrokerDataLoss(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	conn := dial(t, broker.BrokerInfo, broker.URL)
@@ -204,7 +204,7 @@ func TestChannelLossCancelsHandlerAndRedelivers(t *testing.T) {
 	must(t, <-done)
 }
 
-func TestRequestStaysQueuedUntilResultIsConfirmed(t *testing.T) {
+func TestLongRequestStaysQueuedUntilResultIsConfirmed(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	m := newMesh(t, broker.BrokerInfo)
@@ -280,7 +280,7 @@ func TestRequestStaysQueuedUntilResultIsConfirmed(t *testing.T) {
 	must(t, <-done)
 }
 
-func TestCloseReturnsWhileBrokerIsBlocking(t *testing.T) {
+func TestLongCloseReturnsWhileBrokerIsBlocking(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	m := newMesh(t, broker.BrokerInfo)

@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestConvergeRecoversFromEngineRestart(t *testing.T) {
+func TestLongConvergeRecoversFromEngineRestart(t *testing.T) {
 	t.Parallel()
 	docker := testenv.NewPrivateEngine(t)
 	n := newNodeOn(t, docker.Address)
@@ -67,7 +67,7 @@ func (w *abortingWriter) Write(p []byte) (int, error) {
 	return w.ResponseWriter.Write(p)
 }
 
-func TestInterruptedPullKeepsContainerAndIsRetried(t *testing.T) {
+func TestLongInterruptedPullKeepsContainerAndIsRetried(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, testenv.NewPrivateEngine(t).Address)
 	var broken atomic.Bool

@@ -125,7 +125,7 @@ func countProcesses(part string) int {
 	return found
 }
 
-func TestConvergeResumesAfterKillAtEachPoint(t *testing.T) {
+func TestLongConvergeResumesAfterKillAtEachPoint(t *testing.T) {
 	t.Parallel()
 	for _, point := range host.Points {
 		t.Run(string(point), func(t *testing.T) {

@@ -52,7 +52,7 @@ func TestBadReleasesGetNoRequest(t *testing.T) {
 	assertEqual(t, "repairs", string(s.host.Report(t.Context()).Inventory[schema.InventoryRepairs]), "")
 }
 
-func TestKilledHostDropsNoRequest(t *testing.T) {
+func TestLongKilledHostDropsNoRequest(t *testing.T) {
 	t.Parallel()
 	volume := []schema.Mount{{Volume: "data", Target: "/data"}}
 	rollback := []host.Point{host.PointStarted, host.PointRollingBack, host.PointRolledBack}

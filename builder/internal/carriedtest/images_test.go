@@ -154,7 +154,7 @@ func TestBusyboxRunsItsTools(t *testing.T) {
 	}
 }
 
-func TestGoToolchain(t *testing.T) {
+func TestLongGoToolchain(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Toolchain(t.Context(), t.TempDir())
 	if err != nil {
@@ -265,7 +265,7 @@ func TestPostgresSupportsOfficialImageVariables(t *testing.T) {
 	}
 }
 
-func TestBrokerSupportsOfficialImageVariables(t *testing.T) {
+func TestLongBrokerSupportsOfficialImageVariables(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Broker(t.Context(), t.TempDir())
 	if err != nil {

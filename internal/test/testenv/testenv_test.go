@@ -57,7 +57,7 @@ func TestGitIsServedReadOnly(t *testing.T) {
 	}
 }
 
-// startServersAndHang runs in the process that TestServersDoNotOutliveTheTests kills.
+// startServersAndHang runs in the process that TestLongServersDoNotOutliveTheTests kills.
 func startServersAndHang(t *testing.T) {
 	fmt.Println("database", testenv.Database(t))
 	fmt.Println("broker", testenv.Broker(t).URL)
@@ -65,7 +65,7 @@ func startServersAndHang(t *testing.T) {
 	select {}
 }
 
-func TestServersDoNotOutliveTheTests(t *testing.T) {
+func TestLongServersDoNotOutliveTheTests(t *testing.T) {
 	if os.Getenv("TESTENV_DIE") != "" {
 		startServersAndHang(t)
 	}
