@@ -33,7 +33,7 @@ func limitRelease(scope extension.Scope, r *api.Release) {
 	r.Message = limitMessage(scope, r)
 	for _, s := range r.Steps {
 		if s.Job != "" && !scope.Module(s.Module) {
-			r.Warnings = slices.DeleteFunc(r.Warnings, func(warning string) bool { return strings.Contains(warning, s.Job) })
+			r.Warnings = slices.DeleteFunc(r.Warnings, func(warning string) bool { return slices.Contains(strings.Fields(warning), s.Job) })
 		}
 	}
 	limitSteps(scope, r.Steps)
@@ -77,6 +77,8 @@ func describeFailuresWithin(scope extension.Scope, r *api.Release) string {
 			return s.State == api.StepFailed && (s.Kind == api.StepRestore) == restore
 		})
 		switch {
+		case i < 0 && !restore && r.CancelledBy == "": // only failRouting stops a release without a failed step
+			lines = append(lines, "timed out waiting for the ingress")
 		case i < 0:
 		case scope.Module(r.Steps[i].Module):
 			lines = append(lines, describeFailure(r.Steps[i]))
@@ -87,7 +89,7 @@ func describeFailuresWithin(scope extension.Scope, r *api.Release) string {
 	return strings.Join(slices.Compact(lines), "\n")
 }
 
-// Older controllers hide a step in a release's message and warnings only if it is quoted in one of these forms.
+// Do not reword these: older controllers hide a step in a release's message and warnings only in these forms.
 
 func describeProgress(s api.ReleaseStep) string { return "in progress: " + s.String() }
 

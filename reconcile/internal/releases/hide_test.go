@@ -32,6 +32,10 @@ func TestLimitReleaseHidesOtherModulesInTheMessage(t *testing.T) {
 			"cancelled by ops\na dependency failed on n1; an administrator can see why",
 		},
 		{
+			api.ReleaseFailed, []api.ReleaseStep{prepared, unrestored}, "timed out waiting for the ingress on n2\ncould not restore postgres on n1: disk full",
+			"timed out waiting for the ingress\na dependency failed on n1; an administrator can see why",
+		},
+		{
 			api.ReleaseFailed, []api.ReleaseStep{crashed, unrestored},
 			"could not deploy shop on n2: unhealthy\ncould not restore postgres on n1: disk full",
 			"could not deploy shop on n2: unhealthy\na dependency failed on n1; an administrator can see why",
@@ -56,9 +60,9 @@ func TestLimitReleaseDoesNotDependOnWording(t *testing.T) {
 	job := api.ReleaseStep{Kind: api.StepJob, Module: "auth", Job: "auth/migrate", State: api.StepDone}
 	release := api.Release{
 		Module: "shop", State: api.ReleaseRolledBack, Steps: []api.ReleaseStep{job},
-		Warnings: []string{describeKeptJob(job), "auth/migrate, in other words", "shop has no certificate"},
+		Warnings: []string{describeKeptJob(job), "in other words, auth/migrate ran", "oauth/migrate is slow"},
 	}
-	if limitRelease(scope, &release); !slices.Equal(release.Warnings, []string{"shop has no certificate"}) {
-		t.Errorf("warnings = %q, want only the one about shop", release.Warnings)
+	if limitRelease(scope, &release); !slices.Equal(release.Warnings, []string{"oauth/migrate is slow"}) {
+		t.Errorf("warnings = %q, want only the one about another job", release.Warnings)
 	}
 }

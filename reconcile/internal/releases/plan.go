@@ -231,8 +231,8 @@ func (p *planner) newGrants(node, module, consumer string, replicas []string) []
 // dueJobs returns the steps for a module's release jobs, if one of the replicas gets a version that is new to the
 // mesh, or another database.
 func (p *planner) dueJobs(module string, replicas []string) []step {
-	scalesOrRollsBack := module == p.Module && p.Kind != api.ReleaseDeploy
-	if p.migrated[module] || scalesOrRollsBack {
+	skipsOwnJobs := module == p.Module && p.Kind != api.ReleaseDeploy
+	if p.migrated[module] || skipsOwnJobs {
 		return nil
 	}
 	replicas = slices.DeleteFunc(replicas, func(node string) bool {
