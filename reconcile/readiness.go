@@ -24,8 +24,9 @@ func (c *Controller) withConsumerReadiness(next http.Handler) http.Handler {
 
 // awaitedQueues returns the queues whose consumers have never subscribed.
 //
-// It returns none while connecting to the broker fails, and ignores a subscription that is lost later. Both affect all
-// controllers at once. The CLI uses only a ready controller, so the operator could not diagnose or repair the broker.
+// It returns none while connecting to the broker fails, even for a refused login, and ignores a subscription that is
+// lost later. Either can affect every controller at once. The CLI uses only a ready controller, so the operator could
+// then not diagnose or repair the broker.
 func (c *Controller) awaitedQueues() []string {
 	broker := c.bus.State()
 	if !broker.Consuming && broker.LastError != "" {

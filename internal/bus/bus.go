@@ -204,8 +204,8 @@ type State struct {
 	Cause      error  // the publishing connection's last error, for errors.Is; nil when connected
 	Session    string // ID of the publishing connection; changes on reconnect, "" when disconnected
 	Address    string // local IP address of the publishing connection
-	// Started lists the queues that a consumer has subscribed to at least once. Waiting cannot show a consumer that has
-	// yet to call Consume.
+	// Started lists the queues that a consumer has subscribed to at least once. Use it for readiness: Waiting counts
+	// only the calls of Consume that have begun.
 	Started []string
 }
 

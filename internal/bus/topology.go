@@ -65,7 +65,7 @@ func CommandQueue(node string) string { return "node." + node + ".command" }
 // ReplyQueue returns the name of a client's reply queue.
 func ReplyQueue(client string) string { return "reply." + client }
 
-// ControllerQueues returns the queues that a controller consumes. client is the name of its reply queue's client.
+// ControllerQueues returns the queues that a controller consumes. client is the controller's ID.
 func ControllerQueues(client string) []string {
 	return []string{Reports, BuildResults, BuildsDead, ReplyQueue(client)}
 }
