@@ -23,14 +23,15 @@ type brokerLease struct {
 	release func() string
 }
 
-// leaseResponse starts a connection to [ServeBrokers]. When the client closes its side, the broker's output follows.
+// leaseResponse is the first message that [ServeBrokers] sends. When the client closes its side, the broker's output
+// follows.
 type leaseResponse struct {
 	Broker BrokerInfo
 	Error  string
 }
 
 // ServeBrokers leases brokers to other processes until stop is called. A lease lasts as long as its connection,
-// so it also ends if a test binary crashes. The brokers run until [StopServers].
+// so it also ends if a test binary crashes. stop also stops the brokers; [StopServers] removes their files.
 func ServeBrokers() (socket string, stop func(), err error) {
 	dir, err := servers.tempDir("brokers")
 	if err != nil {
@@ -58,6 +59,9 @@ func ServeBrokers() (socket string, stop func(), err error) {
 		cancel()
 		_ = listener.Close()
 		serving.Wait()
+		for _, broker := range pool.idle {
+			broker.Kill()
+		}
 	}, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"syscall"
 )
 
@@ -20,6 +21,9 @@ const cpuLine = "testrun: %f s of CPU time\n"
 func runMeasured(args []string) int {
 	cmd := exec.Command(args[0], args[1:]...) //nolint:gosec // go test names the binary that it has built
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	// go test kills only this wrapper. The kernel sends Pdeathsig when the thread that started the child exits.
+	runtime.LockOSThread()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT) // go test sends SIGQUIT to a binary that hangs
 	err := cmd.Start()

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Names decide which tests make test leaves to make test-long. Both use these patterns, in the syntax of
+// Names decide which tests `make test` leaves to `make test-long`. Both use these patterns, in the syntax of
 // go test -run and -skip, so that no test is left out of both.
 const (
 	slowTests = "^TestLong[A-Z]"
@@ -36,7 +36,7 @@ type longGroup struct {
 	name     string
 	selected func(dir string) bool // selects the packages
 	flags    []string
-	paths    []string // a change to a file with one of these prefixes calls for the group
+	paths    []string // a changed file whose path contains one of these selects the group
 }
 
 var longGroups = []longGroup{
@@ -49,16 +49,16 @@ var longGroups = []longGroup{
 	{"upgrade", in("./e2e"), []string{"-run=" + longTests},
 		[]string{"e2e/upgrade", "reconcile/host/succession/", "reconcile/internal/controlplane/"}},
 	{"version1", in("./e2e/compat"), []string{"-tags=compat", "-run=Version1$"},
-		[]string{"e2e/compat/", "schema/"}},
+		[]string{"e2e/compat/", "schema/", "/migrations/"}},
 	{"version2", in("./e2e/compat"), []string{"-tags=compat", "-run=Version2$"},
-		[]string{"e2e/compat/", "schema/", "internal/protocol/"}},
+		[]string{"e2e/compat/", "schema/", "/migrations/", "internal/protocol/"}},
 	{"podman", isIntegration,
 		[]string{"-run=" + eachEngineTests, "-skip=" + longTests + "|" + engineSubtests("docker")},
 		[]string{"reconcile/host/engine/", "builder/engine/", "internal/engineread/"}},
 	{"stress", isIntegration, []string{"-run=" + soakTests},
 		[]string{"internal/bus/", "internal/git/", "reconcile/work/", "registry/"}},
 	{"slow", isIntegration, []string{"-run=" + slowTests},
-		[]string{"builder/", "reconcile/registries/"}},
+		[]string{"builder/", "internal/bus/", "reconcile/host/", "reconcile/inventory/", "reconcile/registries/"}},
 }
 
 func in(dir string) func(string) bool { return func(other string) bool { return other == dir } }
@@ -81,7 +81,7 @@ func planLongStages(names, packages []string) ([]stage, error) {
 	return withoutEmptyStages(stages), nil
 }
 
-// chooseLongGroup returns a group that the changed files call for, or any group if they call for none.
+// chooseLongGroup returns a group that the changed files select, or any group if they select none.
 // Successive turns rotate through the candidates.
 func chooseLongGroup(changed []string, turn int) string {
 	candidates := slices.DeleteFunc(slices.Clone(longGroups), func(group longGroup) bool {
@@ -94,5 +94,5 @@ func chooseLongGroup(changed []string, turn int) string {
 }
 
 func (g longGroup) covers(file string) bool {
-	return slices.ContainsFunc(g.paths, func(prefix string) bool { return strings.HasPrefix(file, prefix) })
+	return slices.ContainsFunc(g.paths, func(part string) bool { return strings.Contains(file, part) })
 }

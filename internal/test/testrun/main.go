@@ -55,7 +55,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	if err := runWithSharedBrokers(ctx, o); err != nil {
+	if err := errors.Join(runTestStages(ctx, o, os.Stdout), testenv.StopServers()); err != nil {
 		if !errors.Is(err, errFailed) {
 			fmt.Fprintln(os.Stderr, "testrun:", err)
 		}
@@ -65,18 +65,6 @@ func main() {
 
 // errFailed means that the run failed and the summary has already explained why, so main prints nothing more.
 var errFailed = errors.New("tests failed")
-
-func runWithSharedBrokers(ctx context.Context, o options) error {
-	socket, stopServing, err := testenv.ServeBrokers()
-	if err != nil {
-		return fmt.Errorf("serve the shared brokers: %w", err)
-	}
-	if err = os.Setenv(testenv.BrokersVariable, socket); err == nil {
-		err = runTestStages(ctx, o, os.Stdout)
-	}
-	stopServing()
-	return errors.Join(err, testenv.StopServers())
-}
 
 func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	accept, err := skipPolicy(o.skips)
@@ -136,12 +124,17 @@ func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer)
 	if err != nil {
 		return err
 	}
+	brokers, stopBrokers, err := testenv.ServeBrokers()
+	if err != nil {
+		return fmt.Errorf("serve the shared brokers: %w", err)
+	}
+	defer stopBrokers()
 	wrapper := fmt.Sprintf(`-exec="%s" %s`, self, measureArgument)
 	// Skip vet, which make lint runs. Disable result caching, because go test does not track the sources of
 	// the programs that tests build. The caller's flags come last and override these.
 	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m", wrapper}, s.flags, s.packages, o.goFlags)
 	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir = o.dir
+	cmd.Dir, cmd.Env = o.dir, append(os.Environ(), testenv.BrokersVariable+"="+brokers)
 	// On cancellation, signal the whole process group, because go test does not forward signals to the test
 	// binaries.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // The test binary stands in for testrun as go test's wrapper.
@@ -15,7 +17,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == measureArgument {
 		main()
 	}
-	os.Exit(m.Run())
+	testenv.Run(m)
 }
 
 // Each case runs the real `go test` command on a Go module that contains one test file.
