@@ -35,7 +35,7 @@ type controller struct {
 	client *apiclient.Client
 }
 
-// startController runs program, which may be of this checkout or of the last release. The caller must call stop.
+// startController runs program, which may be of this checkout or of the first release. The caller must call stop.
 func startController(b *testing.B, program string, hosts *hosts) *controller {
 	dir, database, address := b.TempDir(), testenv.Database(b), testenv.FreeAddress(b)
 	write := func(name string, content []byte) string {

@@ -1,4 +1,4 @@
-// Package fleet_test measures how fast a controller composes and pushes for a large mesh, beside the last release.
+// Package fleet_test measures how fast a controller composes and pushes for a large mesh, beside the first release.
 package fleet_test
 
 import (
@@ -31,7 +31,7 @@ const (
 )
 
 // BenchmarkFleet rebuilds every module of a mesh that has as many modules as nodes, and pushes the result. It fails
-// if this checkout is not fast enough beside the last release, or if the cost of a node grows with the mesh.
+// if this checkout is not fast enough beside the first release, or if the cost of a node grows with the mesh.
 func BenchmarkFleet(b *testing.B) {
 	release := filepath.Join(testenv.ReleasedCheckout(b, testenv.Version1, "mesh-controller"), "bin", "mesh-controller")
 	current := testenv.Program(b, "../../cmd/mesh-controller")

@@ -65,7 +65,7 @@ func TestReportIdentifiesFailedAndRolledBackResources(t *testing.T) {
 	const rolledBack = `{"resource":"m/s","rolledBack":["m/s"]}`
 	n.mustApply(good...)
 	assertFailures("after a success", `{}`)
-	n.applyExpecting(host.OutcomeRolledBack, "m/s", good[0], shellService("m/s", "exit 1"))
+	n.applyExpecting(host.OutcomeRolledBack, "m/s", good[0], expectExit(shellService("m/s", "exit 1")))
 	assertFailures("after a rollback", rolledBack)
 
 	n.closeHost()
