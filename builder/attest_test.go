@@ -175,7 +175,7 @@ func TestBuildFailsIfSigningFails(t *testing.T) {
 }
 
 // Each language's sample project has one dependency, which the SBOM must list by its package URL (purl).
-func TestBundleSBOMListsDependencies(t *testing.T) {
+func TestLongBundleSBOMListsDependencies(t *testing.T) {
 	t.Parallel()
 	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)

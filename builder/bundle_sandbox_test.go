@@ -68,7 +68,7 @@ func (r *testRig) startPrivatePackageIndex(language string, files map[string]str
 
 const packageNetrc = "machine 127.0.0.1 login build password " + packageToken + "\n"
 
-func TestNodeBundleInstallsPrivateNativeAddon(t *testing.T) {
+func TestLongNodeBundleInstallsPrivateNativeAddon(t *testing.T) {
 	t.Parallel()
 	addon := createTarball(t, map[string]string{
 		"package/package.json": `{"name": "answer", "version": "1.2.3", "main": "build/Release/answer.node"}`,
@@ -97,7 +97,7 @@ func TestNodeBundleInstallsPrivateNativeAddon(t *testing.T) {
 }
 
 // This test downloads pnpm and Yarn from the public npm registry.
-func TestNodeBundleUsesItsLockFile(t *testing.T) {
+func TestLongNodeBundleUsesItsLockFile(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t).withToolchainImage(compile.Node).withNetworkedBuildKit(testenv.BuildKit(t))
 	app := func(spec string) projectFiles {
@@ -119,7 +119,7 @@ func TestNodeBundleUsesItsLockFile(t *testing.T) {
 	r.mustBuild(projectFiles(sampleProjects(t)[compile.Node].files).commitAsBuildJob(t, `, "network": "none"`))
 }
 
-func TestPythonBundleBuildsPrivateSourcePackage(t *testing.T) {
+func TestLongPythonBundleBuildsPrivateSourcePackage(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t).withToolchainImage(compile.Python)
 	r.startPrivatePackageIndex(compile.Python, map[string]string{
@@ -135,7 +135,7 @@ func TestPythonBundleBuildsPrivateSourcePackage(t *testing.T) {
 		"hello"), "pkg:pypi/greeting@1.0")
 }
 
-func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
+func TestLongGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
 	t.Parallel()
 	const file, code, mod = "example.org/words@v1.0.0/words.go", "package words\n\nconst Hello = \"hello\"\n", "module example.org/words\n"
 	var module bytes.Buffer

@@ -99,7 +99,7 @@ var cgoProject = projectFiles{
 	"answer.go": "package main\n\n// static int answer(void) { return 42; }\nimport \"C\"\n\nfunc answer() int { return int(C.answer()) }\n",
 }
 
-func TestGoBundleWithCgo(t *testing.T) {
+func TestLongGoBundleWithCgo(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t)
 	result := r.mustFail(cgoProject.commitAsBuildJob(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
@@ -109,7 +109,7 @@ func TestGoBundleWithCgo(t *testing.T) {
 	r.buildAndCheckOutput(cgoProject.commitAsBuildJob(t, `, "cgo": true`), "42")
 }
 
-func TestGoBundleUsesSiblingModules(t *testing.T) {
+func TestLongGoBundleUsesSiblingModules(t *testing.T) {
 	t.Parallel()
 	workspace := projectFiles{
 		"go.work": "go 1.22\n\nuse (\n./front\n./words\n./unused\n)\n", "unused/go.mod": "module unused\n",
@@ -135,7 +135,7 @@ func TestGoBundleUsesSiblingModules(t *testing.T) {
 	}
 }
 
-func TestRustBundleWithoutLockRecordsVersions(t *testing.T) {
+func TestLongRustBundleWithoutLockRecordsVersions(t *testing.T) {
 	t.Parallel()
 	p := projectFiles(sampleProjects(t)[compile.Rust].files)
 	delete(p, "Cargo.lock")
@@ -149,7 +149,7 @@ func createGreetingWheel(t testing.TB, text string) string {
 	return createPythonWheel(t, "greeting", "1.0", map[string]string{"greeting.py": "def greet():\n    print('" + text + "')\n"})
 }
 
-func TestPythonBundleInstallsCommittedWheelsWithoutBuildKit(t *testing.T) {
+func TestLongPythonBundleInstallsCommittedWheelsWithoutBuildKit(t *testing.T) {
 	t.Parallel()
 	data := createGreetingWheel(t, "hello")
 	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(data)))
@@ -180,7 +180,7 @@ wheels = [{ hash = "sha256:` + hash + `" }]
 	r.mustFail(p.commitAsBuildJob(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
 }
 
-func TestPythonBundleChoosesWheelsForItsBase(t *testing.T) {
+func TestLongPythonBundleChoosesWheelsForItsBase(t *testing.T) {
 	t.Parallel()
 	r := newTestRig(t, "one", registrytest.Start(t))
 	files := createTarball(t, map[string]string{"lib/ld-musl-any.so.1": "", "usr/local/lib/python3.99/os.py": ""})

@@ -209,7 +209,7 @@ func (s *blockedBuild) commitHangingBundle() {
 	}))
 }
 
-func TestCancelInEachPhaseOnEachEngine(t *testing.T) {
+func TestLongCancelInEachPhaseOnEachEngine(t *testing.T) {
 	t.Parallel()
 	for _, phase := range schema.Phases {
 		if phase == schema.PhaseAnnounce {

@@ -49,7 +49,7 @@ func TestCancelEndsTheRunningStep(t *testing.T) {
 	assertNextBuildWorks(t, r)
 }
 
-func TestKilledDaemonFailsOneBuild(t *testing.T) {
+func TestLongKilledDaemonFailsOneBuild(t *testing.T) {
 	t.Parallel()
 	r, daemon := newImageRig(t), testenv.StartBuildKit(t, testenv.BuildKitOptions{})
 	r.BuildKit = daemon.Address
@@ -86,7 +86,7 @@ func TestFailedStepsHaveTheirOwnReasons(t *testing.T) {
 	assertNextBuildWorks(t, r)
 }
 
-func TestFullDiskFailsOneBuild(t *testing.T) {
+func TestLongFullDiskFailsOneBuild(t *testing.T) {
 	t.Parallel()
 	const fill = "dd if=/dev/zero bs=1M count=200 > "
 	for name, c := range map[string]struct {

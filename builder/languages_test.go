@@ -151,7 +151,7 @@ func commitBundleModule(t testing.TB, language string, s sampleProject, base str
 	return repo
 }
 
-func TestBundleBuildsAndRunsInEachLanguage(t *testing.T) {
+func TestLongBundleBuildsAndRunsInEachLanguage(t *testing.T) {
 	t.Parallel()
 	languages := sampleProjects(t)
 	if want := compile.Languages(); !slices.Equal(slices.Sorted(maps.Keys(languages)), want) {

@@ -20,7 +20,7 @@ import (
 
 // After a toolchain image's tag has moved, a second builder must still use the digest that the first one
 // pinned. Both must record that digest in their provenance.
-func TestBuildersSharePinnedToolchainImage(t *testing.T) {
+func TestLongBuildersSharePinnedToolchainImage(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	digests, image := map[string]bool{}, ""

@@ -217,7 +217,7 @@ func (r *testRig) importRelabelled(reference, platform string) {
 	noError(r.t, err)
 }
 
-func TestNodeBundleForAnotherPlatformUsesThatPlatformsToolchain(t *testing.T) {
+func TestLongNodeBundleForAnotherPlatformUsesThatPlatformsToolchain(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t).withBuildKit()
 	r.Network.Enabled = true

@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestVerifyReportsReproducibilityPerArtifact(t *testing.T) {
+func TestLongVerifyReportsReproducibilityPerArtifact(t *testing.T) {
 	t.Parallel()
 	r := newTestRig(t, "one", registrytest.Start(t)).withBuildKit()
 	shell := r.importToolchainImage(sampleProject{makeImage: carried.Busybox})

@@ -27,7 +27,7 @@ func busyboxRepo(t testing.TB, steps string) *testenv.Repo {
 	return repo
 }
 
-func TestKilledBuilderLeavesNoStepRunning(t *testing.T) {
+func TestLongKilledBuilderLeavesNoStepRunning(t *testing.T) {
 	t.Parallel()
 	seconds := "600." + strconv.Itoa(os.Getpid()) // a unique sleep duration, by which the test finds the process
 	repo := busyboxRepo(t, "RUN exec /busybox sleep "+seconds)

@@ -155,7 +155,7 @@ func (l *builderFixture) writeModule(name string) {
 	l.repo.Write(name+"/site/index.html", "<p>"+name+"</p>\n")
 }
 
-func TestBuildIsRetriedAfterKillInEachPhase(t *testing.T) {
+func TestLongBuildIsRetriedAfterKillInEachPhase(t *testing.T) {
 	l := newBuilderFixture(t)
 	for _, phase := range schema.Phases {
 		l.writeModule("killed-in-" + string(phase))

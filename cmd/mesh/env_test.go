@@ -65,7 +65,7 @@ func (f *environmentFixture) containers() map[string]string {
 	return byModule
 }
 
-func TestProductionStagingAndPreviewShareANode(t *testing.T) {
+func TestLongProductionStagingAndPreviewShareANode(t *testing.T) {
 	host := newHostFixture(t)
 	f := &environmentFixture{pipelineFixture: newPipelineOn(host.mesh, host.store), host: host, port: testenv.FreePort(t)}
 	f.url = f.repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter {

@@ -298,7 +298,7 @@ func TestRegistryImageRuns(t *testing.T) {
 	}
 }
 
-func TestPythonLoadsPrecompiledModules(t *testing.T) {
+func TestLongPythonLoadsPrecompiledModules(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Python(t.Context(), t.TempDir())
 	if err != nil {

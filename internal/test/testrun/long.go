@@ -57,9 +57,13 @@ var longGroups = []longGroup{
 		[]string{"reconcile/host/engine/", "builder/engine/", "internal/engineread/"}},
 	{"stress", isIntegration, []string{"-run=" + soakTests},
 		[]string{"internal/bus/", "internal/git/", "reconcile/work/", "registry/"}},
-	{"slow", isIntegration, []string{"-run=" + slowTests},
-		[]string{"builder/", "internal/bus/", "reconcile/host/", "reconcile/inventory/", "reconcile/registries/"}},
+	{"builds", isBuilder, []string{"-run=" + slowTests},
+		[]string{"builder/", "internal/buildkitd/", "internal/carried/"}},
+	{"slow", func(dir string) bool { return isIntegration(dir) && !isBuilder(dir) }, []string{"-run=" + slowTests},
+		[]string{"internal/bus/", "reconcile/host/", "reconcile/inventory/", "reconcile/registries/"}},
 }
+
+func isBuilder(dir string) bool { return strings.Contains(dir, "builder") }
 
 func in(dir string) func(string) bool { return func(other string) bool { return other == dir } }
 
