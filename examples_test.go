@@ -24,7 +24,7 @@ func runGo(t *testing.T, dir string, args ...string) (string, error) {
 }
 
 // The example plugin is a separate Go module that imports only Mesh's public plugin API.
-func TestExamplePluginBuildsAndPassesItsTests(t *testing.T) {
+func TestLongExamplePluginBuildsAndPassesItsTests(t *testing.T) {
 	const dir = "examples/plugin-widgets"
 	out, err := runGo(t, dir, "list", "-f", `{{join .Imports "\n"}}`, ".")
 	if err != nil {

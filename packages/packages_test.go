@@ -120,7 +120,7 @@ func (s *system) readGzipFile(name string) string {
 	return string(text)
 }
 
-func TestPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
+func TestLongPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles the binaries and nfpm")
 	}

@@ -221,7 +221,7 @@ func TestPostgresPersistsDataAndRequiresPassword(t *testing.T) {
 	}
 }
 
-func TestBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
+func TestLongBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a server of its own")
 	}

@@ -60,7 +60,7 @@ var longGroups = []longGroup{
 	{"builds", isBuilder, []string{"-run=" + slowTests},
 		[]string{"builder/", "internal/buildkitd/", "internal/carried/"}},
 	{"slow", func(dir string) bool { return isIntegration(dir) && !isBuilder(dir) }, []string{"-run=" + slowTests},
-		[]string{"internal/bus/", "reconcile/host/", "reconcile/inventory/", "reconcile/registries/"}},
+		[]string{"internal/bus/", "reconcile/host/", "reconcile/inventory/", "reconcile/registries/", "packages/", "examples/plugin"}},
 }
 
 func isBuilder(dir string) bool { return strings.Contains(dir, "builder") }
