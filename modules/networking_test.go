@@ -272,7 +272,7 @@ func TestTunnelOutlastsAShortageOfDescriptors(t *testing.T) {
 	logged := func(text string) func() error {
 		return func() error {
 			if log, err := os.ReadFile(n.logPath()); !bytes.Contains(log, []byte(text)) {
-				return fmt.Errorf("log = %q, %v; want it to contain %q", log, err, text)
+				return fmt.Errorf("log = %q, %w; want it to contain %q", log, err, text)
 			}
 			return nil
 		}
