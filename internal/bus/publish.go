@@ -53,7 +53,7 @@ func (c *Conn) PublishChecked(ctx context.Context, m Message, check func() error
 	var checkErr error
 	err := c.publishing.withRetry(ctx, true, func(s *session) error {
 		if checkErr = check(); checkErr != nil {
-			return nil // ends the retries
+			return nil //nolint:nilerr // ends the retries; checkErr is returned below
 		}
 		return s.publish(ctx, m.Exchange, m.Key, publishing)
 	})
