@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// The test binary stands in for testrun as go test's wrapper.
+// In these tests, go test starts this test binary as its wrapper instead of testrun.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == measureArgument {
 		main()
