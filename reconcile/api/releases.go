@@ -61,7 +61,8 @@ type ReleaseWorkflow struct {
 	Reason string
 	Nodes  []string // see [ReleaseIn.Nodes]
 	// WithData is set if the caller copies the module's data. A [ReleaseScale] then also stops or starts the existing
-	// replicas, and switches their database without release jobs.
+	// replicas, switches their database without release jobs, and revokes their logins for the old one. It tries every
+	// replica, defers the unreachable ones, and undoes nothing after a failure.
 	WithData bool
 }
 

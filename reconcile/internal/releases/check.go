@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -52,7 +53,25 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 			blocked = append(blocked, *reason)
 		}
 	}
-	return distinct(blocked), nil
+	if len(blocked) > 0 {
+		return distinct(blocked), nil
+	}
+	return p.checkAnyReplicaReachable(ctx, q)
+}
+
+// checkAnyReplicaReachable keeps a deploy or start that has nothing to change from succeeding while no replica can run.
+func (p *planner) checkAnyReplicaReachable(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
+	replicas := sortedKeys(p.versions.After)
+	promisesToRun := p.Kind != api.ReleaseScale || p.StopsOrStarts
+	reachable := func(node string) bool { return !slices.Contains(p.unreachable, node) }
+	if !promisesToRun || len(replicas) == 0 || slices.ContainsFunc(replicas, reachable) {
+		return nil, nil
+	}
+	stopped, err := inventory.Stopped(ctx, q)
+	if err != nil || slices.Contains(stopped, p.Module) {
+		return nil, err
+	}
+	return []api.Blocked{{Module: p.Module, Reason: nodeNotReady, Message: replicas[0] + " is unreachable", Remedy: "mesh node show " + replicas[0]}}, nil
 }
 
 // checkReplica keeps a deploy from repeating a failed version, a replica from switching to a database that no release

@@ -100,7 +100,9 @@ func (d *drafter) pinDeployedVersion(ctx context.Context, deployed versions, ass
 		}
 		resources := last.ResourcesOf(module)
 		idle := len(compose.WithoutWorkloads(resources)) == len(resources)
-		if last.Has(module) && !d.release.WithData && (!d.release.StopsOrStarts || idle == slices.Contains(stopped, module)) {
+		outcome, _ := last.Outcome(module)
+		inRequestedState := idle == slices.Contains(stopped, module) && outcome == api.NodeApplied
+		if last.Has(module) && !d.release.WithData && (!d.release.StopsOrStarts || inRequestedState) {
 			continue
 		}
 		d.pinned[node] = map[string]splice.Version{module: deployed.pick(append([]string{node}, leaving...)...)}

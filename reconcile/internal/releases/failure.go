@@ -16,20 +16,42 @@ import (
 // fail skips a release's remaining steps and plans the undoing of its changes. After every replica has the new
 // version, a failure undoes nothing.
 func (r *runner) fail(ctx context.Context, cause string) error {
-	committed := slices.ContainsFunc(r.Plan, func(s step) bool {
-		return (s.cleansUp() || s.Kind == api.StepPush) && s.State != api.StepPending
-	})
+	if r.WithData {
+		r.failWithData(cause)
+		return nil
+	}
+	committed := r.committed()
 	r.skipRemaining(cause)
 	if committed {
 		return nil
 	}
-	if err := r.reject(ctx); err != nil {
-		return err
+	if lostNode := slices.ContainsFunc(r.Plan, func(s step) bool { return s.Lost }); !lostNode { // that is not the version's fault
+		if err := r.reject(ctx); err != nil {
+			return err
+		}
 	}
 	if restores := restoreSteps(r.Plan); len(restores) > 0 {
 		r.State, r.Plan = api.ReleaseRollingBack, append(r.Plan, restores...)
 	}
 	return nil
+}
+
+// committed reports whether the release has passed the point at which it can be rolled back.
+func (r *release) committed() bool {
+	return slices.ContainsFunc(r.Plan, func(s step) bool {
+		attempted := s.Generation > 0 || s.State == api.StepFailed
+		return attempted && (s.cleansUp() || s.Kind == api.StepPush)
+	})
+}
+
+// failWithData fails a release of a restore or move, which alone knows whether the change may be undone. After a replica
+// has failed, the others are still tried.
+func (r *release) failWithData(cause string) {
+	if r.CancelledBy != "" || r.findStep(api.StepReplica, api.StepFailed) == nil {
+		r.skipRemaining(cause)
+		return
+	}
+	r.skipExcept(cause, func(s step) bool { return s.Kind == api.StepReplica })
 }
 
 // failRouting fails a release that an ingress did not follow in time. Only a deploy is undone: undoing a heal or a
@@ -42,10 +64,16 @@ func (r *runner) failRouting(ctx context.Context, cause string) error {
 	return nil
 }
 
+// skipRemaining records a failure. The release still waits for a job that is running, so that it has ended when the
+// release has.
 func (r *release) skipRemaining(cause string) {
+	r.skipExcept(cause, func(s step) bool { return s.Kind == api.StepJob && s.State == api.StepRunning })
+}
+
+func (r *release) skipExcept(cause string, continues func(step) bool) {
 	r.State, r.Failure, r.Message = api.ReleaseRunning, cause, cause
 	for i := range r.Plan {
-		if s := &r.Plan[i]; s.open() {
+		if s := &r.Plan[i]; s.open() && !continues(*s) {
 			s.State = api.StepSkipped
 		}
 	}
@@ -58,6 +86,7 @@ func restoreSteps(plan []step) []step {
 	for _, done := range slices.Backward(plan) {
 		s := newStep(api.StepRestore, done.Node, done.Module)
 		s.Before, s.Optional, s.Install = done.Before, true, done.Kind == api.StepReplica
+		s.Unconfirmed = done.State != api.StepDone
 		s.Grants = done.Before.Grants(func(schema.GrantID) bool { return true })
 		switch {
 		case done.Generation == 0:

@@ -48,9 +48,9 @@ func TestHostLostAtEachStep(t *testing.T) {
 	}{
 		{api.StepProvider, api.ReleaseRolledBack, 0},
 		{api.StepJob, api.ReleaseFailed, 1},
-		{api.StepReplica, api.ReleaseRolledBack, 1},
-		{api.StepReplica, api.ReleaseRolledBack, 1},
-		{api.StepReplica, api.ReleaseRolledBack, 1},
+		{api.StepReplica, api.ReleaseSucceeded, 1},
+		{api.StepReplica, api.ReleaseSucceeded, 1},
+		{api.StepReplica, api.ReleaseSucceeded, 1},
 		{api.StepRemove, api.ReleaseSucceeded, 1},
 		{api.StepRevoke, api.ReleaseSucceeded, 1},
 	} {
@@ -76,7 +76,7 @@ func TestHostLostAtEachStep(t *testing.T) {
 		if got := len(l.runs()) - runs; got != test.runs {
 			t.Errorf("%s: %d migrations, want %d", step, got, test.runs)
 		}
-		l.finish(l.start(api.ReleaseIn{Module: "shop", Retry: true}), api.ReleaseSucceeded)
+		l.finish(l.deploy("shop"), api.ReleaseSucceeded) // a lost node never marks the version as failed
 		from, to = to, from
 	}
 }
@@ -159,7 +159,7 @@ func TestLostMigrationDoesNotDelayTheNextDeploy(t *testing.T) {
 	if runs := l.runs(); runs[0].State != api.JobUnknown {
 		t.Fatalf("run on the lost node = %+v, want state unknown", runs[0])
 	}
-	l.finish(l.start(api.ReleaseIn{Module: "shop", Retry: true}), api.ReleaseSucceeded)
+	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
 	l.wantVersions("shop", "n1=1 n2=2 n3=2")
 }
 

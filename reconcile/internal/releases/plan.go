@@ -271,12 +271,13 @@ func (p *planner) planReplicas() {
 	replicas := p.replicas(p.Module)
 	for _, node := range replicas {
 		outcome, _ := p.last[node].Outcome(p.Module)
-		needsRetry := func() bool { return outcome != api.NodeApplied && p.reachable(node) }
-		if p.differs(p.Module, node) || needsRetry() {
+		// A restore or move must learn of every replica that has not confirmed its state.
+		unconfirmed := outcome != api.NodeApplied && (p.reachable(node) || p.WithData)
+		if p.differs(p.Module, node) || unconfirmed {
 			s := newStep(api.StepReplica, node, p.Module)
 			s.Install = true
 			// A replica that is down does not stop the release, provided that another one proves the version.
-			s.Optional = !p.reachable(node) && p.reachable(replicas[0])
+			s.Optional = !p.reachable(node) && (p.reachable(replicas[0]) || p.WithData)
 			p.steps = append(p.steps, s)
 		}
 	}
@@ -323,16 +324,18 @@ func (p *planner) planRevocations() {
 func (p *planner) unusedGrants(node string) []string {
 	state := p.Targets[node].State
 	superseded := schema.SupersededGrants(state.Resources)
-	grants := p.last[node].Grants(func(g schema.GrantID) bool {
+	return p.last[node].Grants(func(g schema.GrantID) bool {
 		t := p.Targets[g.Node]
+		// After a restore or move, no replica may write to the old database, not even one that is unreachable.
+		if p.WithData && g.Consumer == p.Module && !slices.Contains(t.Providers[p.Module], provider{Module: g.Provider, Node: node, Grants: true}) {
+			return true
+		}
 		updatesConsumer := t.changes(g.Consumer) && (!p.isPush() || p.differs(g.Consumer, g.Node))
-		if !updatesConsumer {
+		keepsLogin := t.State.Has(g.Consumer) && !p.reachable(g.Node) // an unreachable replica may still use its old one
+		if !updatesConsumer || keepsLogin {
 			return false
 		}
-		return !t.State.Has(g.Consumer) || p.reachable(g.Node) // an unreachable replica may still use its old login
-	})
-	return slices.DeleteFunc(grants, func(id string) bool {
-		_, composed := state.Resource(id)
-		return composed && !superseded[id]
+		_, composed := state.Resource(g.String())
+		return !composed || superseded[g.String()]
 	})
 }

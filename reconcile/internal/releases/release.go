@@ -27,6 +27,8 @@ type progress struct {
 	// StopsOrStarts is set if the request stopped or started the module.
 	StopsOrStarts bool `json:"stopsOrStarts,omitempty"`
 	WithData      bool `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
+	// Settings names the settings that the request changed. A failure restores them.
+	Settings []string `json:"settings,omitempty"`
 	// Targets holds the affected nodes. It is nil until the release has been drafted.
 	Targets map[string]target `json:"targets"`
 	Plan    []step            `json:"plan"`
@@ -76,6 +78,11 @@ type step struct {
 	Grants []string `json:"grants,omitempty"`
 	// Optional is set if the release continues when the node is unreachable.
 	Optional bool `json:"optional,omitempty"`
+	// Unconfirmed is set if the step undoes a change that the node never confirmed. Such a node may be stuck, so the
+	// other replicas wait for it only briefly.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Lost is set if the step failed because its node is unreachable.
+	Lost bool `json:"lost,omitempty"`
 	// Before holds the module and grants that the step replaced.
 	Before           splice.State `json:"before,omitzero"`
 	Deadline         time.Time    `json:"deadline,omitzero"`
@@ -97,11 +104,15 @@ func (s step) runsWith(other step) bool {
 }
 
 func newRelease(in api.ReleaseIn, by string) *release {
-	return &release{
+	r := &release{
 		Release:  api.Release{Module: in.Module, Kind: cmp.Or(in.Kind, api.ReleaseDeploy), By: by, Reason: in.Reason, State: api.ReleaseQueued},
 		progress: progress{Retry: in.Retry, Only: in.Nodes, StopsOrStarts: in.Stopped != nil},
 		locks:    []string{in.Module},
 	}
+	if in.Place != nil {
+		r.Settings = append(sortedKeys(in.Place.Settings), in.Place.Unset...)
+	}
+	return r
 }
 
 func (r *release) key() string { return strconv.FormatInt(r.ID, 10) }

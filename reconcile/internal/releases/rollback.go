@@ -21,6 +21,10 @@ func restoreAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, mo
 	if err != nil {
 		return err
 	}
+	return assignVersions(ctx, c, tx, module, earlier)
+}
+
+func assignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
 	newest, err := inventory.Manifests(ctx, tx)
 	if err != nil {
 		return err

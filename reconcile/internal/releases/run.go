@@ -240,6 +240,11 @@ func (r *runner) finish(ctx context.Context) error {
 	if job := r.findStep(api.StepJob, api.StepDone); job != nil && r.Failure != "" {
 		r.Warnings = append(r.Warnings, describeKeptJob(job.ReleaseStep))
 	}
+	if r.Failure != "" {
+		if err := r.undoRequest(ctx); err != nil {
+			return err
+		}
+	}
 	if r.State == api.ReleaseSucceeded && r.Kind == api.ReleaseDeploy && r.findStep(api.StepReplica, api.StepDone) != nil {
 		if err := delivery.ForgetRejections(ctx, r.tx, r.Module); err != nil {
 			return err

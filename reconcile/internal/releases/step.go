@@ -20,6 +20,8 @@ const (
 	stepTimeout = 15 * time.Minute
 	// outageGrace is how long a step waits for an unreachable node when the fault may be the control plane's.
 	outageGrace = 2 * time.Minute
+	// unconfirmedTimeout replaces stepTimeout for a step that is [step.Unconfirmed].
+	unconfirmedTimeout = 20 * time.Second
 )
 
 // advanceStep starts a pending step, and checks whether a running one has ended.
@@ -81,7 +83,7 @@ func (r *runner) send(ctx context.Context, tx pgx.Tx, s *step) (err error) {
 	switch {
 	case r.Retry && s.Kind == api.StepPush:
 		update.Retry = sortedKeys(t.State.Modules)
-	case r.Retry && s.Kind == api.StepReplica:
+	case (r.Retry || r.StopsOrStarts || r.WithData) && s.Kind == api.StepReplica:
 		update.Retry = []string{s.Module}
 	}
 	update.Edit = func(last delivery.Pushed) (splice.State, error) {
@@ -98,17 +100,26 @@ func (r *runner) send(ctx context.Context, tx pgx.Tx, s *step) (err error) {
 		}
 		return next, nil
 	}
-	s.Deadline = r.now.Add(stepTimeout)
-	for _, resource := range t.State.Resources {
-		if resource.Health != nil {
-			s.Deadline = s.Deadline.Add(time.Duration(resource.Health.Window) * time.Second)
-		}
-	}
+	s.Deadline = r.now.Add(r.timeout(*s))
 	s.Generation, err = r.delivery.Send(ctx, r.ext, tx, update)
 	if err == nil && r.Kind == api.ReleaseScale && s.Module == r.Module {
 		return delivery.WidenRejection(ctx, tx, s.Module, s.Node)
 	}
 	return err
+}
+
+// timeout returns how long a node may take to apply a step.
+func (r *release) timeout(s step) time.Duration {
+	if s.Unconfirmed {
+		return unconfirmedTimeout
+	}
+	timeout := stepTimeout
+	for _, resource := range r.Targets[s.Node].State.Resources {
+		if resource.Health != nil {
+			timeout += time.Duration(resource.Health.Window) * time.Second
+		}
+	}
+	return timeout
 }
 
 func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
@@ -137,7 +148,9 @@ func (r *runner) checkOutcome(ctx context.Context, tx pgx.Tx, s *step) error {
 	case !waiting:
 		s.State = api.StepDone
 	case last.Report.Node == "":
-		s.giveUp()
+		r.giveUp(s)
+	case r.now.After(s.Deadline) && s.Unconfirmed:
+		s.State, s.Message = api.StepDeferred, "the node has not responded, and applies this when it can; see mesh node show "+s.Node
 	case r.now.After(s.Deadline):
 		s.State, s.Message = api.StepFailed, "timed out; see mesh node show "+s.Node
 	}
@@ -165,7 +178,7 @@ func (r *runner) checkReachable(ctx context.Context, s *step, starting bool) err
 	s.Message, s.UnreachableSince = "waiting for the node to report", cmp.Or(s.UnreachableSince, r.now)
 	needNotWait := starting && s.Optional
 	if needNotWait || slices.Contains(r.lost, s.Node) || r.now.Sub(s.UnreachableSince) > outageGrace {
-		s.giveUp()
+		r.giveUp(s)
 		return r.abandonJob(ctx, s.Run)
 	}
 	return nil
@@ -187,13 +200,20 @@ func (r *runner) abandonJob(ctx context.Context, id string) error {
 	return jobs.Abandon(ctx, r.ext, r.tx, id)
 }
 
-func (s *step) giveUp() {
+// giveUp ends a step whose node is unreachable. A replica is deferred if another one can prove the version, so that it
+// makes no difference whether the node was lost before the release or during it.
+func (r *runner) giveUp(s *step) {
+	provesVersion := func(other step) bool {
+		isOtherReplica := other.Kind == api.StepReplica && other.Node != s.Node
+		isNext := other.State == api.StepPending && !slices.Contains(r.unreachable, other.Node)
+		return isOtherReplica && (other.State == api.StepDone || isNext)
+	}
 	switch {
-	case s.Optional:
+	case s.Optional, s.Kind == api.StepReplica && (r.WithData || slices.ContainsFunc(r.Plan, provesVersion)):
 		s.State, s.Message = api.StepDeferred, "the node is unreachable, and applies this when it returns"
 	case s.Kind == api.StepJob:
-		s.State, s.Message = api.StepFailed, "its outcome is unknown: the node is unreachable"
+		s.State, s.Message, s.Lost = api.StepFailed, "its outcome is unknown: the node is unreachable", true
 	default:
-		s.State, s.Message = api.StepFailed, "the node is unreachable"
+		s.State, s.Message, s.Lost = api.StepFailed, "the node is unreachable", true
 	}
 }
